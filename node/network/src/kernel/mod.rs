@@ -3,7 +3,7 @@
 //! Nothing here knows the cluster. All requests go through netlink, so no program has to be installed.
 
 mod conntrack;
-mod docker_user;
+mod docker_forward;
 mod events;
 mod expression;
 mod family;
@@ -25,7 +25,7 @@ mod verdict;
 mod watch;
 
 pub(crate) use conntrack::{Connections, Flows};
-pub(crate) use docker_user::{is_ufw_active, set_docker_rules};
+pub(crate) use docker_forward::{is_ufw_active, set_docker_rules};
 pub(crate) use events::{LinkEvents, Wake, wait};
 pub(crate) use expression::{Expression, Field, Reply};
 pub(crate) use family::Family;

@@ -23,6 +23,8 @@ pub(crate) struct Contents {
     pub(crate) chains: BTreeSet<String>,
     /// The forward chain that drops the packets that no condition matches, by its policy or by a rule.
     pub(crate) dropping: Option<String>,
+    /// Whether that chain drops them by a rule, so that its policy never applies.
+    pub(crate) drops_by_rule: bool,
     /// Whether a reachable rule mentions the interface that the caller of [`tables`] looks for.
     pub(crate) names_interface: bool,
 }
@@ -39,10 +41,9 @@ pub(crate) fn tables(
     for message in list(GET_CHAINS)? {
         const NAME: u16 = 3;
         const HOOK: u16 = 4;
-        const POLICY: u16 = 5;
         let Some((key, chain)) = split(&message) else { continue };
         if attribute(chain, HOOK).and_then(|hook| word(hook, 1)) == Some(FORWARD) {
-            forward.push((key.clone(), text(chain, NAME), word(chain, POLICY) == Some(DROP)));
+            forward.push((key.clone(), text(chain, NAME), has_drop_policy(chain)));
         }
         tables.entry(key).or_default().chains.insert(text(chain, NAME));
     }
@@ -59,11 +60,19 @@ pub(crate) fn tables(
         of_table.entry(chain).or_default().extend(expressions.and_then(unconditional));
     }
     for (key, chain, by_policy) in forward {
-        if verdicts.get(&key).and_then(|it| drops(it, &chain)).unwrap_or(by_policy) {
-            tables.entry(key).or_default().dropping = Some(chain);
+        let by_rule = verdicts.get(&key).and_then(|it| drops(it, &chain));
+        if by_rule.unwrap_or(by_policy) {
+            let table = tables.entry(key).or_default();
+            (table.dropping, table.drops_by_rule) = (Some(chain), by_rule.is_some());
         }
     }
     Ok(tables)
+}
+
+/// Whether the policy of the chain with these attributes is `drop`.
+pub(super) fn has_drop_policy(chain: &[u8]) -> bool {
+    const POLICY: u16 = 5;
+    word(chain, POLICY) == Some(DROP)
 }
 
 /// The table that a message is about, and the message's attributes.

@@ -58,16 +58,18 @@ impl<'a> Transaction<'a> {
         });
     }
 
-    /// Adds a rule in front of the rule with the handle `before`, or else at the end of the chain.
-    pub(super) fn insert_rule(&mut self, chain: &str, rule: &[Expression], before: Option<u64>) {
-        const POSITION: u16 = 6;
-        let (family, flags) =
-            (self.family, if before.is_some() { CREATE } else { CREATE | APPEND });
-        self.add_with(NEW_RULE, flags, |it| {
+    /// Adds a rule at the end of a chain. A comment of more than 254 bytes is left out.
+    pub(super) fn append_rule(&mut self, chain: &str, rule: &[Expression], comment: Option<&str>) {
+        const USER_DATA: u16 = 7;
+        const COMMENT: u8 = 0;
+        let family = self.family;
+        self.add(NEW_RULE, |it| {
             it.text(2, chain);
             it.nest(4, |list| rule.iter().for_each(|part| part.add_to(family, list)));
-            if let Some(handle) = before {
-                it.bytes(POSITION, &handle.to_be_bytes());
+            if let Some(comment) = comment
+                && let Ok(length) = u8::try_from(comment.len() + 1)
+            {
+                it.bytes(USER_DATA, &[&[COMMENT, length], comment.as_bytes(), &[0]].concat());
             }
         });
     }
@@ -80,15 +82,12 @@ impl<'a> Transaction<'a> {
     }
 
     fn add(&mut self, kind: u16, fill: impl FnOnce(&mut Attributes)) {
+        const TABLE: u16 = 1;
         let flags = match kind {
             DELETE_TABLE | DELETE_CHAIN | DELETE_RULE | DELETE_ELEMENT => 0,
+            NEW_RULE => CREATE | APPEND,
             _ => CREATE,
         };
-        self.add_with(kind, flags, fill);
-    }
-
-    fn add_with(&mut self, kind: u16, flags: u16, fill: impl FnOnce(&mut Attributes)) {
-        const TABLE: u16 = 1;
         let mut attributes = Attributes::default();
         attributes.text(TABLE, self.table);
         fill(&mut attributes);
@@ -151,7 +150,7 @@ impl<'a> Transaction<'a> {
 
     pub(super) fn rules(&mut self, chain: &Chain) {
         for rule in &chain.rules {
-            self.insert_rule(&chain.name, rule, None);
+            self.append_rule(&chain.name, rule, None);
         }
     }
 

@@ -29,11 +29,16 @@ pub(super) fn unconditional(expressions: &[u8]) -> Option<Verdict> {
         match (text(expression, 1)?, text(data, 1)) {
             ("counter" | "log", _) | ("match", Some("comment")) => {}
             ("reject", _) | ("target", Some("REJECT")) => return Some(Verdict::Drop),
-            ("immediate", _) => return decode(attribute(attribute(data, 2)?, 2)?),
-            _ => return None,
+            _ => return of_expression(expression),
         }
     }
     None
+}
+
+/// The verdict of one encoded expression; `None` if the expression does something else.
+pub(super) fn of_expression(expression: &[u8]) -> Option<Verdict> {
+    let data = attribute(expression, 2).filter(|_| text(expression, 1) == Some("immediate"))?;
+    decode(attribute(attribute(data, 2)?, 2)?)
 }
 
 /// The numbers come from `include/uapi/linux/netfilter/nf_tables.h` and `netfilter.h`.

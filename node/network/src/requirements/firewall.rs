@@ -109,10 +109,12 @@ fn judge(family: u8, name: &str, table: &Contents) -> Option<HostFirewall> {
         return Some(HostFirewall::Firewalld);
     }
     let chain = table.dropping.as_ref()?;
+    // Docker drops only by the policy.
+    let is_docker = has("DOCKER-USER") && !table.drops_by_rule;
     Some(match (name, &**chain) {
         _ if is_ufw_active(&table.chains) => HostFirewall::Ufw,
-        _ if has("DOCKER-USER") && family == "ip6" => HostFirewall::Ip6tables("DOCKER-USER"),
-        _ if has("DOCKER-USER") => HostFirewall::Docker,
+        _ if is_docker && family == "ip6" => HostFirewall::Ip6tables("DOCKER-USER"),
+        _ if is_docker => HostFirewall::Docker,
         ("filter", "FORWARD") if family == "ip6" => HostFirewall::Ip6tables("FORWARD"),
         ("filter", "FORWARD") => HostFirewall::Iptables,
         _ => HostFirewall::Nftables(format!("{family} {name} {chain}")),
@@ -195,7 +197,7 @@ mod tests {
 
     fn table(chains: &[&str], dropping: Option<&str>) -> Contents {
         let chains = chains.iter().map(|&name| name.to_owned()).collect();
-        Contents { chains, dropping: dropping.map(str::to_owned), names_interface: false }
+        Contents { chains, dropping: dropping.map(str::to_owned), ..Contents::default() }
     }
 
     #[test]
@@ -203,12 +205,14 @@ mod tests {
         use HostFirewall::{Docker, Firewalld, Ip6tables, Iptables, Nftables, Ufw};
         let own = Nftables("inet own forward".to_owned());
         let drops = Some("FORWARD");
+        let rejects = Contents { drops_by_rule: true, ..table(&["DOCKER-USER"], drops) };
         for (family, name, contents, expect) in [
             (2, "filter", table(&["FORWARD", "DOCKER-USER"], drops), Some(Docker)),
             (2, "filter", table(&["ufw-before-forward", "DOCKER-USER"], drops), Some(Docker)),
             (2, "filter", table(&["ufw-user-forward"], drops), Some(Ufw)),
             (2, "filter", table(&["ufw-user-forward", "DOCKER-USER"], drops), Some(Ufw)),
             (2, "filter", table(&["FORWARD"], drops), Some(Iptables)),
+            (2, "filter", rejects, Some(Iptables)),
             (2, "filter", table(&["FORWARD", "DOCKER-USER"], None), None),
             (1, "firewalld", table(&["filter_FORWARD"], None), Some(Firewalld)),
             (1, "own", table(&["forward"], Some("forward")), Some(own)),

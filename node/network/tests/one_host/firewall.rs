@@ -79,16 +79,17 @@ fn the_command_for_a_closed_firewall_lets_containers_connect() {
     assert!(closed().is_empty() && connects(PATIENCE));
 }
 
-/// The rules of Docker, with the rule that ends its chain before version 28.
+/// The rules of Docker, without a bridge.
 const DOCKER: &str = "
 table ip filter {
   chain DOCKER-USER { counter return; }
+  chain DOCKER { }
   chain FORWARD { type filter hook forward priority 0; policy drop; jump DOCKER-USER; }
 }
 ";
 
 #[test]
-fn the_node_keeps_its_own_rules_in_the_chain_of_docker() {
+fn beside_docker_the_node_overrules_only_the_policy() {
     if !is_able() || !has(Path::new(NFT)) {
         return;
     }
@@ -96,23 +97,50 @@ fn the_node_keeps_its_own_rules_in_the_chain_of_docker() {
     let machine = Machine::beside(&host);
     let _server = machine.within(|| TcpListener::bind((Ipv4Addr::UNSPECIFIED, PORT)).unwrap());
     let container = host.container(&[]);
-    let interface = host.interface();
-    let wait_until = |is_open: bool| {
+    let connects = |within| {
+        let to = SocketAddr::from((OTHER, PORT));
+        container.within(|| TcpStream::connect_timeout(&to, within).is_ok())
+    };
+    // Changes the rules, and waits until `count` rules of the node end the chain.
+    let change = |script: &str, input: &str, count: usize| {
+        run(&host, script, input);
         let began = Instant::now();
-        while host.within(|| closed_firewalls(&interface).unwrap()).is_empty() != is_open {
-            assert!(began.elapsed() < PATIENCE, "open: {is_open}");
-            std::thread::yield_now();
+        loop {
+            let mut list = Command::new("nsenter");
+            list.arg(format!("--net=/run/netns/{}", host.name()));
+            let list = list.args(["--", NFT, "list chain ip filter FORWARD"]).output().unwrap();
+            let list = String::from_utf8(list.stdout).unwrap();
+            let is_own = |line: &&str| line.contains("beside Docker");
+            let rules = || list.lines().filter(|line| line.trim() != "}").rev();
+            if rules().take_while(is_own).count() == count
+                && rules().filter(is_own).count() == count
+            {
+                return;
+            }
+            assert!(began.elapsed() < PATIENCE, "{script} {input}: {list}");
         }
     };
-    let flush = "flush chain ip filter DOCKER-USER\n";
-    for rules in [DOCKER, flush] {
-        run(&host, "nft -f -", rules);
-        wait_until(true);
-        let to = SocketAddr::from((OTHER, PORT));
-        assert!(container.within(|| TcpStream::connect_timeout(&to, PATIENCE).is_ok()));
-        run(&host, "test $(nft list chain ip filter DOCKER-USER | grep -c accept) = 2", "");
-    }
-    // The rules would bypass ufw, so the node removes them.
-    run(&host, "nft add chain ip filter ufw-user-forward", "");
-    wait_until(false);
+    let nft = |rules: &str, count| change("nft -f -", &format!("{rules}\n"), count);
+    nft(DOCKER, 2);
+    assert!(connects(PATIENCE));
+    assert!(host.within(|| closed_firewalls(&host.interface()).unwrap()).is_empty());
+
+    // A rule of the administrator counts, also if it was added later.
+    nft(&format!("add rule ip filter FORWARD ip daddr {OTHER} drop"), 2);
+    assert!(!connects(DROPPED_AFTER));
+    nft("flush chain ip filter FORWARD", 2);
+    assert!(connects(PATIENCE));
+
+    // The other machine now stands for a container of Docker, whose port is first closed and then published.
+    nft("insert rule ip filter FORWARD oifname wire counter jump DOCKER", 3);
+    assert!(!connects(DROPPED_AFTER));
+    nft(&format!("add rule ip filter DOCKER tcp dport {PORT} accept"), 3);
+    assert!(connects(PATIENCE));
+
+    // The node recognises its rules after they were saved and loaded, and removes them when they are not needed.
+    change("rules=$(nft list table ip filter) && nft \"delete table ip filter; $rules\"", "", 3);
+    nft("add chain ip filter FORWARD { policy accept; }", 0);
+    nft("add chain ip filter FORWARD { policy drop; }", 3);
+    // The rules would bypass ufw.
+    nft("add chain ip filter ufw-user-forward", 0);
 }
