@@ -345,9 +345,10 @@ impl<'a> Scheduler<'a> {
     }
 
     /// Reserves the node of `old` for its successor, a task of `service` for which [`Self::fits_in_place`] holds.
+    /// `None` while room is being made on that node: the second reservation would take that room away.
     pub(crate) fn place_in_place(&mut self, service: &'a Service, old: &Task) -> Option<NodeId> {
         let (nodes, class) = self.class(service);
-        let at = nodes.position(old.node?)?;
+        let at = nodes.position(old.node?).filter(|at| !nodes.has_holds(*at))?;
         let placed = class.take_held(nodes, at);
         self.tell_of(service, placed);
         Some(placed)

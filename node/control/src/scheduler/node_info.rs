@@ -193,6 +193,11 @@ impl<'a> NodeSet<'a> {
         Some((at, hold.ending))
     }
 
+    /// Whether room is reserved for any task on the node at `at`.
+    pub(crate) fn has_holds(&self, at: usize) -> bool {
+        self.kept.contains_key(&at)
+    }
+
     /// Number of tasks of `service` for which room is reserved at `at`.
     pub(crate) fn held_by(&self, at: usize, service: ServiceId) -> u32 {
         let holds = self.kept.get(&at).map_or(&[][..], |kept| &kept.holds);

@@ -134,6 +134,25 @@ fn room_that_is_made_for_one_task_is_not_taken_by_another() {
 }
 
 #[test]
+fn staged_task_does_not_take_the_room_that_is_being_made() {
+    let mut cluster = Cluster::new(1);
+    cluster.create(service("batch", 10, 1, 1));
+    let mid = cluster.create(service("mid", 40, 1, 2));
+    cluster.settle();
+    let web = cluster.create(service("web", 80, 1, 2));
+    cluster.round();
+    cluster.round();
+    cluster.update(mid, |spec| spec.task_template.force_update += 1);
+    for _ in 0..4 {
+        cluster.round();
+        assert_eq!(cluster.view().making_room.len(), 1, "{:#?}", cluster.view().tasks);
+    }
+    cluster.settle();
+    assert_eq!((cluster.running(web).len(), cluster.running(mid).len()), (1, 1));
+    assert_eq!(cluster.running(mid)[0].template.force_update, 1);
+}
+
+#[test]
 fn task_that_finds_another_node_releases_the_room_that_was_made() {
     let mut cluster = Cluster::new(1);
     cluster.create(service("batch", 10, 4, 1));
@@ -314,7 +333,13 @@ impl Crowd {
                         !self.displaced.contains(&slot(by)),
                         "{change:?}: a victim must not preempt others"
                     );
-                    self.displaced.insert(slot(task));
+                    // A task that an update has created earlier is not the victim's replacement.
+                    let (service, number) = slot(task);
+                    let is_waiting =
+                        |it: &std::sync::Arc<Task>| it.node.is_none() && !it.restart.displaced;
+                    if !before.tasks_in(service, number).any(is_waiting) {
+                        self.displaced.insert(slot(task));
+                    }
                 }
                 Change::Assign { task, .. } => drop(self.displaced.remove(&slot(task))),
                 Change::CreateTask(new) if new.node.is_some() => {
