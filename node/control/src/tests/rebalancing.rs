@@ -262,6 +262,7 @@ proptest! {
             prop_assert!(next.len() <= most);
             prop_assert_eq!(&next, &moves(&cluster, most), "the moves are deterministic");
             let last = next.len() < most;
+            let waiting = cluster.view().waiting.clone();
             evict(&mut cluster, &next);
             let meanwhile = moves(&cluster, most);
             prop_assert!(!meanwhile.iter().any(|it| next.contains(it)), "{meanwhile:#?}");
@@ -270,7 +271,10 @@ proptest! {
                 // Other tasks may use the room that became free, so there may be more running tasks than before.
                 prop_assert!(cluster.running(*id).len() >= *count);
             }
-            for it in &next {
+            // A waiting task may take the room that one move has freed for another.
+            let tasks = &cluster.view().tasks;
+            let taken: Vec<_> = waiting.iter().filter_map(|id| tasks.get(id)?.node).collect();
+            for it in next.iter().filter(|it| !taken.contains(&it.to.id)) {
                 let old = cluster.view().tasks.get(&it.task);
                 prop_assert!(old.is_none_or(|task| !task.is_active()), "{it:#?} did not move");
             }
