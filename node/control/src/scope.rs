@@ -22,7 +22,7 @@ pub struct Scope {
     /// The services to consider.
     pub services: BTreeSet<ServiceId>,
     /// The round also considers all services with tasks on these nodes. If this set is not empty, the round
-    /// considers all global services too.
+    /// considers all global services and all updates too.
     pub nodes: BTreeSet<NodeId>,
     /// Whether the round considers the whole view. Set for a new leader, and after missed events.
     pub all: bool,

@@ -4,7 +4,7 @@
 
 use std::rc::Rc;
 
-use swarm_model::anchor::{StoreName, stores};
+use swarm_model::anchor::{StoreName, folders, stores};
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::service::Service;
 use swarm_model::slot::Slot;
@@ -132,7 +132,7 @@ pub(crate) fn in_use(view: &View, service: &Service, slot: Slot) -> Option<Rc<st
         return None;
     }
     let in_the_way = |task: &Task| {
-        let ends = task.desired >= DesiredState::Shutdown;
+        let ends = task.desired >= DesiredState::Shutdown || is_removed(view, task);
         task.holds_node() && (ends || (task.service, task.slot) == (service.id, slot))
     };
     let used = |task: &Task| {
@@ -143,6 +143,24 @@ pub(crate) fn in_use(view: &View, service: &Service, slot: Slot) -> Option<Rc<st
     let name = view.services.get(&other.service).map_or("?", |it| it.spec.name.as_str());
     let volume = self::name(service, slot, volume);
     Some(format!("waits for {name}.{} to end: {volume} is in use", other.slot).into())
+}
+
+/// Whether the service of `task` is being removed. The task may not have been told to stop yet.
+fn is_removed(view: &View, task: &Task) -> bool {
+    view.services.get(&task.service).is_none_or(|service| service.removing)
+}
+
+/// Whether a task of a removed service may still write to a folder of `service` on `node`, as after a rename. The
+/// new task takes its node at once and waits there, because only the removed service leads to that node.
+pub(crate) fn follows_removed_writer(view: &View, service: &Service, node: NodeId) -> bool {
+    let own = || folders(&service.spec, &service.template).filter(|it| it.is_declared);
+    let writes = |task: &Task| {
+        let Some(other) = view.services.get(&task.service).filter(|it| it.removing) else {
+            return false;
+        };
+        folders(&other.spec, &task.template).any(|it| own().any(|own| own.path == it.path))
+    };
+    own().next().is_some() && view.tasks_on(node).any(|task| task.holds_node() && writes(task))
 }
 
 /// Why a new task in `slot` must wait for a removed service of the same name: the slot has an identity or data,

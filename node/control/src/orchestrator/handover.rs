@@ -15,6 +15,7 @@ use super::placement_request::Old;
 use super::slot::{SlotPlan, is_stopping};
 use crate::enforcer::{Stance, is_staged};
 use crate::round_context::{Host, RoundContext};
+use crate::volume_affinity::follows_removed_writer;
 
 /// The next step for a placed task in the desired state Ready.
 #[derive(Debug, Clone, Copy)]
@@ -81,7 +82,8 @@ pub(super) fn next<'a>(
             || task.holds_node() && matches!(facts.host(task.node), Host::Alive(_))
     };
     let is_blocked = tasks.iter().any(|task| task.id != keep.id && excludes(task) && may_run(task));
-    if is_blocked || plan.waits_for_others { Handover::Wait } else { Handover::Start }
+    let follows = keep.node.is_some_and(|node| follows_removed_writer(facts.view, service, node));
+    if is_blocked || follows || plan.waits_for_others { Handover::Wait } else { Handover::Start }
 }
 
 /// Whether the node of `task` has no room for it beside all its other tasks. A task that was staged for lack of

@@ -228,6 +228,19 @@ fn new_task_waits_for_the_one_that_still_writes_to_its_volume() {
 }
 
 #[test]
+fn renamed_service_waits_for_the_writer_that_the_same_round_stops() {
+    let mut cluster = Cluster::new(1);
+    let old = cluster.create(db(1));
+    cluster.settle();
+    cluster.apply(Op::RemoveService { id: old }).expect("the service exists");
+    let new = cluster.create(spec("renamed", Some(1), with_volumes("ok", &["pgdata"])));
+    cluster.round();
+    assert_eq!(only(cluster.active(new)).node, None);
+    cluster.settle();
+    assert_eq!(cluster.running(new).len(), 1);
+}
+
+#[test]
 fn volumes_on_two_nodes_cannot_be_used_together() {
     let mut cluster = Cluster::new(2);
     let [one, two] = [("one", 0), ("two", 1)].map(|(name, at)| {
