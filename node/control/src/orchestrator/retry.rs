@@ -17,13 +17,17 @@ use super::permits::{PlannedSlot, Turns, most_permits};
 use super::placement_request::Trial;
 use super::rule::{SlotState, Step, step};
 use super::slot::{self, Next, SlotPlan};
-use super::stage::{Stage, holds_permit, is_served_as_before, stage, start_timeout, waits};
+use super::stage::{
+    Stage, holds_permit, is_served_as_before, retry_awaited_until, stage, start_timeout, waits,
+};
 
 /// The state of the slots, after the current `reconcile` has given out the permits for first attempts.
 #[derive(Default)]
 struct Found<'p, 'a> {
     /// Number of slots that are being updated.
     taken: usize,
+    /// Number of slots that will release their permit, because their new task is being stopped.
+    leaving: usize,
     /// Number of slots with a task that waits for a node.
     waiting: usize,
     /// The slots that can be retried. Each comes with the object version of its last ended task, which shows how
@@ -49,7 +53,7 @@ pub(super) fn assign<'a>(
     for slot in slots {
         look(round, update, slot, &mut found);
     }
-    let Found { taken, waiting, mut due, stuck, later } = found;
+    let Found { taken, leaving, waiting, mut due, stuck, later } = found;
     let free = most.saturating_sub(taken);
     due.sort_by_key(|(ended, _)| *ended);
     let left = due.split_off(free.min(due.len()));
@@ -58,7 +62,7 @@ pub(super) fn assign<'a>(
     left.into_iter().for_each(|(_, plan)| plan.next = Next::Nothing);
     if free == 0 && wanting > 0 {
         later.into_iter().for_each(|at| round.wake(at));
-        for plan in stuck.into_iter().take(wanting) {
+        for plan in stuck.into_iter().take(wanting.saturating_sub(leaving)) {
             plan.stop.extend(plan.keep.take());
             plan.next = Next::Wait;
         }
@@ -80,7 +84,11 @@ fn look<'p, 'a>(
         Stage::Done | Stage::Unplaced => {}
         Stage::Moving { until, .. } => {
             found.taken += 1;
+            found.leaving +=
+                usize::from(plan.ending && plan.keep.is_none() && is_served_as_before(plan));
             found.later.extend(until);
+            // In a paused update, an overdue task makes its slot fall back.
+            until.filter(|_| service.is_paused()).into_iter().for_each(|at| round.wake(at));
         }
         Stage::FallingBack { until } => {
             found.taken += 1;
@@ -118,6 +126,10 @@ fn look<'p, 'a>(
             found.waiting += 1;
             let failed = keep.restart.failed_update == Some(update.id);
             plan.trial = if failed { Trial::Retry } else { Trial::Late };
+        }
+        Stage::Failed if let Some(at) = retry_awaited_until(facts, tasks, plan) => {
+            found.taken += 1;
+            round.wake(at);
         }
         Stage::Failed => {
             let Some(keep) = plan.keep.filter(|_| follows_at_last(update, plan)) else { return };

@@ -235,6 +235,26 @@ pub(super) fn start_timeout(service: &Service, task: &Task) -> Duration {
     Duration::from_millis(service.update_policy().start_timeout_ms.saturating_add(extra))
 }
 
+/// Until when a slot waits for a staged retry for which its old task was stopped; `None` if there is no such
+/// retry, or if it is overdue. A fallback before that time would have stopped the old task for nothing.
+pub(super) fn retry_awaited_until(
+    facts: RoundContext<'_>,
+    tasks: &[&Task],
+    plan: &SlotPlan<'_>,
+) -> Option<Timestamp> {
+    let service = plan.service;
+    let update = service.update.as_ref().map(|update| update.id)?;
+    let is_marked = |task: &Task| task.restart.failed_update == Some(update);
+    let keep = plan.keep.filter(|it| is_marked(it) && it.node.is_some() && !slot::runs(it))?;
+    let has_fallen_back = tasks.iter().any(|it| is_marked(it) && !is_current(it, service));
+    if plan.old.is_some() || has_fallen_back || service.update_order() != Some(Order::StopFirst) {
+        return None;
+    }
+    let is_prepared = is_staged(keep) && keep.status.state >= ObservedState::Ready;
+    let begun = if is_prepared { facts.now } else { keep.meta.updated_at };
+    over_at(facts, begun, start_timeout(service, keep))
+}
+
 /// Whether users have drained, paused or tainted every node that meets the constraints of `service`. Waiting does
 /// not help in that case. In contrast, a node that is only down or full may become available by itself.
 fn are_all_closed(facts: RoundContext<'_>, service: &Service) -> bool {

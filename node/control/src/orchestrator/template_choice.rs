@@ -14,7 +14,7 @@ use swarm_model::update::UpdatePhase;
 use super::completed::would_repeat;
 use super::rule::{SlotState, Step, step};
 use super::slot::{self, Next, SlotPlan, assess_as, had_its_turn};
-use super::stage::{Stage, is_served_as_before, stage};
+use super::stage::{Stage, is_served_as_before, retry_awaited_until, stage};
 use crate::anchoring::forbids_return;
 use crate::enforcer::meets_constraints;
 use crate::round_context::{Host, RoundContext, is_current};
@@ -62,14 +62,14 @@ pub(super) fn assess<'a>(
     before.turn = Some(Box::new(plan));
     if state == SlotState::Down {
         before.fell_back = true;
+        let is_record = |task: &Task| task.node.is_none() && is_current(task, service);
         match &mut before.next {
             Next::Create { seed, .. } => mark(&mut seed.record, service),
             // Do not stop a task of the new version that has no node. That task is the only record of the failure,
             // and would leave no history if it were stopped. The task is kept until a replacement can carry the
             // failure mark (see `mark`).
-            Next::Wait => {
-                before.stop.retain(|task| task.node.is_some() || !is_current(task, service))
-            }
+            Next::Wait => before.stop.retain(|task| !is_record(task)),
+            Next::Nothing if before.held => before.stop.retain(|task| !is_record(task)),
             Next::Nothing | Next::Finished { .. } => {}
         }
     }
@@ -117,6 +117,9 @@ fn state_of(
     };
     if plan.keep.is_some_and(slot::runs) || plan.held || excluded {
         return SlotState::Done;
+    }
+    if retry_awaited_until(facts, tasks, plan).is_some() {
+        return SlotState::Trying;
     }
     let update = service.update.as_ref();
     let marked = tasks.iter().any(|task| {

@@ -408,6 +408,41 @@ fn scaling_to_zero_and_back_does_not_return_to_the_version_before_the_conversion
 }
 
 #[test]
+fn retry_that_has_stopped_the_old_task_gets_its_start() {
+    let mut cluster = Cluster::new(1);
+    let mut web = spec("web", Some(1), template("ok"));
+    web.update.order = Some(Order::StopFirst);
+    web.update.failure_action = Some(FailureAction::Pause);
+    let web = cluster.create(web);
+    cluster.settle();
+    cluster.update(web, |spec| spec.task_template.force_update += 1);
+    cluster.round();
+    let staged = cluster.active(web).into_iter().find(|it| it.desired == DesiredState::Ready);
+    cluster.fail(staged.expect("the new task is staged").id, "no such image");
+    settle_singly(&mut cluster, web);
+    let old = cluster.view().tasks_of(web).filter(|it| it.template.force_update == 0);
+    assert_eq!(old.count(), 1, "the previous version does not start again");
+    assert_eq!(cluster.running(web)[0].template.force_update, 1);
+}
+
+#[test]
+fn renamed_service_starts_on_the_folder_once_the_removed_one_has_ended() {
+    let mut cluster = Cluster::new(3);
+    let old = with_folder(&mut cluster);
+    let node = the_task(&cluster, old).1;
+    cluster.apply(Op::RemoveService { id: old }).expect("the service exists");
+    let new = cluster.create(folder_user("renamed"));
+    for _ in 0..3 {
+        cluster.round();
+        cluster.agents_where(&|task| task.is_active());
+    }
+    let [task] = cluster.active(new)[..] else { panic!("one task waits") };
+    assert_eq!((task.node, task.desired), (Some(node), DesiredState::Ready));
+    cluster.settle();
+    assert_eq!(the_task(&cluster, new).1, node);
+}
+
+#[test]
 fn service_that_is_created_again_waits_for_the_task_of_the_removed_one() {
     for has_folder in [true, false] {
         let mut cluster = Cluster::new(2);

@@ -22,6 +22,7 @@ use swarm_model::update::{FailureAction, Order, UpdatePolicy, UpdateStep};
 use swarm_model::view::View;
 
 use crate::anchoring::may_have_run;
+use crate::enforcer::is_staged;
 use crate::testing::{Cluster, PORTS, job, port, spec, template, times};
 use crate::{Scope, reconcile};
 
@@ -406,6 +407,24 @@ impl World {
                     |c: &Change| matches!(c, Change::Orphan { task: t, .. } if t == task);
                 plan.changes.iter().any(orphaned) || waited_for_the_update(&view, &plan, *task)
             }
+            change if follows_the_end_of_the_update(&view, &plan, change) => true,
+            // The first plan gave the last permit to a task that it created.
+            Change::Explain { reason, .. } if reason.starts_with("waits for its turn") => {
+                of(change).is_some_and(|service| waits(&plan.changes, service) > 0)
+            }
+            // A staged task has got room of its own. It uses the room when it or its predecessor next changes.
+            Change::SetDesired { task, desired: DesiredState::Running, .. }
+                if is_staged(&view.tasks[task])
+                    && view.services[&view.tasks[task].service].update_order().is_none()
+                    && before.tasks.get(task).is_some_and(|it| it.node.is_some())
+                    && plan.changes.iter().all(|it| of(it) != of(change)) =>
+            {
+                true
+            }
+            // A rollback does not wait for a task that the first plan could not place.
+            Change::Update { service, step: UpdateStep::Complete { reason }, .. } => {
+                reason.contains("wait for a suitable node") && waits(&plan.changes, *service) > 0
+            }
             change if leaves_for_a_port(&view, &plan, change) => true,
             change if leaves_at_last(&view, &plan, change) => true,
             change if has_anothers_permit(&view, &plan, change) => true,
@@ -571,6 +590,24 @@ fn follows_late_placement(view: &View, plan: &Plan, again: &Plan, change: &Chang
         Change::Explain { .. } => was_gated(change) || again.changes.iter().any(is_late),
         _other => false,
     }
+}
+
+/// Whether `change` concerns a slot with a starting task after `plan` has paused or completed the update. The
+/// first plan still made the slots change together, and gave out the permits of an active update.
+fn follows_the_end_of_the_update(view: &View, plan: &Plan, change: &Change) -> bool {
+    let (Change::SetDesired { task, .. }
+    | Change::Yield { task, .. }
+    | Change::Explain { task, .. }) = change
+    else {
+        return false;
+    };
+    let task = &view.tasks[task];
+    let is_stepped =
+        |it: &Change| matches!(it, Change::Update { service, .. } if *service == task.service);
+    let starts = |it: &Task| it.is_active() && it.update.is_some() && !it.status.runs();
+    view.tasks_in(task.service, task.slot).any(|it| starts(it))
+        && !view.services[&task.service].is_rolling()
+        && plan.changes.iter().any(is_stepped)
 }
 
 /// Whether `task` was still waiting for a node when the plan paused its update. A paused update starts nothing, so

@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use swarm_model::id::NodeId;
 use swarm_model::node::Reachability;
-use swarm_model::update::{UpdateKind, UpdatePhase, UpdatePolicy};
+use swarm_model::restart::Reschedule;
+use swarm_model::share::Share;
+use swarm_model::update::{FailureAction, UpdateKind, UpdatePhase, UpdatePolicy};
 
 use super::update_policies::{running_of, set_program, until_over};
-use crate::testing::{Cluster, spec, template};
+use crate::testing::{Cluster, OFFERED_MEMORY, spec, template};
 
 type Cause = fn(&mut Cluster, NodeId);
 
@@ -73,4 +75,25 @@ fn stuck_drain_causes_no_failure_of_an_update() {
     let over = until_over(&mut cluster, web);
     assert_eq!((over.kind, over.phase), (UpdateKind::Update, UpdatePhase::Completed), "{over:?}");
     assert_eq!(running_of(&cluster, web, "new"), 2);
+}
+
+#[test]
+fn canary_without_a_node_is_not_created_again_while_the_old_task_waits_for_its_node() {
+    let mut cluster = Cluster::new(2);
+    let mut web = spec("web", Some(1), template("ok"));
+    web.task_template.restart_policy.reschedule = Reschedule::Never;
+    web.update.failure_action = Some(FailureAction::Continue);
+    web.update.canary = Some(Share::Count(1));
+    let web = cluster.create(web);
+    cluster.settle();
+    let node = cluster.running(web)[0].node.expect("the task has a node");
+    cluster.reach(node, Reachability::Down);
+    cluster.update(web, |spec| {
+        spec.task_template.restart_policy.reschedule = Reschedule::Always;
+        spec.task_template.resources.reservations.memory.0 = OFFERED_MEMORY.0 + 1;
+    });
+    cluster.settle();
+    cluster.reach(node, Reachability::Ready);
+    cluster.settle();
+    assert_eq!(cluster.running_on(web, node), 1);
 }
