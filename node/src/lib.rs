@@ -29,6 +29,7 @@ mod resolver;
 mod router;
 mod session;
 pub mod setup;
+mod slot_directories;
 mod sockets;
 pub mod standalone;
 pub mod standalone_addresses;

@@ -114,7 +114,7 @@ pub(crate) async fn delete_unused(
     // A short-lived task may have created a new directory for the volume in the meantime.
     let volumes = core.volumes.clone();
     if slot.is_none() && core.work.run(move || volumes.find(id).is_some()).await {
-        note(core, id, None).await?;
+        note(core, id, &[]).await?;
     }
     Ok(())
 }
@@ -144,9 +144,12 @@ pub(crate) fn uses(task: &Task, volume: ObjectId) -> bool {
     task.holds_node() && volumes.any(|mounted| mounted.volume == Some(volume))
 }
 
-/// Tells the cluster that this node holds data for a volume, in place of the removed node `lost`. Retries until
+/// Data of a removed node that an import has restored: those of one slot, or with `None` those of all slots.
+pub(crate) type Restored = (NodeId, Option<u32>);
+
+/// Tells the cluster that this node holds data for a volume, including the data that were `lost`. Retries until
 /// the report succeeds.
-pub(crate) async fn announce(core: &Core, id: ObjectId, lost: Option<NodeId>) -> Existence {
+pub(crate) async fn announce(core: &Core, id: ObjectId, lost: &[Restored]) -> Existence {
     loop {
         match note(core, id, lost).await {
             Ok(existence) => return existence,
@@ -158,14 +161,14 @@ pub(crate) async fn announce(core: &Core, id: ObjectId, lost: Option<NodeId>) ->
     }
 }
 
-async fn note(core: &Core, id: ObjectId, lost: Option<NodeId>) -> Result<Existence, String> {
+async fn note(core: &Core, id: ObjectId, lost: &[Restored]) -> Result<Existence, String> {
     propose::read_barrier(core).await.map_err(|error| error.to_string())?;
     let view = core.consensus.view();
     if !view.objects.contains_key(&id) {
         return Ok(Existence::Removed);
     }
-    if let Some(node) = lost {
-        let op = Op::SettleLoss { data: id, node, slot: None, heir: Some(core.id) };
+    for &(node, slot) in lost {
+        let op = Op::SettleLoss { data: id, node, slot, heir: Some(core.id) };
         propose_own(core, op, None).await?;
     }
     // If data were recorded for a removed volume, they would never be deleted. The volume must therefore still
@@ -193,7 +196,7 @@ async fn announce_forgotten(core: &Core) {
         view.objects.contains_key(id) && data.is_none_or(|it| !it.nodes.contains_key(&core.id))
     };
     for id in filled.into_iter().filter(is_forgotten) {
-        announce(core, id, None).await;
+        announce(core, id, &[]).await;
     }
 }
 

@@ -72,3 +72,38 @@ async fn task_waits_for_a_vanished_directory_until_the_loss_is_accepted() -> Res
     ok(&dir, "service accept-loss db").await?;
     says(&dir, &["exec", "db.1", "cat", "/data/log"], "start").await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lost_slot_is_restored_beside_a_running_one_and_only_from_its_own_archive() -> Result<()> {
+    if !can_run() {
+        return skip("containers need root, and their image /bin/busybox");
+    }
+    let mut cluster = Cluster::start(1, 1).await?;
+    let [dir, worker] = [0, 1].map(|at| cluster.nodes()[at].dir.clone());
+    let (image, id) = (busybox(cluster.scratch(), "app", APP)?, cluster.ids().await[1]);
+    ok(&worker, &format!("image import {} app:1", image.display())).await?;
+    ok(&dir, "node update --availability pause self").await?;
+    let options = "--monitor 0s --mount source=www,target=/data,volume-subpath={{.Task.Index}}";
+    ok(&worker, &format!("service create --name db {options} app:1 /bin/app")).await?;
+    says(&dir, &["exec", "db.1", "cat", "/data/log"], "start").await?;
+    ok(&dir, "node update --availability active self").await?;
+    ok(&dir, &format!("node update --availability pause {id}")).await?;
+    ok(&dir, "service scale db=2").await?;
+    says(&dir, &["exec", "db.2", "cat", "/data/log"], "start").await?;
+    let [lost, other] =
+        ["lost.tar", "other.tar"].map(|name| cluster.scratch().join(name).display().to_string());
+    ok(&dir, &format!("volume export --node {id} www -o {lost}")).await?;
+    ok(&dir, &format!("volume export --node self www -o {other}")).await?;
+
+    cluster.node(1).lose_machine()?;
+    ok(&dir, &format!("node rm --force {id}")).await?;
+    says(&dir, &["status"], "db.1 waits for the lost data of volume www").await?;
+    let wrong =
+        Swarm::at(&dir, &["volume", "import", "--replace", "www", other.as_str()]).run().await?;
+    fails(&wrong, 1, "use an archive with the directory ./0/")?;
+    says(&dir, &["status"], "db.1 waits for the lost data of volume www").await?;
+    ok(&dir, &format!("volume import --replace www {lost}")).await?;
+    says(&dir, &["exec", "db.1", "cat", "/data/log"], "start\nstart\n").await?;
+    ensure!(ok(&dir, "exec db.2 cat /data/log").await?.trim() == "start");
+    Ok(())
+}

@@ -27,7 +27,7 @@ use super::session::{self, Client};
 use super::state::Api;
 use super::types::{ErrorBody, VolumeCopy, VolumeStatus, VolumeTransfer};
 use crate::remote::request::{Reach, VolumeAsk, VolumeOperation};
-use crate::{lost_data, volume_users, volumes};
+use crate::{lost_data, slot_directories, volume_users, volumes};
 
 /// How long an export waits for stopping tasks: longer than the default grace period, but shorter than the
 /// clients' timeout.
@@ -143,8 +143,14 @@ fn predecessor(
     match (&used[..], own) {
         ([], _) => Ok(lost.first().map(|(holder, _slots)| *holder)),
         ([(holder, _slots)], None) => Ok(Some(*holder)),
+        ([(holder, _slots)], Some(_own))
+            if !slot_directories::on(view, volume.id, *holder).is_empty() =>
+        {
+            Ok(Some(*holder))
+        }
         ([_one], Some(own)) => Err(ApiError::conflict(format!(
-            "slot {} has its data of volume {name} on this node: choose another node with --node",
+            "slot {} has its data of volume {name} on this node: choose a node without data of this volume \
+             with --node",
             list(own.iter().collect())
         ))),
         (several, _) => Err(ApiError::ambiguous(format!(
@@ -188,11 +194,17 @@ fn node_of(
         };
         let given = given.or_else(|| view.tasks.values().find(awaits)?.node);
         let node = given.unwrap_or(this);
+        // This check comes first, because stopping tasks does not make an unsuitable node suitable.
+        let lost = predecessor(view, volume, node, asked.slot)?;
+        let wanted = lost.map(|it| slot_directories::on(view, volume.id, it)).unwrap_or_default();
         // If the user names no node, check the tasks on all nodes, because the user then expects all of the
-        // volume's tasks to see the imported data.
+        // volume's tasks to see the imported data. The directories of lost slots concern only one node.
+        let given = if wanted.is_empty() { given } else { Some(node) };
         let may_use = |task: &&Arc<Task>| given.is_none() || task.node == given;
         let mut tasks = view.tasks.values().filter(may_use);
-        if let Some(task) = tasks.find(|task| volumes::has_mounted(task, volume.id)) {
+        if let Some(task) =
+            tasks.find(|task| slot_directories::is_used_by(task, volume.id, &wanted))
+        {
             let hint = if task.node == Some(node) { "" } else { ", or choose a node with --node" };
             let task = task_name(view, task);
             return Err(ApiError::conflict(format!(

@@ -14,13 +14,15 @@ use swarm_model::task_state::ObservedState;
 use swarm_net::frame;
 use swarm_net::transport::{MessageReceiver, MessageSender, MessageStream};
 use swarm_runtime::chunk::{Chunk, DATA_MAX, Ended};
+use swarm_volumes::{Unused, Volumes};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
 use crate::core::Core;
 use crate::propose;
 use crate::remote::request::{VolumeAsk, VolumeOperation};
-use crate::volumes::{self, Existence};
+use crate::slot_directories::{self, SlotDirectories};
+use crate::volumes::{self, Existence, Restored};
 
 /// Number of buffered parts between the network and the disk.
 const PARTS: usize = 16;
@@ -116,18 +118,11 @@ async fn import(
     // The requesting node has checked that the volume is unused, but a task may have started since.
     let read = propose::read_barrier(core).await;
     read.map_err(|error| format!("volume {name} cannot be imported now: {error}"))?;
-    if volumes::user(&core.consensus.view(), core.id, id).is_some() {
-        return Err(format!("volume {name} is in use by a task on this node: stop it first"));
-    }
+    let scope = scope(core, id, &name, lost).await?;
     let input = PackedReader { parts: arriving, part: Bytes::new(), is_over: false };
     let called = name.clone();
-    let unpacking = tokio::task::spawn_blocking(move || {
-        if replace {
-            store.replace(before, &called, input)
-        } else {
-            store.import(before, &called, input)
-        }
-    });
+    let unpacking =
+        tokio::task::spawn_blocking(move || unpack(&store, before, &called, input, scope, replace));
     while let Some(message) = from.recv_unless_silent(silence).await {
         let part = match Chunk::of_message(message) {
             Ok(Chunk::Ping) => continue,
@@ -143,9 +138,11 @@ async fn import(
     }
     drop(parts);
     let unpacked = unpacking.await.map_err(|error| error.to_string())?;
-    unpacked.map_err(|error| error.to_string())?;
-    match timeout(PATIENCE, announced(core, id, lost)).await {
-        Ok(Some(Existence::Noted)) => Ok(String::new()),
+    let (slots, warning) = unpacked.map_err(|error| error.to_string())?;
+    let restored: Vec<Restored> =
+        slots.into_iter().filter_map(|slot| lost.map(|node| (node, slot))).collect();
+    match timeout(PATIENCE, announced(core, id, restored)).await {
+        Ok(Some(Existence::Noted)) => Ok(warning),
         Ok(Some(Existence::Removed)) => {
             Err(format!("volume {name} and its files were removed during the import"))
         }
@@ -156,13 +153,92 @@ async fn import(
     }
 }
 
+/// The part of a volume that an import restores.
+enum Scope {
+    /// All files, whatever the archive has.
+    Volume,
+    /// The volume's vanished directory. All slots of this node start once it is back, so the archive must have all
+    /// of these directories.
+    Vanished(Vec<String>),
+    /// The directories of a removed node's slots. A slot keeps waiting if the archive lacks its directory.
+    Slots(SlotDirectories),
+}
+
+/// The scope of an import in place of the removed node `lost`. Fails if the import would replace files that a task
+/// uses, or that another slot needs.
+async fn scope(
+    core: &Core,
+    id: ObjectId,
+    name: &str,
+    lost: Option<NodeId>,
+) -> Result<Scope, String> {
+    let store = core.volumes.clone();
+    let is_missing = core.work.run(move || store.find(id).is_none()).await;
+    let view = core.consensus.view();
+    let has_slots = |node: NodeId| {
+        view.volume_data.get(&id).and_then(|data| data.nodes.get(&node)).map(|it| !it.is_empty())
+    };
+    let is_home = has_slots(core.id) == Some(true);
+    let has_vanished = is_home && is_missing;
+    let wanted = lost.filter(|_| !has_vanished).map(|node| slot_directories::on(&view, id, node));
+    let wanted = wanted.unwrap_or_default();
+    if view.tasks_on(core.id).any(|task| slot_directories::is_used_by(task, id, &wanted)) {
+        return Err(format!("volume {name} is in use by a task on this node: stop it first"));
+    }
+    if !wanted.is_empty() {
+        return Ok(Scope::Slots(wanted));
+    }
+    // The requesting node may have expected an import beside this node's slots, for a loss that is now settled.
+    if is_home && lost.is_some_and(|node| has_slots(node) != Some(false)) {
+        return Err(format!(
+            "the import would replace the data of other slots in volume {name}: see `swarm status`, and choose a \
+             node without data of this volume with --node"
+        ));
+    }
+    let own: Vec<String> = slot_directories::on(&view, id, core.id).into_values().collect();
+    Ok(if has_vanished && !own.is_empty() { Scope::Vanished(own) } else { Scope::Volume })
+}
+
+/// Unpacks the archive, which blocks. Returns the restored slots, where `None` stands for all slots, and a warning
+/// about the slots that keep waiting.
+fn unpack(
+    store: &Volumes,
+    before: Unused,
+    name: &str,
+    input: PackedReader,
+    scope: Scope,
+    replace: bool,
+) -> Result<(Vec<Option<u32>>, String), swarm_volumes::Error> {
+    let (mut slots, mut warnings) = (vec![None], Vec::new());
+    match scope {
+        Scope::Volume if replace => store.replace(before, name, input)?,
+        Scope::Volume => store.import(before, name, input)?,
+        Scope::Vanished(entries) => store.import_complete(before, name, input, &entries)?,
+        Scope::Slots(wanted) => {
+            let entries: Vec<String> = wanted.values().cloned().collect();
+            let found = store.import_entries(before, name, input, &entries, replace)?;
+            slots.clear();
+            for (slot, entry) in wanted {
+                if found.contains(&entry) {
+                    slots.push(Some(slot));
+                } else {
+                    warnings.push(format!(
+                        "the data of slot {slot} are still lost: the archive has no directory ./{entry}/"
+                    ));
+                }
+            }
+        }
+    }
+    Ok((slots, warnings.join("\n")))
+}
+
 /// Tells the cluster that this node holds data for a volume. Continues even if the caller no longer waits. Returns
 /// `None` if the node stops first. In that case, the node reports the data after its next start.
-async fn announced(core: &Arc<Core>, id: ObjectId, lost: Option<NodeId>) -> Option<Existence> {
+async fn announced(core: &Arc<Core>, id: ObjectId, lost: Vec<Restored>) -> Option<Existence> {
     let (done, existence) = oneshot::channel();
     let (node, cancel) = (core.clone(), core.tasks.token());
     let announce = async move {
-        let Some(existence) = cancel.run_until_cancelled(volumes::announce(&node, id, lost)).await
+        let Some(existence) = cancel.run_until_cancelled(volumes::announce(&node, id, &lost)).await
         else {
             return;
         };

@@ -40,6 +40,17 @@ pub enum Error {
         /// The volume.
         name: String,
     },
+    /// The archive does not have the directories that it should restore.
+    #[error(
+        "the archive does not have the lost data of volume {name}, so nothing was imported: use an archive with \
+         the directory {missing}"
+    )]
+    WrongArchive {
+        /// The volume.
+        name: String,
+        /// The directories that the archive lacks, formatted for the message.
+        missing: String,
+    },
     /// A task started using the volume during an import.
     #[error(
         "a task on this node began to use volume {name} before the import was done: stop it, and import again"

@@ -298,7 +298,8 @@ impl Volumes {
         name: &str,
         archive: impl Read + Send,
     ) -> Result<(), Error> {
-        self.receive(before, name, archive, || self.check_empty(before.id, name))
+        let check = || self.check_empty(before.id, name);
+        self.receive(before, name, archive, check, |new| self.exchange(new, before.id))
     }
 
     /// Like [`Volumes::import`], but the archive replaces the volume's files once it is unpacked completely.
@@ -311,18 +312,78 @@ impl Volumes {
         name: &str,
         archive: impl Read + Send,
     ) -> Result<(), Error> {
-        self.receive(before, name, archive, || Ok(()))
+        self.receive(before, name, archive, || Ok(()), |new| self.exchange(new, before.id))
     }
 
-    /// Unpacks an archive, and makes it the volume's directory. `check` must succeed before and after the
-    /// unpacking.
-    fn receive(
+    /// Like [`Volumes::import`], but the archive must have all of `entries` as top-level directories.
+    ///
+    /// # Errors
+    /// The same as for [`Volumes::import`], and when the archive lacks one of the directories.
+    pub fn import_complete(
+        &self,
+        before: Unused,
+        name: &str,
+        archive: impl Read + Send,
+        entries: &[String],
+    ) -> Result<(), Error> {
+        let check = || self.check_empty(before.id, name);
+        self.receive(before, name, archive, check, |new| {
+            let (_found, missing) = find_directories(new, entries);
+            if !missing.is_empty() {
+                let missing = format!("./{}/", missing.join("/ and ./"));
+                return Err(Error::WrongArchive { name: name.to_owned(), missing });
+            }
+            self.exchange(new, before.id)
+        })
+    }
+
+    /// Adds those of `entries` that the archive has as top-level directories, and returns them. The volume's other
+    /// files stay untouched, so tasks may use them. A volume without a directory gets the whole archive.
+    ///
+    /// # Errors
+    /// When the archive has none of the directories, or when one of `entries` exists and `replace` is not set.
+    /// Otherwise the same as for [`Volumes::replace`], but a failing disk may leave some directories replaced.
+    pub fn import_entries(
+        &self,
+        before: Unused,
+        name: &str,
+        archive: impl Read + Send,
+        entries: &[String],
+        replace: bool,
+    ) -> Result<Vec<String>, Error> {
+        let top = self.own(before.id).join(DATA);
+        let check = || {
+            if !replace && entries.iter().any(|it| top.join(it).symlink_metadata().is_ok()) {
+                return Err(Error::HasData { name: name.to_owned() });
+            }
+            Ok(())
+        };
+        self.receive(before, name, archive, check, |new| {
+            let (found, missing) = find_directories(new, entries);
+            if found.is_empty() {
+                let missing = format!("./{}/", missing.join("/ or ./"));
+                return Err(Error::WrongArchive { name: name.to_owned(), missing });
+            }
+            match self.find(before.id) {
+                Some(_there) => {
+                    move_entries(new, &top, &found).map_err(Error::io("write", &top))?
+                }
+                None => self.exchange(new, before.id)?,
+            }
+            Ok(found)
+        })
+    }
+
+    /// Unpacks an archive into a temporary directory, from which `install` takes the files. `check` must succeed
+    /// before and after the unpacking.
+    fn receive<T>(
         &self,
         before: Unused,
         name: &str,
         archive: impl Read + Send,
         check: impl Fn() -> Result<(), Error>,
-    ) -> Result<(), Error> {
+        install: impl FnOnce(&Path) -> Result<T, Error>,
+    ) -> Result<T, Error> {
         let id = before.id;
         let checked = || {
             let given = self.naming();
@@ -336,7 +397,7 @@ impl Volumes {
         let new = self.begin(IMPORT, id, name)?;
         let imported = self.fill(&new, archive).and_then(|()| {
             let _naming = checked()?;
-            self.exchange(&new, id)
+            install(&new)
         });
         // This directory now has the former files or a part of the archive. Anything that cannot be removed now is
         // removed when the node next starts.
@@ -395,4 +456,25 @@ impl Volumes {
             Some(_file) => Err(Error::HasData { name: name.to_owned() }),
         }
     }
+}
+
+/// Splits `entries` into those that are directories of the archive unpacked in `new`, and the others. A link does
+/// not count as a directory.
+fn find_directories(new: &Path, entries: &[String]) -> (Vec<String>, Vec<String>) {
+    let is_directory =
+        |entry: &String| new.join(DATA).join(entry).symlink_metadata().is_ok_and(|it| it.is_dir());
+    entries.iter().cloned().partition(is_directory)
+}
+
+/// Moves `entries` of the archive unpacked in `new` to the directory `top`, durably. The entries that they replace
+/// are moved to `new`.
+fn move_entries(new: &Path, top: &Path, entries: &[String]) -> io::Result<()> {
+    for entry in entries {
+        match fs::rename(top.join(entry), new.join(format!("{GONE}{entry}"))) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            renamed => renamed?,
+        }
+        fs::rename(new.join(DATA).join(entry), top.join(entry))?;
+    }
+    File::open(top)?.sync_all()
 }

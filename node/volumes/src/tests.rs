@@ -381,3 +381,45 @@ fn only_a_whole_archive_replaces_the_files_of_a_volume() {
     volumes.set_aside(volumes.unused(A), "a", "new").unwrap();
     assert_eq!(fs::read(path.join("retained-new-1")).unwrap(), b"text");
 }
+
+#[test]
+fn only_the_wanted_directories_of_an_archive_are_added_to_a_volume() {
+    if !has_root() {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let volumes = Volumes::new(home.path());
+    let path = volumes.provide(A, "a").unwrap().path;
+    fs::create_dir(path.join("0")).unwrap();
+    fs::write(path.join("0/log"), "own").unwrap();
+    let wanted = ["1".to_owned(), "2".to_owned()];
+    let add = |archive: &[u8], replace: bool| {
+        volumes.import_entries(volumes.unused(A), "a", archive, &wanted, replace)
+    };
+    let wrong = archive(&[(EntryType::Regular, "0/log", "old"), (EntryType::Symlink, "1", "0")]);
+    let error = add(&wrong, true).unwrap_err().to_string();
+    assert!(error.ends_with("the directory ./1/ or ./2/"), "{error}");
+    let part = archive(&[(EntryType::Regular, "0/log", "old"), (EntryType::Regular, "2/log", "x")]);
+    assert_eq!(add(&part, false).unwrap(), ["2"]);
+    assert!(matches!(add(&part, false), Err(Error::HasData { .. })));
+    assert_eq!(add(&part, true).unwrap(), ["2"]);
+    assert_eq!(fs::read(path.join("0/log")).unwrap(), b"own");
+    assert_eq!(fs::read(path.join("2/log")).unwrap(), b"x");
+    assert_eq!(fs::read_dir(&path).unwrap().count(), 2);
+}
+
+#[test]
+fn a_vanished_volume_is_restored_only_with_all_of_its_directories() {
+    if !has_root() {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let volumes = Volumes::new(home.path());
+    let part = archive(&[(EntryType::Regular, "1/log", "x")]);
+    let wanted = ["1".to_owned(), "2".to_owned()];
+    let error = volumes.import_complete(volumes.unused(A), "a", &part[..], &wanted).unwrap_err();
+    assert!(error.to_string().ends_with("the directory ./2/"), "{error}");
+    assert_eq!(volumes.find(A), None);
+    volumes.import_complete(volumes.unused(A), "a", &part[..], &wanted[..1]).unwrap();
+    assert!(volumes.find(A).unwrap().path.join("1/log").exists());
+}
