@@ -289,8 +289,14 @@ pub(super) async fn remove(
     let applied = proposed.map_err(refused)?;
     let mut answer = write_response::of(&applied, id);
     answer.warnings.extend(warning);
+    let deletion = match view.volumes_on(id).next() {
+        Some(_volume) => format!("; {reference} deletes its volumes when it reconnects"),
+        None => String::new(),
+    };
     answer.warnings.extend(volumes.map(|volumes| {
-        format!("the cluster has lost the data of {volumes} on {reference}: their tasks {outcome}")
+        format!(
+            "the cluster has lost the data of {volumes} on {reference}: their tasks {outcome}{deletion}"
+        )
     }));
     answer.warnings.extend(images.map(|images| {
         format!("the cluster has lost {images}: load it again with `swarm image load`")
