@@ -80,24 +80,19 @@ pub(crate) fn of_task<'a>(view: &View, service: &'a Service, task: &'a Task) -> 
     losses.collect()
 }
 
-/// The folders of the slots of `service` that have no task on a node, wherever the folders are. Users may copy
-/// those to another node. With `slot`, only the folders of that slot.
-pub(crate) fn idle_folders<'a>(
-    view: &View,
-    service: &'a Service,
-    slot: Option<u32>,
-) -> Vec<Loss<'a>> {
+/// The numbers of the slots of `service` that have no task on a node, or that wait for lost data. Users may copy
+/// their folders to another node. With `slot`, only that slot.
+pub(crate) fn movable_slots(view: &View, service: &Service, slot: Option<u32>) -> BTreeSet<u32> {
     let replicas = slot_count(service);
     let placed = view.tasks_of(service.id).filter(|task| task.holds_node());
     let placed: BTreeSet<u32> = placed.map(|task| task.slot.number()).collect();
     let idle = slot.map_or(1..=replicas, |slot| slot..=slot).filter(|it| !placed.contains(it));
-    let of_slot = |number| {
-        folders(&service.spec, &service.template).map(move |it| it.store(&service.spec, number))
-    };
-    let recorded = idle.flat_map(of_slot).filter_map(|store| {
-        Some(Loss { data: store.id, name: store.name, node: store.node(view)? })
-    });
-    recorded.collect()
+    let waiting = view
+        .tasks_of(service.id)
+        .filter(|task| task.is_active() && !of_task(view, service, task).is_empty())
+        .filter_map(|task| task.slot.ordinal())
+        .filter(|number| slot.is_none_or(|slot| slot == *number));
+    idle.chain(waiting).collect()
 }
 
 /// The number of slots of `service` that are searched for folders, besides those that have tasks.

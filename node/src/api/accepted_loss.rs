@@ -14,7 +14,7 @@ use super::errors::ApiError;
 use super::request::{Params, Write};
 use super::state::Api;
 use super::types::{ErrorBody, Written};
-use super::{answer, resolve, write_response};
+use super::{answer, folder_move, resolve, write_response};
 use crate::lost_data;
 
 /// Gives up the lost data of a service, so that its tasks start empty. Data that still exist are never touched.
@@ -53,10 +53,10 @@ pub(super) async fn accept(
         );
         return Err(ApiError::conflict(message));
     }
-    if let Some(service) = service.filter(|_| heir.is_some()) {
-        let mut idle = lost_data::idle_folders(&view, service, slot);
-        idle.retain(|folder| !losses.contains(folder) && Some(folder.node) != heir);
-        losses.append(&mut idle);
+    if let Some((service, heir)) = service.zip(heir) {
+        let moved = folder_move::plan(&view, service, slot, heir).map_err(ApiError::conflict)?;
+        losses.retain(|loss| !moved.contains(loss));
+        losses.extend(moved);
     }
     let (mut written, mut warnings) = (None, Vec::new());
     for (number, loss) in (0..).zip(losses) {
@@ -67,7 +67,10 @@ pub(super) async fn accept(
         let request = RequestId::from_raw(write.request.raw().wrapping_add(number));
         let applied = api.try_propose(&write, request, op).await.map_err(|it| api.refused(it))?;
         written = Some(write_response::of(&applied, id));
-        warnings.push(format!("gave up the data of {} on node {}", loss.name, loss.node.short()));
+        let warning = format!("gave up the data of {} on node {}", loss.name, loss.node.short());
+        if !warnings.contains(&warning) {
+            warnings.push(warning);
+        }
     }
     let Some(written) = written else {
         let which = slot.map(|slot| format!("slot {slot} of ")).unwrap_or_default();

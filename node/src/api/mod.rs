@@ -24,6 +24,7 @@ mod exec;
 mod explain;
 mod files;
 mod filters;
+mod folder_move;
 mod forward;
 pub(crate) mod fuzz;
 mod guards;
