@@ -35,7 +35,9 @@ use super::request::{GUARD, Json, Params, Write};
 use super::state::Api;
 use super::types::{AppliedObject, ApplyAnswer, ApplyRequest, ErrorBody, ObjectChange};
 use super::updates::differences;
-use super::{admission, image_pins, new_subnets, node_ids, plan, services, warnings};
+use super::{
+    admission, existing_folders, image_pins, new_subnets, node_ids, plan, services, warnings,
+};
 use crate::api::backend::ProposeError;
 use crate::clock::RandomIds;
 
@@ -109,7 +111,11 @@ pub(super) async fn apply(
         let declared = complete.sealed(&api, &read.view, false).await?;
         let steps = declare(&read.view, &declared, &mut RandomIds)?;
         check_size(&api, &write, &steps, complete.new_secret_bytes(&read.view))?;
-        let ops = Vec::from_iter(op(&steps));
+        let mut ops = Vec::new();
+        if let Some(op) = op(&steps) {
+            ops = Box::pin(existing_folders::records(&api, &write.caller, &read.view, &op)).await;
+            ops.push(op);
+        }
         let mut forecast =
             read.found(plan::forecast_of(&api, &write.caller, &read.view, ops).await)?;
         let mut answer = describe(&read.view, &steps, read.view.revision, None)?;
@@ -166,6 +172,7 @@ async fn make(
             return describe(&view, &steps, view.revision, None);
         };
         admission::check(&*api.backend, &op).await?;
+        Box::pin(existing_folders::record(api, write, &view, &op)).await?;
         match api.try_propose(write, request, op.clone()).await {
             Ok(applied) => {
                 let version = Version::from(applied.revision);

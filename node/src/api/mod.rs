@@ -21,6 +21,7 @@ mod endpoints;
 mod errors;
 mod events;
 mod exec;
+mod existing_folders;
 mod explain;
 mod files;
 mod filters;

@@ -68,6 +68,12 @@ pub(crate) fn mark_created(path: &Path) {
     rustix::fs::setxattr(path, CREATED, b"1", XattrFlags::empty()).ok();
 }
 
+/// Whether `path` is a file, or a directory with entries, that other nodes do not share.
+pub(crate) fn has_local_content(path: &Path) -> bool {
+    let has_entries = || std::fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_some());
+    (path.is_file() || has_entries()) && holds(path, true)
+}
+
 /// Whether the file or folder at `path` holds its slot. A missing one does not, because it has no data.
 fn holds(path: &Path, is_declared: bool) -> bool {
     let is_created = || match rustix::fs::getxattr(path, CREATED, &mut [0u8; 8][..]) {

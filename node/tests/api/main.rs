@@ -7,6 +7,7 @@ mod apply;
 mod client;
 mod events;
 mod fake;
+mod folders;
 mod images;
 mod input;
 mod logs;

@@ -4,6 +4,7 @@
 mod access;
 pub(super) mod data;
 mod firewall;
+mod folders;
 mod name_clashes;
 mod obstacles;
 mod shell_words;
@@ -75,7 +76,7 @@ async fn of_service(
 ) -> Vec<String> {
     let spec = &*service.spec;
     let template = &spec.task_template;
-    let before = before.map(|it| &it.spec.task_template);
+    let (previous, before) = (before, before.map(|it| &it.spec.task_template));
     let mut warnings = obstacles::warnings(view, service);
     warnings.extend(name_clashes::warnings(view, service));
     warnings.extend(published::warnings(api, spec).await);
@@ -84,6 +85,11 @@ async fn of_service(
     if is_new {
         warnings.extend(access::warnings(view, before, template));
         warnings.extend(data::split_folders(view, spec));
+        if let Some(previous) = previous {
+            warnings.extend(folders::replaced(view, &previous.spec, spec));
+        }
+        let here = api.backend.node_id();
+        warnings.extend(folders::only_here(caller, view, here, previous, service).await);
     }
     // A standalone container has the image of its own node, stays on that node, and keeps its files.
     if template.standalone().is_some() {

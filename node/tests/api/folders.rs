@@ -1,0 +1,97 @@
+//! Bind mounts whose files exist on one node only.
+
+use std::path::Path;
+
+use serde_json::{Value, json};
+use swarm_model::anchor::stores;
+use swarm_model::id::NodeId;
+use swarm_model::slot::Slot;
+use swarm_node::api::Backend as _;
+
+use crate::Fixture;
+use crate::fake::node_id;
+use crate::services::spec;
+
+const ONLY_HERE: &str = "has content on this node";
+
+fn filled() -> tempfile::TempDir {
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("rows"), "1").unwrap();
+    dir
+}
+
+/// The service `db` with a mount that is relative in its Compose file.
+fn db(path: &Path, read_only: bool, replicas: u32) -> Value {
+    let source = json!({"Bind": {"Path": path, "ReadOnly": read_only, "Create": true}});
+    let program = json!({"Mounts": [{"Target": "/data", "Source": source}]});
+    let image = format!("db@sha256:{:064}", 0);
+    let mut db = spec("db", json!({"Replicated": {"Replicas": replicas}}));
+    db["TaskTemplate"]["Runtime"] = json!({"Container": {"Image": image, "Program": program}});
+    if !read_only {
+        db["Failover"] = json!({"Folders": ["/data"]});
+    }
+    db
+}
+
+/// Applies `service`, and returns the warnings.
+async fn deploy(it: &Fixture, query: &str, service: &Value) -> String {
+    let answer =
+        it.client.post(&format!("/v1/apply{query}"), &json!({"Services": [service]})).await;
+    assert_eq!(answer.status, 200, "{answer:?}");
+    answer.body["Warnings"].to_string()
+}
+
+fn home(it: &Fixture) -> Option<NodeId> {
+    let view = it.backend.view();
+    let db = view.services.get(&it.backend.service("db")).unwrap();
+    let store = stores(&db.spec, &db.template, Slot::Replica(1)).next();
+    store.and_then(|store| store.node(&view))
+}
+
+#[tokio::test]
+async fn new_slot_is_recorded_on_the_node_that_has_its_files() {
+    let (it, dir) = (Fixture::new(3), filled());
+    for query in ["?dry-run=true", ""] {
+        assert!(it.backend.view().volume_data.is_empty());
+        let said = deploy(&it, query, &db(dir.path(), false, 1)).await;
+        assert!(!said.contains(ONLY_HERE), "{said}");
+    }
+    assert_eq!(home(&it), Some(node_id(1)));
+}
+
+#[tokio::test]
+async fn content_of_this_node_gets_one_warning_if_a_task_may_start_elsewhere() {
+    let (full, empty) = (filled(), tempfile::tempdir().unwrap());
+    let file = full.path().join("rows");
+    let constrained = |rule: &str| {
+        let mut service = db(full.path(), false, 2);
+        service["TaskTemplate"]["Placement"] = json!({"Constraints": [rule]});
+        service
+    };
+    for (nodes, mut service, warns) in [
+        (3, db(&file, true, 1), true),
+        (3, db(full.path(), false, 2), true),
+        (3, db(empty.path(), false, 1), false),
+        (1, db(&file, true, 1), false),
+        (3, constrained("node.hostname==n1"), false),
+        (3, constrained("node.hostname==n2"), true),
+    ] {
+        let it = Fixture::new(nodes);
+        let said = deploy(&it, "", &service).await;
+        assert_eq!(said.contains(ONLY_HERE), warns, "{service}: {said}");
+        assert_eq!(home(&it), None);
+        service["TaskTemplate"]["Runtime"]["Container"]["Image"] =
+            format!("db@sha256:{:064}", 1).into();
+        assert!(!deploy(&it, "", &service).await.contains(ONLY_HERE));
+    }
+}
+
+#[tokio::test]
+async fn new_path_of_a_folder_with_data_gets_a_warning() {
+    let (it, old, new) = (Fixture::new(3), filled(), tempfile::tempdir().unwrap());
+    deploy(&it, "", &db(old.path(), false, 1)).await;
+    let said = deploy(&it, "", &db(new.path(), false, 1)).await;
+    let (old, new) = (old.path().display(), new.path().display());
+    let expect = format!("folder {old} on n1, which holds its data, and starts with {new}");
+    assert!(said.contains(&expect), "{said}");
+}
