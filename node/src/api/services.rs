@@ -11,6 +11,7 @@ use swarm_model::container::Network;
 use swarm_model::id::ServiceId;
 use swarm_model::normalization::check_hostname;
 use swarm_model::outcome::{Kind, Rejection};
+use swarm_model::port::Port;
 use swarm_model::service::{Service, ServiceSpec};
 use swarm_model::spec_error::SpecError;
 use swarm_model::view::View;
@@ -144,10 +145,24 @@ pub(super) fn declared(
     }
     let default = view.cluster.as_ref().map(|it| it.spec.default_network).unwrap_or_default();
     spec.task_template.choose_network(before.map(|it| &it.spec.task_template), default);
+    // In the network of the node, a target port that is no longer published would be open under its own number.
+    if before.is_some_and(|it| unpublishes(&it.spec.task_template.ports, &spec.task_template.ports))
+    {
+        spec.task_template.isolate();
+    }
     let spec = spec.declared().map_err(invalid)?;
     runs::check_zone(&spec).map_err(invalid)?;
     check_container(&spec).map_err(invalid)?;
     Ok(spec)
+}
+
+/// Whether `after` drops a port of `before` that was published under another number than its target.
+fn unpublishes(before: &[Port], after: &[Port]) -> bool {
+    let is_kept = |old: &Port| {
+        let is_same = |new: &Port| new.target == old.target || new.published == old.published;
+        after.iter().any(|new| new.protocol == old.protocol && is_same(new))
+    };
+    before.iter().any(|old| old.published != old.target && !is_kept(old))
 }
 
 /// Refuses a capability or kernel parameter if no node would accept its name. A typo is then reported

@@ -47,6 +47,26 @@ async fn a_service_stays_isolated_without_its_last_port_or_network() {
 }
 
 #[tokio::test]
+async fn removing_a_host_mode_port_does_not_open_its_target() {
+    let with = |ports: &[(u16, u16)]| {
+        let port = |it: &(u16, u16)| json!({"PublishedPort": it.0, "TargetPort": it.1});
+        let mut spec = web(&[], &[]);
+        spec["TaskTemplate"]["Ports"] = ports.iter().map(port).collect();
+        spec
+    };
+    for (next, isolates) in
+        [(with(&[]), true), (with(&[(8082, 80)]), true), (with(&[(8084, 80), (8083, 81)]), false)]
+    {
+        for (target, body) in [(UPDATE, next.clone()), ("/v1/apply", json!({"Services": [next]}))] {
+            let it = Fixture::new(1);
+            send(&it, CREATE, &with(&[(8082, 80), (8083, 81)])).await;
+            send(&it, target, &body).await;
+            assert_eq!(is_isolated(&it), isolates, "{target}: {body}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_service_that_loses_its_last_internal_network_says_so() {
     let it = Fixture::new(1);
     send(&it, "/v1/networks/create", &json!({"Name": "shop", "Internal": true})).await;
