@@ -4,6 +4,7 @@ use std::net::Ipv4Addr;
 
 use swarm_model::container;
 use swarm_model::id::ObjectId;
+use swarm_model::ingress;
 use swarm_model::name::Name;
 use swarm_model::runtime::NetworkReference;
 
@@ -32,7 +33,8 @@ pub(super) fn joined(
 ) -> Joined {
     let mode = service.text("network_mode", notes).filter(|mode| !mode.is_empty());
     match mode.as_deref() {
-        None | Some("bridge" | "default") => {}
+        None | Some("default") => {}
+        Some("bridge") => return Joined::Cluster(vec![ingress::reference()]),
         Some("host") => return Joined::Own(container::Network::Host),
         Some("none") => return Joined::Own(container::Network::None),
         Some(other) => {

@@ -203,6 +203,16 @@ fn each_key_becomes_its_field() {
 }
 
 #[test]
+fn network_mode_bridge_is_outside_the_networks_of_the_stack() {
+    let text = "services: {web: {image: 'web:1', network_mode: bridge, ports: ['80:80']}}";
+    let stack = stack_of(&[("c.yaml", text)], &[]);
+    let template = &stack.services[0].task_template;
+    assert_eq!(template.runtime.program().networks, [swarm_model::ingress::reference()]);
+    assert_eq!(template.ports.len(), 1);
+    assert!(stack.networks.is_empty());
+}
+
+#[test]
 fn deploy_has_the_fields_of_docker_swarm() {
     let keys = "deploy:
   replicas: 4
