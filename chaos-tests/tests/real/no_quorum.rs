@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use http::Method;
-use swarm_chaos::real::{Cluster, Stopwatch, Swarm, spec};
+use swarm_chaos::real::{Cluster, Stopwatch, Swarm, busybox, spec, wait_until};
 use swarm_node::api::types::Written;
 
-use crate::support::{SOON, fails, refused};
+use crate::docker::Docker;
+use crate::images::can_run;
+use crate::support::{SOON, fails, refused, skip};
 
 /// Maximum time for a write to fail without a quorum.
 const FAILS_WITHIN: Duration = Duration::from_secs(10);
@@ -62,5 +64,33 @@ async fn without_quorum_tasks_keep_running_reads_are_stale_and_writes_fail() -> 
     cluster.node(2).serving().await?;
     cluster.settled().await?;
     client.post::<Written>("/v1/configs/create", &spec::config("d", b"1")?).await?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_quorum_a_container_can_be_killed_or_paused() -> Result<()> {
+    if !can_run() || !Docker::exists() {
+        return skip("containers need root, docker, and /bin/busybox");
+    }
+    let mut cluster = Cluster::start(3, 0).await?;
+    let docker = Docker::of(&cluster.nodes()[0].dir, cluster.scratch()).await?;
+    let image = busybox(cluster.scratch(), "app", "exec busybox sleep 600")?;
+    docker.run(&format!("import {} app:1", image.display())).await?;
+    let start = "run --detach --network none --stop-timeout 0 --name";
+    docker.run(&format!("{start} once app:1 /bin/app")).await?;
+    docker.run(&format!("{start} always --restart always app:1 /bin/app")).await?;
+    cluster.node(1).kill()?;
+    cluster.node(2).kill()?;
+
+    docker.run("exec once busybox true").await?;
+    docker.run("kill once").await?;
+    wait_until("the container has exited", SOON, async || {
+        let shown = docker.run("inspect --format {{.State.Status}} once").await.ok()?;
+        shown.contains("exited").then_some(())
+    })
+    .await?;
+    ensure!(docker.run("kill always").await.is_err(), "the node would restart the container");
+    docker.run("pause always").await?;
+    docker.run("unpause always").await?;
     Ok(())
 }

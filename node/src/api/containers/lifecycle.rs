@@ -6,6 +6,7 @@ use axum::response::Response;
 use futures::stream;
 use http::StatusCode;
 use swarm_model::command::Op;
+use swarm_model::restart::RestartCondition;
 use swarm_model::runtime::Signal;
 use swarm_model::task_template::STOP_GRACE_MAX_MS;
 
@@ -95,7 +96,16 @@ pub(in crate::api) async fn stop(
     if is_active && target.found.of_service().is_some() {
         Box::pin(target.end_task(stop)).await?;
     } else if is_active {
-        Box::pin(target.halt(&write, stop)).await?;
+        let halted = Box::pin(target.halt(&write, stop)).await;
+        // Without a leader, the node stops the container by itself, unless the policy would start it again.
+        let can_end = target.found.running().is_some()
+            && target.found.service.restart_policy().condition == RestartCondition::None;
+        match halted {
+            Err(error) if can_end && error.status == StatusCode::SERVICE_UNAVAILABLE => {
+                Box::pin(target.end_task(stop)).await?;
+            }
+            other => other?,
+        }
     }
     changed(is_active)
 }
