@@ -30,6 +30,7 @@ pub(crate) use crate::api::backend::PATIENCE;
 use crate::api::backend::{Applied, ProposeError, ReadError};
 use crate::core::Core;
 use crate::disk::cleanup::is_cleanup;
+use crate::disk::full_without_leader;
 use crate::membership::sealing;
 
 /// Time limit for a linearizable read. After this time, the read falls back to the local replica.
@@ -121,16 +122,12 @@ pub(crate) async fn propose_if(
     }
 }
 
-/// The error to return once the time limit has passed. If the local disk is full, that is reported as the reason,
-/// because a voter without disk space can neither lead nor follow.
+/// The error to return once the time limit has passed. A full local disk is reported too, because a voter without
+/// disk space can neither lead nor follow.
 fn gave_up(core: &Core, waited: Duration, unsure: bool) -> ProposeError {
     match core.disk.check() {
         Ok(()) => ProposeError::NoQuorum { waited, may_apply: unsure },
-        Err(reason) if unsure => {
-            let reason = format!("{reason}; the change may still be applied later");
-            ProposeError::Unavailable { reason }
-        }
-        Err(reason) => ProposeError::Unavailable { reason },
+        Err(_full) => ProposeError::Unavailable { reason: full_without_leader(unsure) },
     }
 }
 

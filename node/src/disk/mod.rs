@@ -49,7 +49,7 @@ impl DiskGuard {
         }
         Err(format!(
             "the disk of this node is full ({} has {} KiB left, and changes need {} MiB): `swarm system df` \
-             shows what takes the space; commands that stop or remove something still work",
+             shows what takes the space; with a leader, commands that stop or remove something still work",
             self.dir.display(),
             free / 1024,
             RESERVE_BYTES >> 20
@@ -68,6 +68,19 @@ impl DiskGuard {
         *last = Some((Instant::now(), free));
         free
     }
+}
+
+/// The message for a change that no leader has answered while the disk is full. It names only commands that need
+/// no leader.
+pub(crate) fn full_without_leader(may_apply: bool) -> String {
+    let fate =
+        if may_apply { "the change may still be applied later" } else { "nothing was changed" };
+    format!(
+        "no quorum: this node reaches no leader, and even a removal needs one; {fate}; `swarm status` \
+         shows the voters. Also, the disk of this node is full, which can keep a manager from leading. \
+         Without a leader, `docker pause` halts a standalone container, `docker stop` ends one that has \
+         no --restart, and `swarm exec TASK rm FILE` and `swarm image prune` free space"
+    )
 }
 
 /// The space that this process's user may still use on the disk of `dir`; unlimited if the system does not report
@@ -156,6 +169,17 @@ mod tests {
         assert!(!is_unwritable(&config(io::ErrorKind::PermissionDenied.into())));
         assert!(takes_writes(&std::env::temp_dir()));
         assert!(!takes_writes(Path::new("/proc/self")));
+    }
+
+    #[test]
+    fn a_full_disk_without_a_leader_names_the_leader_as_the_cause() {
+        let said = full_without_leader(false);
+        assert!(said.starts_with("no quorum: this node reaches no leader"), "{said}");
+        for part in ["nothing was changed", "the disk of this node is full", "swarm image prune"] {
+            assert!(said.contains(part), "{said}");
+        }
+        assert!(!said.contains("still work"), "{said}");
+        assert!(full_without_leader(true).contains("may still be applied"));
     }
 
     #[tokio::test]
