@@ -24,6 +24,21 @@ pub(crate) fn on(view: &View, volume: ObjectId, node: NodeId) -> SlotDirectories
     slots.into_iter().flatten().map(named).collect()
 }
 
+/// The directories that an import to `node` restores: those of the removed node `lost`, or only that of `slot`.
+/// Empty if the import concerns the whole volume.
+pub(crate) fn to_import(
+    view: &View,
+    volume: ObjectId,
+    node: NodeId,
+    lost: Option<NodeId>,
+    slot: Option<u32>,
+) -> SlotDirectories {
+    let Some(holder) = lost.or(slot.map(|_| node)) else { return SlotDirectories::new() };
+    let mut all = on(view, volume, holder);
+    all.retain(|number, _| slot.is_none_or(|slot| slot == *number));
+    all
+}
+
 /// A slot's number minus the number of its directory; `None` if `volume` has no directory for each slot.
 fn offset(view: &View, volume: ObjectId) -> Option<u32> {
     let mut tops = Vec::new();

@@ -105,5 +105,11 @@ async fn lost_slot_is_restored_beside_a_running_one_and_only_from_its_own_archiv
     ok(&dir, &format!("volume import --replace www {lost}")).await?;
     says(&dir, &["exec", "db.1", "cat", "/data/log"], "start\nstart\n").await?;
     ensure!(ok(&dir, "exec db.2 cat /data/log").await?.trim() == "start");
+
+    // A second import of the slot replaces only the slot's directory.
+    ok(&dir, "service scale db=0").await?;
+    ok(&dir, &format!("volume import --replace --slot 1 www {lost}")).await?;
+    ok(&dir, "service scale db=2").await?;
+    says(&dir, &["exec", "db.2", "cat", "/data/log"], "start\nstart\n").await?;
     Ok(())
 }

@@ -115,7 +115,7 @@ fn import(
             "upgrade {old} first: it runs version {version}, which cannot replace the data of a volume"
         )));
     }
-    Ok(VolumeOperation::Restore { replace: asked.replace, lost })
+    Ok(VolumeOperation::Restore { replace: asked.replace, lost, slot: asked.slot })
 }
 
 /// The removed node whose data an import to `node` restores; `None` if the import restores no lost data.
@@ -196,7 +196,7 @@ fn node_of(
         let node = given.unwrap_or(this);
         // This check comes first, because stopping tasks does not make an unsuitable node suitable.
         let lost = predecessor(view, volume, node, asked.slot)?;
-        let wanted = lost.map(|it| slot_directories::on(view, volume.id, it)).unwrap_or_default();
+        let wanted = slot_directories::to_import(view, volume.id, node, lost, asked.slot);
         // If the user names no node, check the tasks on all nodes, because the user then expects all of the
         // volume's tasks to see the imported data. The directories of lost slots concern only one node.
         let given = if wanted.is_empty() { given } else { Some(node) };

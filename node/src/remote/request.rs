@@ -124,6 +124,8 @@ pub enum VolumeOperation {
         replace: bool,
         /// The removed node whose slots get the files.
         lost: Option<NodeId>,
+        /// The only slot to restore, if the volume has a directory for each slot.
+        slot: Option<u32>,
     },
     /// Takes its directory from a slot, but keeps the files in the volume under another name.
     SetAside {

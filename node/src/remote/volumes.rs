@@ -38,9 +38,11 @@ pub(super) async fn serve(core: Arc<Core>, silence: Duration, hello: Bytes, stre
     let work = async {
         let done = match ask.transfer {
             VolumeOperation::Export => export(&core, ask, &mut sender).await,
-            VolumeOperation::Import => import(&core, ask, receiver, silence, false, None).await,
-            VolumeOperation::Restore { replace, lost } => {
-                import(&core, ask, receiver, silence, replace, lost).await
+            VolumeOperation::Import => {
+                import(&core, ask, receiver, silence, false, None, None).await
+            }
+            VolumeOperation::Restore { replace, lost, slot } => {
+                import(&core, ask, receiver, silence, replace, lost, slot).await
             }
             VolumeOperation::SetAside { slot } => {
                 let renamed = volumes::delete_unused(&core, ask.volume, ask.name, Some(slot), true);
@@ -111,6 +113,7 @@ async fn import(
     silence: Duration,
     replace: bool,
     lost: Option<NodeId>,
+    slot: Option<u32>,
 ) -> Result<String, String> {
     let (parts, arriving) = mpsc::channel(PARTS);
     let (store, VolumeAsk { volume: id, name, .. }) = (core.volumes.clone(), ask);
@@ -118,7 +121,7 @@ async fn import(
     // The requesting node has checked that the volume is unused, but a task may have started since.
     let read = propose::read_barrier(core).await;
     read.map_err(|error| format!("volume {name} cannot be imported now: {error}"))?;
-    let scope = scope(core, id, &name, lost).await?;
+    let scope = scope(core, id, &name, lost, slot).await?;
     let input = PackedReader { parts: arriving, part: Bytes::new(), is_over: false };
     let called = name.clone();
     let unpacking =
@@ -160,7 +163,7 @@ enum Scope {
     /// The volume's vanished directory. All slots of this node start once it is back, so the archive must have all
     /// of these directories.
     Vanished(Vec<String>),
-    /// The directories of a removed node's slots. A slot keeps waiting if the archive lacks its directory.
+    /// The directories of single slots. A slot keeps waiting if the archive lacks its directory.
     Slots(SlotDirectories),
 }
 
@@ -171,6 +174,7 @@ async fn scope(
     id: ObjectId,
     name: &str,
     lost: Option<NodeId>,
+    slot: Option<u32>,
 ) -> Result<Scope, String> {
     let store = core.volumes.clone();
     let is_missing = core.work.run(move || store.find(id).is_none()).await;
@@ -180,8 +184,8 @@ async fn scope(
     };
     let is_home = has_slots(core.id) == Some(true);
     let has_vanished = is_home && is_missing;
-    let wanted = lost.filter(|_| !has_vanished).map(|node| slot_directories::on(&view, id, node));
-    let wanted = wanted.unwrap_or_default();
+    let mut wanted = slot_directories::to_import(&view, id, core.id, lost, slot);
+    wanted.retain(|_, _| !has_vanished);
     if view.tasks_on(core.id).any(|task| slot_directories::is_used_by(task, id, &wanted)) {
         return Err(format!("volume {name} is in use by a task on this node: stop it first"));
     }
@@ -309,7 +313,11 @@ pub(crate) mod fuzz {
             VolumeOperation::Export,
             VolumeOperation::Import,
             VolumeOperation::Delete { slot: Some(2) },
-            VolumeOperation::Restore { replace: true, lost: Some(NodeId::from_raw(5)) },
+            VolumeOperation::Restore {
+                replace: true,
+                lost: Some(NodeId::from_raw(5)),
+                slot: Some(1),
+            },
             VolumeOperation::SetAside { slot: 2 },
         ];
         all.into_iter().map(|transfer| frame::encode(&ask(transfer)).to_vec()).collect()

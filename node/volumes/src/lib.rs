@@ -3,6 +3,7 @@
 //!
 //! Other crates decide which tasks use a volume, and when it is removed. Calls block on the disk.
 
+mod entries;
 mod error;
 mod pack;
 mod store;

@@ -19,6 +19,7 @@ use swarm_file::RESERVE_BYTES;
 use swarm_images::files;
 use swarm_model::id::ObjectId;
 
+use crate::entries::{find_directories, move_entries, remove_other_slots};
 use crate::error::Error;
 use crate::pack::{SkippedFiles, pack};
 
@@ -328,7 +329,7 @@ impl Volumes {
     ) -> Result<(), Error> {
         let check = || self.check_empty(before.id, name);
         self.receive(before, name, archive, check, |new| {
-            let (_found, missing) = find_directories(new, entries);
+            let (_found, missing) = find_directories(&new.join(DATA), entries);
             if !missing.is_empty() {
                 let missing = format!("./{}/", missing.join("/ and ./"));
                 return Err(Error::WrongArchive { name: name.to_owned(), missing });
@@ -338,7 +339,7 @@ impl Volumes {
     }
 
     /// Adds those of `entries` that the archive has as top-level directories, and returns them. The volume's other
-    /// files stay untouched, so tasks may use them. A volume without a directory gets the whole archive.
+    /// files stay untouched, so tasks may use them. A new volume also gets the files outside of slots.
     ///
     /// # Errors
     /// When the archive has none of the directories, or when one of `entries` exists and `replace` is not set.
@@ -359,16 +360,19 @@ impl Volumes {
             Ok(())
         };
         self.receive(before, name, archive, check, |new| {
-            let (found, missing) = find_directories(new, entries);
+            let (found, missing) = find_directories(&new.join(DATA), entries);
             if found.is_empty() {
                 let missing = format!("./{}/", missing.join("/ or ./"));
                 return Err(Error::WrongArchive { name: name.to_owned(), missing });
             }
             match self.find(before.id) {
                 Some(_there) => {
-                    move_entries(new, &top, &found).map_err(Error::io("write", &top))?
+                    move_entries(&new.join(DATA), &top, &found).map_err(Error::io("write", &top))?
                 }
-                None => self.exchange(new, before.id)?,
+                None => {
+                    remove_other_slots(&new.join(DATA), &found).map_err(Error::io("write", new))?;
+                    self.exchange(new, before.id)?;
+                }
             }
             Ok(found)
         })
@@ -456,25 +460,4 @@ impl Volumes {
             Some(_file) => Err(Error::HasData { name: name.to_owned() }),
         }
     }
-}
-
-/// Splits `entries` into those that are directories of the archive unpacked in `new`, and the others. A link does
-/// not count as a directory.
-fn find_directories(new: &Path, entries: &[String]) -> (Vec<String>, Vec<String>) {
-    let is_directory =
-        |entry: &String| new.join(DATA).join(entry).symlink_metadata().is_ok_and(|it| it.is_dir());
-    entries.iter().cloned().partition(is_directory)
-}
-
-/// Moves `entries` of the archive unpacked in `new` to the directory `top`, durably. The entries that they replace
-/// are moved to `new`.
-fn move_entries(new: &Path, top: &Path, entries: &[String]) -> io::Result<()> {
-    for entry in entries {
-        match fs::rename(top.join(entry), new.join(format!("{GONE}{entry}"))) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            renamed => renamed?,
-        }
-        fs::rename(new.join(DATA).join(entry), top.join(entry))?;
-    }
-    File::open(top)?.sync_all()
 }

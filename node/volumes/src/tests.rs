@@ -406,6 +406,13 @@ fn only_the_wanted_directories_of_an_archive_are_added_to_a_volume() {
     assert_eq!(fs::read(path.join("0/log")).unwrap(), b"own");
     assert_eq!(fs::read(path.join("2/log")).unwrap(), b"x");
     assert_eq!(fs::read_dir(&path).unwrap().count(), 2);
+
+    // A node without the volume does not get the directories of other slots.
+    let elsewhere = tempfile::tempdir().unwrap();
+    let volumes = Volumes::new(elsewhere.path());
+    volumes.import_entries(volumes.unused(A), "a", &part[..], &wanted, false).unwrap();
+    let path = volumes.find(A).unwrap().path;
+    assert!(path.join("2/log").exists() && !path.join("0").exists());
 }
 
 #[test]
