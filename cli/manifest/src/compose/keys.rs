@@ -114,7 +114,12 @@ pub(super) const SERVICE: &[Key] = &[
     ("mem_swappiness", Without(LIMITS_ARE)),
     ("memswap_limit", Without(LIMITS_ARE)),
     ("models", Refused("there is no model runner: run the model as a service")),
-    ("network_mode", Differs("`service:…` and `container:…` are refused")),
+    (
+        "network_mode",
+        Differs(
+            "`bridge` isolates the service, so `links` do not work. `service:…` and `container:…` are refused",
+        ),
+    ),
     ("networks", Same),
     ("oom_kill_disable", Without(LIMITS_ARE)),
     ("oom_score_adj", Without(LIMITS_ARE)),

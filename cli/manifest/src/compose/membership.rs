@@ -34,7 +34,13 @@ pub(super) fn joined(
     let mode = service.text("network_mode", notes).filter(|mode| !mode.is_empty());
     match mode.as_deref() {
         None | Some("default") => {}
-        Some("bridge") => return Joined::Cluster(vec![ingress::reference()]),
+        Some("bridge") => {
+            if !links.is_empty() || service.item("links").is_some() {
+                let reason = "network_mode: bridge isolates the service, so its links have no effect: use `networks`";
+                notes.warn(service.place_of("network_mode"), reason);
+            }
+            return Joined::Cluster(vec![ingress::reference()]);
+        }
         Some("host") => return Joined::Own(container::Network::Host),
         Some("none") => return Joined::Own(container::Network::None),
         Some(other) => {

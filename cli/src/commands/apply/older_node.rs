@@ -4,7 +4,9 @@
 
 use serde_json::Value;
 use swarm_model::failover::FailoverSpec;
+use swarm_model::ingress::INGRESS;
 use swarm_model::labels::KUBE_OBJECT_LABEL;
+use swarm_model::task_template::TaskTemplate;
 use swarm_node::api::types::ApplyRequest;
 
 use crate::client::{Client, Query};
@@ -33,11 +35,24 @@ pub(super) async fn post(
     if older == *request {
         return Err(refusal);
     }
+    if let Some(spec) = older.services.iter().find(|it| needs_isolation(&it.task_template)) {
+        return Err(Failure::failed(format!(
+            "the node runs an older version, which would open all ports of service {}; nothing was changed: \
+             upgrade the node, or give the service a network",
+            spec.name
+        )));
+    }
     let mut answer: Value = client.post("/v1/apply", query, &older).await?;
     if let Some(warnings) = answer.get_mut("Warnings").and_then(Value::as_array_mut) {
         warnings.push(WARNING.into());
     }
     Ok(answer)
+}
+
+/// Whether a template asks for isolation without a network. An older node grants it only for a port on all nodes.
+fn needs_isolation(template: &TaskTemplate) -> bool {
+    matches!(&template.runtime.program().networks[..], [only] if only.name == INGRESS)
+        && !template.ports.iter().any(|port| port.is_ingress())
 }
 
 /// `request` without the derived fields. A delay that a user has asked for stays, so that the node refuses it.
@@ -59,10 +74,23 @@ mod tests {
     use serde_json::json;
     use swarm_model::port::{Port, Protocol, PublishMode};
     use swarm_model::service::{ServiceMode, ServiceSpec};
-    use swarm_model::task_template::TaskTemplate;
 
     use super::*;
     use crate::commands::fake_node::FakeNode;
+
+    #[tokio::test]
+    async fn an_older_node_gets_no_service_that_it_would_not_isolate() {
+        let name = "web".parse().expect("a name");
+        let mut spec = ServiceSpec::new(name, ServiceMode::Global {}, TaskTemplate::default());
+        spec.task_template.runtime.program_mut().networks.push(swarm_model::ingress::reference());
+        spec.failover.folders = Some(Vec::new());
+        let request = ApplyRequest { services: vec![spec], ..ApplyRequest::default() };
+        let node = FakeNode::new(
+            |_request| json!({"Code": "invalid", "Message": "there is no field Failover"}),
+        );
+        let refusal = post(&node.client(), &[], &request).await.expect_err("is refused");
+        assert!(refusal.message.contains("all ports of service web"), "{}", refusal.message);
+    }
 
     #[tokio::test]
     async fn a_node_that_refuses_the_derived_fields_gets_the_request_without_them() {
