@@ -295,8 +295,8 @@ impl<'a> Placer<'a> {
         let mut task = seed.into_task(need, placed.as_ref(), now, ids);
         let view = self.scheduler.facts().view;
         let is_staged = need.old.is_some_and(|old| stages(view, need.service, old, placed.is_ok()));
-        let follows = |node| volume_affinity::follows_removed_writer(view, need.service, node);
-        if is_staged || task.node.is_some_and(follows) {
+        let writers = volume_affinity::removed_writers(view, need.service);
+        if is_staged || writers.iter().any(|it| task.node.is_none_or(|node| node == *it)) {
             task.desired = DesiredState::Ready;
         }
         if let Some(until) = task.not_before {

@@ -17,7 +17,6 @@ use swarm_model::view::View;
 use crate::anchoring;
 use crate::dependencies;
 use crate::draft::Draft;
-use crate::enforcer::is_staged;
 use crate::lifecycle;
 use crate::restart;
 use crate::round_context::{Gate, Gates, Host, RoundContext};
@@ -53,12 +52,12 @@ impl<'a> RoundInput<'a> {
             let affected = view.services.values().filter(|it| is_global(it) || it.is_rolling());
             ids.extend(affected.map(|service| service.id));
         }
-        // A staged task may wait for the end of a removed service's task on its node.
+        // A prepared task may wait for the end of a removed service's task on its node.
         let removed = ids.iter().filter(|id| view.services.get(*id).is_some_and(|it| it.removing));
         let nodes = removed.flat_map(|id| view.tasks_of(*id)).filter_map(|task| task.node);
         let nodes: BTreeSet<_> = nodes.collect();
-        let staged = nodes.into_iter().flat_map(|it| view.tasks_on(it)).filter(|it| is_staged(it));
-        ids.extend(staged.map(|task| task.service));
+        let there = nodes.into_iter().flat_map(|it| view.tasks_on(it));
+        ids.extend(there.filter(|it| it.desired == DesiredState::Ready).map(|task| task.service));
         // Always reconsider rejected tasks. Any change may add a node, or make room on a node, that has not yet
         // rejected the task's version of the service.
         let rejected = view.rejected.iter().filter_map(|task| view.tasks.get(task));

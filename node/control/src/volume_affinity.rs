@@ -150,17 +150,19 @@ fn is_removed(view: &View, task: &Task) -> bool {
     view.services.get(&task.service).is_none_or(|service| service.removing)
 }
 
-/// Whether a task of a removed service may still write to a folder of `service` on `node`, as after a rename. The
+/// The nodes on which a task of a removed service may still write to a folder of `service`, as after a rename. A
 /// new task takes its node at once and waits there, because only the removed service leads to that node.
-pub(crate) fn follows_removed_writer(view: &View, service: &Service, node: NodeId) -> bool {
-    let own = || folders(&service.spec, &service.template).filter(|it| it.is_declared);
-    let writes = |task: &Task| {
-        let Some(other) = view.services.get(&task.service).filter(|it| it.removing) else {
-            return false;
-        };
-        folders(&other.spec, &task.template).any(|it| own().any(|own| own.path == it.path))
-    };
-    own().next().is_some() && view.tasks_on(node).any(|task| task.holds_node() && writes(task))
+pub(crate) fn removed_writers(view: &View, service: &Service) -> Vec<NodeId> {
+    let mut nodes = Vec::new();
+    for own in folders(&service.spec, &service.template).filter(|it| it.is_declared) {
+        for other in view.services.values().filter(|it| it.removing) {
+            let writes =
+                |task: &Task| folders(&other.spec, &task.template).any(|it| it.path == own.path);
+            let writers = view.tasks_of(other.id).filter(|task| task.holds_node() && writes(task));
+            nodes.extend(writers.filter_map(|task| task.node));
+        }
+    }
+    nodes
 }
 
 /// Why a new task in `slot` must wait for a removed service of the same name: the slot has an identity or data,

@@ -15,7 +15,7 @@ use super::placement_request::Old;
 use super::slot::{SlotPlan, is_stopping};
 use crate::enforcer::{Stance, is_staged};
 use crate::round_context::{Host, RoundContext};
-use crate::volume_affinity::follows_removed_writer;
+use crate::volume_affinity::removed_writers;
 
 /// The next step for a placed task in the desired state Ready.
 #[derive(Debug, Clone, Copy)]
@@ -82,7 +82,8 @@ pub(super) fn next<'a>(
             || task.holds_node() && matches!(facts.host(task.node), Host::Alive(_))
     };
     let is_blocked = tasks.iter().any(|task| task.id != keep.id && excludes(task) && may_run(task));
-    let follows = keep.node.is_some_and(|node| follows_removed_writer(facts.view, service, node));
+    let follows =
+        keep.node.is_some_and(|node| removed_writers(facts.view, service).contains(&node));
     if is_blocked || follows || plan.waits_for_others { Handover::Wait } else { Handover::Start }
 }
 

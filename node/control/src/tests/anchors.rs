@@ -432,6 +432,10 @@ fn renamed_service_starts_on_the_folder_once_the_removed_one_has_ended() {
     let node = the_task(&cluster, old).1;
     cluster.apply(Op::RemoveService { id: old }).expect("the service exists");
     let new = cluster.create(folder_user("renamed"));
+    // The new task is created without a node.
+    cluster.reach(node, Down);
+    cluster.round();
+    cluster.reach(node, Ready);
     for _ in 0..3 {
         cluster.round();
         cluster.agents_where(&|task| task.is_active());
