@@ -12,6 +12,7 @@ use swarm_model::anchor::{folders, stores};
 use swarm_model::cluster::WorkerChanges;
 use swarm_model::command::{Command, Op};
 use swarm_model::edit::Edit;
+use swarm_model::encoding::Format;
 use swarm_model::id::{RequestId, ServiceId};
 use swarm_model::meta::{Revision, Term};
 use swarm_model::node::{Node, Role};
@@ -49,7 +50,9 @@ pub(super) async fn records(api: &Api, caller: &Actor, view: &View, op: &Op) -> 
     let Some(node) = view.nodes.get(&api.backend.node_id()) else { return Vec::new() };
     let workers = view.cluster.as_ref().map(|cluster| cluster.spec.worker_changes);
     let may_change = node.spec.role == Role::Manager || workers == Some(WorkerChanges::Allow);
-    if view.nodes.len() < 2 || !may_change {
+    // An older leader ignores the record, which would then name the wrong node.
+    let is_older = |node: &Node| Format::of_program(&node.description.version) < Format::Eighth;
+    if view.nodes.len() < 2 || !may_change || view.nodes.values().any(|it| is_older(it)) {
         return Vec::new();
     }
     let created = created(op);
@@ -121,6 +124,9 @@ fn may_start_on(view: &View, service: &Service, node: &Node) -> bool {
             let mut stores = stores(&user.spec, &user.template, Slot::Replica(1));
             user.template.placement.constraints.iter().all(|rule| rule.allows(node))
                 && taints::admits(user, node)
+                && view
+                    .tasks_in(user.id, Slot::Replica(1))
+                    .all(|it| !it.holds_node() || it.node == Some(node.id))
                 && stores.all(|store| store.node(view).is_none_or(|home| home == node.id))
         })
 }

@@ -94,8 +94,8 @@ fn check_volumes(view: &View, service: &Service, number: u32, heir: NodeId) -> R
         return Ok(());
     };
     Err(format!(
-        "--node is for folders, but service {} also has {} on another node: first move the volume with \
-         `swarm volume export` and `swarm volume import --node`",
+        "--node is for folders, but service {} also has {} on another node: first export the volume, \
+         remove the service and the volume, import it with `swarm volume import --node`, and deploy again",
         service.spec.name, store.name
     ))
 }

@@ -115,7 +115,11 @@ fn room(dir: &Path, free: u64) -> Finding {
     let found = format!("{} MiB free in {}", free >> 20, dir.display());
     if free < RESERVE_BYTES {
         let found = format!("{found}: changes are refused below {} MiB", RESERVE_BYTES >> 20);
-        return Finding::bad(CHECK, found, "free space there");
+        return Finding::bad(
+            CHECK,
+            found,
+            "free space there: `swarm system df` shows what takes it",
+        );
     }
     if free < ROOMY_BYTES {
         return Finding::warn(CHECK, found, "leave 1 GiB for the log, snapshots and tasks' output");

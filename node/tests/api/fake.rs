@@ -188,6 +188,16 @@ impl Fake {
         *self.lost_leader.lock().unwrap() = Some(leader);
     }
 
+    /// Makes all nodes report this version of the program.
+    pub(crate) fn upgrade(&self, version: &str) {
+        for node in self.view().nodes.values() {
+            let description =
+                NodeDescription { version: version.to_owned(), ..node.description.clone() };
+            let (incarnation, addr) = (node.status.incarnation, node.status.addr.clone());
+            self.must(Op::DescribeNode { id: node.id, incarnation, description, addr });
+        }
+    }
+
     /// Gives a node another host name.
     pub(crate) fn rename(&self, id: NodeId, hostname: &str) {
         let node = self.view().nodes.get(&id).unwrap().clone();

@@ -51,6 +51,11 @@ fn home(it: &Fixture) -> Option<NodeId> {
 #[tokio::test]
 async fn new_slot_is_recorded_on_the_node_that_has_its_files() {
     let (it, dir) = (Fixture::new(3), filled());
+    // An older leader would ignore the record.
+    it.backend.upgrade("0.6.0");
+    let said = deploy(&it, "?dry-run=true", &db(dir.path(), false, 1)).await;
+    assert!(said.contains(ONLY_HERE), "{said}");
+    it.backend.upgrade(env!("CARGO_PKG_VERSION"));
     for query in ["?dry-run=true", ""] {
         assert!(it.backend.view().volume_data.is_empty());
         let said = deploy(&it, query, &db(dir.path(), false, 1)).await;
@@ -89,6 +94,7 @@ async fn content_of_this_node_gets_one_warning_if_a_task_may_start_elsewhere() {
 #[tokio::test]
 async fn new_path_of_a_folder_with_data_gets_a_warning() {
     let (it, old, new) = (Fixture::new(3), filled(), tempfile::tempdir().unwrap());
+    it.backend.upgrade(env!("CARGO_PKG_VERSION"));
     deploy(&it, "", &db(old.path(), false, 1)).await;
     let said = deploy(&it, "", &db(new.path(), false, 1)).await;
     let (old, new) = (old.path().display(), new.path().display());

@@ -36,7 +36,7 @@ pub(super) fn joined(
         None | Some("default") => {}
         Some("bridge") => {
             if !links.is_empty() || service.item("links").is_some() {
-                let reason = "network_mode: bridge isolates the service, so its links have no effect: use `networks`";
+                let reason = "network_mode: bridge isolates the service, so links have no effect";
                 notes.warn(service.place_of("network_mode"), reason);
             }
             return Joined::Cluster(vec![ingress::reference()]);
