@@ -408,23 +408,8 @@ impl World {
                 plan.changes.iter().any(orphaned) || waited_for_the_update(&view, &plan, *task)
             }
             change if follows_the_end_of_the_update(&view, &plan, change) => true,
-            // The first plan gave the last permit to a task that it created.
-            Change::Explain { reason, .. } if reason.starts_with("waits for its turn") => {
-                of(change).is_some_and(|service| waits(&plan.changes, service) > 0)
-            }
-            // A staged task has got room of its own. It uses the room when it or its predecessor next changes.
-            Change::SetDesired { task, desired: DesiredState::Running, .. }
-                if is_staged(&view.tasks[task])
-                    && view.services[&view.tasks[task].service].update_order().is_none()
-                    && before.tasks.get(task).is_some_and(|it| it.node.is_some())
-                    && plan.changes.iter().all(|it| of(it) != of(change)) =>
-            {
-                true
-            }
-            // A rollback does not wait for a task that the first plan could not place.
-            Change::Update { service, step: UpdateStep::Complete { reason }, .. } => {
-                reason.contains("wait for a suitable node") && waits(&plan.changes, *service) > 0
-            }
+            change if follows_a_waiting_task(&view, &plan, change) => true,
+            change if uses_freed_room(&before, &view, &plan, change) => true,
             change if leaves_for_a_port(&view, &plan, change) => true,
             change if leaves_at_last(&view, &plan, change) => true,
             change if has_anothers_permit(&view, &plan, change) => true,
@@ -608,6 +593,34 @@ fn follows_the_end_of_the_update(view: &View, plan: &Plan, change: &Change) -> b
     view.tasks_in(task.service, task.slot).any(|it| starts(it))
         && !view.services[&task.service].is_rolling()
         && plan.changes.iter().any(is_stepped)
+}
+
+/// Whether `change` results from a task that `plan` created without a node. That task has the update's last
+/// permit, or it is the last task of a rollback, which does not wait for it.
+fn follows_a_waiting_task(view: &View, plan: &Plan, change: &Change) -> bool {
+    let is_result = match change {
+        Change::Explain { reason, .. } => reason.starts_with("waits for its turn"),
+        Change::Update { step: UpdateStep::Complete { reason }, .. } => {
+            reason.contains("wait for a suitable node")
+        }
+        _other => false,
+    };
+    let service = service_of(view, change);
+    let waits = |it: &Change| matches!(it, Change::CreateTask(new) if new.node.is_none() && Some(new.service) == service);
+    is_result && plan.changes.iter().any(waits)
+}
+
+/// Whether `change` starts a staged task that has got room of its own through another service. Without the change,
+/// the task uses the room when it or its predecessor next changes.
+fn uses_freed_room(before: &View, view: &View, plan: &Plan, change: &Change) -> bool {
+    let Change::SetDesired { task, desired: DesiredState::Running, .. } = change else {
+        return false;
+    };
+    let Some(task) = before.tasks.get(task) else { return false };
+    is_staged(task)
+        && task.node.is_some()
+        && view.services[&task.service].update_order().is_none()
+        && plan.changes.iter().all(|it| service_of(view, it) != Some(task.service))
 }
 
 /// Whether `task` was still waiting for a node when the plan paused its update. A paused update starts nothing, so
