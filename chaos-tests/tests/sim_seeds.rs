@@ -68,3 +68,12 @@ fn one_seed_gives_the_same_trace_in_every_environment() {
     let (held, text) = fuzz(&["--from", "1000", "--seeds", "2", "--twice"]);
     assert!(held, "{text}");
 }
+
+/// In this seed, a task with a volume crashes beside a daemon that has started without a leader, and whose replica
+/// lacks the record of the volume.
+#[test]
+fn restart_in_place_does_not_wait_for_a_lagging_replica() {
+    let (held, text) = fuzz(&["--seed", "900000309"]);
+    assert!(held, "{text}");
+    assert!(counted(&text, "check: restarts without a leader") > 0, "{text}");
+}

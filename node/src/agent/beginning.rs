@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use swarm_model::task::Restarts;
 use swarm_runtime::{Exit, Started};
 
 /// The state from which the actor starts.
@@ -21,8 +22,25 @@ pub(super) enum Beginning {
     /// The task died when the machine went down. The task is started again under the same id, because there may be
     /// no leader to replace it.
     Rebooted,
-    /// The program has ended, and is restarted in its task after this delay.
-    Restart(Duration),
+    /// A run has ended, and the program is restarted in its task.
+    Restart {
+        delay: Duration,
+        /// Whether the program ran. Otherwise the node has refused to start it.
+        has_run: bool,
+    },
     /// Another program took a port of the task, so the task starts again with another port.
     Moved,
+}
+
+impl Beginning {
+    /// The restart that `restarts` announces, after `delay`.
+    pub(super) fn restart(restarts: &Restarts, delay: Duration) -> Self {
+        Self::Restart { delay, has_run: restarts.last_exit.is_some() }
+    }
+
+    /// Whether the task has run on this node before. The cluster then has the records of its data, and the start
+    /// must not wait for them: without a leader, the replica of a restarted daemon may never get them.
+    pub(super) fn has_run(&self) -> bool {
+        matches!(self, Self::Rebooted | Self::Restart { has_run: true, .. })
+    }
 }

@@ -249,12 +249,12 @@ impl Agent {
         if let (Beginning::Ended(exit), Some(restarts)) = (&beginning, record.restarts)
             && exit.at == restarts.ended_at
         {
-            beginning = Beginning::Restart(restart::rest_of_delay(&restarts, now));
+            beginning = Beginning::restart(&restarts, restart::rest_of_delay(&restarts, now));
         }
         // A task that has run may have no run directory: a wait or a power cut can leave none.
         let recorded = self.options.views.borrow().tasks.get(&task).map(|it| it.status.state);
         let has_run = record.restarts.is_some() || recorded == Some(ObservedState::Running);
-        if matches!(beginning, Beginning::Rebooted | Beginning::Restart(_))
+        if matches!(beginning, Beginning::Rebooted | Beginning::Restart { .. })
             || has_run && matches!(beginning, Beginning::Fresh)
         {
             let status = TaskStatus::new(ObservedState::Preparing, now, "starting again");
@@ -375,7 +375,7 @@ impl Agent {
                         task_id = %task, service, %slot, error = end.error, restarts = restarts.count, ?delay,
                         "the task has ended and no leader answers: restarting it in place"
                     );
-                    entry.life = Life::Held(Beginning::Restart(delay));
+                    entry.life = Life::Held(Beginning::restart(&restarts, delay));
                     entry.record.restarts = Some(restarts);
                     writes.push(AgentWrite::Put(task, entry.record.encode()));
                     again.push(task);

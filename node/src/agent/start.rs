@@ -143,11 +143,10 @@ impl TaskActor {
         if let Some(error) = self.host_ports.conflict(&*self.runtime).await {
             return Err(error.into());
         }
-        // A start after a reboot must not need a leader.
-        if !matches!(beginning, Beginning::Rebooted) && !self.await_volume_record().await {
+        if !beginning.has_run() && !self.await_volume_record().await {
             return Ok(self.unstarted());
         }
-        if !matches!(beginning, Beginning::Rebooted) && !self.await_folder_records().await? {
+        if !beginning.has_run() && !self.await_folder_records().await? {
             return Ok(self.unstarted());
         }
         let message = if self.launch.has_pre() { PRE_RUNS } else { "starting" };
@@ -221,8 +220,8 @@ impl TaskActor {
     async fn check_folders(&mut self, beginning: &Beginning) -> Result<bool, Hindrance> {
         let Some(work) = self.folder_work() else { return Ok(true) };
         let (mut views, task) = (self.views.clone(), self.launch.task);
-        // An assignment can arrive before the replica has its task. A start after a reboot must not need a leader.
-        if !matches!(beginning, Beginning::Rebooted) {
+        // An assignment can arrive before the replica has its task.
+        if !beginning.has_run() {
             let is_known =
                 async { views.wait_for(|view| view.tasks.contains_key(&task)).await.is_ok() };
             tokio::select! {
@@ -249,7 +248,6 @@ impl TaskActor {
         let mut is_posted = false;
         loop {
             let view = views.borrow_and_update().clone();
-            // A restart in place must not need a leader.
             let is_open = match view.tasks.get(&task).map(|it| it.status.state) {
                 Some(ObservedState::Running) => true,
                 Some(_) => crate::folders::unrecorded(&view, task, work).await?.is_empty(),

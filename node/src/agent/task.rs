@@ -165,7 +165,7 @@ impl TaskActor {
         let planned = (self.launch.clone(), self.probes.clone());
         match beginning {
             Beginning::Fresh | Beginning::Rebooted | Beginning::Moved => {}
-            Beginning::Restart(delay) => {
+            Beginning::Restart { delay, .. } => {
                 // A stop ends the delay, and is noticed before the start.
                 tokio::time::timeout(delay, self.wait_for(DesiredState::Shutdown)).await.ok();
             }
