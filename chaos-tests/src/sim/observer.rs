@@ -126,7 +126,8 @@ impl Observer {
     fn look_at_tasks(&mut self, world: &World, leader: Option<u32>) -> Result<(), String> {
         let (mut running, mut everywhere) = (BTreeSet::new(), BTreeSet::new());
         for (number, machine) in world.machines() {
-            let reached = machine.up.is_some()
+            // A real daemon restarts as soon as it asks to. A simulated one waits for the next round of faults.
+            let reached = machine.up.is_some_and(|up| !up.node.core().restart.is_cancelled())
                 && leader.is_some_and(|leader| world.connected(leader, number));
             for task in machine.runtime.running() {
                 if let Some(known) = self.filled.get(&task) {

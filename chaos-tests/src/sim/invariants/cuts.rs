@@ -44,7 +44,11 @@ pub fn cuts_spare_tasks(before: &View, after: &View) -> Result<usize, String> {
             continue;
         }
         let is_stopped = task.desired == DesiredState::Shutdown && task.status.runs();
-        if is_stopped && !is_replaced(before, after, task) {
+        // A drain ends the slot of a global task.
+        let node = task.node.and_then(|node| after.nodes.get(&node));
+        let is_drained = node.is_some_and(|node| node.spec.availability == Availability::Drain);
+        let is_wanted = task.slot.ordinal().is_some() || !is_drained;
+        if is_stopped && is_wanted && !is_replaced(before, after, task) {
             return Err(format!(
                 "Q: task {} was told to stop while its node was silent, before a replacement started",
                 task.id.short()
