@@ -18,14 +18,14 @@ const ONE_WAY: Duration = Duration::from_millis(300);
 const LOSS: u32 = 2;
 /// Pause between two writes of a client.
 const PAUSE: Duration = Duration::from_secs(1);
-/// Maximum time from the leader's death to the next write.
-const FAILOVER: Duration = Duration::from_secs(20);
+/// Maximum time from the leader's death to the next write: three leases of the timing `satellite`.
+const FAILOVER: Duration = Duration::from_secs(30);
 
 pub(super) const ALL: [Scenario; 1] = [Scenario {
     number: 9,
     name: "delay",
     injects: "3 managers join and run with a round trip of 600 ms and 2 % loss, 20 min; then the leader is killed",
-    figure: "no election, no failed write or read, no node down; a write ≤ 20 s after the kill",
+    figure: "no election, no failed write or read, no node down; a write ≤ 30 s after the kill",
     needs: &[Requirement::Nft, Requirement::OwnNetwork],
     run: Run::Real(|ask| Box::pin(delay(ask))),
 }];
