@@ -77,3 +77,10 @@ fn restart_in_place_does_not_wait_for_a_lagging_replica() {
     assert!(held, "{text}");
     assert!(counted(&text, "check: restarts without a leader") > 0, "{text}");
 }
+
+/// In this seed, a node is elected before it has applied the log that it had at its restart.
+#[test]
+fn new_leader_assigns_no_task_from_its_older_state() {
+    let (held, text) = fuzz(&["--seed", "900001784"]);
+    assert!(held, "{text}");
+}

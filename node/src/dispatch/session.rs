@@ -27,6 +27,7 @@ use super::wire::{Hello, StatusBatch};
 use crate::core::Core;
 use crate::leader::leadership::Leadership;
 use crate::membership::{node_key, sealing};
+use crate::propose;
 use crate::recovery::start_count;
 
 /// Minimum time between two changes to the description of a reachable node.
@@ -59,6 +60,12 @@ pub async fn serve(
                 return;
             }
         };
+        // A leader that has just restarted may not have applied its log yet. Assignments from its older state
+        // would start a task again that has been replaced since.
+        if let Err(error) = propose::read_barrier(&core).await {
+            tracing::debug!(peer = %node, %error, "this leader's state is not known to be current");
+            return;
+        }
         let life = hello.incarnation;
         if !introduce(&core, node, hello).await {
             return;
