@@ -1,6 +1,6 @@
 //! Services with state, with identity or with a fixed node, which live through the faults of a run.
 //!
-//! They are updated, scaled to zero and back, and their programs crash. Nobody ever consents to a loss of data.
+//! They are updated, scaled to zero and back, and their programs crash. No client runs `accept-loss`.
 
 use anyhow::bail;
 use swarm_model::command::Op;
