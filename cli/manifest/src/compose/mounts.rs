@@ -183,7 +183,12 @@ fn long(
             if given.is_empty() {
                 return Err(item.fault("source is missing"));
             }
-            let create = bind.flag("create_host_path", notes);
+            // Docker Compose creates the source by default, although its specification says otherwise. An absolute
+            // source may hold data on another node without holding the slot, so it is created only on request.
+            let create = match bind.item("create_host_path") {
+                Some(_) => bind.flag("create_host_path", notes),
+                None => given.ends_with(WAS_RELATIVE),
+            };
             MountSource::Bind(BindSource { path: given, read_only, propagation, create })
         }
         Some("volume") | None => {

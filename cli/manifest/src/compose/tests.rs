@@ -114,7 +114,18 @@ const PROGRAM: &[(&str, &str, &str)] = &[
     ("volumes: ['/y:/d']", "@/Mounts/0/Source/Bind/Create", "true"),
     ("volumes: ['/var/lib/swarm/docker.sock:/s']", "@/Mounts/0/Source/Bind/Create", "false"),
     ("volumes: ['/:/d:ro,rslave']", "@/Mounts/0/Source/Bind/Path", r#""/""#),
-    ("volumes: [{type: bind, source: ./y, target: /d}]", "@/Mounts/0/Source/Bind/Create", "false"),
+    ("volumes: [{type: bind, source: ./y, target: /d}]", "@/Mounts/0/Source/Bind/Create", "true"),
+    ("volumes: [{type: bind, source: /y, target: /d}]", "@/Mounts/0/Source/Bind/Create", "false"),
+    (
+        "volumes: [{type: bind, source: ./y, target: /d, bind: {create_host_path: false}}]",
+        "@/Mounts/0/Source/Bind/Create",
+        "false",
+    ),
+    (
+        "volumes: [{type: bind, source: ./a.sock, target: /d}]",
+        "@/Mounts/0/Source/Bind/Create",
+        "false",
+    ),
     ("volumes: ['data:/d:nocopy']", "@/Mounts/0/Source/Volume/Name", r#""shop_data""#),
     ("volumes: [/x:/d, 'data:/d/']", "@/Mounts/0/Source/Volume/Name", r#""shop_data""#),
     (
