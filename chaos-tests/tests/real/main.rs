@@ -53,6 +53,7 @@ mod listening;
 mod lost_data;
 mod lost_replica;
 mod lost_worker;
+mod mounts;
 mod networks;
 mod no_quorum;
 mod operations;

@@ -81,6 +81,11 @@ impl Volumes {
         Self { dir: data_dir.join(DIR), reserve: RESERVE_BYTES, next, given }
     }
 
+    /// The node's data directory.
+    pub fn data_dir(&self) -> &Path {
+        self.dir.parent().unwrap_or(&self.dir)
+    }
+
     fn naming(&self) -> MutexGuard<'_, BTreeMap<ObjectId, u64>> {
         self.given.lock().unwrap_or_else(PoisonError::into_inner)
     }

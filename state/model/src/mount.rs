@@ -53,6 +53,14 @@ pub struct BindSource {
     pub create: bool,
 }
 
+impl BindSource {
+    /// Whether the source is the usual socket of a container engine. If no engine listens there, the task gets
+    /// the socket of its node.
+    pub fn is_engine_socket(&self) -> bool {
+        matches!(&*self.path, "/var/run/docker.sock" | "/run/docker.sock")
+    }
+}
+
 /// The propagation of mounts below a bind mount.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]

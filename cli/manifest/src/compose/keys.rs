@@ -155,7 +155,7 @@ pub(super) const SERVICE: &[Key] = &[
     ("tmpfs", Same),
     ("tty", Same),
     ("ulimits", Same),
-    ("use_api_socket", Refused("mount `/var/lib/swarm/docker.sock` in `volumes`")),
+    ("use_api_socket", Refused("mount `/var/run/docker.sock` in `volumes`")),
     ("user", Same),
     ("userns_mode", Differs("only `host` is accepted, which is always the case")),
     ("uts", Refused(NOT_SHARED)),

@@ -13,11 +13,6 @@ use crate::docker::parse_propagation;
 use crate::docker::templates::{UNEXPANDED, expanded, is_unexpanded};
 use crate::quantity;
 
-/// The end of the path of Docker's socket, which many Compose files mount.
-const SOCKET: &str = "/docker.sock";
-/// The socket on which a node serves Docker's API.
-const OWN_SOCKET: &str = "/var/lib/swarm/docker.sock";
-
 /// All mounts of a service. If several mounts have the same target, the last mount wins.
 pub(super) fn mounts(service: &Section<'_>, objects: &Objects, notes: &mut Notes) -> Vec<Mount> {
     let mut mounts: Vec<Mount> = Vec::new();
@@ -62,18 +57,10 @@ pub(super) fn take_folders(mounts: &mut [Mount]) -> Option<Vec<String>> {
     folders
 }
 
-/// Finishes a bind mount: checks templates like `{{.Node.ID}}` in its source path, and warns if it mounts Docker's
-/// socket. Other mounts are returned unchanged.
+/// Finishes a bind mount: checks templates like `{{.Node.ID}}` in its source path. Other mounts are returned
+/// unchanged.
 fn settled(mut mount: Mount, item: &Item, notes: &mut Notes) -> Result<Mount, Fault> {
     if let MountSource::Bind(bind) = &mut mount.source {
-        if bind.path.ends_with(SOCKET) && bind.path != OWN_SOCKET {
-            let reason = format!(
-                "volumes: {} only exists on nodes with a Docker engine: {OWN_SOCKET} serves Docker's API for \
-                 this cluster",
-                bind.path
-            );
-            notes.warn(&item.place, reason);
-        }
         if is_unexpanded(&bind.path) {
             notes.warn(&item.place, format!("volumes: {UNEXPANDED}"));
         }

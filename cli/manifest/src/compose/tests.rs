@@ -311,7 +311,7 @@ fn what_is_different_is_said_with_its_line() {
         ("build: {cache_from: [a]}", "cache_from has no effect"),
         ("exclude_from_hc: true", "exclude_from_hc is unknown and has no effect"),
         ("command: a && b", "the command ends before &"),
-        ("volumes: ['/var/run/docker.sock:/s.sock']", "line 4: volumes: /var/run/docker.sock only"),
+        ("volumes: ['/var/run/docker.sock:/s.sock']", ""),
         ("environment: {N: '{{- .Task.Slot -}}'}", "line 4: N: the template is not expanded"),
         ("healthcheck: {test: a, interval: 2s}", ""),
         ("healthcheck: {interval: 5s}", ""),

@@ -3,6 +3,7 @@
 //! [`ImageProvider`] hides where images come from; the runtime gets only local directories.
 
 mod companion;
+mod engine_socket;
 mod image_defaults;
 mod image_provider;
 mod isolation;

@@ -11,6 +11,7 @@ use swarm_runtime::blocking::Blocking;
 use swarm_runtime::{Launch, Propagation, Source, is_half_filled};
 use swarm_volumes::{Volumes, create_subpath};
 
+use super::engine_socket;
 use crate::agent::hindrance::{Awaited, Hindrance};
 use crate::disk::is_unwritable;
 
@@ -76,12 +77,19 @@ impl VolumeDisk {
         for mount in &mut container.mounts {
             let asked = spec.program.mounts.iter().find(|asked| asked.target == mount.target);
             if let (Some(MountSource::Bind(bind)), Source::Bind { path, .. }) =
-                (asked.map(|asked| &asked.source), &mount.source)
-                && bind.create
+                (asked.map(|asked| &asked.source), &mut mount.source)
             {
-                let (path, target) = (path.clone(), mount.target.clone());
-                let layers = container.layers.clone();
-                self.work.run(move || create(&path, &target, &layers)).await?;
+                let (source, target) = (path.clone(), mount.target.clone());
+                // A source that is created as a directory does not ask for the access that the socket gives.
+                if bind.create {
+                    let layers = container.layers.clone();
+                    self.work.run(move || create(&source, &target, &layers)).await?;
+                } else if bind.is_engine_socket() {
+                    let dir = self.volumes.data_dir().to_owned();
+                    let choose =
+                        move || engine_socket::choose(source, &dir, &engine_socket::ENGINES);
+                    *path = self.work.run(choose).await?;
+                }
             }
             let Some(volume) = asked.and_then(|asked| asked.volume()) else { continue };
             let id = volume.volume.ok_or_else(|| format!("volume {} has no id", volume.name))?;

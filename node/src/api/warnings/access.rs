@@ -1,6 +1,7 @@
-//! Warnings about who can reach the tasks of a service. Pure.
+//! Warnings about who can reach the tasks of a service, and what they can control. Pure.
 
 use swarm_model::ingress::INGRESS;
+use swarm_model::mount::MountSource;
 use swarm_model::task_template::TaskTemplate;
 use swarm_model::view::View;
 
@@ -15,10 +16,32 @@ pub(super) fn warnings(
     template: &TaskTemplate,
 ) -> Vec<String> {
     let left = before.and_then(|before| left_internal(view, before, template));
-    [node_network(before, template), left, internal_ports(view, template)]
-        .into_iter()
-        .flatten()
-        .collect()
+    [
+        node_network(before, template),
+        left,
+        internal_ports(view, template),
+        engine_socket(before, template),
+    ]
+    .into_iter()
+    .flatten()
+    .collect()
+}
+
+/// A warning if a service begins to mount the socket of a container engine. A standalone container gets none: its
+/// user has just used the same socket.
+fn engine_socket(before: Option<&TaskTemplate>, template: &TaskTemplate) -> Option<String> {
+    let mounted = |template: &TaskTemplate| {
+        template.runtime.program().mounts.iter().find_map(|mount| match &mount.source {
+            MountSource::Bind(bind) => bind.is_engine_socket().then(|| bind.path.clone()),
+            MountSource::Tmpfs(_) | MountSource::Volume(_) => None,
+        })
+    };
+    let is_new = template.standalone().is_none() && before.and_then(mounted).is_none();
+    let path = mounted(template).filter(|_| is_new)?;
+    Some(format!(
+        "{path} is the socket of the task's node, unless Docker is installed there: even with a \
+         read-only mount, it gives the task root access to that node, and on a manager to every node"
+    ))
 }
 
 /// A warning if tasks that had only internal networks fall back to the ingress network.
