@@ -15,11 +15,14 @@ use crate::Change;
 use crate::dns::Zone;
 use crate::topology::Topology;
 
+/// A container and the DNS servers that its user has named.
+pub(crate) type Resolvers = (TaskId, Vec<IpAddr>);
+
 /// The data that is derived from the newest topology.
 #[derive(Debug, Default)]
 struct Current {
     zone: Arc<Zone>,
-    resolvers: BTreeMap<Ipv4Addr, Vec<IpAddr>>,
+    resolvers: BTreeMap<Ipv4Addr, Resolvers>,
     networks: BTreeMap<String, Subnet>,
 }
 
@@ -34,9 +37,11 @@ pub(crate) struct Shared {
 }
 
 /// The DNS servers of each container that does not use the host's servers.
-fn resolvers(topology: &Topology) -> impl Iterator<Item = (Ipv4Addr, Vec<IpAddr>)> {
-    let tasks = topology.tasks.values().filter(|task| !task.resolvers.is_empty());
-    tasks.flat_map(|task| task.addresses.values().map(|address| (*address, task.resolvers.clone())))
+fn resolvers(topology: &Topology) -> impl Iterator<Item = (Ipv4Addr, Resolvers)> {
+    let tasks = topology.tasks.iter().filter(|(_, task)| !task.upstreams().is_empty());
+    tasks.flat_map(|(id, task)| {
+        task.addresses.values().map(move |address| (*address, (*id, task.upstreams())))
+    })
 }
 
 impl Shared {
@@ -83,10 +88,10 @@ impl Shared {
         self.zone()
     }
 
-    /// The upstream DNS servers of a container; empty if it uses those of the host.
-    pub(crate) fn resolvers(&self, asker: Ipv4Addr) -> Vec<IpAddr> {
+    /// The upstream DNS servers of a container; `None` if it uses those of the host.
+    pub(crate) fn resolvers(&self, asker: Ipv4Addr) -> Option<Resolvers> {
         let current = self.current.read().unwrap_or_else(PoisonError::into_inner);
-        current.resolvers.get(&asker).cloned().unwrap_or_default()
+        current.resolvers.get(&asker).cloned()
     }
 
     /// The networks of the cluster by name.

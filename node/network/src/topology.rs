@@ -11,6 +11,7 @@ use swarm_model::id::{NodeId, ObjectId, TaskId};
 use swarm_model::port::Protocol;
 use swarm_model::subnet::Subnet;
 
+use crate::dns::DNS_SERVER;
 use crate::ipv6::{Ipv6, Prefix};
 
 /// Everything that the data plane of a node needs to know.
@@ -182,11 +183,24 @@ pub struct LocalTask {
     pub order: Vec<ObjectId>,
     /// The ports that outside clients may reach through other nodes.
     pub ports: Vec<(Protocol, u16)>,
-    /// The DNS servers for names outside the cluster. If the list is empty, the host's servers are used.
+    /// The DNS servers for names outside the cluster. They are asked from the container's network. If the list is
+    /// empty, the host asks its own servers.
     pub resolvers: Vec<IpAddr>,
     /// Aliases that only this container knows, each mapped to its target name. Aliases and targets are in lower
     /// case.
     pub links: BTreeMap<String, String>,
+}
+
+impl LocalTask {
+    /// The resolvers without the data plane's own DNS server, which would forward a query to itself. An address
+    /// like `::ffff:127.0.0.1` becomes the IPv4 address that it stands for.
+    pub(crate) fn upstreams(&self) -> Vec<IpAddr> {
+        self.resolvers
+            .iter()
+            .map(IpAddr::to_canonical)
+            .filter(|it| *it != IpAddr::V4(DNS_SERVER))
+            .collect()
+    }
 }
 
 /// A port of this node that is forwarded to containers.

@@ -1,7 +1,7 @@
 //! DNS for containers: each node answers the queries of its own containers from its local state, without a leader.
 //!
 //! Queries for the names of services and tasks are answered here. All other queries are forwarded to the DNS
-//! servers that the host uses.
+//! servers that the container names, or else to those that the host uses.
 
 mod answer;
 pub(crate) mod fuzz;

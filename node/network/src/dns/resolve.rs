@@ -1,7 +1,7 @@
 //! The names that a container can look up, and the records of these names. This module does no I/O.
 
 use std::collections::BTreeMap;
-use std::net::{Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use swarm_model::id::ObjectId;
 use swarm_model::subnet::Subnet;
@@ -30,8 +30,10 @@ pub(crate) struct Zone {
 struct Member {
     /// Its networks. The first network that has a name provides the answer.
     networks: Vec<ObjectId>,
-    /// Whether the container can connect to the outside, and so may use the upstream servers.
+    /// Whether the container can connect to the outside, and so may let the host ask upstream servers.
     is_outward: bool,
+    /// Whether the container has upstream servers of its own.
+    has_resolvers: bool,
     links: BTreeMap<String, String>,
 }
 
@@ -77,10 +79,21 @@ impl Zone {
         self.members.contains_key(&asker)
     }
 
+    /// Whether the host may send queries for the container at `asker`. If the container cannot connect to the
+    /// outside, such a query could leak data.
+    pub(super) fn is_outward(&self, asker: Ipv4Addr) -> bool {
+        self.members.get(&asker).is_some_and(|member| member.is_outward)
+    }
+
+    /// Whether only the host can reach `server`, because containers have no IPv6 to the outside.
+    pub(super) fn needs_host(&self, server: IpAddr) -> bool {
+        let IpAddr::V6(server) = server else { return false };
+        // The kernel sends packets for the unspecified address to the loopback address.
+        let is_local = server.is_loopback() || server.is_unspecified();
+        !is_local && self.prefix.and_then(|prefix| prefix.ipv4(server)).is_none()
+    }
+
     /// The answer for the container at `asker`.
-    ///
-    /// If a container cannot connect to the outside, its queries are not forwarded upstream, because a query could
-    /// leak data.
     pub(super) fn answer(&self, asker: Ipv4Addr, question: &Question) -> Source {
         let Some(member) = self.members.get(&asker) else { return Source::Unknown };
         let ipv6 = self.prefix.and_then(|prefix| prefix.ipv4(reversed_ipv6(&question.name)?));
@@ -96,7 +109,7 @@ impl Zone {
         };
         match own {
             Some(answer) => Source::Own(answer),
-            None if member.is_outward => Source::Upstream,
+            None if member.is_outward || member.has_resolvers => Source::Upstream,
             None => Source::Own(Answer::Missing),
         }
     }
@@ -172,6 +185,7 @@ fn members(topology: &Topology) -> BTreeMap<Ipv4Addr, Member> {
         let member = Member {
             networks: ordered,
             is_outward: networks.any(|it| !it.is_internal),
+            has_resolvers: !task.upstreams().is_empty(),
             links: task.links.clone(),
         };
         members.extend(task.addresses.values().map(|address| (*address, member.clone())));

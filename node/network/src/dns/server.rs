@@ -5,7 +5,7 @@
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -13,8 +13,11 @@ use super::answer::{Answer, Record};
 use super::message::{Question, Transport, code, refused};
 use super::quota::{Permit, Quota};
 use super::resolve::Source;
+use super::upstream::Upstream;
 use super::{DNS_SERVER, search, stream, upstream};
-use crate::shared::Shared;
+use crate::device::open_namespace;
+use crate::kernel::Links;
+use crate::shared::{Resolvers, Shared};
 use crate::time::now;
 
 const PORT: u16 = 53;
@@ -34,6 +37,8 @@ const QUESTION_MAX: usize = 4096;
 pub(crate) struct Server {
     datagrams: UdpSocket,
     connections: TcpListener,
+    /// The interfaces that lead to the containers.
+    links: Mutex<Links>,
     shared: Arc<Shared>,
     quota: Arc<Quota>,
 }
@@ -52,7 +57,8 @@ impl Server {
     pub(crate) fn bind(shared: Arc<Shared>) -> io::Result<Self> {
         let datagrams = UdpSocket::bind((DNS_SERVER, PORT))?;
         let connections = TcpListener::bind((DNS_SERVER, PORT))?;
-        Ok(Self { datagrams, connections, shared, quota: Quota::new(PERMITS) })
+        let links = Mutex::new(Links::here()?);
+        Ok(Self { datagrams, connections, links, shared, quota: Quota::new(PERMITS) })
     }
 
     /// Starts the threads that answer queries. The threads run in the network namespace of the calling thread,
@@ -157,16 +163,42 @@ impl Server {
             Source::Own(answer) => self.write(question, answer),
             Source::Unknown => question.answer(&Answer::Failed),
             Source::Upstream => {
-                let given = self.shared.resolvers(asker).into_iter();
-                let given: Vec<_> = given.map(|it| SocketAddr::new(it, upstream::PORT)).collect();
-                let answer = if given.is_empty() {
-                    self.ask_like_host(question, message, transport, until)
-                } else {
-                    upstream::ask(&given, question, message, transport, until)
+                let answer = match self.shared.resolvers(asker) {
+                    Some(named) => self.ask_named(asker, named, |servers| {
+                        upstream::ask(servers, question, message, transport, until)
+                    }),
+                    None if self.shared.zone().is_outward(asker) => {
+                        self.ask_like_host(question, message, transport, until)
+                    }
+                    None => None,
                 };
                 answer.unwrap_or_else(|| question.answer(&Answer::Failed))
             }
         }
+    }
+
+    /// Asks the servers that the user of a container has named. The queries leave from the container's network
+    /// namespace, so they reach exactly what the container reaches. The host asks instead if the namespace is
+    /// unknown or cannot reach the server, but never for a container without access to the outside.
+    fn ask_named(
+        &self,
+        asker: Ipv4Addr,
+        (task, addresses): Resolvers,
+        ask: impl FnOnce(&[Upstream<'_>]) -> Option<Vec<u8>>,
+    ) -> Option<Vec<u8>> {
+        let mut links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
+        let namespace = open_namespace(&mut links, task);
+        drop(links);
+        let (zone, mut servers) = (self.shared.zone(), Vec::new());
+        for address in addresses {
+            let from = namespace.as_ref().filter(|_| !zone.needs_host(address));
+            if from.is_some() || zone.is_outward(asker) {
+                servers.push(Upstream { address: SocketAddr::new(address, upstream::PORT), from });
+            }
+        }
+        // A change of the zone would have to copy it while this thread waits.
+        drop(zone);
+        ask(&servers)
     }
 
     /// Asks the host's servers. As on the host, a short name is first looked up in the search domains.
@@ -178,7 +210,8 @@ impl Server {
         until: Instant,
     ) -> Option<Vec<u8>> {
         let list = upstream::of_host();
-        let servers = upstream::servers(&list);
+        let servers = upstream::servers(&list).into_iter();
+        let servers: Vec<_> = servers.map(|address| Upstream { address, from: None }).collect();
         // The search leaves some time for the unchanged name.
         let search_until = until.min(now() + UPSTREAM_TIMEOUT * 3 / 4);
         let ask = |long: &Question, query: &[u8]| {

@@ -1,6 +1,7 @@
 //! Forwards queries for names outside the cluster to upstream DNS servers.
 
 use std::collections::VecDeque;
+use std::fs::File;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6, TcpStream, UdpSocket};
 use std::path::Path;
@@ -11,7 +12,7 @@ use swarm_file::system_text;
 
 use super::message::{Question, STREAM, Transport, code};
 use super::stream;
-use crate::kernel::Links;
+use crate::kernel::{Links, within};
 use crate::time::now;
 
 pub(super) const PORT: u16 = 53;
@@ -21,6 +22,24 @@ const SERVERS_MAX: usize = 3;
 /// After this time the next server is asked, although the previous server may still answer. If there is only one
 /// server, that server is asked again, because packets can get lost.
 const NEXT_AFTER: Duration = Duration::from_millis(450);
+
+/// A server, and the network from which it is asked.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Upstream<'a> {
+    pub(super) address: SocketAddr,
+    /// The network namespace of a container; `None` for the host's network.
+    pub(super) from: Option<&'a File>,
+}
+
+impl Upstream<'_> {
+    /// Runs `open` in the network from which the server is asked.
+    fn socket<T: Send>(&self, open: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
+        match self.from {
+            Some(namespace) => within(namespace, open),
+            None => open(),
+        }
+    }
+}
 
 /// The text of the host's `resolv.conf`.
 pub(super) fn of_host() -> String {
@@ -59,7 +78,7 @@ fn socket_address(text: &str) -> Option<SocketAddr> {
 /// Forwards a question unchanged, and returns the first useful answer, or else a server's error response. `None`
 /// if no server responds before `until`.
 pub(super) fn ask(
-    servers: &[SocketAddr],
+    servers: &[Upstream<'_>],
     question: &Question,
     message: &[u8],
     transport: Transport,
@@ -95,21 +114,21 @@ fn judge(question: &Question, message: &[u8]) -> Verdict {
 }
 
 /// A server that was asked, or will be.
-struct Server {
-    address: SocketAddr,
+struct Server<'a> {
+    upstream: Upstream<'a>,
     socket: Option<UdpSocket>,
 }
 
-impl Server {
+impl Server<'_> {
     /// Sends the query. Each query has its own socket, whose random port protects against forged answers.
     fn ask(&mut self, message: &[u8]) -> io::Result<()> {
         if self.socket.is_none() {
-            let any: IpAddr = match self.address {
+            let any: IpAddr = match self.upstream.address {
                 SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
                 SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
             };
-            let socket = UdpSocket::bind((any, 0))?;
-            socket.connect(self.address)?;
+            let socket = self.upstream.socket(|| UdpSocket::bind((any, 0)))?;
+            socket.connect(self.upstream.address)?;
             socket.set_nonblocking(true)?;
             self.socket = Some(socket);
         }
@@ -128,14 +147,14 @@ impl Server {
 }
 
 /// Asks the servers in turn until the deadline. A late answer of an earlier server is still accepted.
-fn by_udp(
-    servers: impl Iterator<Item = SocketAddr>,
+fn by_udp<'a>(
+    servers: impl Iterator<Item = Upstream<'a>>,
     question: &Question,
     message: &[u8],
     until: Instant,
 ) -> Option<Vec<u8>> {
-    let mut servers: VecDeque<Server> =
-        servers.map(|address| Server { address, socket: None }).collect();
+    let mut servers: VecDeque<Server<'_>> =
+        servers.map(|upstream| Server { upstream, socket: None }).collect();
     let (mut buffer, mut failure) = (vec![0; STREAM], None);
     while now() < until
         && let Some(mut server) = servers.pop_front()
@@ -174,7 +193,7 @@ fn by_udp(
 
 /// Asks the servers over TCP, one after the other. The time until the deadline is divided among the servers.
 fn by_tcp(
-    servers: &[SocketAddr],
+    servers: &[Upstream<'_>],
     question: &Question,
     message: &[u8],
     until: Instant,
@@ -184,7 +203,9 @@ fn by_tcp(
         let began = now();
         let share = until.saturating_duration_since(began) / u32::try_from(others).unwrap_or(1);
         let ask = || {
-            let (mut stream, until) = (TcpStream::connect_timeout(server, share)?, began + share);
+            let mut stream =
+                server.socket(|| TcpStream::connect_timeout(&server.address, share))?;
+            let until = began + share;
             stream::write(&mut stream, message, until)?;
             stream::read(&mut stream, until)
         };
@@ -199,7 +220,7 @@ fn by_tcp(
 }
 
 /// Waits for a message. Returns false if there is none before `until`.
-fn wait(servers: &VecDeque<Server>, until: Instant) -> bool {
+fn wait(servers: &VecDeque<Server<'_>>, until: Instant) -> bool {
     let left = until.saturating_duration_since(now());
     let sockets = servers.iter().filter_map(|server| server.socket.as_ref());
     let mut sockets: Vec<_> = sockets.map(|socket| PollFd::new(socket, PollFlags::IN)).collect();

@@ -7,7 +7,7 @@ use std::os::fd::{AsRawFd, BorrowedFd};
 use rustix::net::netdevice::name_to_index;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, socket_with};
 
-use super::netlink::{Attributes, Netlink, Request, number};
+use super::netlink::{Attributes, Netlink, Request, attribute, number};
 
 /// Kinds of messages and their flags, from `include/uapi/linux/rtnetlink.h`.
 const NEW_LINK: u16 = 16;
@@ -21,6 +21,8 @@ const CREATE: u16 = 0x400;
 /// The address family, and the scope of addresses.
 const IPV4: u8 = 2;
 const EVERYWHERE: u8 = 0;
+/// The attribute `IFLA_IFALIAS`.
+const ALIAS: u16 = 20;
 
 /// An Ethernet address.
 pub(crate) type Ethernet = [u8; 6];
@@ -118,6 +120,23 @@ impl Links {
         let mut attributes = Attributes::default();
         attributes.bytes(ADDRESS, &address);
         self.netlink.one(Request::new(NEW_LINK, 0, &header, &attributes))
+    }
+
+    /// Stores a text with an interface.
+    pub(crate) fn set_alias(&mut self, name: &str, alias: &str) -> io::Result<()> {
+        let header = interface(self.known_index(name)?, 0);
+        let mut attributes = Attributes::default();
+        attributes.bytes(ALIAS, alias.as_bytes());
+        self.netlink.one(Request::new(NEW_LINK, 0, &header, &attributes))
+    }
+
+    /// The text that [`Self::set_alias`] has stored; empty if there is none.
+    pub(crate) fn alias(&mut self, name: &str) -> io::Result<String> {
+        let header = interface(self.known_index(name)?, 0);
+        let request = Request::new(LIST_LINKS, 0, &header, &Attributes::default());
+        let message = self.netlink.fetch(request)?;
+        let alias = message.get(header.len()..).and_then(|all| attribute(all, ALIAS));
+        Ok(String::from_utf8_lossy(alias.unwrap_or_default()).trim_end_matches('\0').to_owned())
     }
 
     /// Adds an address to an interface, unless the interface already has it.

@@ -191,6 +191,27 @@ impl Netlink {
         }
     }
 
+    /// Asks for one object. Returns the body of the response, as [`Self::list`] does.
+    pub(super) fn fetch(&mut self, mut request: Request) -> io::Result<Vec<u8>> {
+        self.sequence += 1;
+        request.number(self.sequence);
+        send(&self.socket, &request.0, SendFlags::empty())?;
+        let mut answer = vec![0; LIST_BYTES];
+        loop {
+            let (length, _) = recv(&self.socket, &mut *answer, RecvFlags::empty())?;
+            for message in messages(&answer[..length.min(answer.len())]) {
+                match message.kind {
+                    // The message belongs to an earlier request.
+                    _ if message.sequence != self.sequence => {}
+                    ERROR => {
+                        return Err(message.error().unwrap_or_else(|| io::ErrorKind::Other.into()));
+                    }
+                    _ => return Ok(message.body.to_vec()),
+                }
+            }
+        }
+    }
+
     /// Performs one request.
     pub(super) fn one(&mut self, request: Request) -> io::Result<()> {
         self.perform(&mut [request], 0)

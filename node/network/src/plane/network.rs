@@ -21,7 +21,7 @@ use super::interface::{GATEWAY, INSIDE, route_to, set_routes_inside};
 use super::ipv6::{Ipv6Network, Link};
 use super::rules::{self, Interfaces};
 use crate::control::TakenPort;
-use crate::device::{PREFIX, task_device};
+use crate::device::{PREFIX, record_namespace, task_device};
 use crate::kernel::{
     Family, Links, Namespace, Route, SETTINGS, Table, Tap, Tun, VethPair, disable_ipv6,
     ipv6_setting, set, set_docker_rules, within,
@@ -388,6 +388,15 @@ impl ContainerNetwork {
             self.links.add_route(&route_to(*address, &name))?;
         }
         Ok(())
+    }
+
+    /// Records a process of an attached container, and the container's network namespace.
+    pub(super) fn record_namespace(
+        &mut self,
+        task: TaskId,
+        inside: (i32, &File),
+    ) -> io::Result<()> {
+        record_namespace(&mut self.links, task, inside)
     }
 
     /// Adds IPv6 to the interface of a container. The given addresses are the container's addresses in networks

@@ -246,12 +246,12 @@ impl Reconciler {
         !self.lock().network.has_rules()
     }
 
-    /// Creates the interface of a container. `inside` is its network namespace.
+    /// Creates the interface of a container. `inside` is its network namespace, and `pid` is its first process.
     pub(super) fn attach(
         &self,
         task: TaskId,
         addresses: &BTreeMap<ObjectId, Ipv4Addr>,
-        inside: &File,
+        (pid, inside): (i32, &File),
     ) -> io::Result<()> {
         let mut state = self.lock();
         let State { network, wanted, problems, .. } = &mut *state;
@@ -273,6 +273,7 @@ impl Reconciler {
             return Err(io::Error::other(format!("this node cannot provide IPv6: {problems}")));
         }
         network.attach(task, addresses, &subnets, &with_ipv6, inside)?;
+        network.record_namespace(task, (pid, inside))?;
         network.attach_ipv6(task, &with_ipv6, inside)
     }
 

@@ -121,7 +121,8 @@ impl Plane {
                 if !self.shared.wait_for(task, KNOWN_WITHIN) {
                     return Err("the node does not know the addresses of this task yet".to_owned());
                 }
-                self.reconciler.attach(task, &addresses, &namespace).map_err(why)?;
+                let inside = (client.pid.as_raw_nonzero().get(), &namespace);
+                self.reconciler.attach(task, &addresses, inside).map_err(why)?;
                 Ok(Response::Done(Vec::new()))
             }
             Request::Detach(task) => {

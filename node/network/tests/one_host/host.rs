@@ -62,6 +62,21 @@ pub(super) fn within<T: Send>(network: &File, work: impl FnOnce() -> T + Send) -
     })
 }
 
+/// Starts a data plane in the namespace `name`, and waits until it answers.
+fn start_plane(name: &str, node: NodeId, dir: &Path) -> Child {
+    let mut plane = Command::new("nsenter");
+    plane.arg(format!("--net=/run/netns/{name}")).arg("--").arg(program());
+    plane.arg(swarm_network::ARGUMENT).arg(dir).arg(node.to_string());
+    let plane = plane.arg(format!("127.0.0.1:{FRAMES}")).stdin(Stdio::null()).spawn().unwrap();
+    let began = std::time::Instant::now();
+    while Client::new(dir).ask(&Request::Status, PATIENCE).is_err() {
+        let failure = std::fs::read_to_string(dir.join(swarm_network::FAILURE));
+        assert!(failure.is_err() && began.elapsed() < PATIENCE, "{failure:?}");
+        thread::yield_now();
+    }
+    plane
+}
+
 impl Host {
     /// `name` is a letter that no other test uses.
     pub(super) fn new(name: &str) -> Self {
@@ -73,18 +88,28 @@ impl Host {
         let number =
             u128::from(std::process::id()) << 8 | u128::from(name.as_bytes()[name.len() - 1]);
         let node = NodeId::from_raw(number << 96);
-        let mut plane = Command::new("nsenter");
-        plane.arg(format!("--net=/run/netns/{name}")).arg("--").arg(program());
-        plane.arg(swarm_network::ARGUMENT).arg(dir.path()).arg(node.to_string());
-        let plane = plane.arg(format!("127.0.0.1:{FRAMES}")).stdin(Stdio::null()).spawn().unwrap();
-        let client = Client::new(dir.path());
-        let began = std::time::Instant::now();
-        while client.ask(&Request::Status, PATIENCE).is_err() {
-            let failure = std::fs::read_to_string(dir.path().join(swarm_network::FAILURE));
-            assert!(failure.is_err() && began.elapsed() < PATIENCE, "{failure:?}");
-            thread::yield_now();
-        }
+        let (plane, client) = (start_plane(&name, node, dir.path()), Client::new(dir.path()));
         Self { name, node, dir, plane, client, topology: Mutex::new(topology()) }
+    }
+
+    /// Lets a new data plane take over.
+    pub(super) fn restart(&mut self) {
+        self.client.ask(&Request::End, PATIENCE).unwrap();
+        self.plane.wait().unwrap();
+        self.plane = start_plane(&self.name, self.node, self.dir.path());
+        self.change(|_| {});
+    }
+
+    /// Changes the topology.
+    pub(super) fn change(&self, change: impl FnOnce(&mut Topology)) {
+        let mut topology = self.topology.lock().unwrap();
+        change(&mut topology);
+        let response =
+            self.client.ask(&Request::Set(Box::new(topology.clone())), PATIENCE).unwrap();
+        assert!(
+            matches!(&response, Response::Done(problems) if problems.is_empty()),
+            "{response:?}"
+        );
     }
 
     /// The host's interface to its containers.
@@ -112,23 +137,19 @@ impl Host {
         self.container_in(BACK, &[])
     }
 
-    fn container_in(&self, network: u8, servers: &[&str]) -> Container {
-        let (task, address) = {
-            let mut topology = self.topology.lock().unwrap();
-            let number = u8::try_from(topology.tasks.len() + 1).unwrap();
-            let (task, address) =
-                (TaskId::from_raw(number.into()), Ipv4Addr::new(10, network, 1, number));
-            let addresses = BTreeMap::from([(id(network), address)]);
-            let resolvers = servers.iter().map(|server| server.parse().unwrap()).collect();
-            topology.tasks.insert(task, LocalTask { addresses, resolvers, ..LocalTask::default() });
-            let response =
-                self.client.ask(&Request::Set(Box::new(topology.clone())), PATIENCE).unwrap();
-            assert!(
-                matches!(&response, Response::Done(problems) if problems.is_empty()),
-                "{response:?}"
-            );
-            (task, address)
-        };
+    /// Starts a container in `network`. The address of the host's n-th container is 10.`network`.1.n.
+    pub(super) fn container_in(&self, network: u8, servers: &[&str]) -> Container {
+        let resolvers = servers.iter().map(|server| server.parse().unwrap()).collect();
+        self.container_like(network, LocalTask { resolvers, ..LocalTask::default() })
+    }
+
+    /// Like [`Self::container_in`], with the settings of `like`.
+    pub(super) fn container_like(&self, network: u8, like: LocalTask) -> Container {
+        let number = u8::try_from(self.topology.lock().unwrap().tasks.len() + 1).unwrap();
+        let (task, address) =
+            (TaskId::from_raw(number.into()), Ipv4Addr::new(10, network, 1, number));
+        let addresses = BTreeMap::from([(id(network), address)]);
+        self.change(|topology| drop(topology.tasks.insert(task, LocalTask { addresses, ..like })));
         let mut command = Command::new("nsenter");
         command
             .arg(format!("--net=/run/netns/{}", self.name))
@@ -184,8 +205,8 @@ impl Drop for Container {
 }
 
 /// Each network is identified by the second byte of its addresses. `BACK` is internal.
-const SHOP: u8 = 77;
-const BACK: u8 = 78;
+pub(super) const SHOP: u8 = 77;
+pub(super) const BACK: u8 = 78;
 
 fn id(network: u8) -> ObjectId {
     ObjectId::from_raw(network.into())

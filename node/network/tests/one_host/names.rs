@@ -4,7 +4,7 @@ use std::io::{Read as _, Write as _};
 use std::net::{TcpStream, UdpSocket};
 
 use super::PATIENCE;
-use super::host::{Container, Host, is_able};
+use super::host::{BACK, Container, Host, SHOP, is_able};
 use super::servers::{Behaviour, Upstream};
 
 const SERVER: (&str, u16) = ("127.0.0.11", 53);
@@ -60,6 +60,47 @@ fn a_question_is_always_answered_whatever_other_servers_do() {
         // Queries for names of the cluster never wait behind forwarded queries.
         assert_eq!(ask(&container, "web").0, 0);
     }
+}
+
+#[test]
+fn named_servers_are_asked_from_the_network_of_the_container() {
+    const FAILED: u8 = 2;
+    if !is_able() {
+        return;
+    }
+    let mut host = Host::new("c");
+    let in_shop = host.container_in(SHOP, &["127.0.0.1"]);
+    let in_back = host.container_in(BACK, &[]);
+    let _own = Upstream::inside(&in_shop, "127.0.0.1");
+    let shop = Upstream::inside(&in_shop, "10.77.1.1");
+    let back = Upstream::inside(&in_back, "10.78.1.2");
+    let outside = Upstream::start(&host, Behaviour::Good);
+    let add = ["-n", host.name(), "address", "add", "fd00::53", "dev", "lo", "nodad"];
+    assert!(std::process::Command::new("ip").args(add).status().unwrap().success());
+    let [loopback, _ipv6_loopback, ipv6] = host
+        .within(|| ["127.0.0.53", "::1", "fd00::53"].map(|it| Upstream::here(it, Behaviour::Good)));
+    let cases: [(u8, &[&str], u8); 13] = [
+        (SHOP, &[&shop], 0),
+        (SHOP, &["127.0.0.11", &shop], 0),
+        (SHOP, &[&outside], 0),
+        (SHOP, &[&ipv6], 0),
+        (SHOP, &[&back], FAILED),
+        (SHOP, &[&loopback], FAILED),
+        (SHOP, &["::ffff:127.0.0.53"], FAILED),
+        (SHOP, &["::"], FAILED),
+        (SHOP, &["::ffff:127.0.0.11", "::ffff:10.77.1.1"], 0),
+        (BACK, &[&back], 0),
+        (BACK, &[&shop], FAILED),
+        (BACK, &[&outside], FAILED),
+        (BACK, &[&ipv6], FAILED),
+    ];
+    for (network, servers, code) in cases {
+        let container = host.container_in(network, servers);
+        assert_eq!(ask(&container, "example.test").0, code, "{network}: {servers:?}");
+    }
+    assert_eq!(ask(&in_shop, "example.test"), (0, 9));
+    host.restart();
+    assert_eq!(ask(&in_shop, "example.test"), (0, 9), "a new data plane finds the namespace");
 }
 
 #[test]

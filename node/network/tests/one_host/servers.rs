@@ -1,12 +1,14 @@
-//! Upstream DNS servers for names outside the cluster. Each server has a loopback address of the host.
+//! Upstream DNS servers for names outside the cluster. Each server has an address of the host, or runs in a
+//! container.
 
 use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, UdpSocket};
 use std::ops::Deref;
+use std::process::Command;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::thread;
 
-use super::host::Host;
+use super::host::{Container, Host};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Behaviour {
@@ -25,11 +27,21 @@ pub(super) struct Upstream(String);
 impl Upstream {
     pub(super) fn start(host: &Host, behaviour: Behaviour) -> Self {
         static LAST: AtomicU8 = AtomicU8::new(0);
-        let address = format!("127.5.0.{}", LAST.fetch_add(1, Ordering::Relaxed) + 1);
-        let (datagrams, connections) = host.within(|| {
-            let at = (&*address, 53);
-            (UdpSocket::bind(at).unwrap(), TcpListener::bind(at).unwrap())
-        });
+        let address = format!("10.5.0.{}", LAST.fetch_add(1, Ordering::Relaxed) + 1);
+        let add = ["-n", host.name(), "address", "add", &address, "dev", "lo"];
+        assert!(Command::new("ip").args(add).status().unwrap().success());
+        host.within(|| Self::here(&address, behaviour))
+    }
+
+    /// Starts a good server at an address of a container.
+    pub(super) fn inside(container: &Container, address: &str) -> Self {
+        container.within(|| Self::here(address, Behaviour::Good))
+    }
+
+    /// Starts a server in the network of the calling thread.
+    pub(super) fn here(address: &str, behaviour: Behaviour) -> Self {
+        let datagrams = UdpSocket::bind((address, 53)).unwrap();
+        let connections = TcpListener::bind((address, 53)).unwrap();
         thread::spawn(move || {
             let mut buffer = [0; 1500];
             while let Ok((length, client)) = datagrams.recv_from(&mut buffer) {
@@ -50,7 +62,7 @@ impl Upstream {
                 }
             }
         });
-        Self(address)
+        Self(address.to_owned())
     }
 }
 
