@@ -12,7 +12,7 @@ use crate::images::can_run;
 use crate::reboots::booted;
 use crate::support::{SOON, skip};
 
-const NEEDS: &str =
+pub(crate) const NEEDS: &str =
     "containers of Docker's client need root, /dev/net/tun, docker, and /bin/busybox";
 /// The program of the image: counts its starts in a file, and runs until it is stopped.
 const PROGRAM: &str = "trap 'exit 7' TERM; echo x >>/starts; echo start $(busybox wc -l </starts); \
@@ -20,7 +20,7 @@ const PROGRAM: &str = "trap 'exit 7' TERM; echo x >>/starts; echo start $(busybo
 const STATE: &str = "inspect --format {{.State.Status}}:{{.State.ExitCode}}";
 
 /// Starts one node with the image `app:1`. Returns `None` if this machine lacks something that [`NEEDS`] lists.
-async fn node() -> Result<Option<(Cluster, Docker)>> {
+pub(crate) async fn node() -> Result<Option<(Cluster, Docker)>> {
     if !can_run() || !Docker::exists() || !Path::new("/dev/net/tun").exists() {
         return Ok(None);
     }

@@ -16,6 +16,7 @@ mod bad_images;
 mod bad_programs;
 mod bad_requests;
 mod bad_tokens;
+mod bridges;
 mod builds;
 mod ca_rotation_backups;
 mod commands;

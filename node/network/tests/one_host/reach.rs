@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, UdpSocket};
 use std::time::Instant;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use swarm_model::container::NODE_ADDRESS;
+use swarm_model::container::{GATEWAY_ADDRESS, NODE_ADDRESS};
 
 use super::PATIENCE;
 use super::host::{FRAMES, Host, MESH, is_able};
@@ -74,6 +74,14 @@ fn containers_reach_their_node_and_other_machines_unless_their_networks_are_inte
         assert!(arrives(&container.within(client), to, server, number), "{to:?}");
         assert!(!arrives(&internal.within(client), to, server, number + 100), "{to:?}");
     }
+    let gateway = (GATEWAY_ADDRESS, PROGRAM);
+    assert!(arrives(&container.within(client), gateway, &program, 50));
+    // For an internal container, the address stays that of the router, on which nothing listens.
+    let refused = internal.within(client);
+    refused.connect(gateway).unwrap();
+    refused.set_read_timeout(Some(PATIENCE)).unwrap();
+    refused.send(&[51]).unwrap();
+    assert_eq!(refused.recv(&mut [0]).unwrap_err().kind(), ErrorKind::ConnectionRefused);
 }
 
 #[test]
@@ -90,6 +98,7 @@ fn only_nodes_reach_the_ports_of_nodes() {
     let container = host.container(&[]);
     for (number, (address, port, server)) in (0..).zip([
         (NODE_ADDRESS, MESH, &mesh),
+        (GATEWAY_ADDRESS, MESH, &mesh),
         (HOST, MESH, &mesh),
         (HOST, FRAMES, &frames),
         (OTHER, MESH, &other_mesh),
@@ -98,8 +107,8 @@ fn only_nodes_reach_the_ports_of_nodes() {
         let to = (address, port);
         assert!(!arrives(&container.within(client), to, server, number), "{to:?}");
         let node = if address == OTHER { host.within(client) } else { machine.within(client) };
-        // `NODE_ADDRESS` is local to each node, so another node cannot reach this host at that address.
-        let is_shared = address != NODE_ADDRESS;
+        // Another node cannot reach this host at a link-local address.
+        let is_shared = !address.is_link_local();
         assert!(
             !is_shared || arrives(&node, to, server, number + 100),
             "a node should reach {to:?}"

@@ -80,6 +80,11 @@ pub(crate) fn to_docker(object: &Object) -> Value {
     if let Some(subnet) = object.subnet() {
         shown["IPAM"]["Config"] = json!([declared.pool]);
         shown["IPAM"]["Config"][0]["Subnet"] = json!(subnet);
+        // As in Docker, settings that a client has declared come back unchanged.
+        if declared.bridge && (spec["Subnet"].is_null() || spec["Name"] == BRIDGE) {
+            let gateway = swarm_model::container::GATEWAY_ADDRESS;
+            shown["IPAM"]["Config"][0]["Gateway"] = json!(gateway);
+        }
     }
     shown
 }

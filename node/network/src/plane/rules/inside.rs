@@ -6,6 +6,8 @@
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
+use swarm_model::container::{GATEWAY_ADDRESS, NODE_ADDRESS};
+
 use super::balance::balance;
 use super::{
     INVALID, Interfaces, KNOWN, Maps, REDIRECTED, TCP, any, bytes, chain, except, only, port, read,
@@ -41,10 +43,25 @@ pub(in crate::plane) fn inside(topology: &Topology, interfaces: Interfaces) -> F
     let mut chains = balance(topology, interfaces, None, &mut maps);
     let to_host = rule(only(Field::OutputInterface, interfaces.host), [Expression::Masquerade]);
     chains.push(chain("leaving", Hook::PostroutingNat, vec![hairpin(), to_host]));
+    chains.push(gateway());
     chains.push(passing(topology, interfaces, &mut maps));
     chains.extend(returning(interfaces));
     chains.push(entering(interfaces));
     Firewall { maps: maps.0, chains }
+}
+
+/// Leads connections to the gateway's address to the node, because in Docker the gateway is the host. Programs use
+/// that address to reach published ports. Containers without access to the outside are left out.
+fn gateway() -> Chain {
+    let to_node = vec![
+        read(Field::Destination, 0),
+        Expression::Is { at: 0, value: bytes(GATEWAY_ADDRESS) },
+        read(Field::Source, 0),
+        Expression::In { set: "outward".to_owned(), at: 0 },
+        Expression::Load { value: NODE_ADDRESS.octets(), at: 0 },
+        Expression::Dnat { at: 0, has_port: false },
+    ];
+    chain("gateway", Hook::PreroutingNat, vec![to_node])
 }
 
 /// Hairpin NAT: when load balancing sends a task's connection to the same task, the source address is replaced, so
