@@ -22,3 +22,31 @@ async fn published_ports_answer_at_the_gateway() -> Result<()> {
     }
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recreated_container_gets_the_old_address() -> Result<()> {
+    let Some((_cluster, docker)) = node().await? else { return skip(NEEDS) };
+    docker.run("network create --subnet 172.30.36.0/24 shop").await?;
+    let create = |name: &str| format!("create --name {name} --network shop app:1 /bin/app");
+    let names = ["c2", "c3", "c4", "c5", "c6", "c7"];
+    for name in names {
+        docker.run(&create(name)).await?;
+    }
+    // Compose starts its containers at the same time.
+    let starts = names.map(|name| format!("start {name}"));
+    futures::future::try_join_all(starts.iter().map(|line| docker.run(line))).await?;
+    let address = "inspect --format {{.NetworkSettings.Networks.shop.IPAddress}}";
+    let all = docker.run(&format!("{address} {}", names.join(" "))).await?;
+    let mut sorted: Vec<_> = all.lines().collect();
+    sorted.sort_unstable();
+    ensure!(sorted == [2, 3, 4, 5, 6, 7].map(|last| format!("172.30.36.{last}")), "{all}");
+
+    // Compose creates the new container before it removes the old one.
+    let before = docker.run(&format!("{address} c4")).await?;
+    for line in [create("new").as_str(), "rm -f c4", "start new"] {
+        docker.run(line).await?;
+    }
+    let after = docker.run(&format!("{address} new")).await?;
+    ensure!(after == before, "{before} became {after}");
+    Ok(())
+}

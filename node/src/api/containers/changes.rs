@@ -22,7 +22,7 @@ use crate::agent::status_table::Stop;
 use crate::api::errors::ApiError;
 use crate::api::replace;
 use crate::api::request::Write;
-use crate::standalone_addresses;
+use crate::standalone_addresses::{self, Order};
 use crate::standalone_options::StandaloneOptions;
 
 /// How many times a port is checked, and the pause between the checks. Several checks are needed because the data
@@ -32,15 +32,20 @@ const PORT_CHECKS: (u32, Duration) = (40, Duration::from_millis(25));
 /// How long to wait until the cluster shows the exit of a task that has ended.
 const EXIT_SHOWN: Duration = Duration::from_secs(5);
 
-/// How many times a start is proposed again because another container has taken the selected address.
-const ADDRESS_RETRIES: u32 = 16;
+/// How many times a start is proposed again because another container has taken the selected address. Containers
+/// that start together compete for the lowest address, and each round has one winner. The second half of the
+/// retries therefore asks for scattered addresses.
+const ADDRESS_RETRIES: u32 = 32;
+/// How many times the view is checked for the container that has taken the address, and the pause between the
+/// checks. The leader's refusal can arrive before the view that explains it.
+const VIEW_CHECKS: (u32, Duration) = (200, Duration::from_millis(10));
 
 /// The spec that starts a new run of the container `service`.
-fn start_spec(view: &View, node: NodeId, service: &Service) -> Box<ServiceSpec> {
+fn start_spec(view: &View, node: NodeId, service: &Service, order: Order) -> Box<ServiceSpec> {
     let mut spec = Box::new(ServiceSpec::clone(&service.spec));
     spec.task_template.force_update += 1;
     let mut template = spec.task_template.clone();
-    standalone_addresses::assign_all(view, service.id, &mut template);
+    standalone_addresses::assign_all(view, service.id, &mut template, order);
     // An address in the template needs this endpoint mode, and members of version 0.6.0 or later.
     if spec.endpoint.mode == EndpointMode::Dnsrr && all_read(view, node, &template) {
         spec.task_template = template;
@@ -216,7 +221,7 @@ impl Target {
     ) -> Result<Vec<Arc<Event>>, ApiError> {
         let service = self.found.service.clone();
         let (id, version) = (service.id, Some(service.meta.version));
-        let mut spec = start_spec(&self.view, self.node, &service);
+        let mut spec = start_spec(&self.view, self.node, &service, Order::Lowest);
         let mut retries = 0..ADDRESS_RETRIES;
         loop {
             let op = Op::UpdateService { id, version, spec: spec.clone(), steered: true };
@@ -224,13 +229,34 @@ impl Target {
                 Err(error) if error.status == StatusCode::BAD_REQUEST => error,
                 other => return other,
             };
-            // If the newest view leads to the same addresses, the refusal has another cause.
-            let next = start_spec(&self.api.backend.view(), self.node, &service);
-            if next == spec || retries.next().is_none() {
-                return Err(refusal);
-            }
-            spec = next;
+            let Some(retry) = retries.next() else { return Err(refusal) };
+            let order = if retry < ADDRESS_RETRIES / 2 { Order::Lowest } else { Order::Scattered };
+            spec = self.other_addresses(&service, &spec, order).await.ok_or(refusal)?;
         }
+    }
+
+    /// The spec for the next attempt after `refused`. `None` if it has the same addresses, which means that the
+    /// refusal has another cause.
+    async fn other_addresses(
+        &self,
+        service: &Service,
+        refused: &ServiceSpec,
+        order: Order,
+    ) -> Option<Box<ServiceSpec>> {
+        let is_new = refused.task_template.runtime.program().networks
+            != service.template.runtime.program().networks;
+        let (checks, pause) = VIEW_CHECKS;
+        for _check in 0..checks {
+            let next = start_spec(&self.api.backend.view(), self.node, service, order);
+            if *next != *refused {
+                return Some(next);
+            }
+            if !is_new {
+                break;
+            }
+            sleep(pause).await;
+        }
+        None
     }
 
     /// Starts a new run, and waits for its program. Returns the reason if the program does not start.
