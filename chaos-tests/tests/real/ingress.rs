@@ -58,6 +58,7 @@ async fn every_node_answers_at_an_ingress_port_and_tasks_see_the_client() -> Res
     let refused = Swarm::at(&dir, &refused.split(' ').collect::<Vec<_>>()).run().await?;
     fails(&refused, 4, "port 80/tcp is in use by service web")?;
     a_program_keeps_its_port(&dir, other).await?;
+    a_port_without_a_number_is_open_on_all_nodes(&site, &dir).await?;
 
     // The client is outside the cluster's network and has a direct link, `door`, to one machine at a time. No
     // other machine has a route to the client.
@@ -186,4 +187,19 @@ impl Drop for Outside {
         ip(&format!("-n {} link del door", self.0)).ok();
         ip(&format!("netns del {}", self.0)).ok();
     }
+}
+
+async fn a_port_without_a_number_is_open_on_all_nodes(site: &Site, dir: &Path) -> Result<()> {
+    run(dir, "service create --name any --publish 8080 --detach app:1 /bin/app").await?;
+    let ports = run(dir, "service ls --filter name=any --format {{.Ports}}").await?;
+    let port = ports.trim().strip_prefix("*:").and_then(|it| it.strip_suffix("->8080/tcp"));
+    let url = format!("http://127.0.0.1:{}/cgi-bin/who", port.with_context(|| ports.clone())?);
+    for machine in 0..3 {
+        wait_until(&format!("machine {machine} answers at {url}"), SOON, async || {
+            let asked = on(site, machine, &["wget", "-qO-", &url]).output().await;
+            asked.ok()?.stdout.starts_with(b"1 ").then_some(())
+        })
+        .await?;
+    }
+    run(dir, "service rm any").await.map(drop)
 }

@@ -52,18 +52,17 @@ fn number(text: &str) -> Result<u16, String> {
     number.ok_or_else(|| format!("\"{text}\" is not a port: use a number from 1 to 65535"))
 }
 
-/// Parses `PUBLISHED:TARGET[/PROTOCOL]`.
+/// Parses `[PUBLISHED:]TARGET[/PROTOCOL]`.
 fn short(text: &str) -> Result<Port, String> {
-    let (published, target) = text
-        .split_once(':')
-        .ok_or_else(|| format!("\"{text}\" has no published port: write it like {FORM}"))?;
+    let (published, target) = text.split_once(':').map_or((None, text), |(it, to)| (Some(it), to));
     if target.contains(':') {
         return Err(format!(
             "\"{text}\" has an address: nodes publish ports on all their addresses. Leave it out"
         ));
     }
     let HostPort { number: target, protocol } = host_port(target)?;
-    Ok(Port { protocol, target, published: number(published)?, mode: PublishMode::Ingress })
+    let published = published.map_or(Ok(ANY), number)?;
+    Ok(Port { protocol, target, published, mode: PublishMode::Ingress })
 }
 
 #[cfg(test)]
@@ -88,6 +87,7 @@ mod tests {
         assert_eq!(port("8080:80/udp"), Ok(dns));
         assert_eq!(port("published=8080,target=80,protocol=udp"), Ok(dns));
         assert_eq!(port("mode=host,target=80"), Ok(Port { published: ANY, ..own }));
+        assert_eq!(port("80/udp"), Ok(Port { published: ANY, ..dns }));
         assert_eq!(host_port("8080"), Ok(web.host()));
         assert_eq!(host_port("8080/udp"), Ok(dns.host()));
         for wrong in ["", "0", "65536", "8080/sctp", "8080:80"] {
@@ -98,8 +98,8 @@ mod tests {
     #[test]
     fn mistakes_are_named() {
         for (given, said) in [
-            ("", "has no published port"),
-            ("80", "has no published port"),
+            ("", "is not a port"),
+            (":80", "is not a port"),
             ("127.0.0.1:53:5353/udp", "has an address"),
             ("8080:http", "\"http\" is not a port"),
             ("mode=host,80", "is not KEY=VALUE"),

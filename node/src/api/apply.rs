@@ -329,7 +329,9 @@ async fn complete(
     secrets.iter().try_for_each(check_content)?;
     let mut services = Vec::with_capacity(request.services.len());
     let mut fallbacks = Vec::new();
-    for spec in request.services {
+    let mut specs = request.services;
+    super::ingress_ports::number_all(view, &mut specs)?;
+    for spec in specs {
         let name = spec.name.clone();
         let about = |error: ApiError| {
             let message = format!("service {name}: {}", error.message);

@@ -37,6 +37,7 @@ mod image_pins;
 mod image_transfers;
 mod images;
 mod info;
+mod ingress_ports;
 pub mod json;
 mod kube_secrets;
 mod last_line;

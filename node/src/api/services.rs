@@ -143,6 +143,7 @@ pub(super) fn declared(
         let hostname = spec.task_template.runtime.program().hostname.as_deref();
         hostname.map_or(Ok(()), check_hostname).map_err(invalid)?;
     }
+    super::ingress_ports::number(view, &mut spec, before.map(|it| &*it.spec))?;
     let default = view.cluster.as_ref().map(|it| it.spec.default_network).unwrap_or_default();
     spec.task_template.choose_network(before.map(|it| &it.spec.task_template), default);
     // In the network of the node, a target port that is no longer published would be open under its own number.

@@ -1,7 +1,9 @@
-//! Published ports on which another program of the node already listens.
+//! New published ports: those without a number, and those on which another program of the node already listens.
+
+use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
-use swarm_model::port::{HostPort, Protocol};
+use swarm_model::port::{HostPort, Port, Protocol};
 use swarm_node::api::Backend as _;
 
 use crate::Fixture;
@@ -80,6 +82,67 @@ async fn a_port_that_is_already_published_is_not_checked_again() {
     assert_eq!(updated.status, 200, "{updated:?}");
     let second = it.client.post(CREATE, &service("other", 80)).await;
     assert!(second.message().contains("in use by service web"), "{second:?}");
+}
+
+/// The ports in the stored spec of a service.
+fn stored(it: &Fixture, name: &str) -> Vec<Port> {
+    let view = it.backend.view();
+    view.service_named(&name.parse().unwrap()).unwrap().spec.task_template.ports.clone()
+}
+
+#[tokio::test]
+async fn an_ingress_port_without_a_number_gets_a_free_one_and_keeps_it() {
+    let it = Fixture::new(1);
+    let mut web = service("web", 0);
+    create(&it, &web).await;
+    let first = stored(&it, "web")[0];
+    assert!(first.is_ingress() && (30_000..=32_767).contains(&first.published), "{first:?}");
+    web["TaskTemplate"]["Runtime"]["Process"]["Command"] = json!(["y"]);
+    let applied = it.client.post("/v1/apply", &json!({"Services": [web]})).await;
+    assert_eq!((applied.status, stored(&it, "web")), (200, vec![first]), "{applied:?}");
+
+    // One other service has the number that `web` prefers, and another one asks for the next number.
+    let it = Fixture::new(1);
+    create(&it, &service("old", first.published)).await;
+    let file = json!({"Services": [web, service("new", first.published + 1)]});
+    let applied = it.client.post("/v1/apply", &file).await;
+    assert_eq!(applied.status, 200, "{applied:?}");
+    assert_eq!(stored(&it, "web")[0].published, first.published + 2);
+}
+
+#[tokio::test]
+async fn all_ports_of_one_request_get_different_numbers() {
+    let it = Fixture::new(1);
+    let with_ports = |name: &str| {
+        let port = |target: u16| json!({"TargetPort": target, "PublishMode": "ingress"});
+        let mut spec = service(name, 0);
+        spec["TaskTemplate"]["Ports"] = (1..=3).map(port).collect();
+        spec
+    };
+    let file = json!({"Services": [with_ports("one"), with_ports("two")]});
+    let applied = it.client.post("/v1/apply", &file).await;
+    assert_eq!(applied.status, 200, "{applied:?}");
+    let ports = [stored(&it, "one"), stored(&it, "two")].concat();
+    let numbers: BTreeSet<u16> = ports.iter().map(|port| port.published).collect();
+    assert_eq!(numbers.len(), 6, "{ports:?}");
+}
+
+#[tokio::test]
+async fn a_port_without_a_number_stays_with_each_task_in_the_host_network_and_in_an_old_service() {
+    let it = Fixture::new(1);
+    let mut on_host = service("program", 0);
+    on_host["TaskTemplate"]["Runtime"]["Process"]["Networks"] = json!([]);
+    create(&it, &on_host).await;
+    let web = service("web", 0);
+    let mut old = web.clone();
+    old["TaskTemplate"]["Ports"][0]["PublishMode"] = json!("host");
+    let update = create(&it, &old).await;
+    let updated = it.client.post(&update, &web).await;
+    assert_eq!(updated.status, 200, "{updated:?}");
+    for name in ["program", "web"] {
+        let port = stored(&it, name)[0];
+        assert!(port.is_free() && !port.is_ingress(), "{name}: {port:?}");
+    }
 }
 
 #[tokio::test]

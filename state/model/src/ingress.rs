@@ -83,9 +83,8 @@ impl TaskTemplate {
     pub(crate) fn ingress_obstacle(&self, port: &Port) -> Option<String> {
         let Port { published, target, protocol, .. } = port;
         if port.is_free() {
-            return Some(format!(
-                "port {target}/{protocol} needs a published port, like {target}:{target}"
-            ));
+            // The node that receives the spec gives the port a number, or else the host mode.
+            return None;
         }
         let who = match &self.runtime {
             runtime if !runtime.program().networks.is_empty() => return None,

@@ -3,7 +3,7 @@
 //! An *ingress* port belongs to a service: every node accepts traffic on it. Other ports belong to individual
 //! tasks. Only one task on a node can use a given port, so these ports are counted as generic resources with names
 //! like `port/8080/tcp`. A port without a number is [`ANY`]. The node chooses a free port when it gets the task,
-//! and reports the chosen port in the task's status.
+//! and reports the chosen port in the task's status. An ingress port gets its number before its spec is stored.
 
 use std::fmt;
 use std::str::FromStr;

@@ -22,9 +22,18 @@ fn same_kind(a: ServiceMode, b: ServiceMode) -> bool {
     std::mem::discriminant(&a) == std::mem::discriminant(&b)
 }
 
+/// Refuses an ingress port without a number. The node that proposes a spec chooses that number.
+fn check_numbers(ports: &[Port]) -> Result<(), SpecError> {
+    let found = ports.iter().find(|port| port.is_ingress() && port.is_free());
+    let Some(Port { target, protocol, .. }) = found else { return Ok(()) };
+    let reason = format!("port {target}/{protocol} needs a published port, like {target}:{target}");
+    Err(SpecError::new("TaskTemplate.Ports", reason))
+}
+
 impl Change<'_> {
     pub(super) fn check_spec(&self, id: ServiceId, spec: &ServiceSpec) -> Result<(), Rejection> {
         spec.validate().map_err(invalid)?;
+        check_numbers(&spec.task_template.ports).map_err(invalid)?;
         self.check_cycle(spec).map_err(invalid)?;
         self.check_uses(&spec.task_template).map_err(invalid)?;
         self.check_chosen(id, spec).map_err(invalid)?;

@@ -269,7 +269,7 @@ pub(super) const PORT: &[Key] = &[
     ("mode", Same),
     ("name", Same),
     ("protocol", Same),
-    ("published", Differs("without it, each task gets a free port of its node")),
+    ("published", Same),
     ("target", Same),
 ];
 

@@ -114,9 +114,8 @@ fn each(port: &Published<'_>, item: &Item, notes: &mut Notes) -> Result<Vec<Port
         protocol: *protocol,
         target,
         published,
-        // Two kinds of ports need host mode. If the file gives no published port, each node picks a free port
-        // independently. If the port is bound to an address, the port exists only on the node with that address.
-        mode: if published == ANY || is_bound { PublishMode::Host } else { *mode },
+        // A port that is bound to an address exists only on the node with that address.
+        mode: if is_bound { PublishMode::Host } else { *mode },
     };
     let Some(published) = published else {
         return Ok(target.clone().map(|target| one(ANY, target)).collect());
@@ -203,8 +202,8 @@ mod tests {
         let mut notes = Notes::default();
         let item = Item::written(&Place::file("a"), text);
         let ports = each(&short(text)?, &item, &mut notes).map_err(|fault| fault.reason)?;
-        let is_local = |port: &Port| port.is_free() || text.starts_with("127.");
-        assert!(ports.iter().all(|port| port.is_ingress() != is_local(port)), "{text}");
+        let is_local = text.starts_with("127.");
+        assert!(ports.iter().all(|port| port.is_ingress() != is_local), "{text}");
         Ok((ports.iter().map(ToString::to_string).collect(), notes.warnings.len()))
     }
 

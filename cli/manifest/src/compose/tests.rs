@@ -271,7 +271,7 @@ fn deploy_has_the_fields_of_docker_swarm() {
     let ports = format!("{template}/Ports");
     let port = |published, target: u16, mode: &str| json!({"Protocol": "tcp", "TargetPort": target, "PublishedPort": published, "PublishMode": mode});
     let keys = "ports: [{target: 80, published: '8080'}, {target: 53, mode: host}, '81:80', 82]";
-    let want = [(8080, 80, "ingress"), (0, 53, "host"), (81, 80, "ingress"), (0, 82, "host")];
+    let want = [(8080, 80, "ingress"), (0, 53, "host"), (81, 80, "ingress"), (0, 82, "ingress")];
     let want = want.map(|(published, target, mode)| port(published, target, mode));
     check(keys, &ports, &json!(want), &[]);
     check("deploy: {endpoint_mode: dnsrr}", "/EndpointSpec/Mode", &json!("dnsrr"), &[]);

@@ -6,10 +6,6 @@ pub mod templates;
 
 use swarm_model::mount::Propagation;
 
-/// The warning for a port that the user expects to be published on every node.
-pub const NOT_EVERYWHERE: &str =
-    "the port is published on the nodes that run a task, not on every node";
-
 /// A network has IPv6 if this label has the value `true`.
 pub const IPV6_LABEL: &str = "swarm.ipv6";
 

@@ -680,7 +680,7 @@ mod tests {
             "--runtime process --health-http healthz:80 -- x",
             "--runtime process --health-http /healthz -- x",
             "--runtime process --health-tcp 80 --health-retries 0 -- x",
-            "--runtime process --publish 80 -- x",
+            "--runtime process --publish http -- x",
             "--runtime process --mode job -- x",
             "--runtime process --mode global-job --schedule @never -- x",
             "--runtime process --mode global-job --schedule @daily --overlap both -- x",

@@ -51,11 +51,12 @@ pub(super) struct Lists {
     #[arg(
         short = 'p',
         long = "publish",
-        value_name = "PUBLISHED:TARGET[/udp]",
+        value_name = "[PUBLISHED:]TARGET[/udp]",
         value_parser = publish::port,
         help_heading = "Network",
         long_help = "Publish a port on every node; may be repeated. Connections are spread over \
-            all ready tasks, which must be containers that listen on the target port. The long \
+            all ready tasks, which must be containers that listen on the target port. Without \
+            PUBLISHED, the cluster chooses a port, which `service ls` shows. The long \
             form is published=8080,target=80,protocol=udp. With \
             mode=host,published=8080,target=80, the port is open only on the nodes that run the \
             tasks; this mode also works for host programs. Two such tasks never run on one node. \

@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 
 use serde_json::json;
-use swarm_manifest::docker::NOT_EVERYWHERE;
 use swarm_model::container::{ContainerSpec, Network};
 use swarm_model::endpoint::EndpointMode;
 use swarm_model::id::ObjectId;
@@ -107,8 +106,7 @@ pub(crate) fn changed(
     }
     if wanted.endpoint_spec.ports != shown.endpoint_spec.ports {
         let current = (&shown.endpoint_spec.ports[..], &before.task_template.ports[..]);
-        let new = |port: &Port| published(port, &mut client.warnings);
-        spec.task_template.ports = merge_list(current, &wanted.endpoint_spec.ports, new)?;
+        spec.task_template.ports = merge_list(current, &wanted.endpoint_spec.ports, published)?;
         spec.task_template.prune_listen_addresses();
     }
     let mut template = wanted.task_template;
@@ -170,23 +168,17 @@ fn update(
     Ok(policy)
 }
 
-/// Translates a published port. A port without a published number uses host mode: each node then picks its own
-/// free port, whereas an ingress port needs the same number on all nodes.
-fn published(wanted: &Port, warnings: &mut Vec<String>) -> Result<port::Port, Error> {
+/// Translates a published port.
+fn published(wanted: &Port) -> Result<port::Port, Error> {
     let protocol = non_empty(&wanted.protocol).unwrap_or_else(|| "tcp".to_owned());
     let mode = non_empty(&wanted.publish_mode).unwrap_or_else(|| "ingress".to_owned());
-    let mut port = serde_json::from_value::<port::Port>(json!({
+    serde_json::from_value::<port::Port>(json!({
         "Protocol": protocol,
         "TargetPort": wanted.target_port,
         "PublishedPort": wanted.published_port,
         "PublishMode": mode,
     }))
-    .map_err(invalid)?;
-    if port.is_free() && port.is_ingress() {
-        port.mode = port::PublishMode::Host;
-        warnings.push(format!("target {}/{}: {NOT_EVERYWHERE}", port.target, port.protocol));
-    }
-    Ok(port)
+    .map_err(invalid)
 }
 
 fn change_template(

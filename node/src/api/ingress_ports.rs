@@ -1,0 +1,121 @@
+//! Chooses the number of an ingress port that has none, like `--publish 80`. Pure.
+//!
+//! The number is written into the spec before the spec is proposed. The rest of the cluster therefore only sees
+//! ordinary ingress ports, and the state machine refuses a number that another change has taken meanwhile.
+
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+
+use swarm_model::fnv;
+use swarm_model::port::{Port, PublishMode};
+use swarm_model::runtime::RuntimeSpec;
+use swarm_model::service::ServiceSpec;
+use swarm_model::view::View;
+
+use super::errors::ApiError;
+
+/// Docker's range for such ports.
+const NUMBERS: RangeInclusive<u16> = 30_000..=32_767;
+
+/// Like [`number`] for services that are declared together, so that no two of them get the same number.
+///
+/// # Errors
+/// When no number is free.
+pub(super) fn number_all(view: &View, specs: &mut [ServiceSpec]) -> Result<(), ApiError> {
+    let mut numbers = Numbers::new(view, specs);
+    specs.iter_mut().try_for_each(|spec| {
+        let before = view.service_named(&spec.name).map(|service| &*service.spec);
+        numbers.complete(spec, before)
+    })
+}
+
+/// Gives each ingress port of `spec` a number. A port keeps the number that it has in `before`, the spec that is
+/// being updated.
+///
+/// # Errors
+/// When no number is free.
+pub(super) fn number(
+    view: &View,
+    spec: &mut ServiceSpec,
+    before: Option<&ServiceSpec>,
+) -> Result<(), ApiError> {
+    let mut numbers = Numbers::new(view, std::slice::from_ref(spec));
+    numbers.complete(spec, before)
+}
+
+/// The numbers that one request cannot choose.
+struct Numbers<'a> {
+    view: &'a View,
+    /// The numbers that the request publishes.
+    planned: BTreeSet<u16>,
+    /// The numbers that the cluster has; `None` until a port needs a new number.
+    taken: Option<BTreeSet<u16>>,
+}
+
+impl<'a> Numbers<'a> {
+    fn new(view: &'a View, specs: &[ServiceSpec]) -> Self {
+        let ports = specs.iter().flat_map(|spec| &spec.task_template.ports);
+        Self { view, planned: ports.map(|port| port.published).collect(), taken: None }
+    }
+
+    fn complete(
+        &mut self,
+        spec: &mut ServiceSpec,
+        before: Option<&ServiceSpec>,
+    ) -> Result<(), ApiError> {
+        let old = before.map_or(&[][..], |it| it.task_template.ports.as_slice());
+        let mut ports = spec.task_template.ports.clone();
+        for port in ports.iter_mut().filter(|port| port.is_ingress() && port.is_free()) {
+            let per_task = Port { mode: PublishMode::Host, ..*port };
+            // Version 0.6.0 stored such a port in host mode. The same request must neither replace a task nor
+            // open a port on all nodes.
+            if old.contains(&per_task) || !can_have_ingress(spec) {
+                *port = per_task;
+                continue;
+            }
+            let is_same = |it: &&Port| Port { published: it.published, ..*port } == **it;
+            let mut numbers = old.iter().filter(is_same).map(|it| it.published);
+            let kept = numbers.find(|it| NUMBERS.contains(it) && !self.planned.contains(it));
+            let found = kept.or_else(|| self.free(spec)).ok_or_else(|| {
+            let (target, (first, last)) = (port.target, NUMBERS.into_inner());
+            ApiError::in_use(format!(
+                "all ports from {first} to {last} are in use: give target {target} a published port"
+            ))
+        })?;
+            self.planned.insert(found);
+            let is_closed = spec.is_ipv4_only(port);
+            port.published = found;
+            spec.ipv4_only_ports.extend(is_closed.then_some(*port));
+        }
+        spec.task_template.ports = ports;
+        Ok(())
+    }
+
+    /// A number that is neither taken nor planned. The search starts at a hash of the service's name, so that
+    /// concurrent requests rarely choose the same number.
+    fn free(&mut self, spec: &ServiceSpec) -> Option<u16> {
+        let view = self.view;
+        let taken = self.taken.get_or_insert_with(|| published(view));
+        let hash = usize::try_from(fnv::hash32(spec.name.as_str().bytes())).unwrap_or_default();
+        let mut all = NUMBERS.cycle().skip(hash % NUMBERS.len()).take(NUMBERS.len());
+        all.find(|it| !taken.contains(it) && !self.planned.contains(it))
+    }
+}
+
+/// Whether the tasks are in a network, or can be put into the ingress network.
+fn can_have_ingress(spec: &ServiceSpec) -> bool {
+    match &spec.task_template.runtime {
+        RuntimeSpec::Container(container) => container.network.is_none(),
+        RuntimeSpec::Process(program) => !program.networks.is_empty(),
+    }
+}
+
+/// The numbers of all services, balancers and tasks.
+fn published(view: &View) -> BTreeSet<u16> {
+    let services =
+        view.services.values().flat_map(|it| it.spec.task_template.ports.iter().copied());
+    let balancers = view.balancers().flat_map(|(_, balancer)| balancer.published());
+    let tasks = view.tasks.values().filter(|task| task.holds_node());
+    let tasks = tasks.flat_map(|task| task.ports().iter().copied());
+    services.chain(balancers).chain(tasks).map(|it| it.published).collect()
+}
