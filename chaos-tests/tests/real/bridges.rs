@@ -50,3 +50,24 @@ async fn a_recreated_container_gets_the_old_address() -> Result<()> {
     ensure!(after == before, "{before} became {after}");
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_bridge_network_is_a_lan() -> Result<()> {
+    let Some((_cluster, docker)) = node().await? else { return skip(NEEDS) };
+    docker.run("network create --subnet 172.30.37.0/24 lan").await?;
+    let run = "run -d --cap-add NET_ADMIN";
+    let answers = "--sysctl net.ipv4.icmp_echo_ignore_broadcasts=0";
+    docker.run(&format!("{run} {answers} --name vpn --network lan app:1 /bin/app")).await?;
+    docker.run("exec vpn busybox ip address add 192.0.2.1/32 dev lo").await?;
+    // The client joins while it runs.
+    docker.run(&format!("{run} --name client app:1 /bin/app")).await?;
+    docker.run("network connect lan client").await?;
+    let route = "busybox ip route add 192.0.2.0/24 via 172.30.37.2 && echo added";
+    docker.shows(&format!("exec client sh -c {route}"), &["added"]).await?;
+    for to in ["192.0.2.1", "172.30.37.255"] {
+        let ping = format!("busybox ping -c 1 -W 1 {to} >/dev/null && echo answered");
+        docker.shows(&format!("exec client sh -c {ping}"), &["answered"]).await?;
+    }
+    docker.run("network disconnect lan client").await?;
+    docker.shows("exec client sh -c busybox ip address | busybox grep -c 172.30.37", &["0"]).await
+}

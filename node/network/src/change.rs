@@ -58,10 +58,11 @@ impl Change {
     /// The change from `old` to `new`; `None` if the two topologies differ in their networks, peers, host ports or
     /// IPv6 settings, or in the number of services or forwards.
     pub fn between(old: &Topology, new: &Topology) -> Option<Self> {
-        let Topology { networks, tasks, remote, peers, ports, forwards, closed, ipv6 } = new;
+        let Topology { networks, tasks, remote, peers, ports, forwards, closed, ipv6, lans } = new;
         let on_host =
             |it: &PublishedPort| (it.protocol, it.published, it.is_reserved, it.addresses.clone());
-        let is_alike = (peers, closed, ipv6) == (&old.peers, &old.closed, &old.ipv6)
+        let is_alike = (peers, closed, ipv6, lans)
+            == (&old.peers, &old.closed, &old.ipv6, &old.lans)
             && networks.keys().eq(old.networks.keys())
             && ports.iter().map(on_host).eq(old.ports.iter().map(on_host));
         let of_network = |(old, (id, new)): (&Network, (&ObjectId, &Network))| {

@@ -34,6 +34,9 @@ pub struct Topology {
     pub closed: Closed,
     /// The networks that also have IPv6; `None` if there are none.
     pub ipv6: Option<Ipv6>,
+    /// The networks that are LANs: their containers on this node get each other's multicast and broadcast packets,
+    /// and can use a [router](LocalTask::is_router) as a next hop.
+    pub lans: BTreeSet<ObjectId>,
 }
 
 /// The UDP ports of nodes, which containers must not reach.
@@ -51,6 +54,11 @@ impl Topology {
     pub(crate) fn addresses(&self) -> impl Iterator<Item = Ipv4Addr> {
         let local = self.tasks.values().flat_map(|task| task.addresses.values());
         local.chain(self.remote.keys()).copied()
+    }
+
+    /// The subnets of the LANs.
+    pub(crate) fn lan_subnets(&self) -> Vec<Subnet> {
+        self.lans.iter().filter_map(|id| Some(self.networks.get(id)?.subnet)).collect()
     }
 
     /// The IPv6 prefix of a network; `None` if it has no IPv6.
@@ -189,6 +197,9 @@ pub struct LocalTask {
     /// Aliases that only this container knows, each mapped to its target name. Aliases and targets are in lower
     /// case.
     pub links: BTreeMap<String, String>,
+    /// Whether the container may carry packets between the other containers of its LANs and addresses outside of
+    /// the cluster's networks, as a VPN does.
+    pub is_router: bool,
 }
 
 impl LocalTask {

@@ -10,6 +10,7 @@ mod frames_port;
 mod hostname;
 mod ipv6;
 mod keys;
+mod lans;
 mod ports;
 mod reconnect;
 pub(crate) mod relay;

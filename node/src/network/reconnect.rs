@@ -7,6 +7,7 @@ use swarm_model::id::{ObjectId, TaskId};
 use swarm_model::view::View;
 use swarm_network::ipv6::Ipv6;
 
+use super::lans::is_lan;
 use super::topology::addresses;
 use crate::core::Core;
 
@@ -40,11 +41,20 @@ impl Interfaces {
             if before.get(&process) != Some(&wanted) {
                 let subnets =
                     wanted.keys().filter_map(|id| Some((*id, view.subnet(*id)?))).collect();
+                let lans = wanted.keys().filter(|id| is_lan(view, **id));
+                let lans: Vec<_> = lans.filter_map(|id| view.subnet(*id)).collect();
                 let (namespace, own) =
                     (swarm_network::interface(&core.id.to_string()), wanted.clone());
                 let ipv6 = self.ipv6.clone();
                 let change = move || {
-                    swarm_network::readdress(&namespace, process, &own, &subnets, ipv6.as_ref())
+                    swarm_network::readdress(
+                        &namespace,
+                        process,
+                        &own,
+                        &subnets,
+                        &lans,
+                        ipv6.as_ref(),
+                    )
                 };
                 if let Err(error) = core.work.run(change).await {
                     // The change is retried with the next view.

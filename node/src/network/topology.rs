@@ -17,7 +17,7 @@ use swarm_model::view::View;
 use swarm_network::topology::{self, Endpoint, LocalTask, Network, Topology};
 
 use super::frames_port::for_frames;
-use super::{balancers, hostname, ipv6, ports};
+use super::{balancers, hostname, ipv6, lans, ports};
 use crate::proxy::{is_proxied, is_rootless};
 use crate::standalone_options::StandaloneOptions;
 
@@ -41,6 +41,7 @@ pub(super) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Topology
             services: by_network.remove(&id).filter(|_services| !is_isolated).unwrap_or_default(),
         };
         topology.networks.insert(id, network);
+        topology.lans.extend((!is_isolated && lans::is_lan(view, id)).then_some(id));
     }
     for task in view.tasks.values().filter(|task| task.holds_node() && !waits(view, task)) {
         let addresses: BTreeMap<_, _> = addresses(view, task).collect();
@@ -103,7 +104,8 @@ fn local(
     let links = links.into_iter().flatten();
     let links = links.map(|(alias, link)| (alias.to_lowercase(), link.name.to_lowercase()));
     let order = task.template.runtime.program().networks.iter().map(|it| it.network).collect();
-    LocalTask { addresses, order, ports, resolvers: dns.servers, links: links.collect() }
+    let is_router = lans::is_router(view, &task.template);
+    LocalTask { addresses, order, ports, resolvers: dns.servers, links: links.collect(), is_router }
 }
 
 /// Whether a task can take connections, as far as node `own` knows.

@@ -72,6 +72,11 @@ impl Subnet {
         self.first
     }
 
+    /// Its last address, which is the broadcast address.
+    pub fn last(self) -> Ipv4Addr {
+        self.first | !mask(self.prefix)
+    }
+
     /// The prefix length: the number of leading bits that the subnet's addresses have in common.
     pub fn prefix(self) -> u8 {
         self.prefix

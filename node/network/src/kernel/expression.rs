@@ -17,6 +17,14 @@ const VERDICT: u32 = 0;
 const MARK: u32 = 3;
 const CONNECTION_MARK: u32 = 3;
 
+/// A header of a frame. The values are the kernel's numbers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Header {
+    Link = 0,
+    Network = 1,
+    Transport = 2,
+}
+
 /// A field of a packet, of its metadata or of its conntrack entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Field {
@@ -56,6 +64,10 @@ pub(crate) enum Field {
     Status,
     /// The conntrack direction, in one byte: 1 is the reply direction.
     Direction,
+    /// The protocol above Ethernet, in two bytes.
+    EtherType,
+    /// Any part of a header. Offset and length are in bytes.
+    Bytes { header: Header, offset: u32, length: u32 },
 }
 
 /// The reply to a rejected packet.
@@ -113,6 +125,15 @@ pub(crate) enum Expression {
     Dnat { at: u32, has_port: bool },
     /// Replaces the source address by that of the outgoing interface.
     Masquerade,
+    /// Overwrites a part of a header with the registers that begin at `at`. Checksums stay unchanged.
+    Write { header: Header, offset: u32, length: u32, at: u32 },
+    /// Sends a copy of the frame through the interface whose index is in the register.
+    Duplicate { at: u32 },
+    /// Sends the frame through the interface whose index is in register `at`, and ends its processing. With `hop`,
+    /// the register of a neighbour's IPv4 address, the frame gets the MAC address of that neighbour.
+    Forward { at: u32, hop: Option<u32> },
+    /// Runs another chain, and then continues with the next rule.
+    Jump(String),
     /// Lets the packet pass.
     Accept,
     /// Drops the packet.
@@ -184,15 +205,21 @@ impl Expression {
             Self::Hash { from, length, below, at } => {
                 return hash((register(from), *length), *below, register(at));
             }
-            Self::Dnat { at, has_port } => {
-                const DESTINATION: u32 = 1;
-                data.word(1, DESTINATION).word(2, family.number().into()).word(3, register(at));
-                if *has_port {
-                    data.word(5, register(at) + if family == Family::Ipv6 { 4 } else { 1 });
-                }
-                "nat"
-            }
+            Self::Dnat { at, has_port } => return redirect(family, register(at), *has_port),
             Self::Masquerade => "masq",
+            Self::Write { header, offset, length, at } => {
+                data.word(2, *header as u32)
+                    .word(3, *offset)
+                    .word(4, *length)
+                    .word(5, register(at));
+                "payload"
+            }
+            Self::Duplicate { at } => {
+                data.word(2, register(at));
+                "dup"
+            }
+            Self::Forward { at, hop } => return forward(register(at), hop.as_ref().map(register)),
+            Self::Jump(chain) => return jump(chain),
             Self::Accept => return verdict(1),
             Self::Drop => return verdict(0),
             Self::Reject(reply) => return refuse(*reply, family),
@@ -238,6 +265,36 @@ fn hash((from, length): (u32, u32), below: u32, to: u32) -> (&'static str, Attri
     ("hash", data)
 }
 
+fn redirect(family: Family, address: u32, has_port: bool) -> (&'static str, Attributes) {
+    const DESTINATION: u32 = 1;
+    let mut data = Attributes::default();
+    data.word(1, DESTINATION).word(2, family.number().into()).word(3, address);
+    if has_port {
+        data.word(5, address + if family == Family::Ipv6 { 4 } else { 1 });
+    }
+    ("nat", data)
+}
+
+fn forward(interface: u32, hop: Option<u32>) -> (&'static str, Attributes) {
+    let mut data = Attributes::default();
+    data.word(1, interface);
+    if let Some(hop) = hop {
+        data.word(2, hop).word(3, Family::Ipv4.number().into());
+    }
+    ("fwd", data)
+}
+
+fn jump(chain: &str) -> (&'static str, Attributes) {
+    const JUMP: u32 = (-3_i32).cast_unsigned();
+    let mut data = Attributes::default();
+    data.word(1, VERDICT).nest(2, |inner| {
+        inner.nest(2, |verdict| {
+            verdict.word(1, JUMP).text(2, chain);
+        });
+    });
+    ("immediate", data)
+}
+
 /// A final decision: 0 drops the packet, 1 accepts it.
 fn verdict(code: u32) -> (&'static str, Attributes) {
     let mut data = Attributes::default();
@@ -253,9 +310,9 @@ fn refuse(reply: Reply, family: Family) -> (&'static str, Attributes) {
     // The kind of reply (0 is ICMP "destination unreachable", 1 is a TCP reset), and the ICMP code.
     let (kind, code) = match (reply, family) {
         (Reply::Reset, _) => (1, 0),
-        (Reply::Unreachable, Family::Ipv4) => (0, 1),
+        (Reply::Unreachable, Family::Ipv4 | Family::Device) => (0, 1),
         (Reply::Unreachable, Family::Ipv6) => (0, 3),
-        (Reply::Prohibited, Family::Ipv4) => (0, 13),
+        (Reply::Prohibited, Family::Ipv4 | Family::Device) => (0, 13),
         (Reply::Prohibited, Family::Ipv6) => (0, 1),
     };
     let mut data = Attributes::default();
@@ -264,9 +321,9 @@ fn refuse(reply: Reply, family: Family) -> (&'static str, Attributes) {
 }
 
 fn read(what: Field, family: Family, to: u32) -> (&'static str, Attributes) {
-    const LINK: u32 = 0;
-    const NETWORK: u32 = 1;
-    const TRANSPORT: u32 = 2;
+    const LINK: u32 = Header::Link as u32;
+    const NETWORK: u32 = Header::Network as u32;
+    const TRANSPORT: u32 = Header::Transport as u32;
     let mut data = Attributes::default();
     data.word(1, to);
     let payload = |base: u32, offset: u32, length: u32| ("payload", vec![base, offset, length]);
@@ -280,6 +337,8 @@ fn read(what: Field, family: Family, to: u32) -> (&'static str, Attributes) {
         Field::Destination => payload(NETWORK, 16, 4),
         Field::Port => payload(TRANSPORT, 2, 2),
         Field::SourceMac => payload(LINK, 8, 4),
+        Field::Bytes { header, offset, length } => payload(header as u32, offset, length),
+        Field::EtherType => ("meta", vec![1]),
         Field::Protocol => ("meta", vec![16]),
         Field::InputInterface => ("meta", vec![4]),
         Field::OutputInterface => ("meta", vec![5]),

@@ -5,6 +5,8 @@
 pub(crate) enum Family {
     Ipv4,
     Ipv6,
+    /// The frames that arrive on one interface. Rules read their addresses as in IPv4.
+    Device,
 }
 
 impl Family {
@@ -13,6 +15,7 @@ impl Family {
         match self {
             Self::Ipv4 => 2,
             Self::Ipv6 => 10,
+            Self::Device => 5,
         }
     }
 }

@@ -35,13 +35,15 @@ pub(crate) enum Hook {
     PreroutingMark,
     /// Output: marks local packets, which are then routed again.
     OutputMark,
+    /// The frames that arrive on the interface that has the chain's name. Needs [`Family::Device`].
+    Interface,
 }
 
 /// A chain of rules.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Chain {
     pub(crate) name: String,
-    /// `None` for a chain that is reached only by a jump from a map.
+    /// `None` for a chain that is reached only by a jump.
     pub(crate) hook: Option<Hook>,
     pub(crate) rules: Vec<Vec<Expression>>,
 }

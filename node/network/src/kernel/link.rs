@@ -7,6 +7,8 @@ use std::os::fd::{AsRawFd, BorrowedFd};
 use rustix::net::netdevice::name_to_index;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, socket_with};
 
+use swarm_model::subnet::Subnet;
+
 use super::netlink::{Attributes, Netlink, Request, attribute, number};
 
 /// Kinds of messages and their flags, from `include/uapi/linux/rtnetlink.h`.
@@ -21,8 +23,9 @@ const CREATE: u16 = 0x400;
 /// The address family, and the scope of addresses.
 const IPV4: u8 = 2;
 const EVERYWHERE: u8 = 0;
-/// The attribute `IFLA_IFALIAS`.
+/// The attributes `IFLA_IFALIAS` and `IFA_LOCAL`.
 const ALIAS: u16 = 20;
+const LOCAL: u16 = 2;
 
 /// An Ethernet address.
 pub(crate) type Ethernet = [u8; 6];
@@ -144,6 +147,24 @@ impl Links {
         self.change_address(NEW_ADDRESS, CREATE | REPLACE, name, address)
     }
 
+    /// Adds an address with the prefix and the broadcast address of its subnet. The kernel's route to the subnet
+    /// ranks behind the routes of [`Self::add_route`].
+    pub(crate) fn add_subnet_address(
+        &mut self,
+        name: &str,
+        address: Ipv4Addr,
+        subnet: Subnet,
+    ) -> io::Result<()> {
+        const BROADCAST: u16 = 4;
+        const ROUTE_METRIC: u16 = 9;
+        let index = self.known_index(name)?.to_ne_bytes();
+        let header = [&[IPV4, subnet.prefix(), 0, EVERYWHERE][..], &index].concat();
+        let mut attributes = Attributes::default();
+        attributes.bytes(LOCAL, &address.octets()).bytes(BROADCAST, &subnet.last().octets());
+        attributes.number(ROUTE_METRIC, 1000);
+        self.netlink.one(Request::new(NEW_ADDRESS, CREATE | REPLACE, &header, &attributes))
+    }
+
     /// Like [`Self::add_address`], but causes no event if the address exists. Returns whether it was missing.
     pub(crate) fn restore_address(&mut self, name: &str, address: Ipv4Addr) -> io::Result<bool> {
         was_missing(self.change_address(NEW_ADDRESS, CREATE | EXCLUSIVE, name, address))
@@ -175,13 +196,12 @@ impl Links {
         name: &str,
         address: Ipv4Addr,
     ) -> io::Result<()> {
-        const ADDRESS: u16 = 1;
-        const LOCAL: u16 = 2;
         const WHOLE: u8 = 32;
         let index = self.known_index(name)?.to_ne_bytes();
         let header = [&[IPV4, WHOLE, 0, EVERYWHERE][..], &index].concat();
         let mut attributes = Attributes::default();
-        attributes.bytes(LOCAL, &address.octets()).bytes(ADDRESS, &address.octets());
+        // Without `IFA_ADDRESS`, a removal finds the address whatever its prefix is.
+        attributes.bytes(LOCAL, &address.octets());
         self.netlink.one(Request::new(kind, flags, &header, &attributes))
     }
 }

@@ -27,7 +27,7 @@ mod watch;
 pub(crate) use conntrack::{Connections, Flows};
 pub(crate) use docker_forward::{is_ufw_active, set_docker_rules};
 pub(crate) use events::{LinkEvents, Wake, wait};
-pub(crate) use expression::{Expression, Field, Reply};
+pub(crate) use expression::{Expression, Field, Header, Reply};
 pub(crate) use family::Family;
 pub(crate) use firewall::{Chain, Firewall, Hook, Map, Table, Value};
 pub(crate) use fragments::{allow_fragments, forbid_fragments};

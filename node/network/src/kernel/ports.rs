@@ -26,7 +26,7 @@ impl Reservation {
     /// [`io::ErrorKind::AddrInUse`] if a program already uses the port.
     pub(crate) fn new(family: Family, protocol: Protocol, port: u16) -> io::Result<Self> {
         let any: IpAddr = match family {
-            Family::Ipv4 => Ipv4Addr::UNSPECIFIED.into(),
+            Family::Ipv4 | Family::Device => Ipv4Addr::UNSPECIFIED.into(),
             Family::Ipv6 => Ipv6Addr::UNSPECIFIED.into(),
         };
         Self::at(protocol, SocketAddr::new(any, port))

@@ -140,9 +140,13 @@ impl<'a> Transaction<'a> {
                 Some(Hook::Input) => ("filter", 1, 0),
                 Some(Hook::PreroutingMark) => ("filter", 0, -150),
                 Some(Hook::OutputMark) => ("route", 3, -150_i32),
+                Some(Hook::Interface) => ("filter", 0, 0),
             };
             it.nest(4, |hook| {
                 hook.word(1, number).bytes(2, &priority.to_be_bytes());
+                if chain.hook == Some(Hook::Interface) {
+                    hook.text(3, &chain.name);
+                }
             });
             it.text(7, kind);
         });

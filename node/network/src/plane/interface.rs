@@ -24,6 +24,25 @@ pub(super) const GATEWAY: Ipv4Addr = swarm_model::container::GATEWAY_ADDRESS;
 /// The name of the interface in a container.
 pub(super) const INSIDE: &str = "eth0";
 
+/// Adds an address to a container's interface. Call it in the container's namespace. In one of the subnets `lans`,
+/// the address has the subnet's prefix: programs derive the broadcast address from it, and the kernel only accepts
+/// a next hop inside of it. Ordinary packets still go to the gateway.
+pub(super) fn add_address_inside(
+    links: &mut Links,
+    address: Ipv4Addr,
+    lans: &[Subnet],
+) -> io::Result<()> {
+    let Some(subnet) = lans.iter().find(|it| it.contains(address)) else {
+        return links.add_address(INSIDE, address);
+    };
+    // Otherwise the removal of an address would also remove its successor in the same subnet.
+    set(&format!("conf/{INSIDE}/promote_secondaries"), "1")?;
+    // A router also sends from addresses of its own, like that of its tunnel. The gateway ignores an ARP request
+    // from such an address, so the requests have to name an address of the interface's networks.
+    set(&format!("conf/{INSIDE}/arp_announce"), "2")?;
+    links.add_subnet_address(INSIDE, address, *subnet)
+}
+
 /// Sets the routes of a container that has `addresses`. Call it in the container's namespace.
 /// `with_ipv6` has those of the addresses whose networks also have IPv6, each with its subnet. Published ports are
 /// forwarded to the first address in `with_ipv6`, or to the first of `addresses` if `with_ipv6` is empty. A UDP
@@ -54,8 +73,8 @@ pub(super) fn route_to(address: Ipv4Addr, device: &str) -> Route<'_> {
 
 /// Gives a running container exactly these `addresses`, plus their IPv6 forms in the networks of `ipv6`.
 /// Connections on the addresses that remain are not interrupted. `namespace` is the name of the containers'
-/// network, and `pid` is a process of the container. A container without an interface stays unchanged. The call
-/// blocks, and is safe to repeat.
+/// network, and `pid` is a process of the container. `lans` has the subnets that are LANs. A container without an
+/// interface stays unchanged. The call blocks, and is safe to repeat.
 ///
 /// # Errors
 /// When the process is not in the container, the node has no IPv6, or the kernel refuses. The container loses
@@ -65,6 +84,7 @@ pub fn readdress(
     (task, pid): (TaskId, u32),
     addresses: &BTreeMap<ObjectId, Ipv4Addr>,
     subnets: &BTreeMap<ObjectId, Subnet>,
+    lans: &[Subnet],
     ipv6: Option<&Ipv6>,
 ) -> io::Result<()> {
     let namespace = Namespace::named(namespace)?;
@@ -96,7 +116,7 @@ pub fn readdress(
         if links.index(INSIDE) != peer || links.peer(INSIDE)? != Some(index) {
             return Err(io::Error::other(format!("process {pid} is not in the container")));
         }
-        after.difference(&before).try_for_each(|new| links.add_address(INSIDE, *new))?;
+        after.difference(&before).try_for_each(|new| add_address_inside(&mut links, *new, lans))?;
         if !after.is_empty() {
             set_routes_inside(&mut links, addresses, subnets, &with_ipv6)?;
         }

@@ -12,6 +12,7 @@ mod host_ipv6;
 mod host_ports;
 mod interface;
 mod ipv6;
+mod lans;
 mod leftovers;
 mod lock;
 mod mac;

@@ -17,7 +17,7 @@ use swarm_model::subnet::Subnet;
 use super::entry;
 use super::host_ipv6::{HostIpv6, HostLink};
 use super::host_ports::HostPorts;
-use super::interface::{GATEWAY, INSIDE, route_to, set_routes_inside};
+use super::interface::{GATEWAY, INSIDE, add_address_inside, route_to, set_routes_inside};
 use super::ipv6::{Ipv6Network, Link};
 use super::rules::{self, Interfaces};
 use crate::control::TakenPort;
@@ -361,12 +361,13 @@ impl ContainerNetwork {
         Ok(())
     }
 
-    /// Creates the interface of a container. `inside` is its network namespace.
+    /// Creates the interface of a container. `inside` is its network namespace. `lans` has the LANs' subnets.
     pub(super) fn attach(
         &mut self,
-        task: TaskId,
+        (task, is_router): (TaskId, bool),
         addresses: &BTreeMap<ObjectId, Ipv4Addr>,
         subnets: &BTreeMap<ObjectId, Subnet>,
+        lans: &[Subnet],
         with_ipv6: &[(Ipv4Addr, Subnet)],
         inside: &File,
     ) -> io::Result<()> {
@@ -378,7 +379,11 @@ impl ContainerNetwork {
             links.add_pair(&VethPair { name: INSIDE, peer: &name, peer_in, mtu: MTU })?;
             links.set_up("lo")?;
             for address in addresses.values() {
-                links.add_address(INSIDE, *address)?;
+                add_address_inside(&mut links, *address, lans)?;
+            }
+            // Docker's containers inherit this setting from their host, so the images of routers rely on it.
+            if is_router {
+                set("ip_forward", "1")?;
             }
             links.set_up(INSIDE)?;
             set_routes_inside(&mut links, addresses, subnets, with_ipv6)

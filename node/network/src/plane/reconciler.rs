@@ -14,6 +14,7 @@ use swarm_model::id::{NodeId, ObjectId, TaskId};
 
 use super::fatal::fail;
 use super::host_forwarding::HostForwarding;
+use super::lans::Lans;
 use super::network::ContainerNetwork;
 use super::peers::Peers;
 use super::sweeper::Sweeper;
@@ -40,6 +41,7 @@ const MANY: usize = 1000;
 struct State {
     network: ContainerNetwork,
     forwarding: HostForwarding,
+    lans: Lans,
     /// `None` until the daemon has sent a topology. Until then, the kernel keeps the state that an earlier process
     /// has set.
     wanted: Option<Topology>,
@@ -54,6 +56,7 @@ struct State {
 impl State {
     fn has_problems(&self) -> bool {
         needs_retry(&self.problems)
+            || self.lans.needs_retry()
             || !self.network.taken().is_empty()
             || self.network.host_ipv6().is_waiting()
     }
@@ -107,8 +110,17 @@ impl Reconciler {
             Watch::new(&[network.host_table(), network.host_ipv6().table(), forwarding.table()])?;
         let (wanted, avoided, size, problems, is_removed) = Default::default();
         let sweeper = network.within(Sweeper::start)?;
-        let state =
-            Mutex::new(State { network, forwarding, wanted, avoided, size, problems, is_removed });
+        let lans = network.within(Lans::here)?;
+        let state = Mutex::new(State {
+            network,
+            forwarding,
+            lans,
+            wanted,
+            avoided,
+            size,
+            problems,
+            is_removed,
+        });
         let reconciler =
             Arc::new(Self { state, peers, shared, watcher, sweeper, tables, wake: Wake::new()? });
         let repairing = reconciler.clone();
@@ -156,8 +168,9 @@ impl Reconciler {
     /// Adapts the kernel's state and the DNS names to the wanted topology. Tasks on silent nodes get no new
     /// connections.
     fn apply(&self, state: &mut State) {
-        let State { network, forwarding, wanted, avoided, size, problems, .. } = state;
+        let State { network, forwarding, lans, wanted, avoided, size, problems, .. } = state;
         let Some(topology) = wanted else { return };
+        lans.update(topology);
         *avoided = self.peers.silent();
         let topology = topology.avoiding(avoided);
         let before = network.taken().to_vec();
@@ -204,9 +217,12 @@ impl Reconciler {
     /// Like [`Self::set`] for a change of the topology; `None` if there is no topology yet.
     pub(super) fn change(&self, change: &Change) -> Option<Vec<String>> {
         let mut state = self.lock();
-        let State { network, forwarding, wanted, avoided, problems, .. } = &mut *state;
+        let State { network, forwarding, lans, wanted, avoided, problems, .. } = &mut *state;
         let topology = wanted.as_mut()?;
         let [before, after] = change.apply(topology);
+        if before.tasks != after.tasks {
+            self.update_lans(lans, topology);
+        }
         self.peers.change_tasks([&before, &after], &topology.peers);
         let (before, after) = (before.avoiding(avoided), after.avoiding(avoided));
         let parts = [&*before, &*after];
@@ -225,6 +241,14 @@ impl Reconciler {
         Some(state.problems.clone())
     }
 
+    /// Updates only the LANs, and leaves a failure to the repair thread.
+    fn update_lans(&self, lans: &mut Lans, topology: &Topology) {
+        lans.update(topology);
+        if lans.needs_retry() {
+            self.wake.notify();
+        }
+    }
+
     /// Applies the topology again after the set of silent nodes has changed.
     pub(super) fn refresh(&self) {
         self.apply(&mut self.lock());
@@ -235,6 +259,7 @@ impl Reconciler {
     pub(super) fn problems(&self) -> (Vec<String>, Vec<TakenPort>) {
         let state = self.lock();
         let problems = state.problems.iter().cloned().chain(self.sweeper.problem());
+        let problems = problems.chain(state.lans.problem());
         (
             problems.chain(state.network.host_ipv6().obstacles()).collect(),
             state.network.taken().to_vec(),
@@ -254,7 +279,7 @@ impl Reconciler {
         (pid, inside): (i32, &File),
     ) -> io::Result<()> {
         let mut state = self.lock();
-        let State { network, wanted, problems, .. } = &mut *state;
+        let State { network, lans, wanted, problems, .. } = &mut *state;
         if !network.has_rules() {
             let problems = problems.join("; ");
             return Err(io::Error::other(format!(
@@ -272,7 +297,13 @@ impl Reconciler {
             let problems = problems.join("; ");
             return Err(io::Error::other(format!("this node cannot provide IPv6: {problems}")));
         }
-        network.attach(task, addresses, &subnets, &with_ipv6, inside)?;
+        let lan_subnets = wanted.as_ref().map(Topology::lan_subnets).unwrap_or_default();
+        let is_router =
+            wanted.as_ref().and_then(|it| it.tasks.get(&task)).is_some_and(|it| it.is_router);
+        network.attach((task, is_router), addresses, &subnets, &lan_subnets, &with_ipv6, inside)?;
+        if let Some(topology) = wanted {
+            self.update_lans(lans, topology);
+        }
         network.record_namespace(task, (pid, inside))?;
         network.attach_ipv6(task, &with_ipv6, inside)
     }

@@ -12,7 +12,7 @@ use super::PATIENCE;
 use super::host::{Host, has, is_able};
 use super::machine::{Machine, OTHER};
 
-const NFT: &str = "/usr/sbin/nft";
+pub(super) const NFT: &str = "/usr/sbin/nft";
 /// A dropped packet gets no reply, so a packet counts as dropped after this timeout.
 const DROPPED_AFTER: Duration = Duration::from_millis(300);
 const PORT: u16 = 80;

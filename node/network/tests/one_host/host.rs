@@ -112,6 +112,14 @@ impl Host {
         );
     }
 
+    /// The current failures of the data plane.
+    pub(super) fn problems(&self) -> Vec<String> {
+        match self.client.ask(&Request::Status, PATIENCE).unwrap() {
+            Response::Status(status) => status.problems,
+            other => panic!("{other:?}"),
+        }
+    }
+
     /// The host's interface to its containers.
     pub(super) fn interface(&self) -> String {
         swarm_network::interface(&self.node.to_string())
@@ -181,6 +189,11 @@ impl Drop for Host {
 }
 
 impl Container {
+    /// The id of its process.
+    pub(super) fn pid(&self) -> u32 {
+        self.child.id()
+    }
+
     /// Runs `work` in the network of the container.
     pub(super) fn within<T: Send>(&self, work: impl FnOnce() -> T + Send) -> T {
         within(&self.network, work)
@@ -208,7 +221,7 @@ impl Drop for Container {
 pub(super) const SHOP: u8 = 77;
 pub(super) const BACK: u8 = 78;
 
-fn id(network: u8) -> ObjectId {
+pub(super) fn id(network: u8) -> ObjectId {
     ObjectId::from_raw(network.into())
 }
 

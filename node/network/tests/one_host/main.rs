@@ -10,6 +10,7 @@
 
 mod firewall;
 mod host;
+mod lans;
 mod machine;
 mod names;
 mod programs;

@@ -21,7 +21,7 @@ fn question(number: u8, name: &str) -> Vec<u8> {
 }
 
 /// Sends a query over UDP. Returns the response code and the last byte of the answer.
-fn ask(container: &Container, name: &str) -> (u8, u8) {
+pub(super) fn ask(container: &Container, name: &str) -> (u8, u8) {
     container.within(|| {
         let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
         socket.connect(SERVER).unwrap();

@@ -74,7 +74,8 @@ impl Deref for Upstream {
     }
 }
 
-fn answers(question: &[u8], behaviour: Behaviour) -> Vec<Vec<u8>> {
+/// The messages with which a server responds.
+pub(super) fn answers(question: &[u8], behaviour: Behaviour) -> Vec<Vec<u8>> {
     let end = 12 + question[12..].iter().position(|byte| *byte == 0).unwrap() + 5;
     let is_address = question[end - 3] == 1;
     let mut answer = question[..end].to_vec();

@@ -337,7 +337,7 @@ fn a_running_container_gains_and_loses_ipv6_with_a_network() {
         let first = |of: &u8| (ObjectId::from_raw(u128::from(*of)), task(*of, 1).1);
         let addresses: BTreeMap<_, _> = networks.iter().map(first).collect();
         let process = (task(PLAIN, 1).0, pid);
-        swarm_network::readdress(&a.inside(), process, &addresses, &subnets, all.ipv6.as_ref())
+        swarm_network::readdress(&a.inside(), process, &addresses, &subnets, &[], all.ipv6.as_ref())
     };
     let refusal = |from: &Place, to: u8| connect(from, address(SHOP, to), 80).unwrap_err().kind();
     join(own_pid, &[SHOP, OTHER, PLAIN]).unwrap();

@@ -10,10 +10,10 @@ use swarm_model::container::{GATEWAY_ADDRESS, NODE_ADDRESS};
 
 use super::balance::balance;
 use super::{
-    INVALID, Interfaces, KNOWN, Maps, REDIRECTED, TCP, any, bytes, chain, except, only, port, read,
-    rule,
+    ICMP, INVALID, Interfaces, KNOWN, Maps, REDIRECTED, TCP, any, bytes, chain, except, only, port,
+    read, rule,
 };
-use crate::kernel::{Chain, Expression, Field, Firewall, Hook, Reply, Value};
+use crate::kernel::{Chain, Expression, Field, Firewall, Header, Hook, Reply, Value};
 use crate::topology::{LocalTask, Topology};
 
 /// All rules for `topology`.
@@ -118,15 +118,9 @@ fn passing(topology: &Topology, interfaces: Interfaces, maps: &mut Maps) -> Chai
         };
         dead.extend([missing(Some(TCP), Reply::Reset), missing(None, Reply::Unreachable)]);
         dead.push(reject_unencrypted(interfaces, mask, &one));
-        allowed.push(vec![
-            read(Field::Source, 0),
-            Expression::Mask { at: 0, mask },
-            read(Field::Destination, 1),
-            Expression::Mask { at: 1, mask },
-            Expression::In { set: two, at: 0 },
-            Expression::Accept,
-        ]);
+        allowed.push(accept_neighbours(mask, two));
     }
+    let replies: Vec<_> = allowed.iter().map(|it| accept_echo_replies(interfaces, it)).collect();
     let known = rule(any(Field::State, KNOWN), [Expression::Accept]);
     // Accept outside traffic that came to a published port of this node and was forwarded to a task.
     let [from, is_host] = only(Field::InputInterface, interfaces.host);
@@ -143,11 +137,43 @@ fn passing(topology: &Topology, interfaces: Interfaces, maps: &mut Maps) -> Chai
             Expression::Accept,
         ],
     );
-    let first =
-        dead.into_iter().chain(untranslated(interfaces)).chain([known]).chain(entered(interfaces));
+    let first = dead
+        .into_iter()
+        .chain(replies)
+        .chain(untranslated(interfaces))
+        .chain([known])
+        .chain(entered(interfaces));
     let rest = vec![Expression::Reject(Reply::Prohibited)];
     let rules = first.chain(allowed).chain([inward, outward, rest]);
     chain("passing", Hook::Forward, rules.collect())
+}
+
+/// Accepts a packet if the set `pairs` has the subnets of its source and its destination.
+fn accept_neighbours(mask: Ipv4Addr, pairs: String) -> Vec<Expression> {
+    vec![
+        read(Field::Source, 0),
+        Expression::Mask { at: 0, mask },
+        read(Field::Destination, 1),
+        Expression::Mask { at: 1, mask },
+        Expression::In { set: pairs, at: 0 },
+        Expression::Accept,
+    ]
+}
+
+/// Applies the rule `neighbours` to the replies to a broadcast or multicast ping in a LAN. Such a reply belongs to
+/// no connection, so conntrack considers it invalid.
+fn accept_echo_replies(interfaces: Interfaces, neighbours: &[Expression]) -> Vec<Expression> {
+    const ECHO_REPLY: u8 = 0;
+    let is_reply = [
+        read(Field::Protocol, 0),
+        Expression::Is { at: 0, value: vec![ICMP] },
+        read(Field::Bytes { header: Header::Transport, offset: 0, length: 1 }, 0),
+        Expression::Is { at: 0, value: vec![ECHO_REPLY] },
+    ];
+    let mut all = rule(any(Field::State, INVALID), is_reply);
+    all.extend(except(Field::InputInterface, interfaces.ingress));
+    all.extend_from_slice(neighbours);
+    all
 }
 
 /// Rejects packets that are addressed to one of the cluster's networks but would leave through the host,

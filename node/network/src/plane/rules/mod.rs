@@ -8,6 +8,7 @@ mod balance;
 mod blocked_ports;
 mod inside;
 mod ipv6;
+mod lan;
 mod outside;
 mod outside_ipv6;
 
@@ -22,9 +23,11 @@ use crate::kernel::{Chain, Expression, Field, Hook, KeyField, Map, Value, interf
 pub(super) use blocked_ports::close;
 pub(super) use inside::inside;
 pub(super) use ipv6::ipv6;
+pub(super) use lan::lan;
 pub(super) use outside::outside;
 pub(super) use outside_ipv6::outside_ipv6;
 
+const ICMP: u8 = 1;
 const TCP: u8 = 6;
 const UDP: u8 = 17;
 /// Bit masks of conntrack states. `KNOWN` is ESTABLISHED or RELATED.
