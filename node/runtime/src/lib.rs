@@ -46,7 +46,7 @@ pub use swarm_file::blocking;
 
 pub use container::{
     Access, Borrowed, Capabilities, Container, Content, Cpu, Device, Dns, Mount, Network, Owner,
-    Propagation, SHARED, Seccomp, Sharing, Source, StandaloneState, Ulimit, check_names,
+    Propagation, SHARED, Seccomp, Sharing, Source, StandaloneState, Ulimit, apparmor, check_names,
     check_user, is_half_filled, remove as remove_tree,
 };
 pub use exec::{Entrance, Errand, ExecInput, ExecOutput, ExecRequest, ExecSession};

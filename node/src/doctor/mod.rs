@@ -3,6 +3,7 @@
 //! The command checks only this machine, with or without a daemon. It does not contact other members: the caller
 //! supplies their clock readings. One check writes a small temporary file next to the node's data.
 
+mod apparmor;
 mod certificate;
 mod cgroups;
 mod clock;
@@ -26,6 +27,7 @@ pub use finding::{Finding, Inputs, Verdict};
 /// Runs all checks, always in the same order. Blocks on the disk for a moment.
 pub fn examine(inputs: &Inputs) -> Vec<Finding> {
     let mut findings = vec![kernel::check(), kernel::containers()];
+    findings.extend(apparmor::check());
     findings.extend(cgroups::check());
     findings.extend(disk::check(&inputs.data_dir));
     findings.extend(network::check(inputs));
@@ -45,6 +47,7 @@ pub fn problems_of_new_node(data_dir: &Path, now: Timestamp) -> Vec<Finding> {
     let mut findings = vec![kernel::check(), kernel::containers()];
     // Without root, the finding about containers already says that the node is limited.
     if rustix::process::geteuid().is_root() {
+        findings.extend(apparmor::check());
         findings.extend(cgroups::check());
         findings.extend(networks::of_new_node(data_dir));
     }

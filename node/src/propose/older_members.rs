@@ -8,8 +8,10 @@ use swarm_model::edit::Edit;
 use swarm_model::failover::FailoverSpec;
 use swarm_model::id::NodeId;
 use swarm_model::labels::KUBE_OBJECT_LABEL;
+use swarm_model::runtime::RuntimeSpec;
 use swarm_model::service::ServiceSpec;
 use swarm_model::view::View;
+use swarm_runtime::apparmor::UNCONFINED;
 use swarm_state::readers::all_read;
 
 /// `op` as the node `own` can propose it to the members in `view`.
@@ -19,6 +21,13 @@ pub(super) fn adapt(view: &View, own: NodeId, mut op: Op) -> Op {
             let is_asked = !spec.labels.contains_key(KUBE_OBJECT_LABEL);
             let after_ms = spec.failover.after_ms.filter(|_| is_asked);
             spec.failover = FailoverSpec { after_ms, ..FailoverSpec::default() };
+        }
+        // Version 0.6.0 accepted this option, and runs every container without a profile.
+        if let RuntimeSpec::Container(container) = &mut spec.task_template.runtime
+            && container.apparmor_profile.as_deref() == Some(UNCONFINED)
+            && !all_read(view, own, &*container)
+        {
+            container.apparmor_profile = None;
         }
     };
     if let Op::CreateService { spec, .. } | Op::UpdateService { spec, .. } = &mut op {
@@ -31,4 +40,42 @@ pub(super) fn adapt(view: &View, own: NodeId, mut op: Op) -> Op {
         }
     }
     op
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use swarm_model::container::ContainerSpec;
+    use swarm_model::fuzz::sample;
+    use swarm_model::id::ServiceId;
+    use swarm_model::node::Role;
+    use swarm_model::service::ServiceMode;
+    use swarm_model::task_template::TaskTemplate;
+
+    use super::*;
+
+    #[test]
+    fn older_member_gets_no_request_to_run_without_apparmor() {
+        let op = |profile: Option<&str>| {
+            let apparmor_profile = profile.map(str::to_owned);
+            let container = ContainerSpec { apparmor_profile, ..ContainerSpec::default() };
+            let runtime = RuntimeSpec::Container(Box::new(container));
+            let template = TaskTemplate { runtime, ..TaskTemplate::default() };
+            let spec = ServiceSpec::new("web".parse().unwrap(), ServiceMode::Global {}, template);
+            Op::CreateService { id: ServiceId::from_raw(1), spec: Box::new(spec) }
+        };
+        for (version, asked, expect) in [
+            ("0.6.0", UNCONFINED, None),
+            ("0.6.0", "own", Some("own")),
+            (env!("CARGO_PKG_VERSION"), UNCONFINED, Some(UNCONFINED)),
+        ] {
+            let mut other = sample::node(NodeId::from_raw(2), Role::Manager);
+            other.description.version = version.to_owned();
+            let nodes = [(other.id, Arc::new(other))].into_iter().collect();
+            let view = View { nodes, ..View::default() };
+            let adapted = adapt(&view, NodeId::from_raw(1), op(Some(asked)));
+            assert_eq!(adapted, op(expect), "{version} {asked}");
+        }
+    }
 }

@@ -82,6 +82,9 @@ pub struct ContainerSpec {
     /// Replaces settings of the image's own health check. It has no effect on a probe of the template.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub health_timing: Option<ProbeTiming>,
+    /// An AppArmor profile that the nodes have loaded, or `unconfined`; the default profile when unset.
+    #[serde(rename = "AppArmorProfile", skip_serializing_if = "Option::is_none")]
+    pub apparmor_profile: Option<String>,
 }
 
 /// A resource limit of processes. An unset number means unlimited.
@@ -176,6 +179,7 @@ impl ContainerSpec {
         let counted = pairs.chain(devices).chain(hosts).chain(words);
         self.image.len()
             + profile
+            + self.apparmor_profile.as_ref().map_or(0, String::len)
             + self.ulimits.len() * 32
             + weight(&self.labels)
             + self.standalone.as_ref().map_or(0, |it| weight(&it.annotations))
@@ -214,6 +218,7 @@ impl ContainerSpec {
         let names = names.chain(self.ulimits.keys().map(|name| ("Ulimits", name)));
         let names = names.chain(self.capability_add.iter().map(|name| ("CapabilityAdd", name)));
         let names = names.chain(self.capability_drop.iter().map(|name| ("CapabilityDrop", name)));
+        let names = names.chain(self.apparmor_profile.iter().map(|name| ("AppArmorProfile", name)));
         for (field, name) in names {
             if name.is_empty() || !name.chars().all(is_plain) || name.contains("..") {
                 return refuse(field, format!("\"{}\" is not a valid name", name.escape_debug()));

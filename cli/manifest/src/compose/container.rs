@@ -47,7 +47,7 @@ pub(super) fn container(
         service.texts("cap_drop", notes).iter().map(|it| capability(it)).collect();
     spec.new_privileges = true;
     for item in service.item("security_opt").map(Item::items).unwrap_or_default() {
-        let secured = secure(&mut spec, item, host, notes);
+        let secured = secure(&mut spec, item, host);
         notes.kept(secured.map_err(|fault| fault.within("security_opt")));
     }
     spec.labels = service.labels("labels", notes);
@@ -78,12 +78,7 @@ fn namespaces(service: &Section<'_>, notes: &mut Notes) {
 }
 
 /// Applies an item of `security_opt`.
-fn secure(
-    spec: &mut ContainerSpec,
-    item: &Item,
-    host: &dyn Host,
-    notes: &mut Notes,
-) -> Result<(), Fault> {
+fn secure(spec: &mut ContainerSpec, item: &Item, host: &dyn Host) -> Result<(), Fault> {
     let text = item.text()?;
     let (name, value) = text.split_once(['=', ':']).unwrap_or((text, "true"));
     match (name, value) {
@@ -95,13 +90,8 @@ fn secure(
             let profile = host.text(Path::new(file)).map_err(|reason| item.fault(reason))?;
             spec.seccomp = Some(Seccomp::Profile(profile));
         }
-        ("apparmor", "unconfined") | ("label", _) => {}
-        ("apparmor", profile) => notes.warn(
-            &item.place,
-            format!(
-                "security_opt: the AppArmor profile {profile} has no effect: containers have none"
-            ),
-        ),
+        ("apparmor", profile) => spec.apparmor_profile = Some(profile.to_owned()),
+        ("label", _) => {}
         _ => return Err(item.fault(format!("{text} is not supported"))),
     }
     Ok(())

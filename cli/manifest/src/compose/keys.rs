@@ -140,7 +140,7 @@ pub(super) const SERVICE: &[Key] = &[
     ("runtime", Differs("runtimes other than `runc` are refused")),
     ("scale", Same),
     ("secrets", Same),
-    ("security_opt", Differs("AppArmor profiles and SELinux labels are not supported")),
+    ("security_opt", Differs("SELinux labels are not supported")),
     ("shm_size", Same),
     (
         "stdin_open",

@@ -147,6 +147,7 @@ const ISOLATION: &[(&str, &str, &str)] = &[
     ("privileged: true", "%/Privileged", "true"),
     ("restart: always", "%/NewPrivileges", "true"),
     ("security_opt: ['no-new-privileges:true']", "%/NewPrivileges", "false"),
+    ("security_opt: ['apparmor:unconfined']", "%/AppArmorProfile", r#""unconfined""#),
     ("security_opt: [seccomp=unconfined]", "%/Seccomp", r#"{"Unconfined": {}}"#),
     ("security_opt: ['seccomp:own.env']", "%/Seccomp", r#"{"Profile": "A=1\nB='$OWN $A'\n"}"#),
     ("sysctls: [net.core.somaxconn=1024]", "%/Sysctls", r#"{"net.core.somaxconn": "1024"}"#),

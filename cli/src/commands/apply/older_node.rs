@@ -6,8 +6,10 @@ use serde_json::Value;
 use swarm_model::failover::FailoverSpec;
 use swarm_model::ingress::INGRESS;
 use swarm_model::labels::KUBE_OBJECT_LABEL;
+use swarm_model::runtime::RuntimeSpec;
 use swarm_model::task_template::TaskTemplate;
 use swarm_node::api::types::ApplyRequest;
+use swarm_runtime::apparmor::UNCONFINED;
 
 use crate::client::{Client, Query};
 use crate::exit::Failure;
@@ -63,6 +65,9 @@ fn without_derived(request: &ApplyRequest) -> ApplyRequest {
         let after_ms = spec.failover.after_ms.filter(|_| is_asked);
         spec.failover = FailoverSpec { after_ms, ..FailoverSpec::default() };
         spec.ipv4_only_ports.clear();
+        if let RuntimeSpec::Container(container) = &mut spec.task_template.runtime {
+            container.apparmor_profile.take_if(|profile| profile == UNCONFINED);
+        }
     }
     request
 }

@@ -55,7 +55,8 @@ pub(super) struct ContainerOptions {
     /// Drop a capability, or ALL; may be repeated
     #[arg(long, value_name = "CAPABILITY", value_parser = capability)]
     cap_drop: Vec<String>,
-    /// Set no-new-privileges=true|false, seccomp=default|unconfined|FILE; may be repeated
+    /// Set no-new-privileges=true|false, seccomp=default|unconfined|FILE, apparmor=default|unconfined|PROFILE;
+    /// may be repeated
     #[arg(long = "security-opt", value_name = "OPTION")]
     security: Vec<String>,
 }
@@ -390,6 +391,8 @@ fn secure(spec: &mut ContainerSpec, option: &str) -> Result<(), Failure> {
     match (name, value) {
         ("no-new-privileges", "true") => spec.new_privileges = false,
         ("no-new-privileges", "false") => spec.new_privileges = true,
+        ("apparmor", "default") => spec.apparmor_profile = None,
+        ("apparmor", profile) => spec.apparmor_profile = Some(profile.to_owned()),
         ("seccomp", "default") => spec.seccomp = None,
         ("seccomp", "unconfined") => spec.seccomp = Some(Seccomp::Unconfined {}),
         ("seccomp", file) => {
@@ -402,7 +405,8 @@ fn secure(spec: &mut ContainerSpec, option: &str) -> Result<(), Failure> {
         }
         _ => {
             return Err(Failure::usage(format!(
-                "--security-opt {option}: choose no-new-privileges=true|false or seccomp=default|unconfined|FILE"
+                "--security-opt {option}: choose no-new-privileges=true|false, \
+                 seccomp=default|unconfined|FILE or apparmor=default|unconfined|PROFILE"
             )));
         }
     }

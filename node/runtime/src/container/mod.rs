@@ -4,6 +4,7 @@
 //! This module creates the file system and the restrictions. An image can put a symbolic link at any path, so this
 //! module never lets such a link lead out of the container. See docs/design/containers.md.
 
+pub mod apparmor;
 mod binary;
 mod capabilities;
 mod check;

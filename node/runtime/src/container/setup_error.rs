@@ -43,6 +43,8 @@ pub(crate) enum Part {
     Time,
     /// The interface in the networks of the cluster.
     Interface,
+    /// The AppArmor profile.
+    Profile,
 }
 
 /// A part that could not be created, and the kernel's error.
@@ -119,6 +121,10 @@ impl Part {
                 "connect the container to its networks (the node's `daemon.log` has the reason)"
                     .to_owned()
             }
+            Self::Profile => format!(
+                "enter the AppArmor profile {} (`aa-status` lists the profiles of the node)",
+                spec.apparmor_profile.as_deref().unwrap_or(super::apparmor::DEFAULT_PROFILE)
+            ),
             Self::Time => {
                 "start the container in time (a network disk that does not answer?)".to_owned()
             }

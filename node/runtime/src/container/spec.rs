@@ -44,6 +44,9 @@ pub struct Container {
     pub no_new_privileges: bool,
     /// The system call filter.
     pub seccomp: Seccomp,
+    /// The AppArmor profile, or `unconfined`. With `None`, an unprivileged container gets the default profile.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub apparmor_profile: Option<String>,
     /// Kernel parameters of the container's own namespaces, such as `kernel.shmmax`.
     pub sysctls: BTreeMap<String, String>,
     /// Resource limits of each process.

@@ -187,6 +187,7 @@ fn begin(
     }
     // The supervisor is protected from the out-of-memory killer. The program must not inherit that protection.
     std::fs::write("/proc/self/oom_score_adj", "0").ok();
+    container::apparmor::enter_at_exec(&inside.spec)?;
     let SpawnOptions { stdin, stdout, stderr, terminal, copy, beside, first } = options;
     let null = || File::open("/dev/null").map(OwnedFd::from);
     let stdin = stdin.map_or_else(null, Ok).map_err(|error| Step::Fork.failed(&error))?;

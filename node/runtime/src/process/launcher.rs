@@ -5,6 +5,7 @@ use std::io::{self, BufRead, BufReader, Read};
 use std::os::fd::OwnedFd;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
+use std::sync::Once;
 use std::time::Duration;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -16,7 +17,7 @@ use super::record::RunDir;
 use super::report::{Report, too_slow};
 use super::zygote::Home;
 use super::{Inner, container_records, supervisor};
-use crate::{Failure, Launch, Started};
+use crate::{Failure, Launch, Started, apparmor};
 
 /// Size limit for a supervisor's report. Real reports are much smaller.
 const MAX_REPORT: u64 = 4096;
@@ -34,6 +35,15 @@ pub(super) fn start(inner: &Inner, asked: &Launch) -> Result<Option<Started>, Fa
     let Some(lock) = lock.filter(|_lock| !dir.was_started()) else {
         return Err(Failure::AlreadyStarted { task });
     };
+    if launch.inside.is_some()
+        && let Err(why) = apparmor::load_default()
+    {
+        static TOLD: Once = Once::new();
+        TOLD.call_once(|| tracing::warn!(why, "containers get no AppArmor profile"));
+    }
+    if let Some(profile) = launch.inside.as_ref().and_then(|it| apparmor::unenforced(&it.spec)) {
+        tracing::warn!(task_id = %task, profile, "the task runs without its profile: this kernel has no AppArmor");
+    }
     let files = container_records::files(asked)?;
     let (supervisor, line) = spawn(inner, &dir, lock, files)
         .map_err(|error| Failure::at("execute the supervisor", &inner.config.supervisor, error))?;

@@ -38,6 +38,7 @@ pub(in crate::agent) fn isolation(spec: &ContainerSpec) -> runtime::Container {
             Some(Seccomp::Unconfined {}) => runtime::Seccomp::Unconfined,
             Some(Seccomp::Profile(text)) => runtime::Seccomp::Profile(text.clone()),
         },
+        apparmor_profile: spec.apparmor_profile.clone(),
         sysctls: spec.sysctls.clone(),
         ulimits: spec
             .ulimits

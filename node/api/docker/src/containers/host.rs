@@ -37,7 +37,8 @@ pub(super) fn isolate(
             ("seccomp", "unconfined") => container.seccomp = Some(Seccomp::Unconfined {}),
             ("seccomp", "builtin") => container.seccomp = None,
             ("seccomp", profile) => container.seccomp = Some(Seccomp::Profile(profile.to_owned())),
-            ("apparmor" | "label" | "systempaths", _) => {
+            ("apparmor", profile) => container.apparmor_profile = spec::non_empty(profile),
+            ("label" | "systempaths", _) => {
                 warnings
                     .push(format!("SecurityOpt {option} has no effect: swarm has no such setting"));
             }
