@@ -11,6 +11,7 @@
 
 mod archive;
 pub mod build;
+mod capabilities;
 mod collect;
 mod config;
 mod contents;

@@ -116,6 +116,11 @@ impl Attributes {
         &self.xattrs
     }
 
+    /// Whether the file gives capabilities to the process that executes it.
+    pub(crate) fn has_capabilities(&self) -> bool {
+        self.xattrs.iter().any(|(name, _value)| name == b"security.capability")
+    }
+
     /// Adds the extended attributes of the open file.
     ///
     /// # Errors

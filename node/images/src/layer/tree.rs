@@ -55,7 +55,7 @@ impl fmt::Display for Form {
 }
 
 /// The properties of an unpacked archive.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Contents {
     /// Total size of its files.
     pub(crate) bytes: u64,
@@ -67,6 +67,8 @@ pub(crate) struct Contents {
     pub(crate) is_opaque: bool,
     /// Whether the unpacked content depends on the lower layers.
     pub(crate) depends: bool,
+    /// The first file with capabilities.
+    pub(crate) capable: Option<String>,
 }
 
 /// An archive that is being unpacked into a directory.
@@ -163,6 +165,9 @@ impl Tree {
             }
             return Err(self.refused(&shown, "it has no name"));
         };
+        if self.contents.capable.is_none() && attributes.has_capabilities() {
+            self.contents.capable = Some(format!("/{}", path.display()));
+        }
         let above = path.parent().unwrap_or(Path::new(""));
         let place = self.places.directory(above).map_err(|why| self.nowhere(&shown, why))?;
         let spot = Spot { place: &place, name, shown: &shown };

@@ -123,6 +123,12 @@ impl Job<'_> {
 
     /// The defaults for containers of the image or index `digest`.
     pub(super) async fn defaults(&self, digest: Digest) -> Result<ImageConfig, Error> {
+        let (config, bytes) = self.config_file(digest).await?;
+        Images::defaults_of(config, &bytes)
+    }
+
+    /// The digest and the content of the configuration of the image or index `digest`.
+    pub(super) async fn config_file(&self, digest: Digest) -> Result<(Digest, Vec<u8>), Error> {
         let mut document = super::read(digest, &self.read_document(Kind::Manifest, digest).await?)?;
         if let Document::Index(index) = &document {
             let own = index.suiting(&self.images.settings().platform).into_iter().next();
@@ -135,7 +141,7 @@ impl Job<'_> {
             return Err(Error::BadDocument { what: "manifest", digest, why });
         };
         let config = manifest.config.digest;
-        Images::defaults_of(config, &self.read_document(Kind::Configuration, config).await?)
+        Ok((config, self.read_document(Kind::Configuration, config).await?))
     }
 
     /// Reads a document from the local store. A missing document is fetched, once for all callers.

@@ -30,6 +30,7 @@ pub(crate) use in_flight::Arrivals;
 use in_flight::Unfinished;
 pub use source::{Chunks, Held, Source};
 
+use crate::capabilities::capable_in_history;
 use crate::manifest::{Descriptor, Document};
 use crate::registry::{Login, Retries, Session};
 use crate::store::{Lease, Way};
@@ -132,6 +133,26 @@ impl Images {
     pub async fn defaults(&self, name: &Reference, how: &Pull) -> Result<ImageConfig, Error> {
         let job = self.lookup(name, how).await?;
         job.defaults(name.digest().ok_or_else(|| Error::Unknown { image: name.familiar() })?).await
+    }
+
+    /// A file with capabilities in the image `name`, which must have a digest. If the image is not on this node,
+    /// only its build history is examined.
+    ///
+    /// # Errors
+    /// Why no source could provide the configuration, or why the image cannot be unpacked.
+    pub async fn capable_file(
+        &self,
+        name: &Reference,
+        how: &Pull,
+    ) -> Result<Option<String>, Error> {
+        let digest = name.digest().ok_or_else(|| Error::Unknown { image: name.familiar() })?;
+        let (_digest, config) = self.lookup(name, how).await?.config_file(digest).await?;
+        let images = self.clone();
+        blocking(move || {
+            let found = if images.has(digest) { images.capable_in_layers(digest)? } else { None };
+            Ok(found.or_else(|| capable_in_history(&config)))
+        })
+        .await
     }
 
     /// Pulls the image `name` for this node's platform and unpacks it. If `name` has no digest, it is stored as a

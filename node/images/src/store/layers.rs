@@ -45,6 +45,9 @@ pub(crate) struct Record {
     /// Whether the layer hides all lower layers.
     #[serde(default)]
     pub(crate) is_opaque: bool,
+    /// The first file with capabilities; missing in records of version 0.6 and older.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) capable: Option<String>,
     /// The id of the boot in which the layer was written; `None` if the layer is durable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     boot: Option<String>,
@@ -286,9 +289,10 @@ impl Layers {
         on: Digest,
         contents: Contents,
     ) -> Result<Layer, Error> {
-        let Contents { bytes, root, is_opaque, depends, members: _ } = contents;
+        let Contents { bytes, root, is_opaque, depends, capable, members: _ } = contents;
         let on = depends.then_some(on);
-        let record = Record { diff_id, on, bytes, root, is_opaque, boot: self.boot.clone() };
+        let record =
+            Record { diff_id, on, bytes, root, is_opaque, capable, boot: self.boot.clone() };
         let id = made.join("id");
         let text = serde_json::to_vec(&record).expect("serializes to JSON");
         match &self.boot {

@@ -2,6 +2,7 @@
 //! that all clients show the same ones. Translators only add warnings about their own syntax.
 
 mod access;
+mod capabilities;
 pub(super) mod data;
 mod firewall;
 mod folders;
@@ -99,7 +100,10 @@ async fn of_service(
         if !is_new {
             return Vec::new();
         }
-        let mut found = data::at_risk(spec, &data::image_volumes(api, caller, spec).await);
+        let volumes = data::image_volumes(api, caller, spec);
+        let (volumes, cancelled) = join(volumes, capabilities::warning(api, caller, spec)).await;
+        let mut found = data::at_risk(spec, &volumes);
+        found.extend(cancelled);
         found.extend(shell_words::warning(spec));
         found
     };
