@@ -7,7 +7,7 @@ use swarm_options::address::{self, LocalAddress};
 
 use crate::commands::node_options::OfferOptions;
 use crate::exit::Failure;
-use crate::hosting::{backend, systemd, upgrade};
+use crate::hosting::{backend, daemon_log, systemd, upgrade};
 use crate::output;
 
 /// Run the node of a data directory; `init` and `join` start this command
@@ -69,6 +69,7 @@ impl Daemon {
             // Fails if the process already leads a process group or a session, which is fine.
             let _led = rustix::process::setsid();
         }
+        daemon_log::take_stderr(data_dir)?;
         upgrade::resume(data_dir);
         if let Some(addr) = &self.advertise_addr {
             backend::readdress(data_dir, addr).await?;

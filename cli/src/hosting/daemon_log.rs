@@ -1,5 +1,5 @@
-//! The log file of a background daemon. This module finds the reason for a failure in the log, and limits the
-//! log's size.
+//! The log file of a background daemon. This module opens the log, finds the reason for a failure in it, and
+//! limits its size.
 
 use std::convert::Infallible;
 use std::fs::{File, OpenOptions};
@@ -10,6 +10,14 @@ use std::time::Duration;
 use swarm_node::setup::directory_lock::DAEMON_LOG;
 use swarm_runtime::blocking::Blocking;
 use tokio::time::sleep;
+
+use super::launch::open_log;
+use crate::exit::Failure;
+use crate::output::warning;
+
+/// The variable with which a systemd unit tells its program to write to the log. It is not an option, because an
+/// older program must still start in the unit after a downgrade.
+pub(super) const TO_FILE: &str = "SWARM_LOG_TO_FILE";
 
 /// Maximum size of the log in bytes. Beyond this size, the oldest lines are removed.
 const BYTES_MAX: u64 = 8 << 20;
@@ -22,6 +30,26 @@ const LOOK_PAUSE: Duration = Duration::from_secs(60);
 const TAIL: u64 = 16 * 1024;
 /// Number of lines that are shown if the log contains no error.
 const LINES: usize = 3;
+
+/// Directs stderr to the log if the unit asks for that. If systemd opened the log itself, the unit would fail
+/// wherever SELinux forbids that, and on a read-only disk. Without the log, the output stays in the journal.
+///
+/// # Errors
+/// When the data directory is missing. systemd then starts the program again, until the disk is mounted.
+pub(crate) fn take_stderr(data_dir: &Path) -> Result<(), Failure> {
+    if std::env::var_os(TO_FILE).is_none_or(|value| value != "1") {
+        return Ok(());
+    }
+    match open_log(data_dir) {
+        Ok(log) => rustix::stdio::dup2_stderr(log)
+            .map_err(|error| Failure::failed(format!("cannot write to {DAEMON_LOG}: {error}"))),
+        Err(failure) if !data_dir.exists() => Err(failure),
+        Err(failure) => {
+            warning(&format!("{failure}; the log continues here"));
+            Ok(())
+        }
+    }
+}
 
 /// The last error in the log of this data directory. If the log has no error, returns its last lines. Empty if
 /// there is no log.

@@ -7,8 +7,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use swarm_node::setup::directory_lock::DAEMON_LOG;
-
+use super::daemon_log::TO_FILE;
 use crate::exit::{Exit, Failure};
 
 /// Directory for units that the administrator creates.
@@ -124,7 +123,6 @@ fn escaped(path: &Path) -> String {
 /// When a path cannot be written into a unit.
 pub(crate) fn unit(program: &Path, data_dir: &Path) -> Result<String, Failure> {
     check_paths([program, data_dir])?;
-    let log = data_dir.join(DAEMON_LOG);
     // Mount units are named after the resolved path.
     let mounted = fs::canonicalize(data_dir).unwrap_or_else(|_missing| data_dir.to_owned());
     Ok(format!(
@@ -143,8 +141,7 @@ pub(crate) fn unit(program: &Path, data_dir: &Path) -> Result<String, Failure> {
          Delegate=yes\n\
          TasksMax=infinity\n\
          LimitNOFILE=1048576\n\
-         StandardOutput=append:{log}\n\
-         StandardError=append:{log}\n\
+         Environment={TO_FILE}=1\n\
          \n\
          [Install]\n\
          WantedBy=multi-user.target\n",
@@ -152,7 +149,6 @@ pub(crate) fn unit(program: &Path, data_dir: &Path) -> Result<String, Failure> {
         mounts = mounts(&mounted),
         program = quoted(program),
         quoted_dir = quoted(data_dir),
-        log = plain(&log),
     ))
 }
 
@@ -182,7 +178,7 @@ fn upgrade_unit(helper: &Path, data_dir: &Path) -> String {
          Restart=on-abnormal\n\
          RestartSec=2\n\
          StandardOutput=null\n\
-         StandardError=append:{log}\n\
+         Environment={TO_FILE}=1\n\
          \n\
          [Install]\n\
          WantedBy=multi-user.target\n",
@@ -190,7 +186,6 @@ fn upgrade_unit(helper: &Path, data_dir: &Path) -> String {
         node = unit_name(data_dir),
         helper = quoted(helper),
         quoted_dir = quoted(data_dir),
-        log = plain(&data_dir.join(DAEMON_LOG)),
     )
 }
 
@@ -360,6 +355,7 @@ mod tests {
         assert!(text.contains("KillMode=process\n"));
         let command = r#"ExecStart="/usr/bin/swarm" daemon --data-dir "/data/a \"b\" 100%%""#;
         assert!(text.contains(command), "{text}");
+        assert!(!text.contains("append:"), "SELinux may forbid systemd to open the log");
     }
 
     #[test]

@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep};
 use crate::args::Global;
 use crate::client::{Client, Endpoint};
 use crate::exit::{Exit, Failure};
+use crate::hosting::daemon_log;
 use crate::hosting::upgrade::{self, Begun, LEEWAY, Record, Step};
 use crate::interrupt;
 use crate::output::line;
@@ -89,6 +90,7 @@ impl Upgrade {
             [] => {
                 // Fails if the process is already a session leader, which is fine.
                 let _led = rustix::process::setsid();
+                daemon_log::take_stderr(&data_dir)?;
                 return conclude(&upgrade::run(&data_dir).await?);
             }
             [binary] => binary,
