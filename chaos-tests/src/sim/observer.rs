@@ -175,8 +175,15 @@ impl Observer {
                         |it| matches!(it.what, MockEventKind::Exited(exit) if exit.code == Some(1)),
                     )
             };
+            let starts = |task: TaskId| {
+                let events = machine.runtime.events().into_iter();
+                events
+                    .filter(|it| it.task == task && matches!(it.what, MockEventKind::Started))
+                    .count()
+            };
             let (running, now) = (machine.runtime.running(), world.clock.millis());
-            let restarts = self.islands.see((number, up.life), now, running, has_crashed)?;
+            let restarts =
+                self.islands.see((number, up.life), now, running, has_crashed, starts)?;
             world.count_many("check: restarts without a leader", restarts);
         }
         Ok(())

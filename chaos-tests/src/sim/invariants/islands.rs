@@ -22,8 +22,8 @@ struct Island {
     life: u32,
     since: u64,
     running: BTreeSet<TaskId>,
-    /// The crashed tasks, with the times of their crashes.
-    crashed: BTreeMap<TaskId, u64>,
+    /// The crashed tasks, with the time of the crash and the number of starts before it.
+    crashed: BTreeMap<TaskId, (u64, usize)>,
 }
 
 /// The daemons without a leader, by machine.
@@ -37,7 +37,7 @@ impl Islands {
     }
 
     /// Checks `machine`, whose daemon number `life` has no leader at `at` (in milliseconds). `running` has its
-    /// running tasks. Returns the number of restarts since the last call.
+    /// running tasks, and `starts` counts the starts of a task. Returns the number of restarts since the last call.
     ///
     /// # Errors
     /// When a crashed task does not run again in time.
@@ -47,23 +47,26 @@ impl Islands {
         at: u64,
         running: BTreeSet<TaskId>,
         has_crashed: impl Fn(TaskId) -> bool,
+        starts: impl Fn(TaskId) -> usize,
     ) -> Result<usize, String> {
         let new = || Island { life, since: at, running: BTreeSet::new(), crashed: BTreeMap::new() };
         let island = self.0.entry(machine).or_insert_with(new);
         if island.life != life {
             *island = new();
         }
+        // A program may start and crash again between two calls.
+        let restarted: Vec<_> =
+            island.crashed.extract_if(.., |task, it| starts(*task) > it.1).collect();
+        island.running.extend(restarted.iter().map(|(task, _)| *task));
         if at.saturating_sub(island.since) >= ALONE_MS {
             let gone = island.running.difference(&running).filter(|task| has_crashed(**task));
-            island.crashed.extend(gone.map(|task| (*task, at)));
+            island.crashed.extend(gone.map(|task| (*task, (at, starts(*task)))));
         }
-        let open = island.crashed.len();
-        island.crashed.retain(|task, _| !running.contains(task));
         island.running = running;
         let is_late = |since: u64| at.saturating_sub(since) > RESTART_MS + RESIDENT_DELAY_MS;
-        match island.crashed.iter().find(|(_, since)| is_late(**since)) {
-            None => Ok(open - island.crashed.len()),
-            Some((task, since)) => Err(format!(
+        match island.crashed.iter().find(|(_, (since, _))| is_late(*since)) {
+            None => Ok(restarted.len()),
+            Some((task, (since, _))) => Err(format!(
                 "K: n{machine} has no leader, and has not restarted {} for {} ms",
                 task.short(),
                 at - since
@@ -79,12 +82,14 @@ mod tests {
     #[test]
     fn crash_must_be_followed_by_a_restart() {
         let mut islands = Islands::default();
-        let mut see = |at, runs: bool| {
+        let mut see = |at, runs: bool, starts| {
             let running = runs.then(|| TaskId::from_raw(1)).into_iter().collect();
-            islands.see((1, 1), at, running, |_| true)
+            islands.see((1, 1), at, running, |_| true, |_| starts)
         };
-        let seen = [see(0, true), see(4000, false), see(5000, true), see(6000, false)];
+        let seen = [see(0, true, 1), see(4000, false, 1), see(5000, true, 2), see(6000, false, 2)];
         assert_eq!(seen, [Ok(0), Ok(0), Ok(1), Ok(0)]);
-        assert!(see(7200, false).is_err());
+        // The third run is too short to be seen, and its crash has a time limit of its own.
+        assert_eq!([see(6600, false, 3), see(7200, false, 3)], [Ok(1), Ok(0)]);
+        assert!(see(7800, false, 3).is_err());
     }
 }
