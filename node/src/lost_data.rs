@@ -107,8 +107,7 @@ fn slot_count(service: &Service) -> u32 {
 /// records no folders, so the declared folders of its tasks count until it is down.
 pub(crate) fn folders_on(view: &View, node: NodeId) -> BTreeSet<String> {
     let is_unrecorded = view.nodes.get(&node).is_some_and(|it| {
-        Format::of_program(&it.description.version) < Format::Eighth
-            && it.status.reachability != Reachability::Down
+        it.description.predates(Format::Eighth) && it.status.reachability != Reachability::Down
     });
     let mut names = BTreeSet::new();
     for service in view.services.values().filter(|it| !it.removing) {

@@ -51,7 +51,7 @@ pub(super) async fn records(api: &Api, caller: &Actor, view: &View, op: &Op) -> 
     let workers = view.cluster.as_ref().map(|cluster| cluster.spec.worker_changes);
     let may_change = node.spec.role == Role::Manager || workers == Some(WorkerChanges::Allow);
     // An older leader ignores the record, which would then name the wrong node.
-    let is_older = |node: &Node| Format::of_program(&node.description.version) < Format::Eighth;
+    let is_older = |node: &Node| node.description.predates(Format::Eighth);
     if view.nodes.len() < 2 || !may_change || view.nodes.values().any(|it| is_older(it)) {
         return Vec::new();
     }

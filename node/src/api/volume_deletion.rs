@@ -196,8 +196,7 @@ async fn delete(
     let mut nodes = view.nodes.values();
     let is_new = matches!(transfer, VolumeOperation::SetAside { .. });
     let needed = |id: NodeId| if is_new && id == node { Format::Eighth } else { Format::Seventh };
-    if let Some(old) = nodes.find(|it| Format::of_program(&it.description.version) < needed(it.id))
-    {
+    if let Some(old) = nodes.find(|it| it.description.predates(needed(it.id))) {
         let (old, version) = (names.get(old.id), &old.description.version);
         return Err(ApiError::conflict(format!(
             "a part of volume {name} cannot be deleted while {old} runs version {version}: upgrade it, or delete \

@@ -107,9 +107,7 @@ fn import(
     // The node would find out too late that the cluster cannot record the import.
     let readers = view.nodes.values().filter(|it| lost.is_some() || it.id == node);
     let mut others = readers.filter(|it| it.id != api.backend.node_id());
-    if let Some(old) =
-        others.find(|it| Format::of_program(&it.description.version) < Format::Eighth)
-    {
+    if let Some(old) = others.find(|it| it.description.predates(Format::Eighth)) {
         let (version, old) = (&old.description.version, NodeNames::of(view).get(old.id));
         return Err(ApiError::conflict(format!(
             "upgrade {old} first: it runs version {version}, which cannot replace the data of a volume"

@@ -38,6 +38,7 @@ async fn a_service_stays_isolated_without_its_last_port_or_network() {
         for (target, body) in [(UPDATE, plain.clone()), ("/v1/apply", json!({"Services": [plain]}))]
         {
             let it = Fixture::new(1);
+            it.backend.upgrade(env!("CARGO_PKG_VERSION"));
             send(&it, "/v1/networks/create", &json!({"Name": "shop"})).await;
             send(&it, CREATE, &first).await;
             assert_eq!(send(&it, target, &body).await, "[]");
@@ -78,6 +79,7 @@ async fn a_service_that_loses_its_last_internal_network_says_so() {
 #[tokio::test]
 async fn the_default_network_applies_only_to_new_services() {
     let (it, plain) = (Fixture::new(1), web(&[], &[]));
+    it.backend.upgrade(env!("CARGO_PKG_VERSION"));
     send(&it, CREATE, &plain).await;
     send(&it, "/v1/cluster/update", &json!({"DefaultNetwork": "isolated"})).await;
     send(&it, UPDATE, &plain).await;
@@ -158,5 +160,18 @@ async fn an_update_keeps_the_newer_settings_that_it_omits_and_apply_resets_them(
         let spec = &view.service_named(&"web".parse().unwrap()).unwrap().spec;
         let kept = [!spec.ipv4_only_ports.is_empty(), !spec.failover.is_default()];
         assert_eq!(kept, [is_kept; 2], "{target}: {body}");
+    }
+}
+
+#[tokio::test]
+async fn isolation_that_an_older_node_would_end_gets_a_warning() {
+    let current = env!("CARGO_PKG_VERSION");
+    for (version, ports, warns) in
+        [("0.6.0", &[][..], true), ("0.6.0", &[80], false), (current, &[], false)]
+    {
+        let it = Fixture::new(2);
+        it.backend.upgrade(version);
+        let said = send(&it, CREATE, &web(&["ingress"], ports)).await;
+        assert_eq!(said.contains("would end the isolation"), warns, "{version} {ports:?}: {said}");
     }
 }

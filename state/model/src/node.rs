@@ -7,6 +7,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::encoding::Format;
 use crate::id::{Incarnation, NodeId};
 use crate::labels::validate_labels;
 use crate::meta::Meta;
@@ -158,6 +159,11 @@ pub const WORD_MAX: usize = 64;
 pub const ADDR_MAX: usize = 64;
 
 impl NodeDescription {
+    /// Whether the node's program is older than the release that introduced `format`.
+    pub fn predates(&self, format: Format) -> bool {
+        Format::of_program(&self.version) < format
+    }
+
     /// Checks the rules that the types cannot express. The limits keep a member from filling up the replicated
     /// state.
     ///

@@ -78,7 +78,7 @@ impl Mirror {
 async fn check_paths_are_read(client: &Client) -> Result<(), Failure> {
     let nodes: Vec<NodeEntry> = client.get("/v1/nodes", &[]).await?;
     let mut all = nodes.iter().map(|entry| &entry.node.description);
-    match all.find(|node| Format::of_program(&node.version) < Format::Eighth) {
+    match all.find(|node| node.predates(Format::Eighth)) {
         Some(old) => Err(Failure::failed(format!(
             "a mirror with a path needs version 0.7 on all nodes: upgrade {} first",
             old.hostname

@@ -30,7 +30,7 @@ pub(super) enum Handover<'a> {
 
 /// Whether updates can stage tasks. A leader of release 0.6.0 would start a staged task beside the old one.
 pub(crate) fn can_stage(view: &View) -> bool {
-    view.nodes.values().all(|node| Format::of_program(&node.description.version) >= Format::Eighth)
+    !view.nodes.values().any(|node| node.description.predates(Format::Eighth))
 }
 
 /// Whether the replacement of `old` is staged. `has_room` says whether the replacement fits beside `old`.

@@ -1,5 +1,7 @@
 //! Warnings about who can reach the tasks of a service, and what they can control. Pure.
 
+use swarm_control::node_names::NodeNames;
+use swarm_model::encoding::Format;
 use swarm_model::ingress::INGRESS;
 use swarm_model::mount::MountSource;
 use swarm_model::task_template::TaskTemplate;
@@ -21,6 +23,7 @@ pub(super) fn warnings(
         left,
         internal_ports(view, template),
         engine_socket(before, template),
+        older_node(view, template),
     ]
     .into_iter()
     .flatten()
@@ -41,6 +44,21 @@ fn engine_socket(before: Option<&TaskTemplate>, template: &TaskTemplate) -> Opti
     Some(format!(
         "{path} is the socket of the task's node, unless Docker is installed there: even with a \
          read-only mount, it gives the task root access to that node, and on a manager to every node"
+    ))
+}
+
+/// A warning if a node of release 0.6.0 would end the tasks' isolation. Such a node removes the ingress network
+/// from each spec without an ingress port that passes through its API.
+fn older_node(view: &View, template: &TaskTemplate) -> Option<String> {
+    let is_in_ingress = template.runtime.program().networks.iter().any(|it| it.name == INGRESS);
+    if !is_in_ingress || template.ports.iter().any(|port| port.is_ingress()) {
+        return None;
+    }
+    let old = view.nodes.values().find(|it| it.description.predates(Format::Eighth))?;
+    let name = NodeNames::of(view).get(old.id).to_string();
+    Some(format!(
+        "node {name} runs an older version, and a change of this service on that node would end the \
+         isolation of its tasks: upgrade {name} first, or give the service a network of its own"
     ))
 }
 

@@ -29,7 +29,7 @@ pub(super) fn warnings(view: &View, service: &Service) -> Vec<String> {
 
 /// A warning if the service uses `{{.Configs}}` or `{{.Secrets}}`, and a node runs a version without these fields.
 fn out_of_date(view: &View, spec: &ServiceSpec) -> Option<String> {
-    let is_old = |node: &&Arc<Node>| Format::of_program(&node.description.version) < Format::Fifth;
+    let is_old = |node: &&Arc<Node>| node.description.predates(Format::Fifth);
     let node = view.nodes.values().find(is_old).filter(|_| !spec.file_paths().is_empty())?;
     let (hostname, version) = (&node.description.hostname, &node.description.version);
     Some(format!(
