@@ -84,6 +84,8 @@ pub const TARGETS: &[Target] = &[
     remote::exec::fuzz::ASK,
     remote::files::fuzz::ASK,
     remote::forward::fuzz::ASK,
+    crate::folders::content::fuzz::ASK,
+    crate::folders::content::fuzz::ANSWER,
     remote::load::fuzz::ASK,
     remote::load::fuzz::ANSWER,
     remote::top::fuzz::ASK,

@@ -37,6 +37,7 @@ use crate::api::types::{RecoveryReport, TokenRequest};
 use crate::core::Core;
 use crate::doctor::peer_clocks;
 use crate::doctor::peer_clocks::PeerClock;
+use crate::folders::content::{self, Contents};
 use crate::images::NodeImages;
 use crate::membership::keys::ManagerKeys;
 use crate::membership::tokens::{self, TokenSecrets};
@@ -223,6 +224,10 @@ impl Backend for Node {
             }
         }
         .boxed()
+    }
+
+    fn folder_content(&self, node: NodeId, paths: Vec<String>) -> BoxFuture<'_, Option<Contents>> {
+        content::ask(&self.core, node, paths).boxed()
     }
 
     fn clocks(&self) -> BoxFuture<'_, Vec<PeerClock>> {

@@ -17,7 +17,7 @@ use crate::doctor::peer_clocks;
 use crate::membership::{authority, certificate, departure, join, maintenance, sealing};
 use crate::recovery::{incarnation, readmission};
 use crate::remote::{load, logs, top};
-use crate::{dispatch, images, network, propose, proxy, remote};
+use crate::{dispatch, folders, images, network, propose, proxy, remote};
 
 /// Routes calls to the parts of one node.
 #[derive(Debug)]
@@ -143,6 +143,7 @@ fn member(core: Arc<Core>, peer: Peer, method: Method, body: Bytes) -> Answer {
         Method::NetworkKeys => network::serve(core, peer, body).boxed(),
         Method::ImageFind => images::serve::find(core, body).boxed(),
         Method::TaskTop => top::serve(core, body).boxed(),
+        Method::FolderContent => async move { folders::content::serve(&body).await }.boxed(),
         Method::TaskLoad => load::serve(core, body).boxed(),
         Method::GossipSync => async move { core.gossip.handle_sync(peer, &body) }.boxed(),
         Method::Join

@@ -199,6 +199,8 @@ methods! {
     /// Carries a TCP connection within a container network to a task on the callee. Used if one of the two nodes
     /// runs without root.
     Proxy = 47, Proxy Stream Member;
+    /// Asks which of some folders have files on the callee.
+    FolderContent = 51, Rpc Unary Manager;
     /// The caller and the callee exchange the node statuses that they know (gossip's push/pull).
     GossipSync = 40, Gossip Unary Certified;
 }
@@ -264,6 +266,7 @@ mod tests {
             Method::HoldCa,
             Method::TaskTop,
             Method::TaskLoad,
+            Method::FolderContent,
         ];
         let managers = [&reach[..], &asked].concat();
         for method in Method::ALL {

@@ -111,14 +111,16 @@ pub(super) async fn apply(
         let declared = complete.sealed(&api, &read.view, false).await?;
         let steps = declare(&read.view, &declared, &mut RandomIds)?;
         check_size(&api, &write, &steps, complete.new_secret_bytes(&read.view))?;
-        let mut ops = Vec::new();
+        let mut records = existing_folders::Records::default();
         if let Some(op) = op(&steps) {
-            ops = Box::pin(existing_folders::records(&api, &write.caller, &read.view, &op)).await;
-            ops.push(op);
+            records =
+                Box::pin(existing_folders::records(&api, &write.caller, &read.view, &op)).await;
+            records.ops.push(op);
         }
         let mut forecast =
-            read.found(plan::forecast_of(&api, &write.caller, &read.view, ops).await)?;
+            read.found(plan::forecast_of(&api, &write.caller, &read.view, records.ops).await)?;
         let mut answer = describe(&read.view, &steps, read.view.revision, None)?;
+        answer.warnings.append(&mut records.warnings);
         answer.warnings.append(&mut forecast.warnings);
         answer.plan = Some(forecast);
         answer.warnings.extend(complete.fallbacks);
@@ -161,6 +163,7 @@ async fn make(
     complete: &Complete,
 ) -> Result<ApplyAnswer, ApiError> {
     let (mut view, mut request) = (read.view.clone(), write.request);
+    let mut of_folders = Vec::new();
     for left in (0..TRIES).rev() {
         let declared = complete.sealed(api, &view, true).await?;
         let steps = declare(&view, &declared, &mut RandomIds)?;
@@ -172,12 +175,13 @@ async fn make(
             return describe(&view, &steps, view.revision, None);
         };
         admission::check(&*api.backend, &op).await?;
-        Box::pin(existing_folders::record(api, write, &view, &op)).await?;
+        of_folders.extend(Box::pin(existing_folders::record(api, write, &view, &op)).await?);
         match api.try_propose(write, request, op.clone()).await {
             Ok(applied) => {
                 let version = Version::from(applied.revision);
                 let mut answer = describe(&view, &steps, applied.revision, Some(version))?;
                 let after = api.view_at(applied.revision).await;
+                answer.warnings.append(&mut of_folders);
                 answer.warnings.extend(of_networks(api, &after, &steps).await);
                 let views = [&*view, &*after];
                 answer.warnings.extend(warnings::of_op(api, &write.caller, views, &op).await);

@@ -33,6 +33,7 @@ use swarm_network::requirements::{HostFirewall, PortFilter};
 use swarm_state::feed::Gone;
 
 use crate::doctor::peer_clocks::PeerClock;
+pub use crate::folders::content::{Content, Contents};
 use crate::images::NodeImages;
 use crate::remote::cpu_use::TaskTop;
 use crate::remote::request::{Reach, ReachError};
@@ -130,6 +131,9 @@ pub trait Backend: Debug + Send + Sync + 'static {
     fn firewalls(&self) -> BoxFuture<'_, (Vec<HostFirewall>, Option<PortFilter>)> {
         async { (Vec::new(), None) }.boxed()
     }
+
+    /// The content of the folders `paths` on another node; `None` without an answer in about two seconds.
+    fn folder_content(&self, node: NodeId, paths: Vec<String>) -> BoxFuture<'_, Option<Contents>>;
 
     /// The wall clocks of the other members that respond. The call takes at most about two seconds.
     fn clocks(&self) -> BoxFuture<'_, Vec<PeerClock>> {

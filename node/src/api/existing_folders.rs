@@ -1,11 +1,15 @@
-//! Starts a new service with one replica on this node, if its declared folder already has files here.
+//! Starts a new service with one replica on the node where its declared folder already has files.
 //!
-//! The folder's record is committed before the service, so the scheduler never sees the service without it. Other
-//! nodes are not asked for their files.
+//! The folder's record is committed before the service, so the scheduler never sees the service without it. The
+//! data of an earlier service take precedence over other files, and this node over the others.
 
-use std::path::Path;
-use std::time::Duration;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::iter::once;
 
+use futures::FutureExt;
+use futures::future::{OptionFuture, join, join_all};
+use swarm_control::node_names::NodeNames;
 use swarm_control::taints;
 use swarm_model::actor::Actor;
 use swarm_model::anchor::{folders, stores};
@@ -13,86 +17,195 @@ use swarm_model::cluster::WorkerChanges;
 use swarm_model::command::{Command, Op};
 use swarm_model::edit::Edit;
 use swarm_model::encoding::Format;
-use swarm_model::id::{RequestId, ServiceId};
+use swarm_model::id::{NodeId, RequestId, ServiceId};
 use swarm_model::meta::{Revision, Term};
 use swarm_model::node::{Node, Role};
 use swarm_model::service::{Service, ServiceMode, ServiceSpec};
 use swarm_model::slot::Slot;
 use swarm_model::view::View;
-use swarm_runtime::blocking::Blocking;
 use swarm_state::machine::Machine;
-use tokio::time::timeout;
 
 use super::errors::ApiError;
 use super::recovery::privileged;
 use super::request::Write;
 use super::state::Api;
-use crate::folders::marks::has_local_content;
+use crate::folders::content::{Content, look};
 
-/// How long a request waits for the file system. A network file system may never answer.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// What a change needs because of existing folders.
+#[derive(Debug, Default)]
+pub(super) struct Records {
+    /// The commands that record the nodes of the folders.
+    pub(super) ops: Vec<Op>,
+    /// A warning for each folder that has data on several nodes, or may have data on a silent one.
+    pub(super) warnings: Vec<String>,
+}
 
-/// Commits the [`records`] for `op`.
+/// The nodes that have content in a folder.
+#[derive(Debug)]
+pub(super) struct Holders {
+    /// The strongest claim.
+    content: Content,
+    /// The stronger claims come first, and among equal claims this node.
+    pub(super) nodes: Vec<NodeId>,
+}
+
+/// What the nodes have in some folders.
+#[derive(Debug, Default)]
+pub(super) struct Survey {
+    /// The folders that have content on a node, by path.
+    pub(super) held: BTreeMap<String, Holders>,
+    /// The nodes that were to be asked, and gave no answer.
+    silent: Vec<NodeId>,
+}
+
+/// Commits the [`records`] for `op`, and returns their warnings.
 ///
 /// # Errors
 /// When a record cannot be committed. The caller must not propose `op` then.
-pub(super) async fn record(api: &Api, write: &Write, view: &View, op: &Op) -> Result<(), ApiError> {
-    for record in records(api, &write.caller, view, op).await {
+pub(super) async fn record(
+    api: &Api,
+    write: &Write,
+    view: &View,
+    op: &Op,
+) -> Result<Vec<String>, ApiError> {
+    let Records { ops, warnings } = records(api, &write.caller, view, op).await;
+    for record in ops {
         let request = RequestId::from_raw(api.backend.draw_id());
         api.try_propose(write, request, record).await.map_err(|error| api.refused(error))?;
     }
-    Ok(())
+    Ok(warnings)
 }
 
-/// The commands that record this node for the folders of the services that `op` creates. Returns none if the
-/// cluster would refuse `op`, because a record cannot be taken back.
-pub(super) async fn records(api: &Api, caller: &Actor, view: &View, op: &Op) -> Vec<Op> {
-    let Some(node) = view.nodes.get(&api.backend.node_id()) else { return Vec::new() };
+/// The records for the folders of the services that `op` creates. Returns none if the cluster would refuse `op`,
+/// because a record cannot be taken back.
+pub(super) async fn records(api: &Api, caller: &Actor, view: &View, op: &Op) -> Records {
+    let mut records = Records::default();
+    let Some(own) = view.nodes.get(&api.backend.node_id()) else { return records };
     let workers = view.cluster.as_ref().map(|cluster| cluster.spec.worker_changes);
-    let may_change = node.spec.role == Role::Manager || workers == Some(WorkerChanges::Allow);
+    let may_change = own.spec.role == Role::Manager || workers == Some(WorkerChanges::Allow);
     // An older leader ignores the record, which would then name the wrong node.
-    let is_older = |node: &Node| node.description.predates(Format::Eighth);
-    if view.nodes.len() < 2 || !may_change || view.nodes.values().any(|it| is_older(it)) {
-        return Vec::new();
+    let has_older = view.nodes.values().any(|it| it.description.predates(Format::Eighth));
+    if view.nodes.len() < 2 || !may_change || has_older {
+        return records;
     }
     let created = created(op);
     let paths = created.iter().flat_map(|(_, spec)| declared(spec)).map(str::to_owned).collect();
-    let filled = with_content(caller, paths).await;
-    if filled.is_empty() {
-        return Vec::new();
+    let Survey { held, silent } = survey(api, caller, paths).await;
+    let doubts = created.iter().filter_map(|(_, spec)| unasked(view, spec, &held, &silent));
+    records.warnings.extend(doubts);
+    if held.is_empty() {
+        return records;
     }
     let (at, actor) = (api.backend.now(), caller.clone());
     let command = Command { request: None, at, actor, op: op.clone(), if_revision: None };
     let mut machine = Machine::trial(view.clone());
     if machine.apply(Revision(view.revision.0 + 1), Term::default(), &command).0.is_err() {
-        return Vec::new();
+        return records;
     }
-    let (after, mut records) = (machine.view(), Vec::new());
-    for service in created.iter().filter_map(|(id, _)| after.services.get(id)) {
-        if !may_start_on(after, service, node) {
-            continue;
-        }
-        for folder in folders(&service.spec, &service.template) {
-            let store = folder.store(&service.spec, 1);
-            if filled.iter().any(|path| path == folder.path) && store.node(after).is_none() {
-                records.push(Op::ReportVolume { node: node.id, volume: store.id, has_data: true });
-            }
+    let (after, mut chosen) = (machine.view(), BTreeMap::new());
+    let mut services: Vec<_> =
+        created.iter().filter_map(|(id, _)| after.services.get(id)).collect();
+    // A service with data chooses first, so that the services that share one of its folders follow it.
+    services.sort_by_key(|it| Reverse(strongest(&held, it).map(|(_, holders)| holders.content)));
+    for service in services {
+        let Some((path, holders)) = strongest(&held, service) else { continue };
+        let shared = declared(&service.spec).find_map(|it| chosen.get(it).copied());
+        let mut nodes = shared.iter().chain(&holders.nodes).filter_map(|id| after.nodes.get(id));
+        let Some(node) = nodes.find(|node| may_start_on(after, service, node)) else { continue };
+        chosen.extend(declared(&service.spec).map(|it| (it, node.id)));
+        let filled = folders(&service.spec, &service.template)
+            .filter(|it| held.get(it.path).is_some_and(|it| it.nodes.contains(&node.id)));
+        let new = filled.map(|it| it.store(&service.spec, 1)).filter(|it| it.node(after).is_none());
+        let count = records.ops.len();
+        records.ops.extend(new.map(|it| Op::ReportVolume {
+            node: node.id,
+            volume: it.id,
+            has_data: true,
+        }));
+        if records.ops.len() > count && holders.content == Content::Data && holders.nodes.len() > 1
+        {
+            records.warnings.push(several(after, service, path, &holders.nodes, node.id));
         }
     }
     records
 }
 
-/// The `paths` that have content on a local file system of this node. The daemon reads with its own rights, so an
-/// unprivileged caller gets none.
-pub(super) async fn with_content(caller: &Actor, mut paths: Vec<String>) -> Vec<String> {
+/// The folder that decides the node of `service`: the first with the strongest claim.
+fn strongest<'h>(
+    held: &'h BTreeMap<String, Holders>,
+    service: &Service,
+) -> Option<(&'h String, &'h Holders)> {
+    let own = declared(&service.spec).filter_map(|path| held.get_key_value(path));
+    own.min_by_key(|(_, holders)| Reverse(holders.content))
+}
+
+fn several(view: &View, service: &Service, path: &str, nodes: &[NodeId], chosen: NodeId) -> String {
+    let names = NodeNames::of(view);
+    let all: Vec<String> = nodes.iter().map(|id| names.get(*id).to_string()).collect();
+    format!(
+        "service {name}: folder {path} has files on {}, and the service starts on {}: to use another copy, scale \
+         it to 0, and run `swarm service accept-loss --node NODE {name}`",
+        all.join(", "),
+        names.get(chosen),
+        name = service.spec.name
+    )
+}
+
+/// A warning if a folder of the new service `spec` has no known data, and may have some on the `silent` nodes.
+fn unasked(
+    view: &View,
+    spec: &ServiceSpec,
+    held: &BTreeMap<String, Holders>,
+    silent: &[NodeId],
+) -> Option<String> {
+    let rules = &spec.task_template.placement.constraints;
+    let is_allowed = |node: &Node| rules.iter().all(|rule| rule.allows(node));
+    let names = NodeNames::of(view);
+    let silent = silent.iter().filter(|id| view.nodes.get(*id).is_some_and(|it| is_allowed(it)));
+    let silent: Vec<String> = silent.map(|id| names.get(*id).to_string()).collect();
+    let folder = folders(spec, &spec.task_template).find(|it| {
+        it.is_declared
+            && it.store(spec, 1).node(view).is_none()
+            && held.get(it.path).is_none_or(|it| it.content < Content::Data)
+    })?;
+    (!silent.is_empty()).then(|| {
+        format!(
+            "service {name}: {} did not answer, and may have data in folder {}: to use such data when the node \
+             is back, scale the service to 0, and run `swarm service accept-loss --node NODE {name}`",
+            silent.join(", "),
+            folder.path,
+            name = spec.name
+        )
+    })
+}
+
+/// Finds the nodes on whose local file systems `paths` have content. Daemons read with their own rights, so an
+/// unprivileged caller finds none, and a worker asks no other node.
+pub(super) async fn survey(api: &Api, caller: &Actor, paths: Vec<String>) -> Survey {
+    let mut survey = Survey::default();
     if paths.is_empty() || privileged(caller, "read the node's files").is_err() {
-        return Vec::new();
+        return survey;
     }
-    let look = move || {
-        paths.retain(|path| has_local_content(Path::new(path)));
-        paths
-    };
-    timeout(PATIENCE, Blocking::Threads.run(look)).await.unwrap_or_default()
+    let (own, view, heard) = (api.backend.node_id(), api.backend.view(), api.backend.heard());
+    let is_manager = view.nodes.get(&own).is_some_and(|it| it.spec.role == Role::Manager);
+    let others: Vec<NodeId> =
+        view.nodes.keys().copied().filter(|it| is_manager && *it != own).collect();
+    let asked = others.iter().map(|node| {
+        let answer = heard.contains(node).then(|| api.backend.folder_content(*node, paths.clone()));
+        OptionFuture::from(answer).map(Option::flatten)
+    });
+    let (here, elsewhere) = join(look(paths.clone()), join_all(asked)).await;
+    let mut claims = Vec::new();
+    for (node, contents) in once((own, here)).chain(others.into_iter().zip(elsewhere)) {
+        survey.silent.extend(contents.is_none().then_some(node));
+        let found = contents.into_iter().flatten().filter(|(path, _)| paths.contains(path));
+        claims.extend(found.map(|(path, content)| (content, path, node)));
+    }
+    claims.sort_by_key(|(content, ..)| Reverse(*content));
+    for (content, path, node) in claims {
+        survey.held.entry(path).or_insert(Holders { content, nodes: Vec::new() }).nodes.push(node);
+    }
+    survey
 }
 
 /// Whether the service has exactly one replica.

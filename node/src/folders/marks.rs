@@ -6,6 +6,8 @@ use std::path::Path;
 use rustix::fs::XattrFlags;
 use rustix::io::Errno;
 
+use super::content::Content;
+
 /// The extended attribute of a folder that `swarm` has created.
 const CREATED: &str = "user.swarm.created";
 /// The extended attribute of a folder that holds a slot. The mount point of a missing disk does not have it.
@@ -68,10 +70,12 @@ pub(crate) fn mark_created(path: &Path) {
     rustix::fs::setxattr(path, CREATED, b"1", XattrFlags::empty()).ok();
 }
 
-/// Whether `path` is a file, or a directory with entries, that other nodes do not share.
-pub(crate) fn has_local_content(path: &Path) -> bool {
+/// The content of `path`, if it is a file, or a directory with entries, that other nodes do not share.
+pub(super) fn local_content(path: &Path) -> Option<Content> {
     let has_entries = || std::fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_some());
-    (path.is_file() || has_entries()) && holds(path, true)
+    let is_used = || rustix::fs::getxattr(path, USED, &mut [0u8; 8][..]).is_ok();
+    let has_content = (path.is_file() || has_entries()) && holds(path, true);
+    has_content.then(|| if is_used() { Content::Data } else { Content::Files })
 }
 
 /// Whether the file or folder at `path` holds its slot. A missing one does not, because it has no data.
@@ -133,6 +137,18 @@ mod tests {
         assert!(renew_mark(&path) && renew_mark(&file));
         std::fs::remove_file(&file).expect("is removed");
         assert!(renew_mark(&path));
+    }
+
+    #[test]
+    fn files_count_as_data_once_the_folder_has_held_a_slot() {
+        let dir = tempfile::tempdir().expect("a directory");
+        assert_eq!(local_content(dir.path()), None);
+        std::fs::write(dir.path().join("rows"), "1").expect("is written");
+        assert_eq!(local_content(dir.path()), Some(Content::Files));
+        let has_marks =
+            rustix::fs::setxattr(dir.path(), "user.x", b"1", XattrFlags::empty()).is_ok();
+        claim(dir.path(), true);
+        assert_eq!(local_content(dir.path()) == Some(Content::Data), has_marks);
     }
 
     #[test]

@@ -58,13 +58,14 @@ fn askers(op: &Op) -> Askers {
         | Op::ReplaceCa(_)
         | Op::CreateToken { .. }
         | Op::AbandonNode { .. }
+        | Op::ReportVolume { has_data: true, .. }
         | Op::RemoveNode { .. } => Askers::Managers,
         Op::InitCluster { .. }
         | Op::AddNode(_)
         | Op::DescribeNode { .. }
         | Op::SetReachability { .. }
         | Op::ReportStatus { .. }
-        | Op::ReportVolume { .. }
+        | Op::ReportVolume { has_data: false, .. }
         | Op::ForgetVolumeData { .. }
         | Op::ReportImages { .. }
         | Op::ApplyPlan { .. }

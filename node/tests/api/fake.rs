@@ -33,6 +33,7 @@ use swarm_model::task_state::{DesiredState, ObservedState};
 use swarm_model::units::{Bytes, MilliCpu, Timestamp};
 use swarm_model::view::View;
 use swarm_node::api::Backend;
+use swarm_node::api::backend::Contents;
 use swarm_node::api::backend::{
     Applied, Consensus, Facts, LogsError, ProposeError, ReadError, TaskLine,
 };
@@ -87,6 +88,8 @@ pub(crate) struct Fake {
     pub(crate) images: OnceLock<NodeImages>,
     /// The port on which nginx listens on this node; unset until a test sets it.
     pub(crate) taken_port: OnceLock<HostPort>,
+    /// The content of the folders on the other nodes; unset until a test sets it.
+    pub(crate) folders: OnceLock<BTreeMap<NodeId, Contents>>,
     /// The routes of the nodes; unset until a test sets them.
     pub(crate) routes: OnceLock<Routes>,
     /// Another user's change, which is applied just before the next proposal.
@@ -110,6 +113,7 @@ impl Fake {
             clock: AtomicU64::new(1_000_000),
             images: OnceLock::new(),
             taken_port: OnceLock::new(),
+            folders: OnceLock::new(),
             routes: OnceLock::new(),
             overtaking: Mutex::default(),
         };
@@ -415,6 +419,11 @@ impl Backend for Fake {
         } else {
             BTreeSet::from([node_id(1)])
         }
+    }
+
+    fn folder_content(&self, node: NodeId, _paths: Vec<String>) -> BoxFuture<'_, Option<Contents>> {
+        let found = self.folders.get().and_then(|all| all.get(&node)).cloned();
+        async { Some(found.unwrap_or_default()) }.boxed()
     }
 
     fn lag(&self) -> BoxFuture<'_, BTreeMap<NodeId, u64>> {

@@ -7,6 +7,7 @@ use swarm_model::anchor::stores;
 use swarm_model::id::NodeId;
 use swarm_model::slot::Slot;
 use swarm_node::api::Backend as _;
+use swarm_node::api::backend::Content::{Data, Files};
 
 use crate::Fixture;
 use crate::fake::node_id;
@@ -100,4 +101,48 @@ async fn new_path_of_a_folder_with_data_gets_a_warning() {
     let (old, new) = (old.path().display(), new.path().display());
     let expect = format!("folder {old} on n1, which holds its data, and starts with {new}");
     assert!(said.contains(&expect), "{said}");
+}
+
+#[tokio::test]
+async fn new_slot_starts_on_the_node_with_the_data_of_an_earlier_service() {
+    let (full, empty) = (filled(), tempfile::tempdir().unwrap());
+    for (dir, others, replicas, node, warning) in [
+        (&empty, &[(3, Files)][..], 1, Some(3), ""),
+        (&full, &[(3, Files)], 1, Some(1), ""),
+        (
+            &full,
+            &[(2, Files), (3, Data)],
+            1,
+            Some(3),
+            "on n3, n1, n2, and the service starts on n3",
+        ),
+        (
+            &empty,
+            &[(2, Data), (3, Data)],
+            1,
+            Some(2),
+            "files on n2, n3, and the service starts on n2",
+        ),
+        (&empty, &[(3, Data)], 2, None, "has content on n3, but may be empty"),
+    ] {
+        let it = Fixture::new(3);
+        it.backend.upgrade(env!("CARGO_PKG_VERSION"));
+        let path = dir.path().display().to_string();
+        let others =
+            others.iter().map(|(node, has)| (node_id(*node), [(path.clone(), *has)].into()));
+        it.backend.folders.set(others.collect()).unwrap();
+        let said = deploy(&it, "", &db(dir.path(), false, replicas)).await;
+        assert_eq!(home(&it), node.map(node_id), "{said}");
+        assert!(said.contains(warning) && said.contains(&path) != warning.is_empty(), "{said}");
+    }
+}
+
+#[tokio::test]
+async fn node_that_cannot_be_asked_for_its_folder_gets_a_warning() {
+    let (it, dir) = (Fixture::new(3), filled());
+    it.backend.upgrade(env!("CARGO_PKG_VERSION"));
+    it.backend.set_reachable(node_id(3), false);
+    let said = deploy(&it, "", &db(dir.path(), false, 1)).await;
+    assert!(said.contains("n3 did not answer, and may have data in folder"), "{said}");
+    assert_eq!(home(&it), Some(node_id(1)));
 }

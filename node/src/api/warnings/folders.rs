@@ -11,19 +11,20 @@ use swarm_model::service::{Service, ServiceMode, ServiceSpec};
 use swarm_model::slot::Slot;
 use swarm_model::view::View;
 
-use crate::api::existing_folders::{is_single, with_content};
+use crate::api::existing_folders::{Holders, is_single, survey};
+use crate::api::state::Api;
 
-/// A warning for each new bind mount that has content on the node `here`, if a task may start on another node.
-pub(super) async fn only_here(
+/// A warning for each new bind mount that has content on one node, if a task may start on another node.
+pub(super) async fn on_some_nodes(
+    api: &Api,
     caller: &Actor,
     view: &View,
-    here: NodeId,
     before: Option<&Service>,
     service: &Service,
 ) -> Vec<String> {
-    let Some(node) = view.nodes.get(&here).filter(|_| may_leave(view, here, service)) else {
+    if view.nodes.len() < 2 {
         return Vec::new();
-    };
+    }
     let spec = &*service.spec;
     let mut paths = sources(spec);
     if let Some(before) = before {
@@ -35,19 +36,26 @@ pub(super) async fn only_here(
             paths.remove(folder.path);
         }
     }
-    let hostname = &node.description.hostname;
-    let constraint = match NodeNames::of(view).is_shared(hostname) {
-        true => format!("node.id=={here}"),
-        false => format!("node.hostname=={hostname}"),
-    };
-    let filled = with_content(caller, paths.into_iter().collect()).await;
-    let warning = |path: &String| {
-        format!(
-            "{path} has content on this node, but may be empty on the other nodes: add the constraint \
+    let (names, here) = (NodeNames::of(view), api.backend.node_id());
+    let warning = |(path, holders): (String, Holders)| {
+        if holders.nodes.iter().any(|node| !may_leave(view, *node, service)) {
+            return None;
+        }
+        let node = view.nodes.get(holders.nodes.first()?)?;
+        let hostname = &node.description.hostname;
+        let constraint = match names.is_shared(hostname) {
+            true => format!("node.id=={}", node.id),
+            false => format!("node.hostname=={hostname}"),
+        };
+        let place =
+            if node.id == here { "this node".to_owned() } else { names.get(node.id).to_string() };
+        Some(format!(
+            "{path} has content on {place}, but may be empty on the other nodes: add the constraint \
              {constraint}, or use `configs` for files that the tasks only read"
-        )
+        ))
     };
-    filled.iter().map(warning).collect()
+    let held = survey(api, caller, paths.into_iter().collect()).await.held;
+    held.into_iter().filter_map(warning).collect()
 }
 
 /// A warning for each folder with data that `spec` replaces with another path.

@@ -89,8 +89,7 @@ async fn of_service(
         if let Some(previous) = previous {
             warnings.extend(folders::replaced(view, &previous.spec, spec));
         }
-        let here = api.backend.node_id();
-        warnings.extend(folders::only_here(caller, view, here, previous, service).await);
+        warnings.extend(folders::on_some_nodes(api, caller, view, previous, service).await);
     }
     // A standalone container has the image of its own node, stays on that node, and keeps its files.
     if template.standalone().is_some() {
