@@ -26,6 +26,7 @@ mod copies;
 mod dependencies;
 mod disk_usage;
 mod docker;
+mod docker_habits;
 mod docker_run;
 mod doctor;
 mod documents;

@@ -1,9 +1,9 @@
 //! The keeper: a small process that starts one additional program in a running task and forwards the program's
 //! input and output. The keeper kills the program when the task ends, the daemon exits or the user disconnects.
 //!
-//! The keeper is similar to a task's supervisor, but does not outlive the daemon: when the daemon is gone, the
-//! keeper's standard input closes. The keeper first reads which program to start. After that, `relay` forwards the
-//! data.
+//! The keeper is similar to a task's supervisor, but its session does not outlive the daemon: when the daemon is
+//! gone, the keeper's standard input closes. The keeper first reads which program to start. After that, `relay`
+//! forwards the data. In a container, `orphans` then stays with the program's background processes.
 
 use std::fs::File;
 use std::io::{self, Read as _, Write as _};
@@ -38,7 +38,7 @@ pub(super) fn run() -> ExitCode {
     supervised_task::detach(NAME);
     supervised_task::protect();
     match start(&record, incoming) {
-        Ok(relay) => relay.run(),
+        Ok(relay) => relay.run(record.launch.inside.is_some() && record.copy.is_none()),
         Err(error) => {
             let failure = error.into_failure(&record.launch);
             let ended = Ended { code: failure.exec_code(), message: failure.to_line() };

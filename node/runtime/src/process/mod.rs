@@ -28,6 +28,7 @@ mod launch_record;
 mod launcher;
 mod listening;
 mod network;
+mod orphans;
 mod peers;
 mod pipe_owner;
 mod prepare;

@@ -15,7 +15,7 @@ use rustix::pipe::fcntl_getpipe_size;
 use rustix::process::{Pid, WaitOptions, WaitStatus, wait};
 
 use super::processes::{end_part, now};
-use super::terminal;
+use super::{orphans, terminal};
 use crate::cgroup::Part;
 use crate::chunk::{Chunk, DATA_MAX, Ended};
 
@@ -100,11 +100,25 @@ impl Relay {
     }
 
     /// Forwards data until there is a reason to [`Stop`]. Then kills the program's remaining processes, and
-    /// reports the result to the daemon.
-    pub(super) fn run(mut self) {
+    /// reports the result to the daemon. With `spares_orphans`, the remaining processes of a program that has
+    /// exited by itself keep running.
+    pub(super) fn run(mut self, spares_orphans: bool) {
         let stop = self.carry();
         self.over = true;
-        end_part(&self.part);
+        // A cgroup with processes cannot be removed.
+        if spares_orphans && stop == Stop::Exited && self.part.remove().is_err() {
+            let pipes = self.lines.output.iter().chain(&self.lines.errors);
+            let pipes = pipes.filter_map(|pipe| pipe.try_clone().ok()).collect();
+            self.conclude(stop);
+            orphans::outlast(&self.task, &self.part, pipes);
+        } else {
+            end_part(&self.part);
+            self.conclude(stop);
+        }
+    }
+
+    /// Sends the remaining output and the result to the daemon.
+    fn conclude(&mut self, stop: Stop) {
         if stop == Stop::Abandoned || self.drain().is_err() {
             return;
         }

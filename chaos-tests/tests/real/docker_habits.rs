@@ -1,0 +1,30 @@
+//! Behaviour of dockerd that scripts and tools rely on.
+
+use anyhow::{Result, ensure};
+use swarm_chaos::real::wait_until;
+
+use crate::docker_run::{NEEDS, node};
+use crate::support::{SOON, skip};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn background_processes_of_exec_run_until_the_container_ends() -> Result<()> {
+    let Some((cluster, docker)) = node().await? else { return skip(NEEDS) };
+    let jobs = || {
+        let all = cluster.nodes()[0].task_processes().ok()?;
+        Some(all.iter().filter(|it| it.command.contains("sleep 43212")).count())
+    };
+    for pids in ["", "host"] {
+        docker
+            .run(&format!("run -d --name web --network none --pid={pids} app:1 /bin/app"))
+            .await?;
+        // The job writes to the output of a session that has ended.
+        let job = "(until test -e /go; do sleep 0.1; done; echo late; echo on >/on; sleep 43212) &";
+        ensure!(docker.run(&format!("exec web sh -c {job} echo begun")).await? == "begun\n");
+        docker.run("exec web sh -c : >/go").await?;
+        docker.shows("exec web cat /on", &["on"]).await?;
+        wait_until("the job runs", SOON, async || (jobs()? > 0).then_some(())).await?;
+        docker.run("rm -f web").await?;
+        wait_until("the job has ended", SOON, async || (jobs()? == 0).then_some(())).await?;
+    }
+    Ok(())
+}
