@@ -1,7 +1,8 @@
 //! Behaviour of dockerd that scripts and tools rely on.
 
 use anyhow::{Result, ensure};
-use swarm_chaos::real::wait_until;
+use http::Method;
+use swarm_chaos::real::{Client, wait_until};
 
 use crate::docker_run::{NEEDS, node};
 use crate::support::{SOON, skip};
@@ -25,6 +26,24 @@ async fn background_processes_of_exec_run_until_the_container_ends() -> Result<(
         wait_until("the job runs", SOON, async || (jobs()? > 0).then_some(())).await?;
         docker.run("rm -f web").await?;
         wait_until("the job has ended", SOON, async || (jobs()? == 0).then_some(())).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_image_can_be_removed_right_after_its_container() -> Result<()> {
+    let Some((cluster, docker)) = node().await? else { return skip(NEEDS) };
+    // Starting the client between two requests would hide the race.
+    let socket = cluster.nodes()[0].dir.join("docker.sock");
+    let mut client = Client::new(&socket, cluster.tasks().clone()).with_patience(SOON);
+    docker.run("create --name base --network none app:1 /bin/app").await?;
+    for _round in 0..10 {
+        docker.run("commit base other:1").await?;
+        docker.run("run -d --name web --network none other:1").await?;
+        for target in ["/containers/web?force=1", "/images/other:1"] {
+            let reply = client.send(Method::DELETE, target, Vec::new()).await?;
+            ensure!(reply.status.is_success(), "{target}: {:?}", reply.body);
+        }
     }
     Ok(())
 }

@@ -8,8 +8,9 @@ use std::time::{Duration, SystemTime};
 use axum::extract::State;
 use axum::response::Response;
 use http::StatusCode;
-use swarm_images::{Details, Digest, Reference, Removed, Summary};
+use swarm_images::{Details, Digest, Error, Reference, Removed, Summary};
 use swarm_model::units::Timestamp;
+use tokio::time::{Instant, sleep};
 
 use super::answer;
 use super::errors::ApiError;
@@ -22,6 +23,10 @@ use crate::images::needed;
 
 /// Filters of the list.
 const FILTERS: &[&str] = &["dangling", "id", "reference"];
+/// How long a removal waits until the tasks of removed services have released the image.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Pause between two attempts to remove such an image.
+const RELEASE_PAUSE: Duration = Duration::from_millis(20);
 
 fn entry(image: Summary) -> ImageEntry {
     ImageEntry {
@@ -173,12 +178,25 @@ fn removed(removed: Removed) -> Response {
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(super) async fn remove(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
     let name = one_name(&params)?;
-    let needed = needed(&api.backend.view());
-    let remove = move |images: &swarm_images::Images| {
-        images.pin(&needed).map_err(failed)?;
-        images.remove(&named(images, &name)?).map_err(failed)
-    };
-    Ok(removed(with_images(&api, remove).await?))
+    let end = Instant::now() + RELEASE_TIMEOUT;
+    loop {
+        let (name, needed) = (name.clone(), needed(&api.backend.view()));
+        let may_wait = Instant::now() < end;
+        let remove = move |images: &swarm_images::Images| {
+            images.pin(&needed).map_err(failed)?;
+            let name = named(images, &name)?;
+            let is_needed = needed.contains(&images.find(&name).map_err(failed)?);
+            match images.remove(&name) {
+                // No service needs the image, so the node is about to clean up the task that holds it.
+                Err(Error::InUse { .. }) if may_wait && !is_needed => Ok(None),
+                other => other.map(Some).map_err(failed),
+            }
+        };
+        if let Some(done) = with_images(&api, remove).await? {
+            return Ok(removed(done));
+        }
+        sleep(RELEASE_PAUSE).await;
+    }
 }
 
 /// Removes the images without a name from this node; with `all`, every image that no service or task needs. Also
