@@ -2,10 +2,10 @@
 
 use anyhow::{Result, ensure};
 use http::Method;
-use swarm_chaos::real::{Client, wait_until};
+use swarm_chaos::real::{Client, Swarm, wait_until};
 
 use crate::docker_run::{NEEDS, node};
-use crate::support::{SOON, skip};
+use crate::support::{SOON, fails, skip};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn background_processes_of_exec_run_until_the_container_ends() -> Result<()> {
@@ -46,4 +46,18 @@ async fn an_image_can_be_removed_right_after_its_container() -> Result<()> {
         }
     }
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_log_driver_none_stores_no_output() -> Result<()> {
+    let Some((cluster, docker)) = node().await? else { return skip(NEEDS) };
+    for (driver, stored) in [("local", "private\n"), ("none", "")] {
+        let options = format!("--name {driver} --network none --log-driver {driver}");
+        ensure!(
+            docker.run(&format!("run {options} app:1 sh -c echo private")).await? == "private\n"
+        );
+        let logs = Swarm::at(&cluster.nodes()[0].dir, &["service", "logs", "--raw", driver]);
+        assert_eq!(logs.run().await?.ok()?, stored);
+    }
+    fails(&docker.try_run("logs none").await?, 1, "does not support reading")
 }

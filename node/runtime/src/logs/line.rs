@@ -15,8 +15,15 @@ pub const MAX_LINE: usize = 64 * 1024;
 pub struct LogLimits {
     /// Size at which a file is compressed and a new one is started; at least 128 KiB.
     pub max_file: units::Bytes,
-    /// Number of files, including the current one; at least 1.
+    /// Number of files, including the current one. With 0, no output is stored.
     pub max_files: u32,
+}
+
+impl LogLimits {
+    /// Whether no output is stored.
+    pub fn is_off(&self) -> bool {
+        self.max_files == 0
+    }
 }
 
 impl Default for LogLimits {

@@ -30,6 +30,8 @@ pub struct LogWriter {
     dir: PathBuf,
     max_file: u64,
     max_files: u64,
+    /// Whether all output is discarded.
+    is_off: bool,
     clock: Arc<dyn Clock>,
     sequence: u64,
     file: File,
@@ -60,6 +62,7 @@ impl LogWriter {
         let writer = Self {
             max_file: limits.max_file.0.max(MIN_FILE),
             max_files: u64::from(limits.max_files.max(1)),
+            is_off: limits.is_off(),
             clock,
             sequence,
             file,
@@ -172,6 +175,9 @@ impl LogWriter {
     }
 
     fn record(&mut self, stream: LogStream, partial: bool, text: &[u8]) {
+        if self.is_off {
+            return;
+        }
         line::encode_head(&mut self.batch, &self.stamp.1, stream, partial);
         self.batch.extend_from_slice(text);
         self.batch.push(b'\n');

@@ -10,9 +10,9 @@ use super::ignored::warning;
 use super::request::{Host, Logging, Request};
 use crate::error::Error;
 
-/// The log drivers of Docker that send the output elsewhere, or drop it.
-const OTHER_DRIVERS: [&str; 8] =
-    ["awslogs", "fluentd", "gcplogs", "gelf", "journald", "none", "splunk", "syslog"];
+/// The log drivers of Docker that send the output elsewhere.
+const OTHER_DRIVERS: [&str; 7] =
+    ["awslogs", "fluentd", "gcplogs", "gelf", "journald", "splunk", "syslog"];
 /// The minimum size at which the node rotates a log file.
 const LOG_FILE_MIN: Bytes = Bytes(128 << 10);
 
@@ -118,6 +118,7 @@ pub(super) fn check_swap(host: &Host, memory: u64, warnings: &mut Vec<String>) {
 fn log(wanted: &Logging, warnings: &mut Vec<String>) -> Result<Option<LogLimits>, Error> {
     match wanted.driver.as_str() {
         "" | "json-file" | "local" => {}
+        "none" => return Ok(Some(LogLimits { max_files: 0, ..LogLimits::default() })),
         other if OTHER_DRIVERS.contains(&other) => {
             warnings
                 .push(warning("LogConfig", "the node keeps the last 30 MiB of output for `logs`"));

@@ -5,6 +5,7 @@ use http::StatusCode;
 use http_body_util::BodyExt as _;
 use serde_json::Value;
 use swarm_node::api::types::ContainerEntry;
+use swarm_node::standalone_options::StandaloneOptions;
 use swarm_runtime::chunk::{Chunk, Size};
 use tokio::sync::watch;
 
@@ -30,7 +31,13 @@ async fn logs_of(call: &Call, entry: &ContainerEntry) -> Result<Reply, Error> {
 
 /// Streams the log of a container.
 pub(crate) async fn logs(call: &Call, container: &str) -> Result<Reply, Error> {
-    logs_of(call, &find(&call.node, container).await?).await
+    let entry = find(&call.node, container).await?;
+    if StandaloneOptions::of(&entry.task_template).log.is_some_and(|it| it.is_off()) {
+        // Clients match on Docker's text and status.
+        let error = Error::invalid("configured logging driver does not support reading");
+        return Err(Error { status: StatusCode::NOT_IMPLEMENTED, ..error });
+    }
+    logs_of(call, &entry).await
 }
 
 /// Attaches a client to the main process of a container. The container need not be running, because clients attach
