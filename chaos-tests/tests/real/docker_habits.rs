@@ -1,8 +1,12 @@
 //! Behaviour of dockerd that scripts and tools rely on.
 
-use anyhow::{Result, ensure};
+use std::process::Stdio;
+
+use anyhow::{Context as _, Result, ensure};
 use http::Method;
 use swarm_chaos::real::{Client, Swarm, wait_until};
+use tokio::io::{AsyncBufReadExt as _, BufReader};
+use tokio::time::timeout;
 
 use crate::docker_run::{NEEDS, node};
 use crate::support::{SOON, fails, skip};
@@ -60,4 +64,25 @@ async fn the_log_driver_none_stores_no_output() -> Result<()> {
         assert_eq!(logs.run().await?.ok()?, stored);
     }
     fails(&docker.try_run("logs none").await?, 1, "does not support reading")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_task_of_a_service_has_container_events() -> Result<()> {
+    let Some((_cluster, docker)) = node().await? else { return skip(NEEDS) };
+    let format = "{{.Action}}:{{.Actor.Attributes.name}}:{{.Actor.Attributes.exitCode}}";
+    let mut events = docker.command(&format!("events --since 0 -f label=a=b --format {format}"));
+    let mut events = events.stdout(Stdio::piped()).spawn()?;
+    let mut lines = BufReader::new(events.stdout.take().context("no output")?).lines();
+    let mut next = async || timeout(SOON, lines.next_line()).await??.context("the events ended");
+    let options = "--name web --mode global --network host --container-label a=b";
+    docker.run(&format!("service create -d {options} app:1 /bin/app")).await?;
+    let created = next().await?;
+    let name = docker.run("ps --format {{.Names}}").await?.trim().to_owned();
+    assert_eq!(created, format!("create:{name}:<no value>"));
+    assert_eq!(next().await?, format!("start:{name}:<no value>"));
+    docker.shows(&format!("logs {name}"), &["start 1"]).await?;
+    docker.run("service rm web").await?;
+    assert_eq!(next().await?, format!("die:{name}:7"));
+    assert_eq!(next().await?, format!("destroy:{name}:<no value>"));
+    Ok(())
 }

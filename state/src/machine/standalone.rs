@@ -21,6 +21,26 @@ pub(super) fn event_attributes(template: &TaskTemplate) -> Attributes {
     vec![("container_on", standalone.node.to_string()), ("image", template.runtime.image())]
 }
 
+/// What has happened to the program of a task between two of its versions.
+fn transitions(old: &Task, new: &Task) -> Attributes {
+    let (old, new, mut attributes) = (&old.status, &new.status, Vec::new());
+    // A short-lived program may exit without ever being reported as running.
+    let has_run = new.state == ObservedState::Running || new.exit.is_some();
+    if old.state < ObservedState::Running && has_run {
+        attributes.push(("started", "true".to_owned()));
+    }
+    if let Some(exit) = new.exit.filter(|_exit| !old.state.is_terminal()) {
+        attributes.push(("exit_code", exit.shell_code().to_string()));
+    }
+    let [before, now] = [old, new].map(|status| status.health.as_ref().map(|it| it.status));
+    match now.filter(|_now| before != now) {
+        Some(HealthState::Healthy) => attributes.push(("health", "healthy".to_owned())),
+        Some(HealthState::Unhealthy) => attributes.push(("health", "unhealthy".to_owned())),
+        Some(HealthState::None | HealthState::Starting) | None => {}
+    }
+    attributes
+}
+
 /// Whether the task of `service` is restarted even after it exits successfully.
 pub(super) fn always_restarts(service: &Service) -> bool {
     service.restart_policy().condition == RestartCondition::Any
@@ -49,27 +69,18 @@ impl Change<'_> {
         }
     }
 
-    /// The event attributes for a task of a standalone container: start, exit code, and health. Call this function
+    /// The event attributes for a task with a container: start, exit code, health, and image. Call this function
     /// before `task` is stored, because it compares `task` with the stored task.
-    pub(super) fn container_attributes(&self, task: &Task) -> Attributes {
-        let mut attributes = event_attributes(&task.template);
-        let Some(old) = self.view.tasks.get(&task.id).filter(|_old| !attributes.is_empty()) else {
-            return attributes;
-        };
-        let (old, new) = (&old.status, &task.status);
-        // A short-lived program may exit without ever being reported as running.
-        let has_run = new.state == ObservedState::Running || new.exit.is_some();
-        if old.state < ObservedState::Running && has_run {
-            attributes.push(("started", "true".to_owned()));
+    pub(super) fn container_attributes(&self, task: &Task, action: Action) -> Attributes {
+        if task.template.runtime.container().is_none() {
+            return Vec::new();
         }
-        if let Some(exit) = new.exit.filter(|_exit| !old.state.is_terminal()) {
-            attributes.push(("exit_code", exit.shell_code().to_string()));
-        }
-        let [before, now] = [old, new].map(|status| status.health.as_ref().map(|it| it.status));
-        match now.filter(|_now| before != now) {
-            Some(HealthState::Healthy) => attributes.push(("health", "healthy".to_owned())),
-            Some(HealthState::Unhealthy) => attributes.push(("health", "unhealthy".to_owned())),
-            Some(HealthState::None | HealthState::Starting) | None => {}
+        let old = self.view.tasks.get(&task.id);
+        let mut attributes = old.map(|old| transitions(old, task)).unwrap_or_default();
+        if task.template.standalone().is_some() {
+            attributes.extend(event_attributes(&task.template));
+        } else if !attributes.is_empty() || action == Action::Remove {
+            attributes.push(("image", task.template.runtime.image()));
         }
         attributes
     }

@@ -132,7 +132,7 @@ impl Change<'_> {
             ("preempted_by", task.eviction.map(preempted_by).unwrap_or_default()),
             ("moves_to", task.eviction.map(moves_to).unwrap_or_default()),
         ];
-        let attributes = [&attributes[..], &self.container_attributes(task)].concat();
+        let attributes = [&attributes[..], &self.container_attributes(task, action)].concat();
         self.emit(subject, action, &name, &attributes);
     }
 

@@ -1,4 +1,4 @@
-//! `/events`: changes to the cluster's objects and to this node's standalone containers.
+//! `/events`: changes to the cluster's objects and to this node's containers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -60,6 +60,17 @@ fn translate(event: &EventEntry, here: &str) -> Vec<Event> {
             .chain(attribute("image").map(|it| ("image".to_owned(), it)))
             .collect(),
     };
+    let of_program = |id: &str, name: &str| -> Vec<Event> {
+        let started = attribute("started").map(|_true| made("container", "start", id, name));
+        let health = attribute("health")
+            .map(|it| made("container", &format!("health_status: {it}"), id, name));
+        let died = attribute("exit_code").map(|code| {
+            let mut died = made("container", "die", id, name);
+            died.attributes.insert("exitCode".to_owned(), code);
+            died
+        });
+        started.into_iter().chain(health).chain(died).collect()
+    };
     let (kind, action, name) = (event.kind.as_str(), event.action.as_str(), &event.name);
     match (kind, action, attribute("container_on")) {
         (_, _, Some(node)) if node != here => Vec::new(),
@@ -70,15 +81,18 @@ fn translate(event: &EventEntry, here: &str) -> Vec<Event> {
                 attribute("service").unwrap_or_default(),
                 name.rsplit_once(".run").map_or("", |it| it.0),
             );
-            let started = attribute("started").map(|_true| made("container", "start", &id, name));
-            let health = attribute("health")
-                .map(|it| made("container", &format!("health_status: {it}"), &id, name));
-            let died = attribute("exit_code").map(|code| {
-                let mut died = made("container", "die", &id, name);
-                died.attributes.insert("exitCode".to_owned(), code);
-                died
-            });
-            started.into_iter().chain(health).chain(died).collect()
+            of_program(&id, name)
+        }
+        // The container of a service has the id of its task.
+        ("task", _, None)
+            if attribute("image").is_some() && attribute("node").is_some_and(|it| it == here) =>
+        {
+            let (id, name) = (&event.id, format!("{name}.{}", event.id));
+            if action == "remove" {
+                return vec![made("container", "destroy", id, &name)];
+            }
+            let created = attribute("started").map(|_true| made("container", "create", id, &name));
+            created.into_iter().chain(of_program(id, &name)).collect()
         }
         // A removed volume has a second event when its data are deleted. Docker reports only one `destroy`.
         ("volume", _, None) if attribute("deleted").is_some() => Vec::new(),
@@ -158,6 +172,11 @@ impl Removals {
                     events.push(event);
                     events.extend(self.ended(&id));
                 }
+                // The removal of a task is its last event.
+                ("container", "destroy") if entry.kind == "task" => {
+                    self.running.remove(&id);
+                    events.push(event);
+                }
                 ("container", "destroy") if self.running.contains(&id) => {
                     self.delayed.insert(id, event);
                 }
@@ -212,6 +231,12 @@ impl EventStream {
                 .map(|it| summary::labels(&it))
                 .unwrap_or_default(),
         };
+        if let Some(name) =
+            labels.get("com.docker.swarm.task.name").filter(|it| it.ends_with(&event.id))
+        {
+            // Native events shorten the slot of a global service.
+            event.attributes.insert("name".to_owned(), name.clone());
+        }
         event.attributes =
             labels.clone().into_iter().chain(std::mem::take(&mut event.attributes)).collect();
         if event.action != "destroy" && self.labels.len() < LABEL_CACHE_MAX {
