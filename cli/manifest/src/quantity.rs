@@ -3,13 +3,22 @@
 use swarm_model::units::{Bytes, MilliCpu, parse_size, scaled};
 
 /// Parses a size in bytes: a number with `b`, `k`, `m`, `g` or `t`. Spellings like `kb` and `KiB` are also
-/// accepted.
+/// accepted, and so is one space before the unit, as in Docker.
 ///
 /// # Errors
 /// The message says what is invalid and how to write a size.
 pub fn bytes(text: &str) -> Result<Bytes, String> {
     let hint = || format!("\"{text}\" is not a size: write it like 512k, 64m or 1.5g");
-    parse_size(text).ok_or_else(hint)
+    let size = match text.split_once(' ') {
+        Some((number, unit)) if is_unit(number, unit) => parse_size(&format!("{number}{unit}")),
+        Some(_) | None => parse_size(text),
+    };
+    size.ok_or_else(hint)
+}
+
+/// Whether a space between `before` and `after` separates a number from its unit.
+fn is_unit(before: &str, after: &str) -> bool {
+    before.ends_with(|c: char| c.is_ascii_digit()) && after.starts_with(char::is_alphabetic)
 }
 
 /// Parses a number of CPUs with up to three decimals.
@@ -47,11 +56,12 @@ mod tests {
             ("512b", 512),
             ("2K", 2048),
             ("64MiB", 64 << 20),
+            ("512 MB", 512 << 20),
             ("0", 0),
         ] {
             assert_eq!(bytes(text), Ok(Bytes(want)), "{text}");
         }
-        for text in ["", "m", "-1m", "1x", "1..5g", "99999999t", "1 g"] {
+        for text in ["", "m", "-1m", "1x", "1..5g", "99999999t", "1 2g", "1  g", "1 m b"] {
             assert!(bytes(text).is_err(), "{text}");
         }
     }
