@@ -28,6 +28,18 @@ fn is_replaced(before: &View, after: &View, task: &Task) -> bool {
     })
 }
 
+/// The tasks in the slot of `task`, for the report of a violation.
+fn describe_slot(view: &View, task: &Task) -> String {
+    let describe = |it: &Task| {
+        let (id, node) = (it.id.short(), it.node.map(|node| node.short().to_string()));
+        let (version, state) = (it.template_version, it.status.state);
+        format!("{id} of {version:?} on {node:?}: {state:?}, desired {:?}", it.desired)
+    };
+    let tasks: Vec<_> = view.tasks_in(task.service, task.slot).map(|it| describe(it)).collect();
+    let name = view.services.get(&task.service).map(|it| it.spec.name.to_string());
+    format!("{}.{} {tasks:?}", name.unwrap_or_default(), task.slot)
+}
+
 /// Checks the step from the view `before` to the view `after`. Returns the number of tasks that are still wanted
 /// now that their nodes have returned.
 ///
@@ -50,8 +62,11 @@ pub fn cuts_spare_tasks(before: &View, after: &View) -> Result<usize, String> {
         let is_wanted = task.slot.ordinal().is_some() || !is_drained;
         if is_stopped && is_wanted && !is_replaced(before, after, task) {
             return Err(format!(
-                "Q: task {} was told to stop while its node was silent, before a replacement started",
-                task.id.short()
+                "Q: task {} was told to stop while its node was silent, before a replacement started; \
+                 its slot had {}, and has {}",
+                task.id.short(),
+                describe_slot(before, task),
+                describe_slot(after, task),
             ));
         }
     }
