@@ -17,7 +17,7 @@ use swarm_model::units::Timestamp;
 
 use swarm_model::view::View;
 use swarm_state::mistake::{Mistake, plant};
-use swarm_state::store::AgentWrite;
+use swarm_state::store::{self, AgentWrite};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -185,9 +185,12 @@ impl Agent {
             begin.push(task);
         }
         plant(Mistake::ForgetAssignments, &mut writes, Vec::new());
-        if !self.write(writes).await {
-            self.unstored.extend(fresh);
-            self.announce_unstored();
+        match self.write(writes).await {
+            Ok(()) => self.report_ends(begin.iter().copied(), None),
+            Err(failure) => {
+                self.unstored.extend(fresh);
+                self.announce_unstored(&failure);
+            }
         }
         for task in begin {
             self.release(Some(task)).await;
@@ -236,14 +239,15 @@ impl Agent {
     }
 
     /// Posts that new tasks wait because their assignments cannot be stored. A task that another node can take is
-    /// rejected instead.
-    pub(super) fn announce_unstored(&mut self) {
+    /// rejected instead, unless a sync has failed: a later daemon may then find the assignment, and start it.
+    pub(super) fn announce_unstored(&mut self, failure: &store::Error) {
         const WHY: &str = "the node cannot store assignments: its disk is full or broken";
         let (view, now) = (self.options.views.borrow().clone(), self.options.clock.now());
+        let may_be_stored = matches!(failure, store::Error::Poisoned { .. });
         for task in self.unstored.clone() {
             let is_held = |entry: &&mut Entry| matches!(entry.life, Life::Held(_));
             let Some(entry) = self.entries.get_mut(&task).filter(is_held) else { continue };
-            if swarm_control::moves_if_rejected(&view, task, now) {
+            if !may_be_stored && swarm_control::moves_if_rejected(&view, task, now) {
                 // The entry is kept until the leader removes the task, because part of its data may already be on
                 // the disk.
                 let end = refusal(now, WHY.to_owned());
@@ -374,7 +378,7 @@ impl Agent {
                 writes.push(AgentWrite::Put(*task, entry.record.encode()));
             }
         }
-        self.write(writes).await;
+        self.write(writes).await.ok();
     }
 
     /// The contents of the configs in `assignment`; `None` if this node's replica lacks one of the configs.

@@ -6,6 +6,7 @@ mod beginning;
 pub mod companion_health;
 pub mod container;
 mod devices;
+mod ends;
 mod event_loop;
 pub mod hindrance;
 mod host_ports;
@@ -43,7 +44,7 @@ use swarm_model::task::{Restarts, TaskStatus};
 use swarm_model::task_state::{DesiredState, ObservedState};
 use swarm_model::view::View;
 use swarm_net::task::TaskGroup;
-use swarm_state::store::{AgentTable, AgentWrite};
+use swarm_state::store::{self, AgentTable, AgentWrite};
 use tokio::sync::{Semaphore, mpsc, watch};
 
 use self::beginning::Beginning;
@@ -117,7 +118,7 @@ pub struct Options {
 pub enum Error {
     /// The agent's table cannot be read.
     #[error("cannot read this node's assignments")]
-    Table(#[from] swarm_state::store::Error),
+    Table(#[from] store::Error),
     /// A record cannot be read.
     #[error("this node's record of task {task} is damaged")]
     Record {
@@ -353,61 +354,11 @@ impl Agent {
         });
     }
 
-    /// Stores the results of ended runs, and only then reports them: a later daemon must not restart a task that
-    /// the leader may have replaced. Then removes the tasks that are no longer assigned, and begins the next runs.
-    async fn note_ended(&mut self, batch: Vec<(TaskId, End)>) {
-        let (mut writes, mut reports) = (Vec::new(), Vec::new());
-        let (mut forgotten, mut again) = (Vec::new(), Vec::new());
-        for (task, end) in batch {
-            let Some(entry) = self.entries.get_mut(&task) else { continue };
-            entry.life = Life::Ended;
-            match end {
-                _ if entry.forgotten => forgotten.push(task),
-                End::PortTaken => {
-                    entry.life = Life::Held(Beginning::Moved);
-                    again.push(task);
-                }
-                End::Restart(end, restarts) => {
-                    let now = self.options.clock.now();
-                    let delay = restart::rest_of_delay(&restarts, now);
-                    let Assignment { service_name: service, slot, .. } = &entry.record.assignment;
-                    tracing::warn!(
-                        task_id = %task, service, %slot, error = end.error, restarts = restarts.count, ?delay,
-                        "the task has ended and no leader answers: restarting it in place"
-                    );
-                    entry.life = Life::Held(Beginning::restart(&restarts, delay));
-                    entry.record.restarts = Some(restarts);
-                    writes.push(AgentWrite::Put(task, entry.record.encode()));
-                    again.push(task);
-                    let status = TaskStatus::new(ObservedState::Preparing, end.since, "restarting");
-                    self.announce_restart(
-                        task,
-                        restarts,
-                        TaskStatus { error: end.error, ..status },
-                    );
-                }
-                End::Over(status) | End::Moves(status) => {
-                    entry.record.ended = Some(status.clone());
-                    writes.push(AgentWrite::Put(task, entry.record.encode()));
-                    reports.push((task, status));
-                }
-            }
-        }
-        self.write(writes).await;
-        for (task, status) in reports {
-            self.options.board.post(task, status);
-        }
-        self.clear(forgotten).await;
-        for task in again {
-            self.release(Some(task)).await;
-        }
-    }
-
     /// Removes all data of ended tasks except their logs. The removal runs in the background, because a slow disk
     /// must not delay the stop of other tasks.
     async fn clear(&mut self, tasks: Vec<TaskId>) {
         // Remove the records first, so that a task that has ended does not start again after a daemon restart.
-        self.write(tasks.iter().copied().map(AgentWrite::Remove).collect()).await;
+        self.write(tasks.iter().copied().map(AgentWrite::Remove).collect()).await.ok();
         for task in tasks {
             self.unstored.remove(&task);
             let Some(entry) = self.entries.remove(&task) else { continue };
@@ -436,11 +387,11 @@ impl Agent {
         }
     }
 
-    /// Writes to the table, and returns whether that succeeded. A full or broken disk must not stop running tasks:
-    /// the failure is logged, and [`Agent::rewrite`] repeats the write.
-    async fn write(&mut self, writes: Vec<AgentWrite>) -> bool {
+    /// Writes to the table. A full or broken disk must not stop running tasks: the failure is logged, and
+    /// [`Agent::rewrite`] repeats the write.
+    async fn write(&mut self, writes: Vec<AgentWrite>) -> Result<(), store::Error> {
         if writes.is_empty() {
-            return true;
+            return Ok(());
         }
         let tasks: Vec<TaskId> = writes.iter().map(task_of).collect();
         let table = self.options.table.clone();
@@ -456,7 +407,7 @@ impl Agent {
         if let Err(error) = &written {
             tracing::error!(%error, "cannot store assignments on disk");
         }
-        written.is_ok()
+        written
     }
 
     /// Repeats failed writes with the current values.
@@ -467,8 +418,11 @@ impl Agent {
         });
         let writes: Vec<_> = writes.collect();
         let (count, waiting) = (writes.len(), self.unstored.clone());
-        if !self.write(writes).await {
-            return self.announce_unstored();
+        let tasks = self.unwritten.clone();
+        let failure = self.write(writes).await.err();
+        self.report_ends(tasks, failure.as_ref());
+        if let Some(failure) = failure {
+            return self.announce_unstored(&failure);
         }
         tracing::info!(count, "assignments are stored on disk again");
         for task in waiting {

@@ -203,6 +203,7 @@ fn assignment(task: u128, program: &str, desired: DesiredState) -> Assignment {
 }
 
 mod devices;
+mod ends;
 mod health;
 mod hooks;
 mod ports;
@@ -344,6 +345,7 @@ async fn a_task_that_was_removed_meanwhile_does_not_start_after_a_reboot() {
 #[tokio::test(start_paused = true)]
 async fn on_a_full_disk_new_tasks_wait_and_old_ones_still_stop() {
     let machine = Machine::new();
+    ends::record_stateless(&machine);
     let mut daemon = machine.boot().await;
     daemon.assign(vec![assignment(1, "web", DesiredState::Running)]).await;
     daemon.until(1, RUNNING).await;
