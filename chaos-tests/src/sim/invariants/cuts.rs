@@ -28,6 +28,16 @@ fn is_replaced(before: &View, after: &View, task: &Task) -> bool {
     })
 }
 
+/// Whether an update has prepared the successor of `task`, which starts when `task` has ended. The leader may have
+/// planned the stop just before it recorded that the node is silent.
+fn hands_over(view: &View, task: &Task) -> bool {
+    view.tasks_in(task.service, task.slot).any(|other| {
+        other.template_version != task.template_version
+            && other.desired == DesiredState::Ready
+            && other.status.state == ObservedState::Ready
+    })
+}
+
 /// The tasks in the slot of `task`, for the report of a violation.
 fn describe_slot(view: &View, task: &Task) -> String {
     let describe = |it: &Task| {
@@ -60,7 +70,8 @@ pub fn cuts_spare_tasks(before: &View, after: &View) -> Result<usize, String> {
         let node = task.node.and_then(|node| after.nodes.get(&node));
         let is_drained = node.is_some_and(|node| node.spec.availability == Availability::Drain);
         let is_wanted = task.slot.ordinal().is_some() || !is_drained;
-        if is_stopped && is_wanted && !is_replaced(before, after, task) {
+        let has_reason = is_replaced(before, after, task) || hands_over(before, task);
+        if is_stopped && is_wanted && !has_reason {
             return Err(format!(
                 "Q: task {} was told to stop while its node was silent, before a replacement started; \
                  its slot had {}, and has {}",
