@@ -48,11 +48,10 @@ struct Spec {
     #[serde(rename = "IPAM")]
     ipam: Ipam,
     options: Map<String, Value>,
-    // These fields make no difference here, so they are ignored without a warning.
+    attachable: bool,
+    /// Ignored without a warning: names are always unique.
     #[serde(rename = "CheckDuplicate")]
     _check_duplicate: bool,
-    #[serde(rename = "Attachable")]
-    _attachable: bool,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -60,6 +59,7 @@ struct Spec {
 struct Ipam {
     driver: String,
     config: Vec<Range>,
+    options: Map<String, Value>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -131,7 +131,14 @@ impl Spec {
         }
         let (subnet, mut pool) = used.map(|it| (Some(it.subnet), it.others)).unwrap_or_default();
         pool.retain(|_, value| is_set(value));
-        let declared = Declared { bridge, local, pool, options: self.options };
+        let declared = Declared {
+            bridge,
+            local,
+            not_attachable: !self.attachable,
+            ipam_options: self.ipam.options,
+            pool,
+            options: self.options,
+        };
         warnings.extend(declared.warnings());
         if declared != Declared::default() {
             self.labels.insert(LABEL.to_owned(), json!(declared).to_string());
@@ -222,6 +229,8 @@ async fn create_in(node: &Node, pool: &Pool, mut native: Value) -> Result<Writte
 mod tests {
     use super::*;
     use crate::body::parse;
+    use swarm_model::meta::{Meta, Revision};
+    use swarm_model::units::Timestamp;
 
     fn native(body: &str) -> Result<(Value, bool, Vec<String>), Error> {
         let Parsed { value, mut warnings } = parse::<Spec>(body.as_bytes())?;
@@ -265,8 +274,26 @@ mod tests {
     }
 
     #[test]
+    fn attachable_and_the_options_of_ipam_read_back() {
+        for (attachable, options) in [(true, Value::Null), (false, json!({ "a": "b" }))] {
+            let body =
+                json!({ "Name": "a", "Attachable": attachable, "IPAM": { "Options": options } });
+            let (spec, _, _) = native(&body.to_string()).expect("is valid");
+            let meta = Meta::new(Revision(1), Timestamp::default());
+            let network = json!({ "ID": "1", "Meta": meta, "Spec": spec });
+            let network: Object = serde_json::from_value(network).expect("is a network");
+            let shown = crate::networks::to_docker(&network);
+            assert_eq!(
+                (&shown["Attachable"], &shown["IPAM"]["Options"]),
+                (&json!(attachable), &options)
+            );
+        }
+    }
+
+    #[test]
     fn a_plain_overlay_network_has_no_label_of_its_own() {
-        let (spec, is_local, _) = native(r#"{"Name":"a","Driver":"overlay"}"#).expect("is valid");
+        let (spec, is_local, _) =
+            native(r#"{"Name":"a","Driver":"overlay","Attachable":true}"#).expect("is valid");
         assert_eq!((&spec["Labels"], is_local), (&json!({}), false));
         for body in [
             r#"{"Name":"host"}"#,

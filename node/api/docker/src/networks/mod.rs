@@ -52,7 +52,7 @@ fn with_defaults(id: &str, name: &str, driver: &str) -> Value {
         "EnableIPv6": false,
         "IPAM": { "Driver": "default", "Options": null, "Config": [] },
         "Internal": false,
-        "Attachable": true,
+        "Attachable": false,
         "Ingress": false,
         "ConfigFrom": { "Network": "" },
         "ConfigOnly": false,
@@ -76,7 +76,12 @@ pub(crate) fn to_docker(object: &Object) -> Value {
     shown["Labels"] = json!(labels);
     shown["Internal"] = spec["Internal"].clone();
     shown["Ingress"] = json!(spec["Name"] == INGRESS);
+    let is_builtin = [INGRESS, BRIDGE].contains(&object.name());
+    shown["Attachable"] = json!(!declared.not_attachable && !is_builtin);
     shown["Options"] = json!(declared.options);
+    if !declared.ipam_options.is_empty() {
+        shown["IPAM"]["Options"] = json!(declared.ipam_options);
+    }
     if let Some(subnet) = object.subnet() {
         shown["IPAM"]["Config"] = json!([declared.pool]);
         shown["IPAM"]["Config"][0]["Subnet"] = json!(subnet);

@@ -22,6 +22,12 @@ pub(crate) struct Declared {
     /// Whether the scope is `local` instead of `swarm`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) local: bool,
+    /// Whether the client has not asked for `Attachable`. Containers can join the network regardless.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) not_attachable: bool,
+    /// The options of the IPAM driver. They have no effect.
+    #[serde(skip_serializing_if = "Map::is_empty")]
+    pub(super) ipam_options: Map<String, Value>,
     /// The fields of the address pool besides its subnet. Only `IPRange` has an effect, on standalone containers.
     #[serde(skip_serializing_if = "Map::is_empty")]
     pub(super) pool: Map<String, Value>,
@@ -50,6 +56,7 @@ impl Declared {
         });
         // Networks are always encrypted.
         let options = self.options.keys().filter(|name| *name != "encrypted");
+        let options = options.chain(self.ipam_options.keys());
         pool.chain(options.map(|name| format!("the option {name} has no effect"))).collect()
     }
 
