@@ -1,6 +1,6 @@
 //! `/services`: lists, creates, updates and removes services. The module `spec` translates their specs.
 
-use http::StatusCode;
+use http::{StatusCode, header};
 use serde::Serialize;
 use serde_json::{Value, json};
 use swarm_model::history::{Cause, History};
@@ -11,7 +11,6 @@ use swarm_model::view::View;
 use swarm_node::api::types::{ServiceEntry, UpdateStatus, Written};
 
 use super::attachments::{VirtualIp, virtual_ips};
-use super::body::{self, Parsed};
 use super::call::Call;
 use super::error::Error;
 use super::filters::Filters;
@@ -21,8 +20,7 @@ use super::node::{Node, path};
 use super::object_meta::ObjectMeta;
 use super::reply::{self, Reply};
 use super::response_cache::{self, Volatile};
-use super::spec::types::Port;
-use super::spec::{self, Client, Networks, ServiceSpec, round_trip};
+use super::spec::{self, Networks, Request, ServiceSpec, round_trip, stored};
 
 /// A service in Docker's form.
 #[derive(Debug, Serialize)]
@@ -49,7 +47,8 @@ struct Shown {
 #[serde(rename_all = "PascalCase")]
 struct Endpoint {
     spec: Value,
-    ports: Vec<Port>,
+    #[serde(skip_serializing_if = "Value::is_null")]
+    ports: Value,
     #[serde(rename = "VirtualIPs")]
     virtual_ips: Vec<VirtualIp>,
 }
@@ -98,14 +97,31 @@ fn is_rolled_back(view: &View, entry: &ServiceEntry) -> bool {
     has_left_failed_update(history)
 }
 
-fn to_docker(view: &View, entry: &ServiceEntry, with_defaults: bool) -> Shown {
-    let (service, status) = (&entry.service, &entry.service_status);
-    let spec = round_trip::show(&service.spec, with_defaults);
+/// The endpoint of a service whose spec is shown as `shown`.
+fn endpoint(view: &View, entry: &ServiceEntry, shown: &Value) -> Endpoint {
+    let service = &entry.service;
     let published = if entry.chosen_ports.is_empty() {
         &service.spec.task_template.ports
     } else {
         &entry.chosen_ports
     };
+    let spec = shown.get("EndpointSpec").cloned().unwrap_or_else(|| json!({ "Mode": "vip" }));
+    let mut ports = json!(spec::endpoint_ports(published));
+    if round_trip::is_stored_form(&service.spec) {
+        ports = if published.is_empty() { Value::Null } else { stored::field("Ports", ports) };
+    }
+    let declared = spec["Ports"].as_array().into_iter().flatten();
+    for (port, declared) in ports.as_array_mut().into_iter().flatten().zip(declared) {
+        if let Some(name) = declared.get("Name") {
+            port["Name"] = name.clone();
+        }
+    }
+    Endpoint { spec, ports, virtual_ips: virtual_ips(view, service) }
+}
+
+fn to_docker(view: &View, entry: &ServiceEntry, with_defaults: bool) -> Shown {
+    let (service, status) = (&entry.service, &entry.service_status);
+    let spec = round_trip::show(&service.spec, with_defaults);
     let history = view.histories.get(&service.id);
     let newest = history.and_then(|history| history.records().last());
     let changed_at = newest.map_or(service.meta.created_at, |record| record.at);
@@ -120,11 +136,7 @@ fn to_docker(view: &View, entry: &ServiceEntry, with_defaults: bool) -> Shown {
     Shown {
         id: service.id,
         stamp: service.meta.into(),
-        endpoint: Endpoint {
-            spec: spec["EndpointSpec"].clone(),
-            ports: spec::endpoint_ports(published),
-            virtual_ips: virtual_ips(view, service),
-        },
+        endpoint: endpoint(view, entry, &spec),
         spec,
         previous_spec: previous_spec(view, entry).map(|it| round_trip::show(it, with_defaults)),
         service_status: Some(Counts {
@@ -167,25 +179,18 @@ async fn requested(
     call: &mut Call,
     before: Option<&service::ServiceSpec>,
 ) -> Result<(service::ServiceSpec, Vec<String>), Error> {
-    let whole = call.body::<Value>().await?.value;
-    let Parsed { value: mut wanted, warnings } =
-        body::parse::<ServiceSpec>(whole.to_string().as_bytes())?;
-    let networks = networks(&call.node, &wanted).await?;
-    let mut client = Client { version: call.version, networks, warnings };
-    let mut spec = match before {
-        Some(before) => spec::changed(before, wanted, &mut client)?,
-        None => {
-            if wanted.name.is_empty() {
-                wanted.name = format!("service-{:08x}", rand::random::<u32>());
-            }
-            spec::changed(&spec::empty(&wanted.name)?, wanted, &mut client)?
-        }
-    };
-    round_trip::remember(&mut spec, &whole);
-    if let Some(container) = spec.task_template.runtime.container() {
-        client.warnings.extend(logins::unshared(call, &container.image).await);
+    let body = call.body::<Value>().await?.value;
+    let agent = call.headers.get(header::USER_AGENT).and_then(|it| it.to_str().ok());
+    let mut request = Request::new(body, agent.unwrap_or_default())?;
+    if before.is_none() && request.wanted.name.is_empty() {
+        request.wanted.name = format!("service-{:08x}", rand::random::<u32>());
     }
-    Ok((spec, client.warnings))
+    let networks = networks(&call.node, &request.wanted).await?;
+    let (spec, mut warnings) = request.apply(before, call.version, networks)?;
+    if let Some(container) = spec.task_template.runtime.container() {
+        warnings.extend(logins::unshared(call, &container.image).await);
+    }
+    Ok((spec, warnings))
 }
 
 async fn networks(node: &Node, spec: &ServiceSpec) -> Result<Networks, Error> {

@@ -10,7 +10,7 @@ use swarm_model::id::{ServiceId, TaskId};
 use swarm_model::probe::HealthState;
 use swarm_model::slot::Slot;
 use swarm_model::task::{ExitStatus, Task};
-use swarm_model::task_state::ObservedState;
+use swarm_model::task_state::{DesiredState, ObservedState};
 use swarm_model::task_template::TaskTemplate;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
@@ -25,8 +25,12 @@ use super::node::path;
 use super::object_meta::{Index, ObjectMeta};
 use super::reply::{self, Reply};
 use super::response_cache::{self, Volatile};
-use super::spec;
 use super::spec::types::{Empty, Port};
+use super::spec::{self, round_trip};
+
+/// The values of the filter `desired-state`. No task has the state `accepted`, which Docker documents.
+const DESIRED_STATES: [&str; 6] =
+    ["accepted", "ready", "running", "complete", "shutdown", "remove"];
 
 /// A task in Docker's form.
 #[derive(Debug, Serialize)]
@@ -40,11 +44,12 @@ struct Shown<'a> {
     spec: Rc<RawValue>,
     #[serde(rename = "ServiceID")]
     service: ServiceId,
-    slot: u32,
-    #[serde(rename = "NodeID")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    slot: Option<u32>,
+    #[serde(rename = "NodeID", skip_serializing_if = "String::is_empty")]
     node: String,
     status: Status<'a>,
-    desired_state: String,
+    desired_state: &'static str,
     networks_attachments: Vec<Attachment>,
     #[serde(skip_serializing_if = "Option::is_none")]
     job_iteration: Option<Index>,
@@ -56,8 +61,10 @@ struct Status<'a> {
     timestamp: Timestamp,
     state: String,
     message: &'a str,
+    #[serde(skip_serializing_if = "str::is_empty")]
     err: &'a str,
-    container_status: ContainerStatus,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    container_status: Option<ContainerStatus>,
     port_status: PortStatus,
 }
 
@@ -74,6 +81,8 @@ struct ContainerStatus {
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct PortStatus {
+    /// Only the ports in host mode. The other ports belong to the service.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     ports: Vec<Port>,
 }
 
@@ -95,6 +104,34 @@ fn state(observed: ObservedState, health: Option<HealthState>) -> ObservedState 
     }
 }
 
+/// The desired state that Docker's clients see. The task of a job is meant to complete, not to keep running.
+fn desired_state(slot: Slot, desired: DesiredState, observed: ObservedState) -> &'static str {
+    let is_job = slot.run().is_some();
+    match desired {
+        DesiredState::Running if is_job => "complete",
+        DesiredState::Shutdown if is_job && observed == ObservedState::Complete => "complete",
+        DesiredState::Ready => "ready",
+        DesiredState::Running => "running",
+        DesiredState::Shutdown => "shutdown",
+        DesiredState::Remove => "remove",
+    }
+}
+
+/// The spec of a task, as the client has sent it for the service if that spec is still known.
+fn task_spec(view: &View, task: &Task) -> Rc<RawValue> {
+    let service = view.services.get(&task.service).into_iter();
+    let mut specs = service.flat_map(|it| std::iter::once(&it.spec).chain(&it.previous_spec));
+    let own = specs.find(|spec| spec.task_template == *task.template);
+    let Some(spec) = own.filter(|spec| round_trip::is_stored_form(spec)) else {
+        return reply::fragment(&spec::template(&task.template));
+    };
+    let mut shown = round_trip::show(spec, false)["TaskTemplate"].take();
+    if let Some(fields) = shown.as_object_mut() {
+        fields.remove("Runtime");
+    }
+    reply::fragment(&shown)
+}
+
 /// The exit code as a shell shows it.
 fn exit_code(exit: ExitStatus) -> i32 {
     exit.code.or(exit.signal.map(|signal| 128 + signal)).unwrap_or_default()
@@ -108,13 +145,15 @@ fn to_docker<'a>(view: &View, tasks: impl IntoIterator<Item = &'a Task>) -> Vec<
     let shown = |task: &'a Task| {
         let (status, known) = (&task.status, specs.entry(Arc::as_ptr(&task.template)));
         let observed = if status.is_restarting() { ObservedState::Starting } else { status.state };
+        let mut ports = spec::endpoint_ports(task.ports());
+        ports.retain(|port| port.publish_mode == "host");
         Shown {
             id: task.id,
             stamp: task.meta.into(),
             labels: Empty {},
-            spec: known.or_insert_with(|| reply::fragment(&spec::template(&task.template))).clone(),
+            spec: known.or_insert_with(|| task_spec(view, task)).clone(),
             service: task.service,
-            slot: number(task.slot),
+            slot: Some(number(task.slot)).filter(|number| *number > 0),
             node: task.node.map(|node| node.to_string()).unwrap_or_default(),
             status: Status {
                 timestamp: status.since,
@@ -123,14 +162,14 @@ fn to_docker<'a>(view: &View, tasks: impl IntoIterator<Item = &'a Task>) -> Vec<
                     .to_lowercase(),
                 message: &status.message,
                 err: &status.error,
-                container_status: ContainerStatus {
+                container_status: task.node.map(|_node| ContainerStatus {
                     id: task.id,
                     pid: status.pid.unwrap_or_default(),
                     exit_code: status.exit.map_or(0, exit_code),
-                },
-                port_status: PortStatus { ports: spec::endpoint_ports(task.ports()) },
+                }),
+                port_status: PortStatus { ports },
             },
-            desired_state: task.desired.to_string().to_lowercase(),
+            desired_state: desired_state(task.slot, task.desired, status.state),
             networks_attachments: attachments.of(task),
             job_iteration: task.slot.run().map(|index| Index { index }),
         }
@@ -138,26 +177,27 @@ fn to_docker<'a>(view: &View, tasks: impl IntoIterator<Item = &'a Task>) -> Vec<
     tasks.into_iter().map(shown).collect()
 }
 
-/// Removes the desired state `accepted` from `filters`. Docker documents this state, but no task here has it.
-/// Returns whether it was the only desired state, so that no task matches.
-fn remove_accepted(filters: &mut Filters) -> bool {
-    let states = filters.take("desired-state");
-    for state in states.iter().filter(|state| *state != "accepted") {
-        filters.add("desired-state", state);
+/// Removes the filter `desired-state`, and returns its values. As in Docker, their case does not matter.
+fn take_desired_states(filters: &mut Filters) -> Result<Vec<String>, Error> {
+    for state in filters.take("desired-state") {
+        filters.add("desired-state", &state.to_ascii_lowercase());
     }
-    !states.is_empty() && states.iter().all(|state| state == "accepted")
+    filters.only("desired-state", &DESIRED_STATES)?;
+    Ok(filters.take("desired-state"))
 }
 
 /// Lists tasks.
 pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
     let mut filters = Filters::of(&call.query)?;
     let current = filters.take("_up-to-date").iter().any(|value| value == "true");
-    let matches_nothing = remove_accepted(&mut filters);
+    let states = take_desired_states(&mut filters)?;
     let reading = call.node.reading().await;
     let tasks = reading.tasks_matching(&filters.to_text())?;
-    let tasks = if matches_nothing { Vec::new() } else { tasks };
     let wanted = tasks.iter().filter(|entry| entry.current || !current).map(|entry| &entry.task);
     let wanted = wanted.filter(|task| task.template.standalone().is_none());
+    let wanted = wanted.filter(|task| {
+        Filters::admits(&states, desired_state(task.slot, task.desired, task.status.state))
+    });
     let volatile = Volatile::Tasks(wanted.clone().map(|task| (task.id, task.desired)).collect());
     response_cache::reuse(call, reading.view(), volatile, || Ok(to_docker(reading.view(), wanted)))
 }
@@ -188,15 +228,22 @@ mod tests {
     use swarm_model::id::NodeId;
 
     #[test]
-    fn the_desired_state_accepted_matches_no_task() {
-        let mut filters = Filters::one("desired-state", "accepted");
-        assert!(remove_accepted(&mut filters));
-        assert_eq!(filters, Filters::default());
-        assert!(!remove_accepted(&mut filters), "without a filter, all tasks match");
-        filters.add("desired-state", "accepted");
-        filters.add("desired-state", "running");
-        assert!(!remove_accepted(&mut filters));
-        assert_eq!(filters, Filters::one("desired-state", "running"));
+    fn the_filter_for_the_desired_state_ignores_case_and_refuses_unknown_words() {
+        let take = |state| take_desired_states(&mut Filters::one("desired-state", state)).ok();
+        assert_eq!(take("Running"), Some(vec!["running".to_owned()]));
+        assert_eq!(take("accepted"), Some(vec!["accepted".to_owned()]));
+        assert_eq!(take("asleep"), None);
+    }
+
+    #[test]
+    fn the_task_of_a_job_is_meant_to_complete() {
+        use {DesiredState as Desired, ObservedState as Observed};
+        let (job, replica) = (Slot::Job { run: 1, index: 1 }, Slot::Replica(1));
+        assert_eq!(desired_state(job, Desired::Running, Observed::Running), "complete");
+        assert_eq!(desired_state(job, Desired::Shutdown, Observed::Complete), "complete");
+        assert_eq!(desired_state(job, Desired::Shutdown, Observed::Failed), "shutdown");
+        assert_eq!(desired_state(replica, Desired::Running, Observed::Running), "running");
+        assert_eq!(desired_state(replica, Desired::Shutdown, Observed::Complete), "shutdown");
     }
 
     #[test]

@@ -42,6 +42,19 @@ fn complete(wanted: &mut ContainerSpec, shown: &ContainerSpec, version: Version)
     }
 }
 
+/// The pointers of the fields in a `ContainerSpec` that [`complete`] overwrites for a client with this version.
+pub(super) fn newer_than(version: Version) -> impl Iterator<Item = &'static str> {
+    let fields = [
+        (WITH_PRIVILEGES, "/Privileges/NoNewPrivileges"),
+        (WITH_PRIVILEGES, "/Privileges/Seccomp"),
+        (WITH_PRIVILEGES, "/Healthcheck/StartInterval"),
+        (WITH_CAPABILITIES, "/CapabilityAdd"),
+        (WITH_CAPABILITIES, "/CapabilityDrop"),
+        (WITH_CAPABILITIES, "/Ulimits"),
+    ];
+    fields.into_iter().filter(move |(since, _)| version < *since).map(|(_, pointer)| pointer)
+}
+
 /// Applies the differences between `shown` and `wanted` to `template`.
 ///
 /// # Errors

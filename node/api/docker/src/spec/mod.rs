@@ -9,7 +9,9 @@ mod container;
 mod from_docker;
 mod merge;
 mod mounts;
+mod request;
 pub(crate) mod round_trip;
+pub(crate) mod stored;
 #[cfg(test)]
 mod tests;
 mod to_docker;
@@ -19,6 +21,7 @@ mod units;
 pub(crate) use container::{health_probe, ulimit};
 pub(crate) use from_docker::{Client, Networks, changed, empty, targets};
 pub(crate) use mounts::from_docker as mount;
+pub(crate) use request::Request;
 pub(crate) use to_docker::{endpoint_ports, template};
 pub(crate) use types::ServiceSpec;
 pub(crate) use units::{milli_cpus, millis, non_empty};

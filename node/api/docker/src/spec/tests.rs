@@ -13,7 +13,7 @@ use swarm_model::service::{self, ServiceMode};
 use swarm_model::share::Share;
 use swarm_model::update::{FailureAction, Order};
 
-use super::{Client, ServiceSpec, changed, empty};
+use super::{Client, Request, ServiceSpec, changed, empty, round_trip};
 use crate::body::{Parsed, parse};
 use crate::error::Error;
 use crate::version::{NEWEST, Version};
@@ -113,7 +113,7 @@ fn a_health_check_without_a_test_changes_the_timing_of_the_images_check() {
     let expected = ProbeTiming { start_period_ms: 60_000, ..ProbeTiming::default() };
     assert_eq!(timing(&spec), Some(expected));
     let after = |body: &str| timing(&sent(&spec, body, NEWEST).expect("is valid").0);
-    assert_eq!(after(&super::round_trip::show(&spec, false).to_string()), Some(expected));
+    assert_eq!(after(&round_trip::show(&spec, false).to_string()), Some(expected));
     assert_eq!(after(&body("")), None);
     assert_eq!(after(&body(r#","Healthcheck":{"Test":["CMD","check"]}"#)), None);
 }
@@ -176,11 +176,11 @@ fn a_default_order_is_shown_only_on_request_and_a_sent_order_is_stored() {
     for (mount, default) in [("", "start-first"), (BIND, "stop-first"), (VOLUME, "stop-first")] {
         let (plain, _) = created(&mounting(mount, "null"));
         assert_eq!((plain.update.order, plain.rollback.order), (None, None), "{mount}");
-        let inspected = super::round_trip::show(&plain, true);
+        let inspected = round_trip::show(&plain, true);
         assert_eq!(inspected["UpdateConfig"]["Order"], default, "{mount}");
         assert_eq!(inspected["RollbackConfig"]["Order"], default, "{mount}");
 
-        let mut shown = super::round_trip::show(&plain, false);
+        let mut shown = round_trip::show(&plain, false);
         assert_eq!(sent(&plain, &shown.to_string(), NEWEST).expect("is valid").0, plain, "{mount}");
         for order in [Order::StartFirst, Order::StopFirst] {
             shown["UpdateConfig"]["Order"] = order.to_string().into();
@@ -238,6 +238,22 @@ fn a_spec_that_is_sent_back_changes_nothing() {
         for version in [NEWEST, Version(1, 41), Version(1, 24)] {
             let after = sent(&before, &text, version).expect("is valid");
             assert_eq!(after, (before.clone(), vec![]), "{text}");
+        }
+    }
+}
+
+#[test]
+fn a_service_of_another_client_keeps_its_settings_over_several_round_trips() {
+    for before in own_services() {
+        let mut spec = before.clone();
+        for _ in 0..3 {
+            let request = Request::new(round_trip::show(&spec, false), "").expect("is a spec");
+            let networks = client(NEWEST, Vec::new()).networks;
+            spec = request.apply(Some(&spec), NEWEST, networks).expect("is valid").0;
+            assert_eq!(
+                service::ServiceSpec { labels: before.labels.clone(), ..spec.clone() },
+                before
+            );
         }
     }
 }
@@ -345,37 +361,6 @@ fn networks_are_joined_by_name_and_kept_by_id() {
     assert_eq!(spec.task_template.runtime.program().networks, [joined]);
     let (spec, warnings) = created(r#"{"Name":"web","EndpointSpec":{"Mode":"dnsrr"}}"#);
     assert_eq!((spec.endpoint.mode, warnings), (EndpointMode::Dnsrr, vec![]));
-}
-
-#[test]
-fn a_spec_comes_back_as_it_was_sent_until_the_setting_changes() {
-    let whole: serde_json::Value = serde_json::from_str(WEB).expect("is JSON");
-    let (mut spec, _) = created(WEB);
-    super::round_trip::remember(&mut spec, &whole);
-    let shown = super::round_trip::show(&spec, false);
-    let health = "/TaskTemplate/ContainerSpec/Healthcheck";
-    for path in ["/Labels", "/TaskTemplate/Placement", "/TaskTemplate/LogDriver", health] {
-        assert_eq!(shown.pointer(path), whole.pointer(path), "{path}");
-    }
-    for shown in [shown, super::round_trip::show(&spec, true)] {
-        let (mut again, _) = sent(&spec, &shown.to_string(), NEWEST).expect("is valid");
-        assert_eq!(again.task_template, spec.task_template, "no task is replaced");
-        super::round_trip::remember(&mut again, &shown);
-        assert_eq!(super::round_trip::show(&again, false).pointer(health), shown.pointer(health));
-    }
-    spec.task_template.health.iter_mut().for_each(|probe| probe.retries = 9);
-    let shown = super::round_trip::show(&spec, false);
-    assert_eq!(shown.pointer(&format!("{health}/Retries")), Some(&9.into()));
-    assert_eq!(shown.pointer(&format!("{health}/Test/0")), Some(&"CMD".into()));
-}
-
-#[test]
-fn a_spec_that_needs_no_rounding_gets_no_label() {
-    for before in own_services() {
-        let mut after = before.clone();
-        super::round_trip::remember(&mut after, &super::round_trip::show(&before, false));
-        assert_eq!(after, before);
-    }
 }
 
 #[test]
