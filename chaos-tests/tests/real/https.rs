@@ -1,0 +1,132 @@
+//! Deploys `examples/https/compose.yaml` with the real Traefik. Pebble, the test server of Let's Encrypt, issues
+//! the certificate.
+//!
+//! `.ci/run https` installs `traefik`, `pebble` and `pebble-challtestsrv` in the directory that `SWARM_HTTPS`
+//! names. Without the variable, the test does nothing. The first machine is the node. The second machine has
+//! Pebble, the DNS server that Pebble asks, and the client.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+
+use anyhow::{Context as _, Result, ensure};
+use serde_json::json;
+use swarm_chaos::real::site::Site;
+use swarm_chaos::real::{Cluster, Output, busybox, swarm, wait_until};
+use tokio::process::Child;
+
+use crate::networks::run;
+use crate::on_machine::{command, output};
+use crate::support::LONG;
+
+const DOMAIN: &str = "www.example.org";
+const NODE: &str = "10.66.0.1";
+const PEBBLE: &str = "10.66.0.2";
+/// Stands in for nginx.
+const SERVER: &str = "mkdir /www; echo hello >/www/index.html; exec busybox httpd -f -h /www";
+
+async fn curl(site: &Site, dir: &Path, line: &str) -> Result<Output> {
+    let mut curl = command(site, 1, "curl");
+    curl.current_dir(dir).args(["--silent", "--show-error", "--fail", "--max-time", "5"]);
+    for port in [80, 443] {
+        curl.args(["--resolve", &format!("{DOMAIN}:{port}:{NODE}")]);
+    }
+    output(curl.args(line.split(' '))).await
+}
+
+/// Starts Pebble and its DNS server. Writes the certificate of Pebble's API to `api.pem`, and the root of the
+/// certificates that Pebble issues to `root.pem`.
+async fn start_pebble(site: &Site, tools: &Path, dir: &Path) -> Result<[Child; 2]> {
+    let request = format!(
+        "req -x509 -newkey rsa:2048 -nodes -keyout api.key -out api.pem -subj /CN=pebble \
+         -addext subjectAltName=IP:{PEBBLE}"
+    );
+    output(command(site, 1, "openssl").current_dir(dir).args(request.split(' '))).await?.ok()?;
+    let config = json!({ "pebble": {
+        "listenAddress": format!("{PEBBLE}:14000"),
+        "managementListenAddress": format!("{PEBBLE}:15000"),
+        "certificate": "api.pem", "privateKey": "api.key", "httpPort": 80, "tlsPort": 443,
+    } });
+    fs::write(dir.join("pebble.json"), config.to_string())?;
+    let mut dns = command(site, 1, tools.join("pebble-challtestsrv"));
+    dns.args(["-defaultIPv4", NODE, "-defaultIPv6=", "-http01=", "-https01=", "-tlsalpn01="]);
+    let mut pebble = command(site, 1, tools.join("pebble"));
+    pebble.current_dir(dir).args(["-config", "pebble.json", "-dnsserver", "127.0.0.1:8053"]);
+    pebble.env("PEBBLE_VA_NOSLEEP", "1").env("PEBBLE_WFE_NONCEREJECT", "0");
+    let servers = [dns.stdout(Stdio::null()).spawn()?, pebble.stdout(Stdio::null()).spawn()?];
+    let root = format!("--cacert api.pem --output root.pem https://{PEBBLE}:15000/roots/0");
+    wait_until("Pebble serves its root", LONG, async || {
+        curl(site, dir, &root).await.ok()?.ok().ok()
+    })
+    .await?;
+    Ok(servers)
+}
+
+/// Deploys the example. A second file puts the programs into the stand-ins for its images, and makes Traefik trust
+/// Pebble's API.
+async fn deploy(site: &Site, tools: &Path, node: &Path, dir: &Path) -> Result<()> {
+    let image = busybox(dir, "app", SERVER)?;
+    run(node, &format!("image import {} nginx:1.27", image.display())).await?;
+    run(node, "image tag nginx:1.27 traefik:v3.7").await?;
+    let mut volumes = vec![
+        format!("{}/traefik:/traefik:ro", tools.display()),
+        format!("{}/api.pem:/api.pem:ro", dir.display()),
+        // The machine that runs the test may have a Docker engine at the usual path.
+        format!("{}/docker.sock:/var/run/docker.sock:ro", node.display()),
+    ];
+    // This build of Traefik needs the machine's dynamic loader.
+    for libraries in ["/lib", "/lib64", "/usr/lib"] {
+        let source = fs::canonicalize(libraries).ok();
+        volumes.extend(source.map(|source| format!("{}:{libraries}:ro", source.display())));
+    }
+    let stand_ins = json!({ "services": {
+        "site": { "command": ["/bin/app"] },
+        "traefik": {
+            "entrypoint": ["/traefik"],
+            "environment": { "LEGO_CA_CERTIFICATES": "/api.pem" },
+            "volumes": volumes,
+        },
+    } });
+    fs::write(dir.join("stand-ins.yaml"), stand_ins.to_string())?;
+    let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples/https/compose.yaml");
+    let mut deploy = command(site, 0, swarm()?);
+    deploy.current_dir(dir).arg("--data-dir").arg(node).args(["stack", "deploy", "-c"]);
+    deploy.arg(example).args(["-c", "stand-ins.yaml", "web"]);
+    deploy.env("DOMAIN", DOMAIN).env("EMAIL", "admin@example.org");
+    output(deploy.env("ACME_SERVER", format!("https://{PEBBLE}:14000/dir"))).await?.ok().map(drop)
+}
+
+/// Waits until a client that trusts only Pebble's root gets the page. Returns the site's certificate.
+async fn certificate(site: &Site, node: &Path, dir: &Path) -> Result<String> {
+    let get = format!("--cacert root.pem --location --write-out %{{certs}} http://{DOMAIN}/");
+    let page = wait_until("the site has a certificate from Pebble", LONG, async || {
+        curl(site, dir, &get).await.ok()?.ok().ok()
+    })
+    .await;
+    let page = page.context(run(node, "service logs web_traefik").await?)?;
+    ensure!(page.starts_with("hello\n"), "{page}");
+    let first = page.split("-----").nth(2);
+    Ok(first.with_context(|| format!("HTTP is not redirected to HTTPS: {page}"))?.to_owned())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn traefik_gets_a_certificate_and_keeps_it_in_its_next_task() -> Result<()> {
+    let Some(tools) = std::env::var_os("SWARM_HTTPS").map(PathBuf::from) else { return Ok(()) };
+    let site = Site::build(2)?;
+    let mut cluster = Cluster::empty()?;
+    site.start(&mut cluster, None).await?;
+    cluster.settled().await?;
+    let (node, dir) = (cluster.nodes()[0].dir.clone(), cluster.scratch());
+    let [_dns, mut pebble] = start_pebble(&site, &tools, dir).await?;
+    deploy(&site, &tools, &node, dir).await?;
+    let issued = certificate(&site, &node, dir).await?;
+
+    // Without Pebble, the new task can only have the certificate from the volume.
+    pebble.kill().await?;
+    let tasks = "service ps -q --filter desired-state=running web_traefik";
+    let before = run(&node, tasks).await?;
+    run(&node, "service update --force web_traefik").await?;
+    ensure!(run(&node, tasks).await? != before, "the task was not replaced");
+    ensure!(certificate(&site, &node, dir).await? == issued, "the certificate has changed");
+    Ok(())
+}
