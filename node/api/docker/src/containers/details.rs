@@ -160,6 +160,7 @@ fn host_config(entry: &ContainerEntry, container: &ContainerSpec) -> Value {
         "MemoryReservation": template.resources.reservations.memory.0,
         "NanoCpus": limits.cpu.map_or(0, |it| it.0.saturating_mul(1_000_000)),
         "PidsLimit": limits.pids,
+        "OomKillDisable": false,
     })
 }
 
@@ -177,7 +178,7 @@ fn add_empty_keys(shown: &mut Value) {
         ("/HostConfig", "CpuQuota CpuPeriod CpuRealtimePeriod CpuRealtimeRuntime", &zero),
         ("/HostConfig", "BlkioWeight OomScoreAdj", &zero),
         ("/HostConfig", "SecurityOpt DeviceRequests DeviceCgroupRules", &null),
-        ("/HostConfig", "MemorySwappiness OomKillDisable", &null),
+        ("/HostConfig", "MemorySwappiness", &null),
     ] {
         if let Some(fields) = shown.pointer_mut(object).and_then(Value::as_object_mut) {
             fields.extend(keys.split(' ').map(|key| (key.to_owned(), empty.clone())));

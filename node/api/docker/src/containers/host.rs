@@ -18,6 +18,8 @@ use crate::{canonical, spec};
 
 /// The annotation that stores the name of the restart policy, as the client has sent it.
 pub(super) const RESTART_NAME: &str = "HostConfig.RestartPolicy.Name";
+/// The annotation that stores the CPU limit, as the client has sent it. The template rounds it to thousandths.
+pub(super) const NANO_CPUS: &str = "HostConfig.NanoCpus";
 /// The period of CPU quotas in microseconds, if the client names none.
 const CPU_PERIOD: u64 = 100_000;
 

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::json;
+use serde_json::{Value, json};
 use swarm_model::container::ContainerSpec;
 use swarm_model::labels::validate_labels;
 use swarm_model::runtime::{Program, RuntimeSpec, Signal};
@@ -155,6 +155,28 @@ fn health(request: &Request, image: &ImageDetails) -> Option<Healthcheck> {
     (merged != Healthcheck::default()).then_some(merged)
 }
 
+/// The settings that the template stores in another spelling, or with defaults. Tools like Ansible compare them
+/// with their request, and recreate the container if they differ.
+fn spellings(request: &Request, image: &ImageDetails) -> [(&'static str, Value); 9] {
+    let host = &request.host_config;
+    let mut check = json!(health(request, image));
+    if let Value::Object(fields) = &mut check {
+        fields.retain(|_name, value| crate::body::is_set(value));
+    }
+    let bindings = host.port_bindings.iter().map(|(port, all)| (host::with_protocol(port), all));
+    [
+        ("Config.Healthcheck", check),
+        ("Config.MacAddress", json!(request.mac_address)),
+        ("Config.StopSignal", json!(request.stop_signal)),
+        ("Config.StopTimeout", json!(request.stop_timeout)),
+        ("HostConfig.CapAdd", json!(host.cap_add)),
+        ("HostConfig.CapDrop", json!(host.cap_drop)),
+        ("HostConfig.ExtraHosts", json!(host.extra_hosts)),
+        ("HostConfig.PortBindings", json!(bindings.collect::<BTreeMap<_, _>>())),
+        (host::NANO_CPUS, json!(host.nano_cpus)),
+    ]
+}
+
 /// The spec of a standalone container. Its annotations store some fields as the client sent them, in JSON, so that
 /// `docker inspect` can show them.
 fn standalone(
@@ -186,7 +208,6 @@ fn standalone(
         ("Config.AttachStdout", json!(request.attach_stdout)),
         ("Config.AttachStderr", json!(request.attach_stderr)),
         ("Config.NetworkDisabled", json!(request.network_disabled)),
-        ("Config.Healthcheck.Test", json!(request.healthcheck.as_ref().map(|it| &it.test))),
         ("HostConfig.Binds", json!(host.binds)),
         ("HostConfig.Mounts", json!(host.mounts)),
         ("HostConfig.Tmpfs", json!(host.tmpfs)),
@@ -199,9 +220,10 @@ fn standalone(
         ),
         (host::RESTART_NAME, json!(host.restart_policy.name)),
     ];
-    let annotations = annotations.into_iter().filter(|(_, value)| {
-        crate::body::is_set(value) || value.as_object().is_some_and(|it| !it.is_empty())
-    });
+    let annotations =
+        annotations.into_iter().chain(spellings(request, image)).filter(|(_, value)| {
+            crate::body::is_set(value) || value.as_object().is_some_and(|it| !it.is_empty())
+        });
     StandaloneSpec {
         input: match (request.open_stdin, request.stdin_once) {
             (false, _) => Input::Closed,

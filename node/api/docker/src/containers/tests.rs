@@ -183,12 +183,46 @@ fn inspect_shows_a_setting_that_is_honoured_or_warned_about() {
 }
 
 #[test]
+fn inspect_shows_the_spelling_of_the_client() {
+    let both = ["0.0.0.0", "::"].map(|it| json!({ "HostIp": it, "HostPort": "81" }));
+    for (field, value) in [
+        ("CapAdd", json!(["net_admin", "CAP_SYS_TIME", "CHOWN"])),
+        ("CapDrop", json!(["all"])),
+        ("ExtraHosts", json!(["node:host-gateway"])),
+        ("NanoCpus", json!(500_500_000)),
+        ("OomKillDisable", json!(false)),
+        ("OomKillDisable", json!(true)),
+        ("PortBindings", json!({ "80/tcp": both })),
+    ] {
+        let shown = details::to_docker(&entry(json!({ "HostConfig": { field: value } })));
+        assert_eq!(shown["HostConfig"][field], value, "{field}");
+    }
+    for (field, value) in [
+        ("Healthcheck", json!({ "Test": ["CMD-SHELL", "true"], "Retries": 2 })),
+        ("MacAddress", json!("02:42:AC:11:00:77")),
+        ("StopSignal", json!("15")),
+        ("StopTimeout", json!(-1)),
+    ] {
+        let shown = details::to_docker(&entry(json!({ field: value })));
+        assert_eq!(shown["Config"][field], value, "{field}");
+    }
+}
+
+#[test]
 fn a_port_answers_at_its_addresses_unless_one_binding_has_none() {
     let shown = |addresses: &[&str]| {
         let all: Vec<_> =
             addresses.iter().map(|it| json!({ "HostIp": it, "HostPort": "81" })).collect();
-        let shown =
-            details::to_docker(&entry(json!({ "HostConfig": { "PortBindings": { "80": all } } })));
+        let mut entry = entry(json!({ "HostConfig": { "PortBindings": { "80": all } } }));
+        // Without the client's own text, the response shows the bindings that have an effect.
+        if let RuntimeSpec::Container(container) = &mut entry.task_template.runtime {
+            container
+                .standalone
+                .get_or_insert_default()
+                .annotations
+                .remove("HostConfig.PortBindings");
+        }
+        let shown = details::to_docker(&entry);
         let all = shown["HostConfig"]["PortBindings"]["80/tcp"].as_array().cloned();
         all.unwrap_or_default().iter().map(|it| it["HostIp"].clone()).collect::<Vec<_>>()
     };

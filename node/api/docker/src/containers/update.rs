@@ -101,7 +101,8 @@ async fn update_once(node: &Node, container: &str, body: &Value) -> Result<Reply
             let name = json!(wanted.restart_policy.name).to_string();
             annotations.insert(host::RESTART_NAME.to_owned(), name);
         }
-        if limits.cpu != before.0.cpu {
+        if limits.cpu != before.0.cpu || wanted.nano_cpus > 0 {
+            annotations.insert(host::NANO_CPUS.to_owned(), wanted.nano_cpus.to_string());
             annotations.insert("HostConfig.CpuQuota".to_owned(), wanted.cpu_quota.to_string());
             annotations.insert("HostConfig.CpuPeriod".to_owned(), wanted.cpu_period.to_string());
         }
