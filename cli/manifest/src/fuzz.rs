@@ -57,6 +57,10 @@ impl Host for Single<'_> {
         false
     }
 
+    fn has_content(&self, _path: &Path) -> bool {
+        false
+    }
+
     fn variable(&self, _name: &str) -> Option<String> {
         None
     }

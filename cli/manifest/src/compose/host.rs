@@ -19,6 +19,9 @@ pub trait Host {
     /// Whether a file exists.
     fn has(&self, file: &Path) -> bool;
 
+    /// Whether `path` is a file, or a directory with entries.
+    fn has_content(&self, path: &Path) -> bool;
+
     /// The value of an environment variable.
     fn variable(&self, name: &str) -> Option<String>;
 }

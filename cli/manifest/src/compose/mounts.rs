@@ -1,8 +1,11 @@
 //! The mounts of a service: volumes, bind mounts and tmpfs.
 
+use std::path::Path;
+
 use swarm_model::mount::{BindSource, Mount, MountSource, TmpfsSource, VolumeSource};
 
 use super::diagnostic::{Fault, Notes};
+use super::host::Host;
 use super::item::{Item, Value};
 use super::keys::{BIND, MOUNT, TMPFS, VOLUME_USE};
 use super::objects::{Objects, Volume};
@@ -14,7 +17,12 @@ use crate::docker::templates::{UNEXPANDED, expanded, is_unexpanded};
 use crate::quantity;
 
 /// All mounts of a service. If several mounts have the same target, the last mount wins.
-pub(super) fn mounts(service: &Section<'_>, objects: &Objects, notes: &mut Notes) -> Vec<Mount> {
+pub(super) fn mounts(
+    service: &Section<'_>,
+    objects: &Objects,
+    host: &dyn Host,
+    notes: &mut Notes,
+) -> Vec<Mount> {
     let mut mounts: Vec<Mount> = Vec::new();
     let mut add = |mount: Mount| {
         let plain = |mount: &Mount| mount.target.trim_end_matches('/').to_owned();
@@ -23,8 +31,8 @@ pub(super) fn mounts(service: &Section<'_>, objects: &Objects, notes: &mut Notes
     };
     for item in service.item("volumes").map(Item::items).unwrap_or_default() {
         let mount = match &item.value {
-            Value::Fields(_) => long(service, item, objects, notes),
-            _ => short(item, objects, notes),
+            Value::Fields(_) => long(service, item, objects, host, notes),
+            _ => short(item, objects, host, notes),
         };
         let mount = mount.and_then(|mount| settled(mount, item, notes));
         let mount = mount.map_err(|fault| fault.within("volumes"));
@@ -114,8 +122,23 @@ fn anonymous(options: &VolumeSource, item: &Item, notes: &mut Notes) -> Result<M
     Ok(MountSource::Volume(VolumeSource::default()))
 }
 
+/// Whether a node that lacks the source of a bind mount creates it as a directory, as Docker Compose does.
+///
+/// An empty directory replaces neither a socket nor the project's files that a service reads. A node without them
+/// rejects the task, which then moves to a node that has them.
+fn is_created(source: &str, read_only: bool, host: &dyn Host) -> bool {
+    let in_project = source.strip_suffix(WAS_RELATIVE).filter(|_| read_only);
+    let is_input = in_project.is_some_and(|path| host.has_content(Path::new(path)));
+    !is_input && !source.ends_with(".sock")
+}
+
 /// Reads `[SOURCE:]TARGET[:OPTIONS]`.
-fn short(item: &Item, objects: &Objects, notes: &mut Notes) -> Result<Mount, Fault> {
+fn short(
+    item: &Item,
+    objects: &Objects,
+    host: &dyn Host,
+    notes: &mut Notes,
+) -> Result<Mount, Fault> {
     let text = item.text()?;
     let mut parts = text.split(':');
     let first = parts.next().unwrap_or_default();
@@ -136,9 +159,7 @@ fn short(item: &Item, objects: &Objects, notes: &mut Notes) -> Result<Mount, Fau
         notes.warn(&item.place, format!("volumes: the option {option} has no effect"));
     }
     let source = if is_path(first) {
-        // As in Docker Compose, a missing source is created as a directory. A path that ends in `.sock` is the
-        // exception, because it names a socket.
-        let create = !first.ends_with(".sock");
+        let create = is_created(first, read_only, host);
         MountSource::Bind(BindSource { path: first.to_owned(), read_only, propagation, create })
     } else {
         volume(
@@ -156,6 +177,7 @@ fn long(
     service: &Section<'_>,
     item: &Item,
     objects: &Objects,
+    host: &dyn Host,
     notes: &mut Notes,
 ) -> Result<Mount, Fault> {
     let section = service.entry("volumes", item, MOUNT, notes);
@@ -174,7 +196,7 @@ fn long(
             // source may hold data on another node without holding the slot, so it is created only on request.
             let create = match bind.item("create_host_path") {
                 Some(_) => bind.flag("create_host_path", notes),
-                None => given.ends_with(WAS_RELATIVE),
+                None => given.ends_with(WAS_RELATIVE) && is_created(&given, read_only, host),
             };
             MountSource::Bind(BindSource { path: given, read_only, propagation, create })
         }

@@ -141,7 +141,7 @@ impl Scope<'_> {
         if service.flag("stdin_open", notes) {
             container.labels.insert(STDIN_LABEL.to_owned(), "open".to_owned());
         }
-        container.program.mounts = mounts(service, objects, notes);
+        container.program.mounts = mounts(service, objects, self.host, notes);
         container.program.configs = files::configs(service, objects, notes);
         container.program.secrets = files::secrets(service, objects, notes);
         let links = others.links.get(key).map_or(&[][..], Vec::as_slice);

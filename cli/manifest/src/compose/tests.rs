@@ -24,6 +24,10 @@ impl Host for Memory {
         self.files.contains_key(file)
     }
 
+    fn has_content(&self, path: &Path) -> bool {
+        self.files.keys().any(|file| file.starts_with(path))
+    }
+
     fn variable(&self, name: &str) -> Option<String> {
         self.variables.get(name).map(|value| (*value).to_owned())
     }
@@ -205,6 +209,27 @@ fn writable_mounts_with_a_relative_source_are_declared_as_folders() {
     let stack = stack_of(&[("compose.yaml", file)], &[]);
     assert_eq!(stack.services[0].failover.folders, Some(vec!["/a".to_owned(), "/b".to_owned()]));
     assert!(!format!("{:?}", stack.services[0]).contains("/.\""), "the marks are removed");
+}
+
+#[test]
+fn no_node_creates_an_empty_directory_for_project_files_that_a_service_reads() {
+    for (mount, is_created) in [
+        ("'./etc/app.conf:/d:ro'", false),
+        ("'./etc:/d:ro'", false),
+        ("{type: bind, source: ./etc, target: /d, read_only: true}", false),
+        (
+            "{type: bind, source: ./etc, target: /d, read_only: true, bind: {create_host_path: true}}",
+            true,
+        ),
+        ("'./etc:/d'", true),
+        ("'./missing:/d:ro'", true),
+        ("'/shop/etc:/d:ro'", true),
+    ] {
+        let file = format!("services: {{web: {{image: web, volumes: [{mount}]}}}}");
+        let stack = stack_of(&[("compose.yaml", file.as_str()), ("etc/app.conf", "")], &[]);
+        let read = json!(stack.services[0].task_template.runtime.program().mounts[0]);
+        assert_eq!(read["Source"]["Bind"]["Create"], is_created, "{mount}");
+    }
 }
 
 #[test]

@@ -58,6 +58,10 @@ impl Host for Machine {
         file.is_file()
     }
 
+    fn has_content(&self, path: &Path) -> bool {
+        path.is_file() || path.read_dir().is_ok_and(|mut entries| entries.next().is_some())
+    }
+
     fn variable(&self, name: &str) -> Option<String> {
         shell_variable::read(name)
     }
