@@ -103,6 +103,7 @@ impl Options {
             leader: self.leader.clone(),
             waited_for: String::new(),
             healthy_since: None,
+            had_turn: false,
         })
     }
 }

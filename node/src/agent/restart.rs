@@ -45,13 +45,7 @@ fn by_policy(
 ) -> Option<Restarts> {
     let id = record.assignment.task;
     let known = view.tasks.get(&id);
-    let may_run = match record.assignment.desired {
-        // Without a leader, the node has ended the task's restart delay.
-        DesiredState::Ready => known.is_some_and(|task| task.not_before.is_some()),
-        DesiredState::Running => true,
-        DesiredState::Shutdown | DesiredState::Remove => false,
-    };
-    if !may_run
+    if record.assignment.desired >= DesiredState::Shutdown
         || end.state == ObservedState::Shutdown
         || known.is_some_and(|task| !task.is_active())
     {

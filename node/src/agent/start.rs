@@ -127,6 +127,7 @@ impl TaskActor {
             () = self.wait_for(DesiredState::Running) => {}
             true = is_due_alone => {}
         }
+        self.had_turn = true;
     }
 
     /// One attempt to start the task. `is_used` says whether an earlier run or attempt may have left files.

@@ -95,12 +95,16 @@ pub(super) struct TaskActor {
     pub(super) waited_for: String,
     /// The time from which the run counted as running.
     pub(super) healthy_since: Option<Timestamp>,
+    /// Whether the task was allowed to start. Its assignment may still say `Ready`: the node may have ended a
+    /// restart delay itself, or have failed to store the order to run.
+    pub(super) had_turn: bool,
 }
 
 impl TaskActor {
     /// Runs until the run has ended, or the task needs other ports.
     pub(super) async fn run(mut self, beginning: Beginning) -> End {
         let images = self.order.as_ref().map(|order| order.supply.clone());
+        self.had_turn = !matches!(beginning, Beginning::Fresh);
         let end = match self.live(beginning).await {
             End::Over(end) => end,
             other @ (End::Moves(_) | End::Restart(..) | End::PortTaken) => return other,
@@ -110,6 +114,9 @@ impl TaskActor {
         {
             let beside = self.launch.companions.values().flat_map(|companion| &companion.layers);
             images.suspect(container.layers.iter().chain(beside).cloned().collect());
+        }
+        if !self.had_turn {
+            return End::Over(end);
         }
         let known = (self.views.borrow().clone(), self.renewer.records.borrow().clone());
         match restart::decide(&*self.leader, known, &end, self.healthy_since).await {

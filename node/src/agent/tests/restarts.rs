@@ -200,3 +200,18 @@ async fn the_node_ends_the_delay_of_a_replacement_only_if_no_leader_answers() {
         assert_eq!(machine.starts(1), starts * 2);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_task_that_has_run_is_restarted_although_its_stored_assignment_only_prepares_it() {
+    let (machine, mut daemon) = cut_off(with(RestartPolicy::default())).await;
+    // This is the stored assignment if the disk has refused the order to run.
+    daemon.assign(vec![assignment(1, "web", DesiredState::Ready)]).await;
+    sleep(SECOND).await;
+    daemon.stop().await;
+    machine.runtime.lose_power();
+    let daemon = machine.boot().await;
+    daemon.until(1, RUNNING).await;
+    machine.runtime.crash(id(1), 1);
+    sleep(SECOND).await;
+    assert_eq!(machine.starts(1), 3, "{:?}", status(&daemon));
+}
