@@ -1,5 +1,6 @@
 //! Behaviour of dockerd that scripts and tools rely on.
 
+use std::fs;
 use std::process::Stdio;
 
 use anyhow::{Context as _, Result, ensure};
@@ -13,17 +14,27 @@ use crate::support::{SOON, fails, skip};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn background_processes_of_exec_run_until_the_container_ends() -> Result<()> {
-    let Some((cluster, docker)) = node().await? else { return skip(NEEDS) };
+    let Some((_cluster, docker)) = node().await? else { return skip(NEEDS) };
+    // The duration identifies the job among the processes of this machine.
+    let seconds = 43_000_000 + std::process::id();
+    let command = format!("sleep\0{seconds}\0").into_bytes();
     let jobs = || {
-        let all = cluster.nodes()[0].task_processes().ok()?;
-        Some(all.iter().filter(|it| it.command.contains("sleep 43212")).count())
+        let all = fs::read_dir("/proc").ok()?.flatten();
+        let commands = all.filter_map(|it| fs::read(it.path().join("cmdline")).ok());
+        Some(commands.filter(|it| *it == command).count())
     };
     for pids in ["", "host"] {
         docker
             .run(&format!("run -d --name web --network none --pid={pids} app:1 /bin/app"))
             .await?;
-        // The job writes to the output of a session that has ended.
-        let job = "(until test -e /go; do sleep 0.1; done; echo late; echo on >/on; sleep 43212) &";
+        // As with dockerd, the session waits a moment for the output of a job.
+        docker
+            .shows("exec web sh -c (sleep 0.5; echo soon) & echo begun", &["begun", "soon"])
+            .await?;
+        // This job writes to the output of a session that has ended.
+        let job = format!(
+            "(until test -e /go; do sleep 0.1; done; echo late; echo on >/on; sleep {seconds}) &"
+        );
         ensure!(docker.run(&format!("exec web sh -c {job} echo begun")).await? == "begun\n");
         docker.run("exec web sh -c : >/go").await?;
         docker.shows("exec web cat /on", &["on"]).await?;

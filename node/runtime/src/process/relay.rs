@@ -23,7 +23,8 @@ use crate::chunk::{Chunk, DATA_MAX, Ended};
 const WAITING_MAX: usize = 64 << 10;
 /// Interval for reaping the program's orphans. The keeper adopts these orphans.
 const REAP: Timespec = Timespec { tv_sec: 1, tv_nsec: 0 };
-/// Time limit for reading the final output. A process that the keeper cannot kill may keep the pipe open.
+/// Time limit for reading the final output, because a remaining process may keep the pipe open. Docker waits just
+/// as long.
 const DRAIN: Duration = Duration::from_secs(2);
 /// The most output that a terminal buffers.
 const TERMINAL_MAX: usize = 64 << 10;
@@ -162,8 +163,8 @@ impl Relay {
         }
     }
 
-    /// Forwards the remaining output. Reads no more than the pipes can hold, even if a process that could not be
-    /// killed keeps writing.
+    /// Forwards the remaining output. Reads no more than the pipes can hold, even if a remaining process keeps
+    /// writing.
     fn drain(&mut self) -> Result<(), Errno> {
         self.lines.input = None;
         let mut held = [&self.lines.output, &self.lines.errors].map(capacity);
