@@ -5,12 +5,14 @@ use std::collections::BTreeMap;
 use http::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use swarm_model::service::Service;
 use swarm_node::api::types::{Info, Written};
 
 use super::body::is_set;
 use super::call::Call;
 use super::error::Error;
 use super::filters::Filters;
+use super::in_use;
 use super::node::{Node, path};
 use super::objects::Object;
 use super::reply::{self, Reply};
@@ -78,9 +80,18 @@ pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
     reply::ok(&json!({ "Volumes": shown, "Warnings": null }))
 }
 
+/// Rewords the error for a missing volume, because clients match on Docker's text.
+fn missing(volume: &str, error: Error) -> Error {
+    match error.is_not_found() {
+        true => Error::not_found(format!("get {volume}: no such volume")),
+        false => error,
+    }
+}
+
 /// Shows one volume.
 pub(crate) async fn inspect(call: &Call, volume: &str) -> Result<Reply, Error> {
-    let object: Object = call.node.get(&path("volumes", volume), &[]).await?;
+    let found = call.node.get::<Object>(&path("volumes", volume), &[]).await;
+    let object = found.map_err(|error| missing(volume, error))?;
     reply::ok(&to_docker(&object, &data_dir(&call.node).await?))
 }
 
@@ -143,7 +154,17 @@ pub(crate) fn local_path(volume: &str) -> String {
 /// Removes a volume from this node. With `force`, a missing volume is not an error.
 pub(crate) async fn remove(call: &Call, volume: &str) -> Result<Reply, Error> {
     match call.node.delete(&local_path(volume), &[]).await {
-        Err(error) if !(error.is_not_found() && call.query.flag("force")) => Err(error),
+        Err(error) if !(error.is_not_found() && call.query.flag("force")) => {
+            // The node's message names the users of its own data. Those on other nodes do not prevent the removal.
+            let message = error.message.clone();
+            let uses = |service: &Service| {
+                service.template.runtime.program().volumes().any(|it| it.name == volume)
+                    && message.split([' ', ',', ':']).any(|it| it == service.spec.name.as_str())
+            };
+            // Clients check for the phrase "volume is in use".
+            let shown = format!("remove {volume}: volume");
+            Err(in_use::explain(&call.node, missing(volume, error), &shown, uses).await)
+        }
         _removed => Ok(reply::empty(StatusCode::NO_CONTENT)),
     }
 }

@@ -13,6 +13,7 @@ use swarm_node::api::types::{ContainerEntry, ContainerState};
 use swarm_node::standalone_options::StandaloneOptions;
 
 use super::ignored::DRIVER_OPTIONS;
+use super::lifecycle::start_failure;
 use super::summary::{
     annotation, command, container, gateway, health, image, labels, mac_address, mounts,
     network_mode, networks, published, state, with_addresses, words,
@@ -52,7 +53,7 @@ fn detailed_state(entry: &ContainerEntry) -> Value {
         "OOMKilled": status.exit.is_some_and(|exit| exit.oom_killed),
         "Dead": false,
         "Pid": status.pid.unwrap_or_default(),
-        "ExitCode": entry.exit_code,
+        "ExitCode": start_failure(entry).unwrap_or(entry.exit_code),
         "Error": if status.exit.is_some() { "" } else { &status.error },
         "StartedAt": time(entry.started_at),
         "FinishedAt": time(status.exit.map(|_exit| status.since)),

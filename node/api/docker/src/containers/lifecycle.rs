@@ -4,6 +4,7 @@ use bytes::Bytes;
 use http::{Method, StatusCode};
 use serde_json::json;
 use swarm_model::runtime::Signal;
+use swarm_model::task_state::ObservedState;
 use swarm_node::api::types::{ContainerEnd, ContainerEntry};
 
 use super::template::grace_ms;
@@ -16,12 +17,18 @@ use crate::reply::{self, Reply};
 use crate::retry;
 use crate::volumes::{ANONYMOUS, local_path};
 
-/// Pairs of phrases: a part of a start error from the native API, and the phrase to append to that error. Docker's
-/// client maps the appended phrase to exit code 127 or 126.
-const EXIT_WORDS: [(&str, &str); 2] = [
-    ("is not in the image", "executable file not found"),
-    ("cannot be executed", "permission denied"),
+/// A part of a start error from the native API, the phrase to append to that error, and the container's exit code.
+/// Docker's client maps the appended phrase to the same exit code.
+const EXIT_WORDS: [(&str, &str, i32); 2] = [
+    ("is not in the image", "executable file not found", 127),
+    ("cannot be executed", "permission denied", 126),
 ];
+
+/// The exit code of a container whose program is missing or cannot be executed; `None` for other containers.
+pub(super) fn start_failure(entry: &ContainerEntry) -> Option<i32> {
+    let status = entry.status.as_ref().filter(|it| it.state == ObservedState::Rejected)?;
+    EXIT_WORDS.iter().find(|(own, ..)| status.error.contains(own)).map(|(.., code)| *code)
+}
 
 /// Posts an action to the native API. Responds with 304 if nothing has changed.
 async fn act(call: &Call, container: &str, action: &str, query: Pairs<'_>) -> Result<Reply, Error> {
@@ -29,8 +36,8 @@ async fn act(call: &Call, container: &str, action: &str, query: Pairs<'_>) -> Re
     // A start is an update of the container's job, so it can conflict with another change.
     let done = retry::on_conflict(|| call.node.post::<bool>(&path, query, &())).await;
     let is_changed = done.map_err(missing(container)).map_err(|mut error| {
-        let words = EXIT_WORDS.iter().find(|(own, _)| error.message.contains(own));
-        error.message.extend(words.map(|(_, words)| format!(" ({words})")));
+        let words = EXIT_WORDS.iter().find(|(own, ..)| error.message.contains(own));
+        error.message.extend(words.map(|(_, words, _)| format!(" ({words})")));
         error
     })?;
     Ok(reply::empty(if is_changed { StatusCode::NO_CONTENT } else { StatusCode::NOT_MODIFIED }))
@@ -120,12 +127,19 @@ async fn remove_volumes(node: &Node, entry: &ContainerEntry) -> Result<(), Error
 
 /// Waits until a container exits. Clients start the container once they have the response headers.
 pub(crate) async fn wait(call: &Call, container: &str) -> Result<Reply, Error> {
-    let query = [("condition", call.query.text("condition").unwrap_or_default())];
+    let condition = call.query.text("condition").unwrap_or_default();
+    let failed = if matches!(condition, "" | "not-running") {
+        let entry = find(&call.node, container).await?;
+        start_failure(&entry).filter(|_code| !entry.state.is_active())
+    } else {
+        None
+    };
+    let query = [("condition", condition)];
     let answer = call.node.send(Method::GET, &route(container, "wait"), &query, Bytes::new()).await;
-    let end = translated(answer.map_err(missing(container))?.into_body(), |line, out| {
+    let end = translated(answer.map_err(missing(container))?.into_body(), move |line, out| {
         let Some(line) = line else { return };
         let shown = match serde_json::from_slice::<ContainerEnd>(line) {
-            Ok(end) => json!({ "StatusCode": end.exit_code }),
+            Ok(end) => json!({ "StatusCode": failed.unwrap_or(end.exit_code), "Error": null }),
             Err(_no_end) => json!({ "StatusCode": 125, "Error": { "Message": failure(line) } }),
         };
         out.extend_from_slice(format!("{shown}\n").as_bytes());

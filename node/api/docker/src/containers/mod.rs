@@ -50,10 +50,11 @@ pub(crate) fn missing(container: &str) -> impl Fn(Error) -> Error {
 
 /// A standalone container is stored as a job, so native error messages begin with the name of a job's field. Each
 /// entry has such a prefix and the text that replaces it.
-const FIELDS: [(&str, &str); 4] = [
+const FIELDS: [(&str, &str); 5] = [
     ("TaskTemplate.Resources.Limits.MemoryBytes: ", "the memory limit "),
     ("TaskTemplate.Resources.Limits.CPUMilli: ", "the CPU limit "),
     ("TaskTemplate.Resources.Limits.Pids: ", "the process limit "),
+    ("TaskTemplate.Runtime.Container.Program.Mounts: ", "invalid mount config: "),
     ("Networks: ", ""),
 ];
 

@@ -180,20 +180,37 @@ pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
         && name::of(&known) == wanted
         && (is_ingress || known.name() == INGRESS)
     {
-        return Err(Error::conflict(format!("network with name {wanted} already exists")));
+        return Err(name_conflict(&wanted));
     }
     let mut pool = None;
     if !is_local {
         require_active(node, &call.method).await?;
         pool = Stored::read(node, false).await?.record.pool.filter(|_| native["Subnet"].is_null());
     }
-    let done: Written = match pool {
-        Some(pool) => create_in(node, &pool, native).await?,
-        None => node.post("/v1/networks/create", &[], &native).await?,
+    let done: Result<Written, Error> = match pool {
+        Some(pool) => create_in(node, &pool, native).await,
+        None => node.post("/v1/networks/create", &[], &native).await,
     };
+    let done = done.map_err(|error| reworded(&wanted, error))?;
     warnings.extend(done.warnings);
     let answer = json!({ "Id": done.id, "Warning": warnings.join("\n") });
     reply::json(StatusCode::CREATED, &answer)
+}
+
+fn name_conflict(name: &str) -> Error {
+    Error::conflict(format!("network with name {name} already exists"))
+}
+
+/// Rewords the errors that clients recognise by Docker's text. After an overlap, they try another subnet.
+fn reworded(name: &str, error: Error) -> Error {
+    match error.code.as_str() {
+        "name_taken" => name_conflict(name),
+        _ if error.message.contains(" overlaps with ") => Error::forbidden(format!(
+            "Pool overlaps with other one on this address space: {}",
+            error.message.trim_start_matches("invalid network: Subnet: ")
+        )),
+        _ => error,
+    }
 }
 
 /// Creates a network with a subnet of `pool`.

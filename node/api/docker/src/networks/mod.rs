@@ -236,6 +236,7 @@ pub(crate) async fn remove(call: &Call, network: &str) -> Result<Reply, Error> {
         return Err(Error::forbidden(reason));
     }
     let found = name::find(&call.node, network).await.map_err(|it| missing(network, it))?;
+    let is_local = Declared::of(&found).local;
     let (shown, id) = (format!("network {}", name::of(&found)), found.id);
     let (target, end) = (name::path(&id), Instant::now() + REMOVE_TIMEOUT);
     loop {
@@ -251,7 +252,13 @@ pub(crate) async fn remove(call: &Call, network: &str) -> Result<Reply, Error> {
                 let joined = &service.template.runtime.program().networks;
                 joined.iter().any(|it| it.network.to_string() == id)
             };
-            return Err(in_use::explain(&call.node, error, &shown, uses).await);
+            let mut error = in_use::explain(&call.node, error, &shown, uses).await;
+            if is_local && error.code == "in_use" {
+                // Clients that get this status and text wait for the containers to stop, and try again.
+                error.status = StatusCode::FORBIDDEN;
+                error.message.push_str(": the network has active endpoints");
+            }
+            return Err(error);
         }
         sleep(RETRY_INTERVAL).await;
     }
