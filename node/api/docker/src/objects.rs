@@ -188,7 +188,11 @@ pub(crate) async fn update(call: &mut Call, kind: &str, name: &str) -> Result<Re
 
 /// Removes a secret or config.
 pub(crate) async fn remove(call: &Call, kind: &str, name: &str) -> Result<Reply, Error> {
-    call.node.delete(&path(kind, name), &[]).await?;
+    // Docker refuses the removal of an object that is in use as an invalid request.
+    call.node.delete(&path(kind, name), &[]).await.map_err(|error| match error.code.as_str() {
+        "in_use" => Error::invalid(error.message),
+        _ => error,
+    })?;
     Ok(reply::empty(StatusCode::NO_CONTENT))
 }
 
