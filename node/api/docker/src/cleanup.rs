@@ -32,6 +32,7 @@ pub(crate) async fn usage(call: &Call) -> Result<Reply, Error> {
     let image = |image: &ImageEntry| {
         let (mut it, found) = (images::to_docker(image), disk.item(DiskUse::Images, &image.id));
         it["Size"] = json!(found.map_or(image.size, |it| it.size));
+        images::add_virtual_size(call.version, &mut it);
         it["SharedSize"] = json!(found.map_or(0, |it| it.shared_size));
         it["Containers"] =
             json!(containers.iter().filter(|it| summary::image(it).1 == image.id).count());

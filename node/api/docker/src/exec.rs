@@ -56,6 +56,8 @@ pub(crate) fn inspect(call: &Call, id: &str) -> Result<Reply, Error> {
             "Running": exec.is_running(),
             "ExitCode": exec.exit_code.or(killed),
             "Pid": 0,
+            "CanRemove": false,
+            "DetachKeys": "",
             "OpenStdin": config.attach_stdin,
             "OpenStdout": config.attach_stdout,
             "OpenStderr": config.attach_stderr,

@@ -17,6 +17,12 @@ use super::filters::Filters;
 use super::in_use;
 use super::node::{Node, read};
 use super::reply::{self, Reply};
+use super::version::Version;
+
+/// The first version of Docker's API without `VirtualSize`.
+const WITHOUT_VIRTUAL_SIZE: Version = Version(1, 44);
+/// The first version of Docker's API without `Container` and `ContainerConfig`.
+const WITHOUT_CONTAINER: Version = Version(1, 45);
 
 /// Rewords the error for a missing image, because clients start a pull only if they recognize Docker's wording.
 pub(crate) fn missing(name: &str) -> impl Fn(Error) -> Error {
@@ -61,6 +67,13 @@ pub(crate) fn to_docker(image: &ImageEntry) -> Value {
         "Labels": {},
         "Containers": -1,
     })
+}
+
+/// Repeats the `Size` of an image as `VirtualSize`, if the API of this `version` has that field.
+pub(crate) fn add_virtual_size(version: Version, shown: &mut Value) {
+    if version < WITHOUT_VIRTUAL_SIZE {
+        shown["VirtualSize"] = shown["Size"].clone();
+    }
 }
 
 /// The images that pass the filters, each with its labels.
@@ -126,6 +139,7 @@ pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
     let shown = found.iter().map(|(image, labels)| {
         let mut shown = to_docker(image);
         shown["Labels"] = json!(labels);
+        add_virtual_size(call.version, &mut shown);
         shown
     });
     reply::ok(&shown.collect::<Vec<_>>())
@@ -167,17 +181,22 @@ pub(crate) async fn inspect(call: &Call, name: &str) -> Result<Reply, Error> {
         "Volumes": null,
         "User": "",
         "WorkingDir": "",
+        "OnBuild": null,
+        "Hostname": "", "Domainname": "", "Image": "",
+        "AttachStdin": false, "AttachStdout": false, "AttachStderr": false,
+        "Tty": false, "OpenStdin": false, "StdinOnce": false,
     });
     for (name, value) in json!(config).as_object().into_iter().flatten() {
         shown[name] = value.clone();
     }
-    reply::ok(&json!({
+    let mut whole = json!({
         "Id": image.id,
         "RepoTags": image.repo_tags,
         "RepoDigests": repo_digests(&image),
         "Parent": parent,
         "Comment": comment,
         "Author": author,
+        "DockerVersion": "",
         "Created": image.created_at.unwrap_or_default(),
         "Os": platform.next(),
         "Architecture": platform.next(),
@@ -187,7 +206,14 @@ pub(crate) async fn inspect(call: &Call, name: &str) -> Result<Reply, Error> {
         "RootFS": { "Type": "layers", "Layers": layers },
         // The node does not record when an image was tagged. Compose shows this time as the creation time.
         "Metadata": { "LastTagTime": image.created_at.unwrap_or_default() },
-    }))
+    });
+    add_virtual_size(call.version, &mut whole);
+    if call.version < WITHOUT_CONTAINER {
+        // Compose 1 reads the image's volumes from this field when it recreates a container.
+        whole["ContainerConfig"] = shown;
+        whole["Container"] = json!("");
+    }
+    reply::ok(&whole)
 }
 
 fn removals(removed: &ImagesRemoved) -> Vec<Value> {

@@ -54,7 +54,7 @@ pub(crate) fn to_docker(object: &Object, data_dir: &str) -> Value {
         "CreatedAt": object.meta.created_at,
         "Status": { "Nodes": object.status["Nodes"], "Services": object.status["Services"] },
         "Labels": object.spec["Labels"],
-        "Scope": "global",
+        "Scope": "local",
         "Options": {},
     })
 }

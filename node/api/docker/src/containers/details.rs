@@ -172,6 +172,10 @@ fn add_empty_keys(shown: &mut Value) {
         ("", "LogPath HostsPath HostnamePath ResolvConfPath", &text),
         ("", "MountLabel ProcessLabel AppArmorProfile", &text),
         ("", "ExecIDs", &null),
+        ("/Config", "OnBuild", &null),
+        ("/NetworkSettings", "HairpinMode", &json!(false)),
+        ("/NetworkSettings", "LinkLocalIPv6Address", &text),
+        ("/NetworkSettings", "LinkLocalIPv6PrefixLen", &zero),
         ("/NetworkSettings", "Bridge SandboxID SandboxKey EndpointID IPv6Gateway", &text),
         ("/NetworkSettings", "SecondaryIPAddresses SecondaryIPv6Addresses", &null),
         ("/HostConfig", "Runtime Isolation UsernsMode VolumeDriver ContainerIDFile", &text),
@@ -179,7 +183,12 @@ fn add_empty_keys(shown: &mut Value) {
         ("/HostConfig", "CpuQuota CpuPeriod CpuRealtimePeriod CpuRealtimeRuntime", &zero),
         ("/HostConfig", "BlkioWeight OomScoreAdj", &zero),
         ("/HostConfig", "SecurityOpt DeviceRequests DeviceCgroupRules", &null),
-        ("/HostConfig", "MemorySwappiness", &null),
+        ("/HostConfig", "MemorySwappiness MaskedPaths ReadonlyPaths BlkioWeightDevice", &null),
+        ("/HostConfig", "BlkioDeviceReadBps BlkioDeviceWriteBps", &null),
+        ("/HostConfig", "BlkioDeviceReadIOps BlkioDeviceWriteIOps", &null),
+        ("/HostConfig", "CpuCount CpuPercent IOMaximumIOps IOMaximumBandwidth", &zero),
+        ("/HostConfig", "KernelMemory KernelMemoryTCP", &zero),
+        ("/HostConfig", "ConsoleSize", &json!([0, 0])),
     ] {
         if let Some(fields) = shown.pointer_mut(object).and_then(Value::as_object_mut) {
             fields.extend(keys.split(' ').map(|key| (key.to_owned(), empty.clone())));

@@ -27,7 +27,10 @@ pub(super) fn keep(body: &Value, warnings: &[String], spec: &mut StandaloneSpec)
         match path.split('.').collect::<Vec<_>>()[..] {
             // The template already stores the log config.
             ["HostConfig", "LogConfig"] => {}
-            ["HostConfig", field] => put(path.to_owned(), &body["HostConfig"][field]),
+            // docker-py spells the fields `CpuRealtime…` in another case.
+            ["HostConfig", field] => {
+                put(path.replace("CPURealtime", "CpuRealtime"), &body["HostConfig"][field]);
+            }
             // docker-py sends `Runtime` outside of `HostConfig`.
             ["Runtime"] => put("HostConfig.Runtime".to_owned(), &body["Runtime"]),
             [field] => put(format!("Config.{field}"), &body[field]),

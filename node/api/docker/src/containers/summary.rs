@@ -16,6 +16,7 @@ use swarm_node::api::types::{ContainerEntry, ContainerState};
 use swarm_node::standalone_addresses;
 use swarm_node::standalone_options::StandaloneOptions;
 
+use crate::canonical;
 use crate::networks::{BRIDGE, name};
 use crate::volumes::mountpoint;
 
@@ -171,6 +172,7 @@ pub(crate) fn networks(entry: &ContainerEntry) -> BTreeMap<String, Value> {
             "Gateway": gateway(entry, name), "IPv6Gateway": "",
             "MacAddress": mac_address(entry), "Aliases": aliases, "DNSNames": names,
             "IPAMConfig": chosen.map(|address| json!({ "IPv4Address": address })),
+            "DriverOpts": null,
             "Links": has_links.then_some(&links),
         });
         (name::shown(name), endpoint)
@@ -197,20 +199,28 @@ pub(super) fn network_mode(entry: &ContainerEntry) -> Value {
         .unwrap_or_else(|| json!(networks(entry).keys().next()))
 }
 
+/// The mounts that Docker lists under `Mounts`. Those of `--tmpfs` are only in `HostConfig.Tmpfs`.
+fn listed_mounts(entry: &ContainerEntry) -> Vec<&Mount> {
+    let tmpfs = annotation(entry, "HostConfig.Tmpfs");
+    let targets = tmpfs.iter().filter_map(Value::as_object).flat_map(|it| it.keys());
+    let hidden: Vec<String> = targets.map(|target| canonical::path(target)).collect();
+    let all = entry.task_template.runtime.program().mounts.iter();
+    all.filter(|mount| !hidden.contains(&mount.target)).collect()
+}
+
 /// The container's mounts.
 pub(super) fn mounts(entry: &ContainerEntry) -> Vec<Value> {
     let borrowed = StandaloneOptions::of(&entry.task_template).borrowed;
     let is_read_only =
         |mount: &Mount| borrowed.iter().any(|it| it.read_only && it.target == mount.target);
-    let mounts = entry.task_template.runtime.program().mounts.iter();
-    mounts.map(|it| mount(it, is_read_only(it))).collect()
+    listed_mounts(entry).into_iter().map(|it| mount(it, is_read_only(it))).collect()
 }
 
 /// Sets the `Source` of each named volume in `shown`, which is the container in Docker's form. The path is the
 /// volume's `Mountpoint`.
 pub(crate) fn add_volume_paths(entry: &ContainerEntry, data_dir: &str, shown: &mut Value) {
     let all = shown.get_mut("Mounts").and_then(Value::as_array_mut).into_iter().flatten();
-    for (shown, mount) in all.zip(&entry.task_template.runtime.program().mounts) {
+    for (shown, mount) in all.zip(listed_mounts(entry)) {
         let id = mount.volume().and_then(|it| it.volume);
         if let Some((id, fields)) = id.zip(shown.as_object_mut()) {
             fields.insert("Source".to_owned(), json!(mountpoint(data_dir, &id.to_string())));

@@ -290,6 +290,20 @@ fn inspect_has_the_keys_that_scripts_read() {
 }
 
 #[test]
+fn mounts_of_the_tmpfs_option_are_not_listed() {
+    let entry = entry(json!({ "HostConfig": { "Tmpfs": { "/x/../run": "" } } }));
+    assert_eq!(entry.task_template.runtime.program().mounts[0].target, "/run");
+    assert_eq!(details::to_docker(&entry)["Mounts"], json!([]));
+}
+
+#[test]
+fn a_setting_reads_back_under_dockers_spelling_of_its_name() {
+    let shown = details::to_docker(&entry(json!({ "HostConfig": { "CPURealtimePeriod": 1000 } })));
+    assert_eq!(shown["HostConfig"]["CpuRealtimePeriod"], 1000);
+    assert_eq!(shown["HostConfig"].get("CPURealtimePeriod"), None);
+}
+
+#[test]
 fn the_paths_of_mounts_are_cleaned() {
     let bind = json!({ "Type": "bind", "Source": "/a/b/../c/", "Target": "/x/./y" });
     for (host, source, target) in [
@@ -297,7 +311,7 @@ fn the_paths_of_mounts_are_cleaned() {
         (json!({ "Binds": ["/../..:/x/y/../z"] }), "/", "/x/z"),
         (json!({ "Binds": ["/a/..b:/x"] }), "/a/..b", "/x"),
         (json!({ "Mounts": [bind] }), "/a/c", "/x/y"),
-        (json!({ "Tmpfs": { "/x/../run": "" } }), "", "/run"),
+        (json!({ "Mounts": [{ "Type": "tmpfs", "Target": "/x/../run" }] }), "", "/run"),
     ] {
         let shown = details::to_docker(&entry(json!({ "HostConfig": host })));
         assert_eq!(shown["Mounts"][0]["Source"], source, "{host}");
