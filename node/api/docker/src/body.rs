@@ -17,12 +17,11 @@ const BODY_MAX: usize = 2 << 20;
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The reasons why fields have no effect, by the suffix of the field's path.
-const REASONS: [(&str, &str); 8] = [
+const REASONS: [(&str, &str); 7] = [
     ("Platforms", "the cluster determines which nodes can run an image"),
     ("NamedResourceSpec", "resources are reserved by count, with DiscreteResourceSpec"),
     ("LogDriver", "each node keeps the output of its tasks, and `service logs` shows it"),
     ("DriverOpts", "networks have no options, and are always encrypted"),
-    ("LinkLocalIPs", "containers share no link, so they cannot reach such addresses"),
     ("OpenStdin", "programs read an empty standard input"),
     ("NonRecursive", "mounts below the source are mounted as well"),
     ("SwapBytes", "only memory, processors and processes are limited"),

@@ -10,7 +10,7 @@ use swarm_node::api::types::{ContainerRequest, Written};
 use swarm_node::standalone_options::MAC_ADDRESS;
 use swarm_runtime::Borrowed;
 
-use super::request::{Endpoint, Request};
+use super::request::{Chosen, Endpoint, Request};
 use super::sharing::{self, is_mounted};
 use super::{ignored, links, reworded, static_addresses, template};
 use crate::body::{self, Parsed};
@@ -182,7 +182,7 @@ async fn connect(
         static_addresses::set_mac(standalone, mac)?;
     }
     if container.network.is_some() {
-        let chooses = |it: &Endpoint| !it.chosen.ipv4.is_empty() || !it.chosen.ipv6.is_empty();
+        let chooses = |it: &Endpoint| it.chosen != Chosen::default();
         if standalone.annotations.remove(MAC_ADDRESS).is_some() || endpoints.values().any(chooses) {
             warnings.push(format!("a chosen address has no effect in the network mode {first}"));
         }
@@ -197,6 +197,7 @@ async fn connect(
     {
         let network = networks::find_object(node, network).await?;
         let member = network_reference(&network, endpoint, warnings)?;
+        static_addresses::remember(standalone, member.network, &endpoint.chosen);
         if network.ipv6_subnet.is_some() && standalone.annotations.remove(MAC_ADDRESS).is_some() {
             warnings.push(format!(
                 "the MAC address has no effect: {}",

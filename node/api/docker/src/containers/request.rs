@@ -139,13 +139,15 @@ pub(super) struct Endpoint {
     _ipv6_gateway: String,
 }
 
-#[derive(Debug, Clone, Default, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Chosen {
     #[serde(rename = "IPv4Address")]
     pub(super) ipv4: String,
     #[serde(rename = "IPv6Address")]
     pub(super) ipv6: String,
+    #[serde(rename = "LinkLocalIPs")]
+    pub(super) link_local: Vec<String>,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]

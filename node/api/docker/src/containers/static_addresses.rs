@@ -1,13 +1,17 @@
 //! The addresses that a container chooses with `--ip`, `--ip6` and `--mac-address`. Pure.
 //!
 //! The MAC address is stored as an annotation. The cluster checks that an IPv4 address is in the subnet and free.
+//! Annotations also keep the other requested addresses, so that `inspect` shows them as they were sent.
 
-use std::net::{Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
+use serde_json::{Map, Value, json};
+use swarm_model::id::ObjectId;
 use swarm_model::standalone::StandaloneSpec;
 use swarm_node::standalone_options::MAC_ADDRESS;
 
 use super::request::Chosen;
+use crate::body::is_set;
 use crate::error::Error;
 use crate::objects::Object;
 
@@ -38,10 +42,49 @@ pub(super) fn address(
         };
         match reason {
             None => address = Some(ipv4),
-            Some(reason) => warnings.push(format!("the address {ipv6} has no effect: {reason}")),
+            Some(reason) => warnings.push(format!("{}: {reason}", no_effect(ipv6.into()))),
         }
     }
+    for text in &wanted.link_local {
+        let warning = |it| format!("{}: containers get no link-local addresses", no_effect(it));
+        warnings.extend(parse::<IpAddr>(text, "link-local")?.map(warning));
+    }
     Ok(address)
+}
+
+/// The start of the warning about an address that a container does not get.
+pub(super) fn no_effect(address: IpAddr) -> String {
+    format!("the address {address} has no effect")
+}
+
+/// The key of the annotation with the fields of `IPAMConfig` in `network`, except for the IPv4 address.
+fn key(network: ObjectId) -> String {
+    format!("swarm.requested.{network}")
+}
+
+/// Stores the IPv6 address and the link-local addresses that the client has asked for in `network`.
+pub(super) fn remember(spec: &mut StandaloneSpec, network: ObjectId, wanted: &Chosen) {
+    let fields = [("IPv6Address", json!(wanted.ipv6)), ("LinkLocalIPs", json!(wanted.link_local))];
+    let fields = fields.into_iter().filter(|(_, value)| is_set(value));
+    let fields: Map<String, Value> = fields.map(|(name, it)| (name.to_owned(), it)).collect();
+    if fields.is_empty() {
+        spec.annotations.remove(&key(network));
+    } else {
+        spec.annotations.insert(key(network), Value::Object(fields).to_string());
+    }
+}
+
+/// Docker's `IPAMConfig` of a container in `network`, where it has chosen `ipv4`. `None` if it has chosen nothing.
+pub(super) fn requested(
+    spec: Option<&StandaloneSpec>,
+    network: ObjectId,
+    ipv4: Option<Ipv4Addr>,
+) -> Option<Map<String, Value>> {
+    let text = spec.and_then(|it| it.annotations.get(&key(network)));
+    let mut fields: Map<String, Value> =
+        text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
+    fields.extend(ipv4.map(|address| ("IPv4Address".to_owned(), json!(address))));
+    (!fields.is_empty()).then_some(fields)
 }
 
 fn parse<T: std::str::FromStr>(text: &str, kind: &str) -> Result<Option<T>, Error> {
@@ -75,7 +118,6 @@ pub(super) fn set_mac(spec: &mut StandaloneSpec, text: &str) -> Result<bool, Err
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
     use swarm_model::meta::{Meta, Revision};
     use swarm_model::units::Timestamp;
 
@@ -88,7 +130,8 @@ mod tests {
         let network: Object = serde_json::from_value(network).expect("is a network");
         let chosen = |ipv4: &str, ipv6: &str| {
             let mut warnings = Vec::new();
-            let wanted = Chosen { ipv4: ipv4.to_owned(), ipv6: ipv6.to_owned() };
+            let wanted =
+                Chosen { ipv4: ipv4.to_owned(), ipv6: ipv6.to_owned(), link_local: Vec::new() };
             let address = address(&network, &wanted, &mut warnings).ok()?;
             Some((address.map(|it| it.octets()[3]), warnings.len()))
         };
@@ -97,6 +140,22 @@ mod tests {
         assert_eq!(chosen("10.0.0.7", "fd00::a00:9"), Some((Some(7), 1)));
         assert_eq!(chosen("", "2001:db8::1"), Some((None, 1)));
         assert_eq!(chosen("10.0.0", ""), None);
+    }
+
+    #[test]
+    fn requested_addresses_read_back_until_they_are_replaced() {
+        let (mut spec, network) = (StandaloneSpec::default(), ObjectId::from_raw(9));
+        let link_local = vec!["169.254.8.8".to_owned()];
+        let wanted = Chosen { ipv4: String::new(), ipv6: "fd00::9".to_owned(), link_local };
+        remember(&mut spec, network, &wanted);
+        let shown = requested(Some(&spec), network, Some(Ipv4Addr::new(10, 0, 0, 7)));
+        let expected = json!({
+            "IPv4Address": "10.0.0.7", "IPv6Address": "fd00::9", "LinkLocalIPs": ["169.254.8.8"],
+        });
+        assert_eq!(json!(shown), expected);
+        assert_eq!(requested(Some(&spec), ObjectId::from_raw(8), None), None);
+        remember(&mut spec, network, &Chosen::default());
+        assert_eq!(spec, StandaloneSpec::default());
     }
 
     #[test]

@@ -158,7 +158,10 @@ pub(crate) fn networks(entry: &ContainerEntry) -> BTreeMap<String, Value> {
         let has_links = !links.is_empty() && ![BRIDGE, "host", "none"].contains(&name);
         let address = entry.addresses.get(name).map(ToString::to_string).unwrap_or_default();
         let member = joined.iter().find(|it| it.name == name);
-        let chosen = member.and_then(|it| standalone_addresses::chosen(&entry.task_template, it));
+        let chosen = member.and_then(|it| {
+            let ipv4 = standalone_addresses::chosen(&entry.task_template, it);
+            super::static_addresses::requested(entry.task_template.standalone(), it.network, ipv4)
+        });
         let names = member.filter(|_member| entry.task_template.standalone().is_some()).map(|it| {
             let aliases = it.aliases.iter().map(|alias| json!(alias));
             let aliases = aliases.filter(|alias| alias.as_str() != Some(entry.name.as_str()));
@@ -171,7 +174,7 @@ pub(crate) fn networks(entry: &ContainerEntry) -> BTreeMap<String, Value> {
             "IPPrefixLen": if address.is_empty() { 0 } else { 32 },
             "Gateway": gateway(entry, name), "IPv6Gateway": "",
             "MacAddress": mac_address(entry), "Aliases": aliases, "DNSNames": names,
-            "IPAMConfig": chosen.map(|address| json!({ "IPv4Address": address })),
+            "IPAMConfig": chosen,
             "DriverOpts": null,
             "Links": has_links.then_some(&links),
         });

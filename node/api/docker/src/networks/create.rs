@@ -119,14 +119,14 @@ impl Spec {
         let bridge = self.driver != "overlay";
         let local = bridge && self.scope != "swarm";
         let mut used: Option<Range> = None;
-        for range in self.ipam.config.into_iter().filter(|range| !range.subnet.is_empty()) {
+        let mut other_pools = Vec::new();
+        for mut range in self.ipam.config.into_iter().filter(|range| !range.subnet.is_empty()) {
             if used.is_none() && !range.subnet.contains(':') {
                 used = Some(range);
             } else {
-                let subnet = range.subnet;
-                warnings.push(format!(
-                    "subnet {subnet} has no effect: only the first IPv4 subnet is used"
-                ));
+                range.others.retain(|_, value| is_set(value));
+                range.others.insert("Subnet".to_owned(), json!(range.subnet));
+                other_pools.push(range.others);
             }
         }
         let (subnet, mut pool) = used.map(|it| (Some(it.subnet), it.others)).unwrap_or_default();
@@ -137,6 +137,7 @@ impl Spec {
             not_attachable: !self.attachable,
             ipam_options: self.ipam.options,
             pool,
+            other_pools,
             options: self.options,
         };
         warnings.extend(declared.warnings());
@@ -305,6 +306,20 @@ mod tests {
                 (&json!(attachable), &options)
             );
         }
+    }
+
+    #[test]
+    fn a_declared_ipv6_subnet_reads_back() {
+        let pools = json!([{ "Subnet": "10.9.0.0/24" }, { "Subnet": "fd00:1::/64" }]);
+        let body = json!({ "Name": "a", "IPAM": { "Config": pools } });
+        let (spec, _, _) = native(&body.to_string()).expect("is valid");
+        let meta = Meta::new(Revision(1), Timestamp::default());
+        let network = json!({ "ID": "1", "Meta": meta, "Spec": spec });
+        let network: Object = serde_json::from_value(network).expect("is a network");
+        let shown = crate::networks::to_docker(&network);
+        assert_eq!(shown["IPAM"]["Config"].as_array().and_then(|it| it.last()), Some(&pools[1]));
+        let has = |text: &str| Declared::of(&network).has_ipv6(text.parse().expect("is valid"));
+        assert_eq!(["fd00:1::ffff:0:0:9", "fd00:1:0:1::9"].map(has), [true, false]);
     }
 
     #[test]

@@ -91,6 +91,9 @@ pub(crate) fn to_docker(object: &Object) -> Value {
             shown["IPAM"]["Config"][0]["Gateway"] = json!(gateway);
         }
     }
+    if let Some(pools) = shown["IPAM"]["Config"].as_array_mut() {
+        pools.extend(declared.other_pools.into_iter().map(Value::Object));
+    }
     shown
 }
 
@@ -98,7 +101,7 @@ pub(crate) fn to_docker(object: &Object) -> Value {
 /// `network create`.
 pub(crate) fn warnings(network: &Object) -> Vec<String> {
     let mut all = Declared::of(network).warnings();
-    // A requested IPv6 subnet is not stored, so every network that asked for IPv6 gets this warning.
+    // Version 0.6.0 did not store a requested IPv6 subnet, so every network with IPv6 gets this warning.
     if let Some(subnet) = &network.ipv6_subnet
         && network.labels().contains_key(IPV6_LABEL)
     {

@@ -1,5 +1,7 @@
 //! The settings of a network that only Docker's API has. They are stored as JSON in a label of the network.
 
+use std::net::Ipv6Addr;
+
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use swarm_node::standalone_addresses::NETWORK_LABEL;
@@ -31,6 +33,9 @@ pub(crate) struct Declared {
     /// The fields of the address pool besides its subnet. Only `IPRange` has an effect, on standalone containers.
     #[serde(skip_serializing_if = "Map::is_empty")]
     pub(super) pool: Map<String, Value>,
+    /// The address pools besides the first IPv4 pool, in Docker's form. They have no effect.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) other_pools: Vec<Map<String, Value>>,
     /// The options of the driver. They have no effect.
     #[serde(skip_serializing_if = "Map::is_empty")]
     pub(super) options: Map<String, Value>,
@@ -57,7 +62,23 @@ impl Declared {
         // Networks are always encrypted.
         let options = self.options.keys().filter(|name| *name != "encrypted");
         let options = options.chain(self.ipam_options.keys());
-        pool.chain(options.map(|name| format!("the option {name} has no effect"))).collect()
+        let others = self.other_pools.iter().filter_map(|it| it.get("Subnet")?.as_str());
+        let others = others
+            .map(|it| format!("subnet {it} has no effect: only the first IPv4 subnet is used"));
+        others
+            .chain(pool)
+            .chain(options.map(|name| format!("the option {name} has no effect")))
+            .collect()
+    }
+
+    /// Whether `address` is in one of the declared IPv6 subnets.
+    pub(crate) fn has_ipv6(&self, address: Ipv6Addr) -> bool {
+        let contains = |pool: &Map<String, Value>| {
+            let (first, length) = pool.get("Subnet")?.as_str()?.split_once('/')?;
+            let differing = first.parse::<Ipv6Addr>().ok()?.to_bits() ^ address.to_bits();
+            Some(differing.leading_zeros() >= length.parse::<u32>().ok()?)
+        };
+        self.other_pools.iter().any(|pool| contains(pool) == Some(true))
     }
 
     /// Whether the scope is `local`. Such a network survives `docker swarm leave`.
