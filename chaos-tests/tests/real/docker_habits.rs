@@ -97,3 +97,16 @@ async fn the_task_of_a_service_has_container_events() -> Result<()> {
     assert_eq!(next().await?, format!("destroy:{name}:<no value>"));
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_client_can_squash_a_build() -> Result<()> {
+    let Some((cluster, docker)) = node().await? else { return skip(NEEDS) };
+    let context = cluster.scratch().join("context");
+    fs::create_dir(&context)?;
+    fs::write(context.join("Dockerfile"), "FROM app:1\nCOPY Dockerfile /a\nCOPY Dockerfile /b\n")?;
+    let mut build = docker.command(&format!("build --squash -t app:2 {}", context.display()));
+    let built = timeout(SOON, build.env("DOCKER_BUILDKIT", "0").output()).await??;
+    ensure!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
+    // One character for each layer.
+    docker.shows("image inspect --format {{range.RootFS.Layers}}x{{end}} app:2", &["xx"]).await
+}

@@ -39,7 +39,8 @@ pub(crate) async fn ping(call: &Call) -> Result<Reply, Error> {
     headers.insert(HeaderName::from_static("api-version"), version);
     for (name, value) in [
         ("cache-control", "no-cache, no-store, must-revalidate"),
-        ("docker-experimental", "false"),
+        // Otherwise, Docker's client refuses `build --squash`.
+        ("docker-experimental", "true"),
         ("ostype", "linux"),
         ("pragma", "no-cache"),
         ("swarm", role),
@@ -64,6 +65,7 @@ pub(crate) async fn version(call: &Call) -> Result<Reply, Error> {
         "Arch": architecture(),
         "KernelVersion": "",
         "BuildTime": "",
+        "Experimental": true,
     }))
 }
 
@@ -133,7 +135,7 @@ pub(crate) async fn info(call: &Call) -> Result<Reply, Error> {
         "ContainersStopped": stopped,
         "Images": images.len(),
         "Debug": false,
-        "ExperimentalBuild": false,
+        "ExperimentalBuild": true,
         "Driver": "swarm",
         "DriverStatus": [["Version", info.version]],
         "Plugins": {
