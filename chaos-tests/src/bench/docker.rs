@@ -11,11 +11,11 @@ use http::Method;
 use serde_json::{Value, json};
 use tokio::time::{interval, sleep};
 
-use super::dockerd::Dockerd;
 use super::report::{Report, Row};
 use super::samples::Samples;
 use crate::real::{
-    BUSYBOX, Client, Cluster, Stopwatch, Swarm, busybox, encode, processes, wait_until,
+    BUSYBOX, Bridge, Client, Cluster, Dockerd, Stopwatch, Swarm, busybox, encode, processes,
+    wait_until,
 };
 
 const IMAGE: &str = "bench:1";
@@ -81,7 +81,9 @@ async fn import(client: &mut Client, archive: Vec<u8>) -> Result<String> {
 
 /// Measures [`creations`] with dockerd; `None` if dockerd is not installed.
 async fn of_dockerd(cluster: &Cluster, archive: Vec<u8>, runs: usize) -> Result<Option<Duration>> {
-    let Some(engine) = Dockerd::start(&cluster.scratch().join("dockerd"))? else { return Ok(None) };
+    let Some(engine) = Dockerd::start(&cluster.scratch().join("dockerd"), Bridge::None)? else {
+        return Ok(None);
+    };
     let mut client = Client::new(&engine.socket, cluster.tasks().clone()).with_patience(PATIENCE);
     wait_until("dockerd answers", PATIENCE, async || client.get::<Value>("/version").await.ok())
         .await?;

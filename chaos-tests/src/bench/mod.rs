@@ -5,7 +5,6 @@ mod containers;
 mod crash;
 mod create;
 mod docker;
-mod dockerd;
 mod endpoints;
 mod etcd;
 mod failover;

@@ -28,6 +28,7 @@ mod disk_usage;
 mod docker;
 mod docker_habits;
 mod docker_run;
+mod dockerd;
 mod doctor;
 mod documents;
 mod drained_updates;

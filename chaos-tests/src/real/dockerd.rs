@@ -11,11 +11,20 @@ use anyhow::Result;
 const PREPARE: &str =
     "mount -t tmpfs run /run && mount -t tmpfs opt /opt && busybox ip link set lo up";
 
+/// The default network of the engine's containers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Bridge {
+    /// Docker's `docker0`.
+    Default,
+    /// No network, so that a start does not include the time to connect the container.
+    None,
+}
+
 /// A running `dockerd`. Dropping this value kills the engine and all its containers.
 #[derive(Debug)]
-pub(super) struct Dockerd {
+pub struct Dockerd {
     /// The socket of the engine's API. The socket appears shortly after the engine starts.
-    pub(super) socket: PathBuf,
+    pub socket: PathBuf,
     /// The `unshare` process, which is the parent of the first process in the engine's PID namespace.
     unshare: Child,
     /// The parent cgroup of the engine's containers.
@@ -24,19 +33,23 @@ pub(super) struct Dockerd {
 
 impl Dockerd {
     /// Starts `dockerd` with its files in `home`. Returns `None` if `dockerd` is not in `PATH`.
-    pub(super) fn start(home: &Path) -> Result<Option<Self>> {
+    ///
+    /// # Errors
+    /// When the files cannot be written, or `unshare` cannot be started.
+    pub fn start(home: &Path, bridge: Bridge) -> Result<Option<Self>> {
         if Command::new("dockerd").arg("--version").output().is_err() {
             return Ok(None);
         }
         fs::create_dir_all(home)?;
-        let (socket, cgroup) = (home.join("socket"), format!("swarm-bench-{}", std::process::id()));
+        let (socket, cgroup) =
+            (home.join("socket"), format!("swarm-dockerd-{}", std::process::id()));
         let config = serde_json::json!({
             "hosts": [format!("unix://{}", socket.display())],
             "data-root": home.join("data"),
             "deprecated-key-path": home.join("key.json"),
             "exec-opts": ["native.cgroupdriver=cgroupfs"],
             "cgroup-parent": cgroup,
-            "bridge": "none",
+            "bridge": if bridge == Bridge::None { "none" } else { "" },
             "iptables": false,
         });
         fs::write(home.join("daemon.json"), config.to_string())?;
