@@ -14,7 +14,7 @@ use crate::docker::capability;
 use crate::docker::templates::{UNEXPANDED, expanded, is_unexpanded};
 use crate::quantity;
 
-/// The container of a service, without its mounts, networks and files.
+/// The container of a service, without its labels, mounts, networks and files.
 pub(super) fn container(
     image: String,
     service: &Section<'_>,
@@ -50,7 +50,6 @@ pub(super) fn container(
         let secured = secure(&mut spec, item, host);
         notes.kept(secured.map_err(|fault| fault.within("security_opt")));
     }
-    spec.labels = service.labels("labels", notes);
     spec.sysctls = service.labels("sysctls", notes);
     spec.ulimits = service.read("ulimits", notes, |item, _| ulimits(item)).unwrap_or_default();
     spec.devices = service.read("devices", notes, |item, _| devices(item)).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! The environment of a service: its own variables, and those from `env_file`.
+//! The variables and the labels of a service: its own, and those from `env_file` and `label_file`.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -62,9 +62,7 @@ impl Scope<'_> {
             return Ok(Vec::new());
         }
         let budget = self.variables.budget;
-        budget.spend(FILE_BYTES).map_err(|reason| item.fault(reason))?;
-        let text = self.host.text(file).map_err(|reason| item.fault(reason))?;
-        budget.spend(text.len()).map_err(|reason| item.fault(reason))?;
+        let text = self.counted_text(file).map_err(|reason| item.fault(reason))?;
         let values = |name: &str| {
             let known = || own.get(name).or_else(|| before.get(name)).map(|it| budget.copy(it));
             self.variables.value(name).or_else(known)
@@ -75,5 +73,43 @@ impl Scope<'_> {
             Some(other) => return Err(item.fault(format!("the format {other} is unknown"))),
         };
         found.map_err(|(line, reason)| Fault::new(&Place::file(path).at(line), reason))
+    }
+
+    /// The labels of a service's containers. `labels` takes precedence over `label_file`.
+    pub(super) fn container_labels(
+        &self,
+        service: &Section<'_>,
+        notes: &mut Notes,
+    ) -> BTreeMap<String, String> {
+        let mut all = BTreeMap::new();
+        for file in service.item("label_file").map(Item::items).unwrap_or_default() {
+            let found = self.labels_of(file, &all).map_err(|fault| fault.within("label_file"));
+            all.extend(notes.kept(found).unwrap_or_default());
+        }
+        all.extend(service.labels("labels", notes));
+        self.labels(all)
+    }
+
+    /// The labels of an item of `label_file`. As in Docker Compose, their values may refer to other labels of such
+    /// files, but not to variables. `before` holds the labels of earlier items.
+    fn labels_of(
+        &self,
+        item: &Item,
+        before: &BTreeMap<String, String>,
+    ) -> Result<Vec<(String, String)>, Fault> {
+        let (path, budget) = (item.text()?, self.variables.budget);
+        let text = self.counted_text(Path::new(path)).map_err(|reason| item.fault(reason))?;
+        let values = |name: &str| before.get(name).map(|it| budget.copy(it));
+        dotenv::parse(&text, &values, budget)
+            .map_err(|(line, reason)| Fault::new(&Place::file(path).at(line), reason))
+    }
+
+    /// The text of a file, which counts towards the limit of the stack's size.
+    fn counted_text(&self, file: &Path) -> Result<String, String> {
+        let budget = self.variables.budget;
+        budget.spend(FILE_BYTES)?;
+        let text = self.host.text(file)?;
+        budget.spend(text.len())?;
+        Ok(text)
     }
 }

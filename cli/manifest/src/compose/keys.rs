@@ -97,7 +97,7 @@ pub(super) const SERVICE: &[Key] = &[
     ("init", Same),
     ("ipc", Differs("`host`, `service:…` and `container:…` are refused")),
     ("isolation", Without("it applies only to Windows")),
-    ("label_file", Without("write the labels into `labels`")),
+    ("label_file", Same),
     ("labels", Same),
     ("links", Differs("the alias works in the whole network")),
     (

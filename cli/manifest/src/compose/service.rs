@@ -137,7 +137,7 @@ impl Scope<'_> {
     ) -> (TaskTemplate, Vec<Port>) {
         let mut container = container(image, service, self.host, notes);
         container.program.env = self.environment(service, notes);
-        container.labels = self.labels(std::mem::take(&mut container.labels));
+        container.labels = self.container_labels(service, notes);
         if service.flag("stdin_open", notes) {
             container.labels.insert(STDIN_LABEL.to_owned(), "open".to_owned());
         }

@@ -446,6 +446,20 @@ fn logging_causes_a_warning_unless_it_is_the_rotation_of_the_nodes() {
 }
 
 #[test]
+fn label_files_are_read_in_order_and_yield_to_labels() {
+    let text = "services:\n  web: {image: a, label_file: [one.txt, two.txt], labels: {over: own}}";
+    let one = ("one.txt", "a.b-c=1\nover=file\nv=${OWN:-none}-$over\nbare\nOWN\n");
+    let (value, warnings) = read(&[("c.yaml", text), one, ("two.txt", "a.b-c=2\nw=$over\n")]);
+    assert_eq!(warnings, [""; 0]);
+    let want = json!({"a.b-c": "2", "over": "own", "v": "none-file", "w": "file",
+        "com.docker.stack.namespace": "shop"});
+    let template = &value["services"]["shop_web"]["TaskTemplate"];
+    assert_eq!(template["Runtime"]["Container"]["Labels"], want);
+    refused(&[("c.yaml", text), one], &["line 2", "label_file: cannot read /shop/two.txt"]);
+    refused(&[("c.yaml", text), one, ("two.txt", "a=1\nb c=2")], &["two.txt, line 2"]);
+}
+
+#[test]
 fn a_port_of_two_services_is_refused_with_its_line() {
     let file = |first: &str, second: &str| {
         format!(
