@@ -16,6 +16,9 @@ use super::keys::{LIMITS, PLACEMENT, RESERVATIONS, RESOURCES, RESTART, UPDATE};
 use super::section::Section;
 use crate::quantity;
 
+/// The kernel's default for `cpu_period`, in microseconds.
+const CPU_PERIOD: u64 = 100_000;
+
 /// Maps Docker's platform names to the CPU architectures that nodes report.
 const PROCESSORS: [(&str, &str); 6] = [
     ("amd64", "x86_64"),
@@ -71,8 +74,14 @@ pub(super) fn resources(
         let number = section.number::<i64>(key, notes)?;
         u64::try_from(number).ok().filter(|number| *number > 0)
     };
+    let cpu = cpus(&most, notes).or_else(|| cpus(service, notes));
+    let period = count(service, "cpu_period", notes).unwrap_or(CPU_PERIOD);
+    let quota = count(service, "cpu_quota", notes);
+    if cpu.is_some() && quota.is_some() {
+        notes.warn(service.place_of("cpu_quota"), "cpu_quota has no effect: cpus sets the limit");
+    }
     let limits = Limits {
-        cpu: cpus(&most, notes).or_else(|| cpus(service, notes)),
+        cpu: cpu.or(quota.map(|quota| MilliCpu(quota.saturating_mul(1000).div_ceil(period)))),
         memory: memory(&most, "memory", notes).or_else(|| memory(service, "mem_limit", notes)),
         pids: count(&most, "pids", notes).or_else(|| count(service, "pids_limit", notes)),
         ..Limits::default()

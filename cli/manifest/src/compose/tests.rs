@@ -460,6 +460,15 @@ fn label_files_are_read_in_order_and_yield_to_labels() {
 }
 
 #[test]
+fn cpu_quota_limits_the_cpu_unless_cpus_does() {
+    let path = "/TaskTemplate/Resources/Limits/CPUMilli";
+    check("cpu_quota: 50000", path, &json!(500), &[]);
+    check("cpu_quota: 30000\ncpu_period: 20000", path, &json!(1500), &[]);
+    check("cpu_quota: -1\ncpus: 2", path, &json!(2000), &[]);
+    check("cpu_quota: 50000\ncpus: 2", path, &json!(2000), &["line 4: cpu_quota has no effect"]);
+}
+
+#[test]
 fn a_port_of_two_services_is_refused_with_its_line() {
     let file = |first: &str, second: &str| {
         format!(
