@@ -94,8 +94,8 @@ fn volume(
             let name = declared.name.to_string();
             Ok(MountSource::Volume(VolumeSource { name, labels, ..options }))
         }
-        Some(Volume::Directory(path)) => {
-            let (path, read_only) = (path.clone(), options.read_only);
+        Some(Volume::Directory { path, read_only }) => {
+            let (path, read_only) = (path.clone(), *read_only || options.read_only);
             Ok(MountSource::Bind(BindSource { path, read_only, ..BindSource::default() }))
         }
         None => Err(item.fault(format!(

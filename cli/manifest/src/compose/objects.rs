@@ -17,6 +17,7 @@ use super::diagnostic::{Notes, Place};
 use super::host::Host;
 use super::item::Item;
 use super::keys::{NETWORK, OBJECT, VOLUME};
+use super::paths::binds;
 use super::section::Section;
 use super::variables::Variables;
 
@@ -54,7 +55,10 @@ pub(super) enum Network {
 pub(super) enum Volume {
     Named(Declared<VolumeSpec>),
     /// A directory on the nodes.
-    Directory(String),
+    Directory {
+        path: String,
+        read_only: bool,
+    },
 }
 
 /// All objects of the stack. The keys are the names in the Compose files.
@@ -207,10 +211,12 @@ impl Scope<'_> {
         let driver = section.text("driver", notes).unwrap_or_default();
         let options = section.labels("driver_opts", notes);
         let option = |key: &str| options.get(key).map_or("", String::as_str);
-        let is_bind = matches!(option("type"), "none" | "") && option("o") == "bind";
         let is_local = matches!(&*driver, "" | "local" | "default");
-        if is_local && is_bind && option("device").starts_with('/') {
-            return Some(Volume::Directory(option("device").to_owned()));
+        // The kernel ignores the type of a bind mount.
+        if is_local && binds(option("o")) && option("device").starts_with('/') {
+            let read_only =
+                option("o").rsplit(',').find(|it| matches!(*it, "ro" | "rw")) == Some("ro");
+            return Some(Volume::Directory { path: option("device").to_owned(), read_only });
         }
         if !is_local || options.values().any(|value| !value.is_empty()) {
             let reason = "volumes are directories of the nodes: mount NFS and the like on the nodes, and use \

@@ -39,7 +39,7 @@ impl Folders {
         }
         for volume in objects(file, "volumes") {
             if let Some(options) = field(&mut volume.item, "driver_opts") {
-                let is_bind = options.field("o").and_then(Item::scalar) == Some("bind");
+                let is_bind = options.field("o").and_then(Item::scalar).is_some_and(binds);
                 if is_bind
                     && field(options, "device").and_then(|it| it.scalar()).is_some_and(is_path)
                 {
@@ -161,6 +161,13 @@ fn long_mount(place: &Place, source: String, rest: &str) -> Item {
 /// Whether the source of a mount is a path and not the name of a volume.
 pub(super) fn is_path(text: &str) -> bool {
     text.starts_with(['/', '.', '~'])
+}
+
+/// Whether the mount options of a volume, like `bind,ro`, ask for a plain bind mount.
+pub(super) fn binds(options: &str) -> bool {
+    let is_bind = |option: &str| matches!(option, "bind" | "rbind");
+    options.split(',').any(is_bind)
+        && options.split(',').all(|it| is_bind(it) || matches!(it, "ro" | "rw" | "defaults"))
 }
 
 /// A path without `.` and `..`.

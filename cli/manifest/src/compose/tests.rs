@@ -469,6 +469,28 @@ fn cpu_quota_limits_the_cpu_unless_cpus_does() {
 }
 
 #[test]
+fn a_volume_with_the_options_of_a_bind_mount_is_a_directory() {
+    let file = |options: &str| {
+        let volume = format!("{{v: {{driver_opts: {{{options}, device: ./disk}}}}}}");
+        format!("services: {{a: {{image: a, volumes: ['v:/d']}}}}\nvolumes: {volume}")
+    };
+    for (options, read_only) in [
+        ("type: bind, o: bind", false),
+        ("type: none, o: rbind", false),
+        ("type: none, o: 'bind,ro'", true),
+        ("type: none, o: 'ro,bind,rw'", false),
+    ] {
+        let stack = stack_of(&[("c.yaml", &file(options))], &[]);
+        let mount = json!(stack.services[0].task_template.runtime.program().mounts[0]);
+        assert_eq!(mount["Source"]["Bind"]["Path"], "/shop/disk", "{options}");
+        assert_eq!(mount["Source"]["Bind"]["ReadOnly"], read_only, "{options}");
+    }
+    for options in ["type: none, o: 'bind,noexec'", "type: ext4, o: ro"] {
+        refused(&[("c.yaml", &file(options))], &["volumes are directories of the nodes"]);
+    }
+}
+
+#[test]
 fn a_port_of_two_services_is_refused_with_its_line() {
     let file = |first: &str, second: &str| {
         format!(
