@@ -105,6 +105,11 @@ impl Scope<'_> {
         let given = service.text("image", notes).filter(|image| !image.is_empty());
         let built = service.item("build").map(|_| format!("{}-{key}", self.stack).to_lowercase());
         let image = given.or(built);
+        let policy = service.text("pull_policy", notes).unwrap_or_default();
+        if !matches!(policy.as_str(), "" | "always" | "build") {
+            let reason = "pull_policy has no effect: `--resolve-image` decides for all services";
+            notes.warn(service.place_of("pull_policy"), reason);
+        }
         let place = service.place_of("image");
         let unset = service.item("image").and_then(|_| notes.unset_at(place));
         match &image {

@@ -491,6 +491,17 @@ fn a_volume_with_the_options_of_a_bind_mount_is_a_directory() {
 }
 
 #[test]
+fn a_pull_policy_that_a_deploy_does_not_follow_causes_a_warning() {
+    let (any, warning) = (json!("shop_web"), ["line 4: pull_policy has no effect"]);
+    for policy in ["never", "missing", "daily"] {
+        check(&format!("pull_policy: {policy}"), "/Name", &any, &warning);
+    }
+    for policy in ["always", "build"] {
+        check(&format!("pull_policy: {policy}"), "/Name", &any, &[]);
+    }
+}
+
+#[test]
 fn a_port_of_two_services_is_refused_with_its_line() {
     let file = |first: &str, second: &str| {
         format!(
