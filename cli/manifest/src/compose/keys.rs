@@ -1,12 +1,12 @@
-//! The keys of Compose files and their effect. The tables of docs/compose.md are generated from these lists.
+//! The keys of Compose files and their effect. A test compares these lists with the tables of docs/compose.md.
 
 /// The effect of a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Effect {
     /// The same effect as in Docker. No code reads the keys that only document something, like `expose`.
     Same,
-    /// The same effect as in Docker, except for this difference.
-    Differs(&'static str),
+    /// Another effect than in Docker, which docs/compose.md describes.
+    Differs,
     /// No effect, for this reason. The file works without the key.
     None(&'static str),
     /// The file is refused, because ignoring the key would change the file's meaning.
@@ -19,6 +19,7 @@ use Effect::{Differs, None as Without, Refused, Same};
 pub(super) type Key = (&'static str, Effect);
 
 const LIMITS_ARE: &str = "the limits are `cpus`, `mem_limit` and `pids_limit`";
+const WINDOWS: &str = "it applies only to Windows";
 const NOT_SHARED: &str = "it cannot be shared with other containers or the node";
 const OWN_CACHE: &str = "each node has its own build cache";
 const NO_PRIVILEGES: &str = "builds have no additional privileges";
@@ -30,7 +31,7 @@ pub(super) const FILE: &[Key] = &[
     ("configs", Same),
     ("include", Same),
     ("models", Refused("there is no model runner: run the model as a service")),
-    ("name", Differs("the stack's name comes from the command line")),
+    ("name", Differs),
     ("networks", Same),
     ("secrets", Same),
     ("services", Same),
@@ -43,22 +44,16 @@ pub(super) const SERVICE: &[Key] = &[
     ("annotations", Without("no other runtime reads them")),
     ("attach", Same),
     ("blkio_config", Without(LIMITS_ARE)),
-    (
-        "build",
-        Differs(
-            "each deployment builds the image `STACK-SERVICE`. A service that also has `image` is built only \
-             with `--build` or `pull_policy: build`",
-        ),
-    ),
+    ("build", Differs),
     ("cap_add", Same),
     ("cap_drop", Same),
-    ("cgroup", Differs("`host` is refused")),
+    ("cgroup", Differs),
     ("cgroup_parent", Without("each task has a control group of its own")),
     ("command", Same),
     ("configs", Same),
-    ("container_name", Differs("it is an alias of the service in its networks")),
-    ("cpu_count", Without(LIMITS_ARE)),
-    ("cpu_percent", Without(LIMITS_ARE)),
+    ("container_name", Differs),
+    ("cpu_count", Without(WINDOWS)),
+    ("cpu_percent", Without(WINDOWS)),
     ("cpu_period", Same),
     ("cpu_quota", Same),
     ("cpu_rt_period", Without(LIMITS_ARE)),
@@ -66,14 +61,8 @@ pub(super) const SERVICE: &[Key] = &[
     ("cpu_shares", Without(LIMITS_ARE)),
     ("cpus", Same),
     ("cpuset", Without(LIMITS_ARE)),
-    ("credential_spec", Without("it applies only to Windows")),
-    (
-        "depends_on",
-        Differs(
-            "it also applies to updates and new replicas: they only start while the other service runs. With \
-             `service_completed_successfully`, the other service is a job. `restart` has no effect",
-        ),
-    ),
+    ("credential_spec", Without(WINDOWS)),
+    ("depends_on", Differs),
     ("deploy", Same),
     ("develop", Without("it is for `docker compose watch`")),
     ("device_cgroup_rules", Refused("name the devices in `devices`")),
@@ -95,37 +84,25 @@ pub(super) const SERVICE: &[Key] = &[
     ("hostname", Same),
     ("image", Same),
     ("init", Same),
-    ("ipc", Differs("`host`, `service:…` and `container:…` are refused")),
-    ("isolation", Without("it applies only to Windows")),
+    ("ipc", Differs),
+    ("isolation", Without(WINDOWS)),
     ("label_file", Same),
     ("labels", Same),
-    ("links", Differs("the alias works in the whole network")),
-    (
-        "logging",
-        Differs(
-            "each node keeps 3 files of 10 MiB for a task, and `swarm service logs` shows them. \
-             Settings other than `max-size: 10m` with `max-file: 3` and the driver `json-file` or \
-             `local` cause a warning",
-        ),
-    ),
+    ("links", Differs),
+    ("logging", Differs),
     ("mac_address", Without("the cluster chooses the addresses")),
     ("mem_limit", Same),
     ("mem_reservation", Same),
     ("mem_swappiness", Without(LIMITS_ARE)),
     ("memswap_limit", Without(LIMITS_ARE)),
     ("models", Refused("there is no model runner: run the model as a service")),
-    (
-        "network_mode",
-        Differs(
-            "`bridge` isolates the service, so `links` do not work. `service:…` and `container:…` are refused",
-        ),
-    ),
+    ("network_mode", Differs),
     ("networks", Same),
     ("oom_kill_disable", Without(LIMITS_ARE)),
     ("oom_score_adj", Without(LIMITS_ARE)),
     ("pid", Refused(NOT_SHARED)),
     ("pids_limit", Same),
-    ("platform", Differs("it selects nodes with this CPU architecture")),
+    ("platform", Differs),
     ("ports", Same),
     ("post_start", Refused(HOOKS)),
     ("pre_start", Refused(HOOKS)),
@@ -133,21 +110,16 @@ pub(super) const SERVICE: &[Key] = &[
     ("privileged", Same),
     ("profiles", Same),
     ("provider", Refused("only containers can be started")),
-    ("pull_policy", Differs("except for `build`, `--resolve-image` decides for all services")),
+    ("pull_policy", Differs),
     ("pull_refresh_after", Without("`--resolve-image` decides for all services")),
     ("read_only", Same),
-    ("restart", Differs("without it, containers are restarted, as in Docker Swarm")),
-    ("runtime", Differs("runtimes other than `runc` are refused")),
+    ("restart", Differs),
+    ("runtime", Differs),
     ("scale", Same),
     ("secrets", Same),
-    ("security_opt", Differs("SELinux labels are not supported")),
+    ("security_opt", Differs),
     ("shm_size", Same),
-    (
-        "stdin_open",
-        Differs(
-            "the standard input stays open, but only the API attaches to it; `swarm exec -it` starts a shell",
-        ),
-    ),
+    ("stdin_open", Differs),
     ("stop_grace_period", Same),
     ("stop_signal", Same),
     ("storage_opt", Without("containers share the disk of their node")),
@@ -157,7 +129,7 @@ pub(super) const SERVICE: &[Key] = &[
     ("ulimits", Same),
     ("use_api_socket", Refused("mount `/var/run/docker.sock` in `volumes`")),
     ("user", Same),
-    ("userns_mode", Differs("only `host` is accepted, which is always the case")),
+    ("userns_mode", Differs),
     ("uts", Refused(NOT_SHARED)),
     ("volumes", Same),
     ("volumes_from", Refused("mount the same volumes in both services")),
@@ -173,16 +145,16 @@ pub(super) const BUILD: &[Key] = &[
     ("args", Same),
     ("cache_from", Without(OWN_CACHE)),
     ("cache_to", Without(OWN_CACHE)),
-    ("context", Differs("it has to be a directory")),
+    ("context", Differs),
     ("dockerfile", Same),
     ("dockerfile_inline", Same),
     ("entitlements", Without(NO_PRIVILEGES)),
     ("extra_hosts", Same),
-    ("isolation", Without("it applies only to Windows")),
+    ("isolation", Without(WINDOWS)),
     ("labels", Same),
-    ("network", Differs("it is `host` or `none`")),
+    ("network", Differs),
     ("no_cache", Same),
-    ("platforms", Differs("it has an effect only with one platform")),
+    ("platforms", Differs),
     ("privileged", Without(NO_PRIVILEGES)),
     ("provenance", Without(NO_ATTESTATIONS)),
     ("pull", Same),
@@ -205,7 +177,7 @@ pub(super) const DEPLOY: &[Key] = &[
     ("resources", Same),
     ("restart_policy", Same),
     ("rollback_config", Same),
-    ("update_config", Differs("a failed update is rolled back, unless `failure_action` is set")),
+    ("update_config", Differs),
 ];
 
 /// In `services.NAME.deploy.placement`.
@@ -259,13 +231,7 @@ pub(super) const HEALTH: &[Key] = &[
 /// In `services.NAME.ports`.
 pub(super) const PORT: &[Key] = &[
     ("app_protocol", Same),
-    (
-        "host_ip",
-        Differs(
-            "the port answers at that address on the nodes that run a task; with an IPv6 address, it is \
-             not published",
-        ),
-    ),
+    ("host_ip", Differs),
     ("mode", Same),
     ("name", Same),
     ("protocol", Same),
@@ -282,7 +248,7 @@ pub(super) const MOUNT: &[Key] = &[
     ("source", Same),
     ("target", Same),
     ("tmpfs", Same),
-    ("type", Differs("`cluster`, `image` and `npipe` are refused")),
+    ("type", Differs),
     ("volume", Same),
 ];
 
@@ -309,10 +275,7 @@ pub(super) const MEMBERSHIP: &[Key] = &[
     ("driver_opts", Without("the driver has no options")),
     ("gw_priority", Without("containers reach the outside through their node")),
     ("interface_name", Without("the cluster chooses the names")),
-    (
-        "ipv4_address",
-        Differs("it is the virtual address of the service; its tasks have other addresses"),
-    ),
+    ("ipv4_address", Differs),
     ("ipv6_address", Without("the cluster chooses the addresses: use the name of the service")),
     ("link_local_ips", Without("the cluster chooses the addresses")),
     ("mac_address", Without("the cluster chooses the addresses")),
@@ -326,29 +289,21 @@ pub(super) const FILE_USE: &[Key] =
 /// In `networks.NAME`.
 pub(super) const NETWORK: &[Key] = &[
     ("attachable", Without("containers can join every network")),
-    ("driver", Differs("`bridge` and `overlay` are the same; others are refused")),
+    ("driver", Differs),
     ("driver_opts", Without("the driver has no options, and always encrypts")),
-    ("enable_ipv4", Differs("`false` is refused")),
-    (
-        "enable_ipv6",
-        Differs(
-            "IPv6 works inside the network and at published ports; the outside is reached with IPv4",
-        ),
-    ),
+    ("enable_ipv4", Differs),
+    ("enable_ipv6", Differs),
     ("external", Same),
     ("internal", Same),
-    ("ipam", Differs("only the first `subnet` has an effect")),
+    ("ipam", Differs),
     ("labels", Same),
     ("name", Same),
 ];
 
 /// In `volumes.NAME`.
 pub(super) const VOLUME: &[Key] = &[
-    ("driver", Differs("only `local`")),
-    (
-        "driver_opts",
-        Differs("only those that mount a directory of the node (`type: none`, `o: bind`)"),
-    ),
+    ("driver", Differs),
+    ("driver_opts", Differs),
     ("external", Same),
     ("labels", Same),
     ("name", Same),
@@ -364,95 +319,72 @@ pub(super) const OBJECT: &[Key] = &[
     ("file", Same),
     ("labels", Same),
     ("name", Same),
-    ("template_driver", Differs("only configs can be templates, and the only driver is `golang`")),
+    ("template_driver", Differs),
 ];
 
 #[cfg(test)]
 mod tests {
-    use std::{env, fs};
+    use std::collections::BTreeSet;
+    use std::fs;
 
     use super::*;
 
-    /// The tables by the path of their keys.
+    /// The tables by the path of their keys, without `services.*.`.
     const TABLES: [(&str, &[Key]); 22] = [
         ("", FILE),
-        ("services.*.", SERVICE),
-        ("services.*.build.", BUILD),
-        ("services.*.configs.", FILE_USE),
-        ("services.*.deploy.", DEPLOY),
-        ("services.*.deploy.placement.", PLACEMENT),
-        ("services.*.deploy.resources.", RESOURCES),
-        ("services.*.deploy.resources.limits.", LIMITS),
-        ("services.*.deploy.resources.reservations.", RESERVATIONS),
-        ("services.*.deploy.restart_policy.", RESTART),
-        ("services.*.deploy.update_config.", UPDATE),
-        ("services.*.healthcheck.", HEALTH),
-        ("services.*.networks.*.", MEMBERSHIP),
-        ("services.*.ports.", PORT),
-        ("services.*.volumes.", MOUNT),
-        ("services.*.volumes.bind.", BIND),
-        ("services.*.volumes.tmpfs.", TMPFS),
-        ("services.*.volumes.volume.", VOLUME_USE),
+        ("", SERVICE),
+        ("build.", BUILD),
+        ("configs.", FILE_USE),
+        ("deploy.", DEPLOY),
+        ("deploy.placement.", PLACEMENT),
+        ("deploy.resources.", RESOURCES),
+        ("deploy.resources.limits.", LIMITS),
+        ("deploy.resources.reservations.", RESERVATIONS),
+        ("deploy.restart_policy.", RESTART),
+        ("deploy.update_config.", UPDATE),
+        ("healthcheck.", HEALTH),
+        ("networks.*.", MEMBERSHIP),
+        ("ports.", PORT),
+        ("volumes.", MOUNT),
+        ("volumes.bind.", BIND),
+        ("volumes.tmpfs.", TMPFS),
+        ("volumes.volume.", VOLUME_USE),
         ("networks.*.", NETWORK),
         ("volumes.*.", VOLUME),
         ("configs.*.", OBJECT),
         ("secrets.*.", OBJECT),
     ];
-    /// The command that regenerates the page, and the line in the page that precedes the generated part.
-    const HOW: &str = "SWARM_WRITE_DOCS=1 cargo test -p swarm-manifest keys";
-    const MARK: &str = "<!-- What follows is made from the program's own list by a test: ";
     const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/compose.md");
 
-    /// A table of the keys for which `reason` returns a text.
-    fn table(title: &str, about: &str, reason: fn(Effect) -> Option<&'static str>) -> String {
-        // Keys with the same reason share a row.
-        let mut rows: Vec<(String, &str)> = Vec::new();
-        for (path, keys) in TABLES {
-            for (name, effect) in keys {
-                let Some(reason) = reason(*effect) else { continue };
-                match rows.iter_mut().find(|(_, known)| *known == reason) {
-                    Some((row, _)) => *row += &format!(", `{path}{name}`"),
-                    None => rows.push((format!("`{path}{name}`"), reason)),
-                }
-            }
+    /// The title of the page's table for keys with this effect.
+    fn title(effect: Effect) -> Option<&'static str> {
+        match effect {
+            Same => None,
+            Differs => Some("Different"),
+            Without(_) => Some("Without effect"),
+            Refused(_) => Some("Refused"),
         }
-        let row = |(keys, reason)| format!("| {keys} | {reason} |\n");
-        let rows: String = rows.into_iter().map(row).collect();
-        format!("\n### {title}\n{about}\n\n| key | |\n|---|---|\n{rows}")
-    }
-
-    fn page() -> String {
-        let mut text = String::new();
-        text += &table("Different", "These keys have another effect than in Docker.", |effect| {
-            match effect {
-                Differs(reason) => Some(reason),
-                Same | Without(_) | Refused(_) => None,
-            }
-        });
-        text += &table("Without effect", "These keys cause a warning.", |effect| match effect {
-            Without(reason) => Some(reason),
-            Same | Differs(_) | Refused(_) => None,
-        });
-        text + &table(
-            "Refused",
-            "A file with one of these keys is refused, because it would do something else without the key.",
-            |effect| match effect {
-                Refused(reason) => Some(reason),
-                Same | Differs(_) | Without(_) => None,
-            },
-        )
     }
 
     #[test]
     fn the_page_lists_the_keys_that_differ() {
-        let (made, mark) = (page(), format!("{MARK}{HOW} -->\n"));
-        let page = fs::read_to_string(PAGE).expect("the page exists");
-        let (before, list) = page.split_once(&mark).expect("the page has the mark");
-        if env::var_os("SWARM_WRITE_DOCS").is_some() {
-            fs::write(PAGE, format!("{before}{mark}{made}")).expect("the page can be written");
-            return;
+        let mut known = BTreeSet::new();
+        for (path, keys) in TABLES {
+            for (name, effect) in keys {
+                known.extend(title(*effect).map(|title| (title, format!("{path}{name}"))));
+            }
         }
-        assert!(made == list, "docs/compose.md is older than the list of keys: run {HOW}");
+        let page = fs::read_to_string(PAGE).expect("the page exists");
+        let (_, tables) = page.split_once("\n## Differences\n").expect("the page has the section");
+        let (mut listed, mut table) = (BTreeSet::new(), "");
+        for line in tables.lines() {
+            table = line.strip_prefix("### ").unwrap_or(table);
+            let first_cell = line.split('|').nth(1).unwrap_or_default();
+            let keys = first_cell.split('`').skip(1).step_by(2);
+            listed.extend(keys.map(|key| (table, key.to_owned())));
+        }
+        let wrong: Vec<_> = known.symmetric_difference(&listed).collect();
+        assert!(wrong.is_empty(), "docs/compose.md and the program disagree about {wrong:?}");
     }
 
     #[test]

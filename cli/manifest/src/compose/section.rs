@@ -51,7 +51,7 @@ impl<'a> Section<'a> {
         }
         let shown = self.inner(name);
         match keys.iter().find(|(known, _)| known == name).map(|(_, effect)| effect) {
-            Some(Effect::Same | Effect::Differs(_)) => {}
+            Some(Effect::Same | Effect::Differs) => {}
             Some(_) if item.is_default() => {}
             Some(Effect::None(reason)) => {
                 notes.warn(place, format!("{shown} has no effect: {reason}"));
