@@ -1,7 +1,7 @@
 //! Starts a new service with one replica on the node where its declared folder already has files.
 //!
 //! The folder's record is committed before the service, so the scheduler never sees the service without it. The
-//! data of an earlier service take precedence over other files, and this node over the others.
+//! data of an earlier service take precedence over other files, then nodes that take tasks, then this node.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -36,7 +36,7 @@ use crate::folders::content::{Content, look};
 pub(super) struct Records {
     /// The commands that record the nodes of the folders.
     pub(super) ops: Vec<Op>,
-    /// A warning for each folder that has data on several nodes, or may have data on a silent one.
+    /// A warning for each folder that has files on several nodes, or on one that is silent or takes no tasks.
     pub(super) warnings: Vec<String>,
 }
 
@@ -45,7 +45,7 @@ pub(super) struct Records {
 pub(super) struct Holders {
     /// The strongest claim.
     content: Content,
-    /// The stronger claims come first, and among equal claims this node.
+    /// The stronger claims come first. Among equal claims, nodes that take tasks do, and then this node.
     pub(super) nodes: Vec<NodeId>,
 }
 
@@ -122,9 +122,11 @@ pub(super) async fn records(api: &Api, caller: &Actor, view: &View, op: &Op) -> 
             volume: it.id,
             has_data: true,
         }));
-        if records.ops.len() > count && holders.content == Content::Data && holders.nodes.len() > 1
-        {
-            records.warnings.push(several(after, service, path, &holders.nodes, node.id));
+        if records.ops.len() > count {
+            let has_rivals = holders.nodes.len() > 1;
+            let rivals = has_rivals.then(|| several(after, service, path, &holders.nodes, node.id));
+            let idle = (!node.takes_tasks()).then(|| waits(after, service, path, node.id));
+            records.warnings.extend(rivals.into_iter().chain(idle));
         }
     }
     records
@@ -147,6 +149,15 @@ fn several(view: &View, service: &Service, path: &str, nodes: &[NodeId], chosen:
          it to 0, and run `swarm service accept-loss --node NODE {name}`",
         all.join(", "),
         names.get(chosen),
+        name = service.spec.name
+    )
+}
+
+fn waits(view: &View, service: &Service, path: &str, node: NodeId) -> String {
+    format!(
+        "service {name}: folder {path} has files on {}, which takes no tasks, so the service waits: to start it \
+         elsewhere, copy the folder, and run `swarm service accept-loss --node NODE {name}`",
+        NodeNames::of(view).get(node),
         name = service.spec.name
     )
 }
@@ -201,7 +212,8 @@ pub(super) async fn survey(api: &Api, caller: &Actor, paths: Vec<String>) -> Sur
         let found = contents.into_iter().flatten().filter(|(path, _)| paths.contains(path));
         claims.extend(found.map(|(path, content)| (content, path, node)));
     }
-    claims.sort_by_key(|(content, ..)| Reverse(*content));
+    let takes_tasks = |node: &NodeId| view.nodes.get(node).is_some_and(|it| it.takes_tasks());
+    claims.sort_by_key(|(content, _, node)| Reverse((*content, takes_tasks(node))));
     for (content, path, node) in claims {
         survey.held.entry(path).or_insert(Holders { content, nodes: Vec::new() }).nodes.push(node);
     }
@@ -232,14 +244,13 @@ fn may_start_on(view: &View, service: &Service, node: &Node) -> bool {
     let own: Vec<&str> = declared(&service.spec).collect();
     let mut users =
         view.services.values().filter(|it| declared(&it.spec).any(|path| own.contains(&path)));
-    node.takes_tasks()
-        && users.all(|user| {
-            let mut stores = stores(&user.spec, &user.template, Slot::Replica(1));
-            user.template.placement.constraints.iter().all(|rule| rule.allows(node))
-                && taints::admits(user, node)
-                && view
-                    .tasks_in(user.id, Slot::Replica(1))
-                    .all(|it| !it.holds_node() || it.node == Some(node.id))
-                && stores.all(|store| store.node(view).is_none_or(|home| home == node.id))
-        })
+    users.all(|user| {
+        let mut stores = stores(&user.spec, &user.template, Slot::Replica(1));
+        user.template.placement.constraints.iter().all(|rule| rule.allows(node))
+            && taints::admits(user, node)
+            && view
+                .tasks_in(user.id, Slot::Replica(1))
+                .all(|it| !it.holds_node() || it.node == Some(node.id))
+            && stores.all(|store| store.node(view).is_none_or(|home| home == node.id))
+    })
 }

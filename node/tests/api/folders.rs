@@ -4,7 +4,9 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 use swarm_model::anchor::stores;
+use swarm_model::command::Op;
 use swarm_model::id::NodeId;
+use swarm_model::node::{Availability, NodeSpec};
 use swarm_model::slot::Slot;
 use swarm_node::api::Backend as _;
 use swarm_node::api::backend::Content::{Data, Files};
@@ -108,7 +110,7 @@ async fn new_slot_starts_on_the_node_with_the_data_of_an_earlier_service() {
     let (full, empty) = (filled(), tempfile::tempdir().unwrap());
     for (dir, others, replicas, node, warning) in [
         (&empty, &[(3, Files)][..], 1, Some(3), ""),
-        (&full, &[(3, Files)], 1, Some(1), ""),
+        (&full, &[(3, Files)], 1, Some(1), "files on n1, n3, and the service starts on n1"),
         (
             &full,
             &[(2, Files), (3, Data)],
@@ -145,4 +147,24 @@ async fn node_that_cannot_be_asked_for_its_folder_gets_a_warning() {
     let said = deploy(&it, "", &db(dir.path(), false, 1)).await;
     assert!(said.contains("n3 did not answer, and may have data in folder"), "{said}");
     assert_eq!(home(&it), Some(node_id(1)));
+}
+
+#[tokio::test]
+async fn new_slot_waits_for_a_drained_node_unless_another_has_as_good_a_claim() {
+    let (full, empty) = (filled(), tempfile::tempdir().unwrap());
+    for (dir, drained, has, node) in
+        [(&empty, 3, Files, 3), (&full, 3, Data, 3), (&full, 1, Files, 3), (&full, 3, Files, 1)]
+    {
+        let it = Fixture::new(3);
+        it.backend.upgrade(env!("CARGO_PKG_VERSION"));
+        let id = node_id(drained);
+        let spec = it.backend.view().nodes[&id].spec.clone();
+        let spec = NodeSpec { availability: Availability::Drain, ..spec };
+        it.backend.must(Op::UpdateNode { id, version: None, spec, drain_deadline: None });
+        let there = [(dir.path().display().to_string(), has)].into();
+        it.backend.folders.set([(node_id(2), [].into()), (node_id(3), there)].into()).unwrap();
+        let said = deploy(&it, "", &db(dir.path(), false, 1)).await;
+        assert_eq!(home(&it), Some(node_id(node)), "{said}");
+        assert_eq!(said.contains("so the service waits"), node == drained, "{said}");
+    }
 }
