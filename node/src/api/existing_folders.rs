@@ -227,12 +227,17 @@ pub(super) fn is_single(spec: &ServiceSpec) -> bool {
 
 /// The services with one replica that `op` creates.
 fn created(op: &Op) -> Vec<(ServiceId, &ServiceSpec)> {
-    let Op::EditAll { edits } = op else { return Vec::new() };
-    let created = edits.iter().filter_map(|edit| match edit {
-        Edit::CreateService { id, spec } if is_single(spec) => Some((*id, &**spec)),
-        _ => None,
-    });
-    created.collect()
+    match op {
+        Op::CreateService { id, spec } if is_single(spec) => vec![(*id, &**spec)],
+        Op::EditAll { edits } => {
+            let created = edits.iter().filter_map(|edit| match edit {
+                Edit::CreateService { id, spec } if is_single(spec) => Some((*id, &**spec)),
+                _ => None,
+            });
+            created.collect()
+        }
+        _ => Vec::new(),
+    }
 }
 
 fn declared(spec: &ServiceSpec) -> impl Iterator<Item = &str> {

@@ -21,6 +21,7 @@ use super::answer;
 use super::change::Change;
 use super::consistency::Read;
 use super::errors::ApiError;
+use super::existing_folders;
 use super::filters::Filters;
 use super::guards::{IfRevision, IfVersion};
 use super::image_pins;
@@ -209,8 +210,11 @@ pub(super) async fn create(
     let spec = node_ids::complete(&api, spec, None).await?;
     let spec = ask_for_newest(&api.backend.view(), None, spec);
     let id = ServiceId::from_raw(api.backend.draw_id());
-    let applied = api.propose(&write, Op::CreateService { id, spec: Box::new(spec) }).await?;
+    let (view, op) = (api.backend.view(), Op::CreateService { id, spec: Box::new(spec) });
+    let of_folders = Box::pin(existing_folders::record(&api, &write, &view, &op)).await?;
+    let applied = api.propose(&write, op).await?;
     let mut answer = write_response::of(&applied, id);
+    answer.warnings.extend(of_folders);
     warnings::add(&api, &write.caller, None, &mut answer).await;
     answer.warnings.extend(fallbacks);
     Ok(answer::json(StatusCode::CREATED, &answer))

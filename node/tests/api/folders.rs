@@ -168,3 +168,11 @@ async fn new_slot_waits_for_a_drained_node_unless_another_has_as_good_a_claim() 
         assert_eq!(said.contains("so the service waits"), node == drained, "{said}");
     }
 }
+
+#[tokio::test]
+async fn single_service_starts_on_the_node_with_its_files_too() {
+    let (it, dir) = (Fixture::new(3), filled());
+    it.backend.upgrade(env!("CARGO_PKG_VERSION"));
+    let answer = it.client.post("/v1/services/create", &db(dir.path(), false, 1)).await;
+    assert_eq!((answer.status, home(&it)), (201, Some(node_id(1))), "{answer:?}");
+}

@@ -37,6 +37,7 @@ mod routes;
 mod services;
 mod session;
 mod spec;
+mod stack_folders;
 mod system;
 mod tasks;
 mod transfers;

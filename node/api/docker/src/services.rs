@@ -186,7 +186,8 @@ async fn requested(
         request.wanted.name = format!("service-{:08x}", rand::random::<u32>());
     }
     let networks = networks(&call.node, &request.wanted).await?;
-    let (spec, mut warnings) = request.apply(before, call.version, networks)?;
+    let (mut spec, mut warnings) = request.apply(before, call.version, networks)?;
+    crate::stack_folders::declare(&mut spec, before);
     if let Some(container) = spec.task_template.runtime.container() {
         warnings.extend(logins::unshared(call, &container.image).await);
     }
