@@ -62,6 +62,7 @@ mod registry_access;
 mod replace;
 mod replica;
 mod request;
+mod required_sources;
 mod resolve;
 mod risks;
 mod route;

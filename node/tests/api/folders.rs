@@ -176,3 +176,18 @@ async fn single_service_starts_on_the_node_with_its_files_too() {
     let answer = it.client.post("/v1/services/create", &db(dir.path(), false, 1)).await;
     assert_eq!((answer.status, home(&it)), (201, Some(node_id(1))), "{answer:?}");
 }
+
+#[tokio::test]
+async fn deploy_from_a_machine_without_a_file_that_the_tasks_read_changes_nothing() {
+    let it = Fixture::new(3);
+    let mut web = db(Path::new("/shop/nginx.conf"), true, 3);
+    web["Labels"] = json!({swarm_model::labels::STACK_LABEL: "shop"});
+    let mut required = web.clone();
+    let create = "/TaskTemplate/Runtime/Container/Program/Mounts/0/Source/Bind/Create";
+    *required.pointer_mut(create).unwrap() = false.into();
+    deploy(&it, "", &required).await;
+    let before = it.backend.view().revision;
+    let said = deploy(&it, "", &web).await;
+    assert!(said.contains("has required /shop/nginx.conf"), "{said}");
+    assert_eq!(it.backend.view().revision, before);
+}
