@@ -175,3 +175,16 @@ async fn isolation_that_an_older_node_would_end_gets_a_warning() {
         assert_eq!(said.contains("would end the isolation"), warns, "{version} {ports:?}: {said}");
     }
 }
+
+#[tokio::test]
+async fn closing_a_port_while_a_node_is_cut_off_gets_a_warning() {
+    for (is_cut, ports, warns) in
+        [(true, &[81][..], true), (true, &[80, 81], false), (false, &[81], false)]
+    {
+        let it = Fixture::new(3);
+        send(&it, CREATE, &web(&[], &[80])).await;
+        it.backend.set_reachable(crate::fake::node_id(3), !is_cut);
+        let said = send(&it, UPDATE, &web(&[], ports)).await;
+        assert_eq!(said.contains("until it is back: n3"), warns, "{is_cut} {ports:?}: {said}");
+    }
+}

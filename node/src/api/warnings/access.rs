@@ -1,9 +1,14 @@
 //! Warnings about who can reach the tasks of a service, and what they can control. Pure.
 
+use std::collections::BTreeSet;
+
 use swarm_control::node_names::NodeNames;
 use swarm_model::encoding::Format;
+use swarm_model::id::NodeId;
 use swarm_model::ingress::INGRESS;
 use swarm_model::mount::MountSource;
+use swarm_model::port::Port;
+use swarm_model::service::Service;
 use swarm_model::task_template::TaskTemplate;
 use swarm_model::view::View;
 
@@ -28,6 +33,34 @@ pub(super) fn warnings(
     .into_iter()
     .flatten()
     .collect()
+}
+
+/// A warning if the change from `before` to `service` closes ports on nodes that are not `heard`.
+pub(super) fn still_open(
+    view: &View,
+    heard: &BTreeSet<NodeId>,
+    before: &TaskTemplate,
+    service: &Service,
+) -> Option<String> {
+    let template = &service.spec.task_template;
+    let is_kept = |old: &Port| template.ports.iter().any(|new| new.host() == old.host());
+    let closed: Vec<&Port> = before.ports.iter().filter(|old| !is_kept(old)).collect();
+    let is_isolated = before.shares_node_network() && !template.shares_node_network();
+    let is_affected = |node: NodeId| {
+        let mut tasks = view.tasks_of(service.id);
+        closed.iter().any(|port| port.is_ingress())
+            || (is_isolated || !closed.is_empty())
+                && tasks.any(|it| it.node == Some(node) && it.holds_node())
+    };
+    let silent = view.nodes.keys().filter(|it| !heard.contains(it) && is_affected(**it));
+    let names = NodeNames::of(view);
+    let silent: Vec<String> = silent.map(|id| names.get(*id).to_string()).collect();
+    (!silent.is_empty()).then(|| {
+        format!(
+            "the ports that this change closes stay open on a node that is cut off, until it is back: {}",
+            silent.join(", ")
+        )
+    })
 }
 
 /// A warning if a service begins to mount the socket of a container engine. A standalone container gets none: its

@@ -87,6 +87,8 @@ async fn of_service(
         warnings.extend(access::warnings(view, before, template));
         warnings.extend(data::split_folders(view, spec));
         if let Some(previous) = previous {
+            let (heard, old) = (api.backend.heard(), &previous.spec.task_template);
+            warnings.extend(access::still_open(view, &heard, old, service));
             warnings.extend(folders::replaced(view, &previous.spec, spec));
         }
         warnings.extend(folders::on_some_nodes(api, caller, view, previous, service).await);
