@@ -396,11 +396,13 @@ fn process_runtime(dir: &Path, writable: bool, clock: &Arc<dyn Clock>) -> Fallba
         // Each runtime kills leftover processes in its cgroup, so the two runtimes need different cgroups.
         cgroup: "swarm-memory".to_owned(),
         former_root: Some(config(dir).root),
+        data_plane: config(dir).data_plane,
         ..config(&disk::memory_dir(dir))
     };
     let [disk, memory] = [config(dir), in_memory]
         .map(|config| -> Arc<dyn TaskRuntime> { Arc::new(ProcessRuntime::new(config)) });
-    Fallback::new(disk, memory, writable)
+    let dir = dir.to_owned();
+    Fallback::new(disk, memory, writable, move || disk::has_room_for_tasks(&dir))
 }
 
 /// Lets new tasks of `runtime` use the disk as soon as it has room.

@@ -8,10 +8,12 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 use swarm_chaos::invariants::programs;
-use swarm_chaos::real::{ClientError, Cluster, Swarm, busybox, spec, wait_until};
+use swarm_chaos::real::site::{Site, can_build};
+use swarm_chaos::real::{ClientError, Cluster, Swarm, busybox, processes, spec, wait_until};
 use swarm_node::api::types::{ServiceEntry, Written};
 
 use crate::images;
+use crate::networks::run;
 use crate::reboots::booted;
 use crate::support::{SOON, create, fails, skip};
 
@@ -255,5 +257,46 @@ async fn the_only_manager_frees_a_disk_that_a_task_keeps_full() -> Result<()> {
         run("service scale web=3").await.ok()?.ok().ok()
     })
     .await?;
+    cluster.node(0).lose_machine()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn container_in_a_network_is_restarted_on_a_disk_that_a_task_keeps_full() -> Result<()> {
+    if !images::can_run() || !can_build() || !Path::new("/dev/net/tun").exists() {
+        return skip("networks of containers need root, ip, /dev/net/tun, and /bin/busybox");
+    }
+    let (site, mut cluster) = (Site::build(1)?, Cluster::empty()?);
+    let dir = cluster.scratch().join("n0");
+    let _small = Small::mount(&dir, "340m")?;
+    site.start(&mut cluster, None).await?;
+    cluster.settled().await?;
+    let fills = "while :; do busybox dd if=/dev/zero bs=4k >>/data/f 2>&-; sleep 0.001; done";
+    for (name, script) in
+        [("fill", fills), ("web", "echo $RANDOM$RANDOM >/dev/shm/run; exec sleep 86400")]
+    {
+        let files = busybox(cluster.scratch(), name, script)?;
+        run(&dir, &format!("image import {} {name}:1", files.display())).await?;
+    }
+    run(&dir, "network create shop").await?;
+    run(&dir, "service create --name web --network shop --restart-delay 0s web:1 /bin/app").await?;
+    let fill = "service create -d --name fill --network none --stop-grace-period 0s -v d:/data fill:1 /bin/app";
+    run(&dir, fill).await?;
+    wait_until("the disk is full", SOON, async || (free_mib(&dir).ok()? == 0).then_some(()))
+        .await?;
+    let mut last = String::new();
+    for crashes in 0..4 {
+        last =
+            wait_until(&format!("a new run answers after {crashes} crashes"), SOON, async || {
+                let seen = run(&dir, "exec web.1 cat /dev/shm/run").await.ok()?;
+                (!seen.is_empty() && seen != last).then_some(seen)
+            })
+            .await
+            .with_context(|| cluster.nodes()[0].log_end())?;
+        let program = wait_until("the program sleeps", SOON, async || {
+            let all = cluster.nodes()[0].task_processes().ok()?;
+            all.iter().find(|it| it.command.starts_with("sleep 86400")).map(|it| it.pid)
+        });
+        processes::signal(program.await?, rustix::process::Signal::KILL)?;
+    }
     cluster.node(0).lose_machine()
 }

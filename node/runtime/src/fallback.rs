@@ -1,7 +1,9 @@
 //! Runs process tasks with their run directories on the disk. If the disk was not writable when the daemon
-//! started, new tasks get their run directories in memory instead. A task keeps its directory until it ends.
+//! started, new tasks get their run directories in memory instead. So does a container that is restarted in its
+//! task while the disk is full. A task stays in memory until it ends.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::net::SocketAddrV4;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
@@ -35,20 +37,36 @@ const ROOT: Bytes = Bytes(128 << 20);
 #[derive(Debug, Clone)]
 pub struct Fallback(Arc<Inner>);
 
-#[derive(Debug)]
 struct Inner {
     disk: Arc<dyn TaskRuntime>,
     memory: Arc<dyn TaskRuntime>,
     /// Whether new tasks use the disk.
     writable: AtomicBool,
+    /// Whether the disk has room for a run directory now.
+    has_room: Box<dyn Fn() -> bool + Send + Sync>,
     in_memory: Mutex<BTreeSet<TaskId>>,
+    /// The tasks whose program has run on this node.
+    have_run: Mutex<BTreeSet<TaskId>>,
+}
+
+impl fmt::Debug for Inner {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Inner").field("writable", &self.writable).finish_non_exhaustive()
+    }
 }
 
 impl Fallback {
-    /// Creates the runtime. New tasks use `disk` if `writable` is true, and `memory` otherwise.
-    pub fn new(disk: Arc<dyn TaskRuntime>, memory: Arc<dyn TaskRuntime>, writable: bool) -> Self {
-        let writable = AtomicBool::new(writable);
-        Self(Arc::new(Inner { disk, memory, writable, in_memory: Mutex::default() }))
+    /// Creates the runtime. New tasks use `disk` if `writable` is true, and `memory` otherwise. `has_room` is
+    /// asked before each restart.
+    pub fn new(
+        disk: Arc<dyn TaskRuntime>,
+        memory: Arc<dyn TaskRuntime>,
+        writable: bool,
+        has_room: impl Fn() -> bool + Send + Sync + 'static,
+    ) -> Self {
+        let (writable, has_room) = (AtomicBool::new(writable), Box::new(has_room));
+        let (in_memory, have_run) = (Mutex::default(), Mutex::default());
+        Self(Arc::new(Inner { disk, memory, writable, has_room, in_memory, have_run }))
     }
 
     /// Lets new tasks use the disk from now on.
@@ -62,6 +80,18 @@ impl Fallback {
 
     fn in_memory(&self) -> MutexGuard<'_, BTreeSet<TaskId>> {
         self.0.in_memory.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn have_run(&self) -> MutexGuard<'_, BTreeSet<TaskId>> {
+        self.0.have_run.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether `launch` restarts a container, and the disk has no room for that. Its service would stay down, and
+    /// nobody could delete files through it. The files of a standalone container cannot leave the disk.
+    fn is_crowded_out(&self, launch: &Launch) -> bool {
+        launch.container.as_ref().is_some_and(|it| it.kept.is_none())
+            && self.have_run().contains(&launch.task)
+            && !(self.0.has_room)()
     }
 
     /// The runtime that has the task.
@@ -88,6 +118,7 @@ impl Fallback {
                 tracing::warn!(task_id = %adopted.task, %error, "cannot clear an old run directory");
             }
         }
+        self.have_run().extend(found.iter().map(|it| it.task));
         Ok(found)
     }
 }
@@ -117,7 +148,8 @@ impl TaskRuntime for Fallback {
     }
 
     fn prepare(&self, launch: Arc<Launch>) -> BoxFuture<'static, Result<(), Failure>> {
-        if self.is_writable() && !self.in_memory().contains(&launch.task) {
+        let is_in_memory = self.in_memory().contains(&launch.task);
+        if self.is_writable() && !is_in_memory && !self.is_crowded_out(&launch) {
             return self.0.disk.prepare(launch);
         }
         self.in_memory().insert(launch.task);
@@ -125,7 +157,9 @@ impl TaskRuntime for Fallback {
     }
 
     fn start(&self, launch: Arc<Launch>) -> BoxFuture<'static, Result<Started, Failure>> {
-        self.of(launch.task).start(launch)
+        let (task, this) = (launch.task, self.clone());
+        let started = self.of(task).start(launch);
+        started.inspect(move |it| this.have_run().extend(it.is_ok().then_some(task))).boxed()
     }
 
     fn started(&self, task: TaskId) -> BoxFuture<'static, Result<Started, Failure>> {
@@ -209,6 +243,7 @@ impl TaskRuntime for Fallback {
     }
 
     fn remove(&self, task: TaskId) -> BoxFuture<'static, Result<(), Failure>> {
+        self.have_run().remove(&task);
         let is_in_memory = self.in_memory().contains(&task);
         if !is_in_memory && !self.is_writable() {
             // A full disk allows the removal. On a read-only disk, the directory stays for a later daemon.
@@ -343,7 +378,7 @@ mod tests {
     #[tokio::test]
     async fn a_task_stays_where_it_was_started_and_runs_again_without_a_leader() {
         let (disk, memory) = (machine(), machine());
-        let life = |writable| Fallback::new(disk.clone(), memory.clone(), writable);
+        let life = |writable| Fallback::new(disk.clone(), memory.clone(), writable, || true);
         let task = TaskId::from_raw(1);
         let launch = Arc::new(Launch::new(task, ["sleep"]));
         let start = async |runtime: &Fallback| {
@@ -385,7 +420,7 @@ mod tests {
             disk.prepare(launch.clone()).await.expect("the disk has room");
             disk.start(launch.clone()).await.expect("the task starts");
             disk.lose_power();
-            let full = Fallback::new(disk.clone(), machine(), false);
+            let full = Fallback::new(disk.clone(), machine(), false, || false);
             if is_reset {
                 full.reset(task).await.expect("the task has ended");
             } else {

@@ -301,6 +301,10 @@ impl Inside {
             Part::Workdir if is_missing => {
                 format!("working directory {} does not exist", launch.workdir.display())
             }
+            // The usual description names another cause.
+            Part::Root if source.kind() == io::ErrorKind::StorageFull => {
+                return Failure::io("create the container's root file system".to_owned(), source);
+            }
             _ => return Failure::io(part.describe(&self.spec), source),
         };
         Failure::Container { why }

@@ -26,7 +26,7 @@ async fn a_task_that_restarts_in_memory_keeps_its_unnamed_volumes() {
 
     // The second daemon finds a disk with room, and the task in memory.
     for (is_writable, expect) in [(false, "run\nrun\n"), (true, "run\nrun\nrun\n")] {
-        let runtime = Fallback::new(disk.runtime.clone(), in_memory.clone(), is_writable);
+        let runtime = Fallback::new(disk.runtime.clone(), in_memory.clone(), is_writable, || true);
         within(runtime.adopt()).await.unwrap();
         within(runtime.reset(task)).await.unwrap();
         begin(&runtime, launch.clone()).await;
