@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use swarm_control::node_names::NodeNames;
 use swarm_model::actor::Actor;
 use swarm_model::command::{Command, Op};
 use swarm_model::encoding::Format;
@@ -213,7 +214,9 @@ async fn remote(core: &Core, leader: NodeId, forward: &Forward, left: Duration) 
             Attempt::Failed(ProposeError::Unreadable { reason: refusal.message })
         }
         Err(CallError::Refused(refusal)) if *refusal.detail == *DISK_FULL => {
-            Attempt::Failed(ProposeError::Unavailable { reason: refusal.message })
+            let name = NodeNames::of(&core.consensus.view()).get(leader).to_string();
+            let reason = format!("the leader {name} refuses the change: {}", refusal.message);
+            Attempt::Failed(ProposeError::Unavailable { reason })
         }
         Err(CallError::TooLarge { size, limit }) => {
             Attempt::Failed(ProposeError::TooLarge { size, limit })

@@ -4,6 +4,7 @@ use axum::extract::{Path, State};
 use axum::response::Response;
 use http::StatusCode;
 
+use swarm_control::node_names::NodeNames;
 use swarm_model::anchor::StoreName;
 use swarm_model::command::Op;
 use swarm_model::id::RequestId;
@@ -58,7 +59,7 @@ pub(super) async fn accept(
         losses.retain(|loss| !moved.contains(loss));
         losses.extend(moved);
     }
-    let (mut written, mut warnings) = (None, Vec::new());
+    let (names, mut written, mut warnings) = (NodeNames::of(&view), None, Vec::new());
     for (number, loss) in (0..).zip(losses) {
         // All slots of a node share the directory that has vanished.
         let slot = slot.filter(|_| !view.nodes.contains_key(&loss.node));
@@ -67,17 +68,28 @@ pub(super) async fn accept(
         let request = RequestId::from_raw(write.request.raw().wrapping_add(number));
         let applied = api.try_propose(&write, request, op).await.map_err(|it| api.refused(it))?;
         written = Some(write_response::of(&applied, id));
-        let warning = format!("gave up the data of {} on node {}", loss.name, loss.node.short());
+        let (name, node) = (loss.name, names.get(loss.node));
+        let warning = match heir.map(|heir| names.get(heir)) {
+            Some(heir) => {
+                format!("{name} is now used on node {heir}, and no longer on node {node}")
+            }
+            None => format!("gave up the data of {name} on node {node}"),
+        };
         if !warnings.contains(&warning) {
             warnings.push(warning);
         }
     }
     let Some(written) = written else {
         let which = slot.map(|slot| format!("slot {slot} of ")).unwrap_or_default();
-        return Err(ApiError::conflict(format!(
-            "{which}service {reference} has lost no data; data on a node that is down count as lost only after \
-             `swarm node rm --force`"
-        )));
+        let why = match heir {
+            Some(_) => format!(
+                "has no folder that can move: if a task uses it, first run `swarm service scale {reference}=0`"
+            ),
+            None => "has lost no data; data on a node that is down count as lost only after \
+                     `swarm node rm --force`"
+                .to_owned(),
+        };
+        return Err(ApiError::conflict(format!("{which}service {reference} {why}")));
     };
     Ok(answer::json(StatusCode::OK, &Written { warnings, ..written }))
 }
