@@ -23,6 +23,8 @@ use super::ring::{self, Segment};
 const BATCH: usize = 256 * 1024;
 /// A file is never rotated before it reaches this size.
 const MIN_FILE: u64 = 128 * 1024;
+/// How many files of short runs take the place of one full file.
+const RUNS_PER_FILE: u64 = 32;
 
 /// The writer of one task's ring.
 #[derive(Debug)]
@@ -221,10 +223,16 @@ impl LogWriter {
         })
     }
 
+    /// Removes the oldest files. The short file of an earlier run counts by its size, so that a few restarts do
+    /// not push out the output of the first crash.
     fn prune(&self) {
-        let keep_from = (self.sequence + 1).saturating_sub(self.max_files);
-        for segment in ring::segments(&self.dir).unwrap_or_default() {
-            if segment.sequence < keep_from {
+        let (room, mut used) = (self.max_file.saturating_mul(self.max_files - 1), 0_u64);
+        let segments = ring::segments(&self.dir).unwrap_or_default();
+        for segment in segments.into_iter().rev().filter(|it| it.sequence < self.sequence) {
+            let plain = fs::metadata(segment.path(&self.dir)).ok().filter(|_| !segment.packed);
+            let size = plain.map_or(self.max_file, |file| file.len());
+            used = used.saturating_add(size.clamp(self.max_file / RUNS_PER_FILE, self.max_file));
+            if used > room {
                 for packed in [false, true] {
                     fs::remove_file(Segment { packed, ..segment }.path(&self.dir)).ok();
                 }
@@ -272,6 +280,19 @@ mod tests {
     impl Clock for Fixed {
         fn now(&self) -> Timestamp {
             Timestamp::from_millis(0)
+        }
+    }
+
+    #[test]
+    fn output_of_many_short_runs_is_kept() {
+        let home = tempfile::tempdir().unwrap();
+        let dir = home.path().join("ring");
+        for run in 1..=70 {
+            let mut writer =
+                LogWriter::open(dir.clone(), LogLimits::default(), Arc::new(Fixed)).unwrap();
+            writer.push(LogStream::Stdout, b"crashed\n");
+            writer.finish();
+            assert_eq!(ring::segments(&dir).unwrap().len(), run.min(65));
         }
     }
 
