@@ -14,8 +14,8 @@ use swarm_model::view::View;
 
 use super::errors::ApiError;
 
-/// Docker's range for such ports.
-const NUMBERS: RangeInclusive<u16> = 30_000..=32_767;
+/// The numbers from which the cluster chooses for an ingress port that has none. This is Docker's range.
+pub const NUMBERS: RangeInclusive<u16> = 30_000..=32_767;
 
 /// Like [`number`] for services that are declared together, so that no two of them get the same number.
 ///

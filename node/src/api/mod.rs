@@ -89,6 +89,7 @@ mod write_response;
 
 pub use backend::Backend;
 pub use exec::ExecSpec;
+pub use ingress_ports::NUMBERS as CHOSEN_PORTS;
 pub use last_line::{LINES_READ, LastLine};
 pub use local_logs::local_logs;
 pub use paths::{PathEntry, PathState, PathVia};

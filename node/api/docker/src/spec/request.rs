@@ -184,6 +184,21 @@ mod tests {
     }
 
     #[test]
+    fn a_port_that_the_cluster_has_numbered_reads_back_without_its_number() {
+        let shown = |sent: u16, stored: u16| {
+            let mut body = plain();
+            body["EndpointSpec"] =
+                json!({ "Ports": [{ "TargetPort": 80, "PublishedPort": sent }] });
+            let mut spec = create(&body, TOOL);
+            spec.task_template.ports[0].published = stored;
+            show(&spec, false)["EndpointSpec"]["Ports"][0]["PublishedPort"].as_u64()
+        };
+        assert_eq!(shown(0, 30_118), None);
+        assert_eq!(shown(30_118, 30_118), Some(30_118));
+        assert_eq!(shown(0, 8080), Some(8080), "another client has set the number");
+    }
+
+    #[test]
     fn a_setting_that_an_early_client_does_not_know_stays_visible() {
         let mut body = plain();
         body["TaskTemplate"]["ContainerSpec"]["Privileges"] = json!({ "NoNewPrivileges": true });

@@ -16,6 +16,7 @@ use swarm_model::labels::LABEL_MAX;
 use swarm_model::runtime::RuntimeSpec;
 use swarm_model::service;
 use swarm_model::update::{Order, UpdatePolicy};
+use swarm_node::api::CHOSEN_PORTS;
 
 use super::container;
 use super::stored::{self, MAPS};
@@ -144,6 +145,11 @@ fn differences(pointer: String, own: &Value, sent: &Value, found: &mut Vec<(Stri
     }
 }
 
+/// The pointer of the published number of the port at `index`.
+fn port_number(index: usize) -> String {
+    format!("/EndpointSpec/Ports/{index}/PublishedPort")
+}
+
 /// Records in `spec` how it differs from the request `sent`, which has the form of [`stored::request`]. With
 /// `hides_digest`, the image is shown as it was sent, without the digest that the cluster adds.
 pub(super) fn remember(spec: &mut service::ServiceSpec, sent: &Value, hides_digest: bool) {
@@ -156,6 +162,10 @@ pub(super) fn remember(spec: &mut service::ServiceSpec, sent: &Value, hides_dige
     let image = sent.pointer(IMAGE).and_then(Value::as_str);
     let image = image.filter(|image| hides_digest && !image.contains('@'));
     found.extend(image.map(|image| (IMAGE.to_owned(), json!(image))));
+    // The cluster will give these ports a number. Docker shows that number only in the service's endpoint.
+    let ports = spec.task_template.ports.iter().enumerate();
+    let free = ports.filter(|(_, port)| port.is_ingress() && port.is_free());
+    found.extend(free.map(|(index, _)| (port_number(index), Value::Null)));
     // If the label is full, the largest values are shown in their translated form.
     found.sort_by_cached_key(|(_, value)| value.to_string().len());
     let mut kept = SentValues::from([(STORED_FORM.to_owned(), (0, Value::Null))]);
@@ -227,7 +237,14 @@ pub(crate) fn show(spec: &service::ServiceSpec, with_defaults: bool) -> Value {
 
 fn as_sent(spec: &service::ServiceSpec, kept: SentValues, with_defaults: bool) -> Value {
     let whole = translated(spec);
-    let (mut shown, whole) = (shortened(whole.clone()), comparable(whole));
+    let (mut shown, mut whole) = (shortened(whole.clone()), comparable(whole));
+    // The checksum of a port dates from before the cluster has chosen the port's number.
+    for (index, port) in spec.task_template.ports.iter().enumerate() {
+        let pointer = port_number(index);
+        if kept.contains_key(&pointer) && CHOSEN_PORTS.contains(&port.published) {
+            put(&mut whole, &pointer, json!(0));
+        }
+    }
     for (pointer, (sum, mut value)) in kept {
         let is_default = value.is_null() && DEFAULTED.iter().any(|it| pointer.starts_with(it));
         if checksum(whole.pointer(guard(&pointer))) != sum || with_defaults && is_default {
