@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
+use axum::extract::State;
+use axum::response::Response;
 use futures::future::join_all;
+use http::StatusCode;
 use swarm_images::{Digest, Error, Reference};
 use swarm_model::actor::Actor;
 use swarm_model::history::SpecRecord;
@@ -11,10 +14,14 @@ use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 use tokio::time::timeout;
 
+use super::answer;
 use super::errors::ApiError;
 use super::image_names::{failed, images};
+use super::image_transfers::pull_settings;
 use super::registry_access::Access;
+use super::request::{Json, Params, Write};
 use super::state::Api;
+use super::types::{ErrorBody, ImageName, ImageRequest};
 use crate::images::{NodeImages, Running, not_provided};
 
 /// Time limit for resolving a name. The limit must stay below 20 s, because the CLI reports after 20 s that the
@@ -63,6 +70,29 @@ pub(super) async fn pin(
         }
     }
     Ok((spec, warnings))
+}
+
+/// Looks up the digest that a new service would get for an image's name. Pulls no layer.
+#[utoipa::path(post, path = "/v1/images/resolve", tag = "images", request_body = ImageRequest,
+    responses((status = 200, description = "the image", body = ImageName),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(super) async fn look_up(
+    State(api): State<Api>,
+    params: Params,
+    write: Write,
+    Json(wanted): Json<ImageRequest>,
+) -> Result<Response, ApiError> {
+    params.allow(&[])?;
+    let name: Reference = wanted.name.parse().map_err(failed)?;
+    let (images, access) = (images(&api)?, Access::of(&api, &write.caller));
+    let resolve = async {
+        let how = pull_settings(&images, access, wanted, &name).await;
+        images.resolve(&name, &how, None).await
+    };
+    let resolved = timeout(PATIENCE, Box::pin(resolve)).await.unwrap_or(Err(silent(&name)));
+    let (digest, warning) = resolved.map_err(|error| access.failed(&name, error))?;
+    let image = ImageName { name: Some(name.familiar()), id: digest.to_string(), warning };
+    Ok(answer::json(StatusCode::OK, &image))
 }
 
 /// The response to a failed lookup of `name`. `at_hand` is an image that could run without the registry.

@@ -22,6 +22,7 @@ use super::registry_access::{self, Access};
 use super::request::{Json, Params, Write};
 use super::state::Api;
 use super::types::{ErrorBody, ImageLine, ImageName, ImageProgress, ImageRequest};
+use crate::images::NodeImages;
 
 /// Maximum number of progress lines that are queued for a client. While the queue is full, progress is not
 /// reported.
@@ -51,12 +52,7 @@ pub(super) async fn pull(
     let access = Access::of(&api, &write.caller);
     let (images, name) = (images(&api)?, parse(&wanted.name)?);
     Ok(with_progress(&api, move |report| async move {
-        // A pull with the request's own login would also use this machine's logins for mirrors. The request's
-        // login is therefore accepted only from callers who may use the machine's logins.
-        let how = match own_login(wanted, &name).filter(|_login| access == Access::Logins) {
-            Some(login) => images.pull_as(&name, Login::Given(login)),
-            None => access.pull(&images, &name).await,
-        };
+        let how = pull_settings(&images, access, wanted, &name).await;
         let how = Pull { progress: Some(report), ..how };
         let pulled = images.fetch(&name, &how, is_fresh).await;
         let digest = pulled.map_err(|error| access.failed(&name, error))?;
@@ -89,6 +85,21 @@ pub(super) async fn push(
         let pushed = images.here().push(&name, &how).await.map_err(failed)?;
         Ok(ImageName { warning: pushed.warning, ..image(Some(&name), pushed.digest) })
     }))
+}
+
+/// The settings for reading the image `name` from its registry on behalf of `request`.
+pub(super) async fn pull_settings(
+    images: &NodeImages,
+    access: Access,
+    request: ImageRequest,
+    name: &Reference,
+) -> Pull {
+    // A pull with the request's own login would also use this machine's logins for mirrors. The request's login is
+    // therefore accepted only from callers who may use the machine's logins.
+    match own_login(request, name).filter(|_login| access == Access::Logins) {
+        Some(login) => images.pull_as(name, Login::Given(login)),
+        None => access.pull(images, name).await,
+    }
 }
 
 /// The login in a request, if that login is for the registry of `name`.

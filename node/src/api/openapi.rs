@@ -114,6 +114,7 @@ use super::{
         images::tag,
         images::prune,
         registries::check,
+        super::image_pins::look_up,
         image_transfers::pull,
         image_transfers::push,
         image_transfers::load,

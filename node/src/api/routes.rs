@@ -31,6 +31,7 @@ fn of_images() -> Vec<Route> {
         route("post", "/v1/images/build/prune", post(images::prune_cache)),
         route("post", "/v1/images/tag", post(images::tag)),
         route("post", "/v1/images/prune", post(images::prune)),
+        route("post", "/v1/images/resolve", post(super::image_pins::look_up)),
         route("post", "/v1/images/pull", post(image_transfers::pull)),
         route("post", "/v1/images/push", post(image_transfers::push)),
         route("post", "/v1/images/load", post(image_transfers::load)),

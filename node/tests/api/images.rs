@@ -55,6 +55,8 @@ async fn an_image_is_imported_tagged_saved_removed_and_loaded() {
     assert_eq!(listed.column("/RepoTags"), [r#"["app:1","host:5000/team/app:2"]"#]);
     let one = it.client.get("/v1/images/inspect?name=host:5000/team/app:2").await;
     assert_eq!((one.status, &one.body["ID"]), (200, &json!(id)), "{one:?}");
+    let resolved = it.client.post("/v1/images/resolve", &json!({"Name": "app:1"})).await;
+    assert_eq!((resolved.status, &resolved.body["ID"]), (200, &json!(id)), "{resolved:?}");
 
     let target = "/v1/images/save?name=app:1&name=host:5000%2Fteam%2Fapp:2";
     let archive = bytes(it.client.transfer(Method::GET, target, Vec::new()).await).await;
@@ -93,6 +95,8 @@ async fn failed_requests_for_images_have_a_reason() {
     drop(listener);
     let last = it.client.post("/v1/images/pull", &json!({"Name": name})).await;
     assert_eq!((last.status, last.code()), (200, "unavailable"), "{last:?}");
+    let silent = it.client.post("/v1/images/resolve", &json!({"Name": name})).await;
+    assert_eq!((silent.status, silent.code()), (503, "unavailable"), "{silent:?}");
     let nowhere = Fixture::new(1).client.get("/v1/images").await;
     assert_eq!((nowhere.status, nowhere.code()), (503, "unavailable"), "{nowhere:?}");
 }

@@ -117,7 +117,7 @@ pub struct ImageName {
     /// Its id.
     #[serde(rename = "ID")]
     pub id: String,
-    /// What a push has left out.
+    /// What a push has left out, or why a lookup may be outdated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }
