@@ -14,6 +14,7 @@ mod cleanup;
 mod cluster;
 mod containers;
 mod detach;
+mod distribution;
 mod error;
 mod events;
 mod exec;

@@ -40,7 +40,9 @@ async fn route(mut call: Call) -> Result<Reply, Error> {
         ("GET", ["version"]) => system::version(call).await,
         ("GET", ["info"]) => system::info(call).await,
         ("POST", ["session"]) => super::build::session(call),
-        ("GET", ["distribution", _, .., "json"]) => system::distribution(),
+        ("GET", ["distribution", name @ .., "json"]) if !name.is_empty() => {
+            Box::pin(super::distribution::inspect(call, &name.join("/"))).await
+        }
         (method, ["swarm", action @ ..]) => {
             let answer = Box::pin(cluster::handlers::route(call, action)).await;
             answer.unwrap_or_else(|| Err(unknown(method, &path)))

@@ -1,4 +1,4 @@
-//! `/_ping`, `/version`, `/info` and `/distribution`: describes this node as a Docker engine.
+//! `/_ping`, `/version` and `/info`: describes this node as a Docker engine.
 
 use http::{HeaderName, HeaderValue, StatusCode};
 use serde_json::{Value, json};
@@ -178,12 +178,4 @@ fn with_limits(mut info: Value) -> Value {
         info[name] = Value::Bool(has);
     }
     info
-}
-
-/// Responds without a digest. Clients ask for an image's digest before they create a service. A client that gets
-/// no digest sends the plain image name, and the cluster resolves that name.
-pub(crate) fn distribution() -> Result<Reply, Error> {
-    reply::ok(
-        &json!({ "Descriptor": { "mediaType": "", "digest": "", "size": 0 }, "Platforms": [] }),
-    )
 }
