@@ -7,6 +7,7 @@ mod absences;
 mod access;
 mod addresses;
 mod adoption;
+mod ansible;
 mod authority;
 mod bad_builds;
 mod bad_configuration;
