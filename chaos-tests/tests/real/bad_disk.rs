@@ -187,7 +187,11 @@ async fn containers_start_on_a_read_only_disk_and_the_node_recovers_when_it_is_w
         run(&["image", "tag", "app:one", "app:two"]).await.ok()?.ok().ok()
     })
     .await?;
-    assert_eq!(run(&write).await?.ok()?, "written\none", "the container can still write files");
+    // The boot id is the same, so the node ends the remains of the lost run, and may replace the task.
+    wait_until("the container can write files", SOON, async || {
+        (run(&write).await.ok()?.ok().ok()? == "written\none").then_some(())
+    })
+    .await?;
     run(&["service", "rm", "web"]).await?.ok()?;
     wait_until("the container ends", SOON, async || {
         cluster.nodes()[0].task_processes().ok()?.is_empty().then_some(())
