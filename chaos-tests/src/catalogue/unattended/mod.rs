@@ -131,6 +131,11 @@ async fn alone(store: &mut Store, sheet: &mut Sheet, speed: Speed) -> Result<()>
     store.link(false)?;
     sheet.injected("link cut", 1);
     store.watch(REACTION).await?;
+    // The first request for each other machine waits until that machine counts as silent. That is no part of a
+    // restart.
+    for _request in 0..if speed == Speed::Full { 30 } else { 0 } {
+        store.serves().await?;
+    }
     for (service, _) in PROGRAMS {
         store.serves().await?;
         let killed = store.programs(store.home)?.remove(service).context("it does not run")?;
