@@ -53,7 +53,7 @@ pub(super) fn address(
 }
 
 /// The start of the warning about an address that a container does not get.
-pub(super) fn no_effect(address: IpAddr) -> String {
+fn no_effect(address: IpAddr) -> String {
     format!("the address {address} has no effect")
 }
 

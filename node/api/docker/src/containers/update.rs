@@ -2,8 +2,6 @@
 //!
 //! Docker's requests for these changes have no version, so each change is repeated after a version conflict.
 
-use std::net::Ipv6Addr;
-
 use http::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -25,7 +23,6 @@ use crate::body::{self, Parsed};
 use crate::call::Call;
 use crate::error::Error;
 use crate::networks;
-use crate::networks::settings::Declared;
 use crate::node::Node;
 use crate::objects::Object;
 use crate::reply::{self, Reply};
@@ -227,12 +224,6 @@ pub(crate) async fn connect(call: &mut Call, network: &str, joins: bool) -> Resu
         other => other?,
     };
     let member = create::network_reference(&object, &wanted.endpoint_config, &mut warnings)?;
-    // `docker info` already warns that the IPv6 subnet which the client chose for the network has no effect.
-    if let Ok(ipv6) = wanted.endpoint_config.chosen.ipv6.parse::<Ipv6Addr>()
-        && Declared::of(&object).has_ipv6(ipv6)
-    {
-        warnings.retain(|it| !it.starts_with(&static_addresses::no_effect(ipv6.into())));
-    }
     // The response has no field for warnings, so a warning becomes an error.
     if let Some(warning) = warnings.into_iter().next() {
         return Err(Error::invalid(warning));

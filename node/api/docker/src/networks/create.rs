@@ -318,8 +318,6 @@ mod tests {
         let network: Object = serde_json::from_value(network).expect("is a network");
         let shown = crate::networks::to_docker(&network);
         assert_eq!(shown["IPAM"]["Config"].as_array().and_then(|it| it.last()), Some(&pools[1]));
-        let has = |text: &str| Declared::of(&network).has_ipv6(text.parse().expect("is valid"));
-        assert_eq!(["fd00:1::ffff:0:0:9", "fd00:1:0:1::9"].map(has), [true, false]);
     }
 
     #[test]

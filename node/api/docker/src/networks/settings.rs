@@ -1,7 +1,5 @@
 //! The settings of a network that only Docker's API has. They are stored as JSON in a label of the network.
 
-use std::net::Ipv6Addr;
-
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use swarm_node::standalone_addresses::NETWORK_LABEL;
@@ -69,16 +67,6 @@ impl Declared {
             .chain(pool)
             .chain(options.map(|name| format!("the option {name} has no effect")))
             .collect()
-    }
-
-    /// Whether `address` is in one of the declared IPv6 subnets.
-    pub(crate) fn has_ipv6(&self, address: Ipv6Addr) -> bool {
-        let contains = |pool: &Map<String, Value>| {
-            let (first, length) = pool.get("Subnet")?.as_str()?.split_once('/')?;
-            let differing = first.parse::<Ipv6Addr>().ok()?.to_bits() ^ address.to_bits();
-            Some(differing.leading_zeros() >= length.parse::<u32>().ok()?)
-        };
-        self.other_pools.iter().any(|pool| contains(pool) == Some(true))
     }
 
     /// Whether the scope is `local`. Such a network survives `docker swarm leave`.
