@@ -288,3 +288,21 @@ proptest! {
         prop_assert_eq!(got, lines);
     }
 }
+
+#[tokio::test]
+async fn ring_in_memory_continues_the_ring_on_the_disk() {
+    let (mut ring, memory) = (Ring::new(), tempfile::tempdir().unwrap());
+    ring.store = ring.store.beside(memory.path());
+    for text in ["a\nb\n", "c\nd\n"] {
+        let mut writer = ring.small();
+        writer.push(LogStream::Stdout, text.as_bytes());
+        writer.finish();
+        fs::create_dir_all(memory.path().join(TASK.to_string())).unwrap();
+    }
+    for (tail, expect) in [(None, "abcd"), (Some(3), "bcd"), (Some(1), "d")] {
+        for follow in [false, true] {
+            let texts = ring.texts(LogQuery { tail, follow, ..LogQuery::default() }).await;
+            assert_eq!(texts.concat(), expect, "{tail:?} {follow}");
+        }
+    }
+}

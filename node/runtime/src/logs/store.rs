@@ -10,7 +10,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use futures::stream::BoxStream;
+use futures::stream::{self, BoxStream, StreamExt as _};
 use swarm_model::id::TaskId;
 use swarm_model::units;
 
@@ -82,8 +82,8 @@ impl LogStore {
         Self { work: Blocking::Inline, ..self }
     }
 
-    /// Makes the store also look for rings in the in-memory directory `memory`. Those rings take precedence over
-    /// the rings on the disk.
+    /// Makes the store also look for rings in the in-memory directory `memory`. Such a ring continues the task's
+    /// ring on the disk.
     #[must_use]
     pub fn beside(self, memory: &Path) -> Self {
         Self { memory: Some(memory.into()), ..self }
@@ -108,7 +108,19 @@ impl LogStore {
         task: TaskId,
         query: LogQuery,
     ) -> BoxStream<'static, Result<LogLine, Error>> {
-        query::run(self.ring(task), query)
+        let (newest, on_disk) = (self.ring(task), self.dir.join(task.to_string()));
+        if newest == on_disk {
+            return query::run(newest, query);
+        }
+        let (so_far, counted) = (LogQuery { follow: false, ..query }, newest.clone());
+        let earlier = async move {
+            let tail = match query.tail {
+                Some(tail) => Some(tail.saturating_sub(query::run(counted, so_far).count().await)),
+                None => None,
+            };
+            query::run(on_disk, LogQuery { tail, ..so_far })
+        };
+        stream::once(earlier).flatten().chain(query::run(newest, query)).boxed()
     }
 
     /// Marks the task's log as ended, if the log's writer could not do so. Queries with `follow` stop at this
