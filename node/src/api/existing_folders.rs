@@ -1,4 +1,4 @@
-//! Starts a new service with one replica on the node where its declared folder already has files.
+//! Starts the first slot of a new service on the node where its declared folder already has files.
 //!
 //! The folder's record is committed before the service, so the scheduler never sees the service without it. The
 //! data of an earlier service take precedence over other files, then nodes that take tasks, then this node.
@@ -225,13 +225,14 @@ pub(super) fn is_single(spec: &ServiceSpec) -> bool {
     matches!(spec.mode, ServiceMode::Replicated { replicas: 1 })
 }
 
-/// The services with one replica that `op` creates.
+/// The replicated services that `op` creates.
 fn created(op: &Op) -> Vec<(ServiceId, &ServiceSpec)> {
+    let has_slots = |spec: &ServiceSpec| matches!(spec.mode, ServiceMode::Replicated { .. });
     match op {
-        Op::CreateService { id, spec } if is_single(spec) => vec![(*id, &**spec)],
+        Op::CreateService { id, spec } if has_slots(spec) => vec![(*id, &**spec)],
         Op::EditAll { edits } => {
             let created = edits.iter().filter_map(|edit| match edit {
-                Edit::CreateService { id, spec } if is_single(spec) => Some((*id, &**spec)),
+                Edit::CreateService { id, spec } if has_slots(spec) => Some((*id, &**spec)),
                 _ => None,
             });
             created.collect()

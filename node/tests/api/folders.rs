@@ -125,7 +125,8 @@ async fn new_slot_starts_on_the_node_with_the_data_of_an_earlier_service() {
             Some(2),
             "files on n2, n3, and the service starts on n2",
         ),
-        (&empty, &[(3, Data)], 2, None, "has content on n3, but may be empty"),
+        (&empty, &[(3, Data)], 2, Some(3), "has content on n3, but may be empty"),
+        (&empty, &[(3, Data)], 0, Some(3), ""),
     ] {
         let it = Fixture::new(3);
         it.backend.upgrade(env!("CARGO_PKG_VERSION"));
