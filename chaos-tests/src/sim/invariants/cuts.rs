@@ -50,6 +50,13 @@ fn describe_slot(view: &View, task: &Task) -> String {
     format!("{}.{} {tasks:?}", name.unwrap_or_default(), task.slot)
 }
 
+/// The node of `task`, for the report of a violation.
+fn describe_node(view: &View, task: &Task) -> String {
+    let node = task.node.and_then(|node| view.nodes.get(&node));
+    let node = node.map(|it| (it.meta.version, it.status.reachability, &it.spec));
+    format!("{node:?} at revision {}", view.revision)
+}
+
 /// Checks the step from the view `before` to the view `after`. Returns the number of tasks that are still wanted
 /// now that their nodes have returned.
 ///
@@ -122,8 +129,11 @@ impl Returns {
                 && watch.back_at.is_some()
             {
                 return Err(format!(
-                    "Q: task {} was told to stop after its node had returned, before a replacement started",
-                    task.id.short()
+                    "Q: task {} was told to stop after its node had returned, before a replacement started; \
+                     its node was {}, and is {}",
+                    task.id.short(),
+                    describe_node(before, task),
+                    describe_node(after, task),
                 ));
             }
         }
