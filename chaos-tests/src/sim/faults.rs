@@ -212,6 +212,9 @@ impl Faults {
         };
         let mut spec = member.spec.clone();
         change(&mut spec);
+        if spec.availability == Availability::Drain {
+            cluster.world.drained(member.id);
+        }
         let op = Op::UpdateNode { id: member.id, version: None, spec, drain_deadline: None };
         cluster.world.count(fault);
         request(cluster, op, self.chance.word());

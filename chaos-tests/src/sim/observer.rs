@@ -56,6 +56,9 @@ impl Observer {
         if world.take_went_back() {
             *self = Self::default();
         }
+        for node in world.take_drained() {
+            self.returns.excuse(self.tasks.newest(), node);
+        }
         for number in world.take_replaced() {
             self.progress.forget(number);
         }

@@ -34,6 +34,7 @@ struct Inner {
     buried: Vec<MockRuntime>,
     cuts: BTreeSet<(u32, u32)>,
     replaced: BTreeSet<u32>,
+    drained: BTreeSet<NodeId>,
     /// Set when a majority has lost committed records. Cleared when the observer reads the flag.
     went_back: bool,
     /// The machines that kept committed records when a majority lost them. Each machine maps to the number of its
@@ -173,6 +174,16 @@ impl World {
     /// The machines whose tables were replaced since the last call.
     pub(super) fn take_replaced(&self) -> BTreeSet<u32> {
         std::mem::take(&mut self.lock().replaced)
+    }
+
+    /// Records that a client has asked for the drain of a node.
+    pub(super) fn drained(&self, node: NodeId) {
+        self.lock().drained.insert(node);
+    }
+
+    /// The nodes whose drain was asked for since the last call.
+    pub(super) fn take_drained(&self) -> BTreeSet<NodeId> {
+        std::mem::take(&mut self.lock().drained)
     }
 
     /// Records that a majority has lost committed records, so earlier observations may no longer apply. `holders`

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use swarm_model::id::TaskId;
+use swarm_model::id::{NodeId, TaskId};
 use swarm_model::meta::Version;
 use swarm_model::node::{Availability, Reachability};
 use swarm_model::task::Task;
@@ -105,6 +105,13 @@ struct Watch {
 }
 
 impl Returns {
+    /// Notes that a client drains `node`. Another request may end the drain before any view shows it.
+    pub fn excuse(&mut self, view: &View, node: NodeId) {
+        for task in view.tasks_on(node) {
+            self.0.entry(task.id).and_modify(|watch| watch.service = None);
+        }
+    }
+
     /// Checks the step from the view `before` to the view `after`, at `now` in milliseconds.
     ///
     /// # Errors
@@ -164,7 +171,7 @@ mod tests {
     use std::sync::Arc;
 
     use swarm_model::fuzz::sample;
-    use swarm_model::id::{NodeId, ServiceId};
+    use swarm_model::id::ServiceId;
     use swarm_model::meta::Meta;
     use swarm_model::node::Role;
     use swarm_model::restart::RestartRecord;
