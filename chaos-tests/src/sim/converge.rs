@@ -196,7 +196,12 @@ pub fn exact(cluster: &Cluster) -> Result<(), String> {
                 ));
             }
             if task.template_version != service.template_version && hosts > 0 {
-                return Err(format!("{name}: {} has not been updated", id.short()));
+                return Err(format!(
+                    "{name}: {} has not been updated; its update is {:?}{}",
+                    id.short(),
+                    service.update,
+                    tasks_of(&view, service.id)
+                ));
             }
         }
     }
