@@ -84,3 +84,11 @@ fn new_leader_assigns_no_task_from_its_older_state() {
     let (held, text) = fuzz(&["--seed", "900001784"]);
     assert!(held, "{text}");
 }
+
+/// In this seed, the new task of an update reaches its node before the node's replica has the task's placement.
+#[test]
+fn lagging_replica_does_not_reject_a_task_beside_its_folder() {
+    let (held, text) = fuzz(&["--seed", "900031205"]);
+    assert!(held, "{text}");
+    assert!(counted(&text, "load: residents updated") > 0, "{text}");
+}

@@ -221,10 +221,11 @@ impl TaskActor {
     async fn check_folders(&mut self, beginning: &Beginning) -> Result<bool, Hindrance> {
         let Some(work) = self.folder_work() else { return Ok(true) };
         let (mut views, task) = (self.views.clone(), self.launch.task);
-        // An assignment can arrive before the replica has its task.
+        // An assignment can arrive before the replica has its task, or the task's node.
         if !beginning.has_run() {
-            let is_known =
-                async { views.wait_for(|view| view.tasks.contains_key(&task)).await.is_ok() };
+            let is_placed =
+                |view: &Arc<View>| view.tasks.get(&task).is_some_and(|it| it.node.is_some());
+            let is_known = async { views.wait_for(is_placed).await.is_ok() };
             tokio::select! {
                 biased;
                 true = is_known => {}
