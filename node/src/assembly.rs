@@ -45,6 +45,7 @@ use crate::recovery::{divergence, epoch, incarnation, loss, quarantine, readmiss
 use crate::remote::upgrader::Upgrader;
 use crate::router::Router;
 use crate::session::{LeaderProbe, MeshSessions, StatusGossip};
+use crate::volume_mounts::{self, VolumeMounts};
 use crate::volumes;
 use swarm_runtime::Registry;
 use swarm_runtime::blocking::Blocking;
@@ -146,7 +147,7 @@ async fn start_parts(mut parts: Parts) -> Result<Node, AssemblyError> {
     let (me, gossip) = (parts.config.node_id, start_gossip(&parts, incarnation));
     let Store { log, vote, meta, snapshots, agent_tasks, fault, .. } = parts.store;
     let consensus = Consensus::start(Options {
-        node_id: parts.config.node_id,
+        node_id: me,
         snapshot_interval: parts.config.snapshot_interval,
         tables: Tables { log, vote, meta, snapshots },
         transport: parts.transport.clone(),
@@ -166,6 +167,7 @@ async fn start_parts(mut parts: Parts) -> Result<Node, AssemblyError> {
         place: watch::Sender::new(parts.config.advertise),
         disk: guard(parts.work, &parts.data_dir),
         volumes: Arc::new(Volumes::new(&parts.data_dir)),
+        mounts: Arc::new(VolumeMounts::new(&parts.data_dir)),
         board: Late::new(),
         data_dir: parts.data_dir,
         description: parts.description,
@@ -207,8 +209,7 @@ async fn start_parts(mut parts: Parts) -> Result<Node, AssemblyError> {
         return stand_alone(core, agent).await;
     }
     join_group(&core, &parts.handler, parts.peers, quarantine, parts.config.bootstrap).await?;
-    start_agent(&core, agent_tasks, parts.config.offers.devices).await?;
-    Ok(Node::new(core))
+    start_agent(&core, agent_tasks, parts.config.offers.devices).await.map(|()| Node::new(core))
 }
 
 /// Starts the node's background loops, lets the node's replica take part in the consensus group, and founds the
@@ -264,6 +265,7 @@ fn spawn_loops(core: &Arc<Core>, peers: &Peers) {
     core.tasks.spawn("epoch", epoch::run(core.clone()));
     core.tasks.spawn("disk pressure", pressure::run(core.clone()));
     core.tasks.spawn("volumes", volumes::run(core.clone()));
+    core.tasks.spawn("volume mounts", volume_mounts::run(core.clone()));
     core.tasks.spawn("folders", crate::folders::run(core.clone()));
     core.tasks.spawn("containers", crate::container_cleanup::run(core.clone()));
 }
@@ -382,7 +384,7 @@ async fn start_agent(
     let board = Arc::new(StatusTable::new(Arc::new(gossip)));
     core.board.set(board.clone());
     let secrets = Secrets::new(table.secrets(), core.identity.borrow().key(), core.work);
-    let volumes = VolumeDisk { volumes: core.volumes.clone(), work: core.work };
+    let volumes = VolumeDisk::of(core);
     volumes::clean(core).await;
     let agent = Agent::start(agent::Options {
         node: core.id,

@@ -92,6 +92,8 @@ pub struct Core {
     pub simulated_images: Option<Arc<dyn ImageProvider>>,
     /// The volumes that have data on this node.
     pub volumes: Arc<Volumes>,
+    /// The volumes that are file systems of their own.
+    pub mounts: Arc<crate::volume_mounts::VolumeMounts>,
     /// The statuses of this node's tasks. Set once the agent runs.
     pub(crate) board: Late<Arc<StatusTable>>,
     /// Replaces the program of this node; `None` if nothing can restart the node.

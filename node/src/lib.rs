@@ -34,5 +34,6 @@ mod sockets;
 pub mod standalone;
 pub mod standalone_addresses;
 pub mod standalone_options;
+pub mod volume_mounts;
 pub mod volume_users;
 mod volumes;

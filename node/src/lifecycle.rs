@@ -104,6 +104,7 @@ pub(crate) async fn clean_up(dir: &Path) -> Result<(), DaemonError> {
     if dir.join(images::BUILDS).exists() {
         end_tasks(&dir.join(images::BUILDS)).await;
     }
+    crate::volume_mounts::clean_up(&dir).await;
     let networks = dir.clone();
     Blocking::Threads.run(move || network::clean_up(&networks)).await;
     // Ignore errors, because most nodes have no in-memory directory.

@@ -9,6 +9,7 @@ use swarm_model::labels::KUBE_OBJECT_LABEL;
 use swarm_model::task::Task;
 use swarm_model::template::stored;
 use swarm_model::view::View;
+use swarm_model::volume_apart::slot_of;
 
 use crate::{volume_users, volumes};
 
@@ -20,8 +21,8 @@ pub(crate) type SlotDirectories = BTreeMap<u32, String>;
 pub(crate) fn on(view: &View, volume: ObjectId, node: NodeId) -> SlotDirectories {
     let Some(offset) = offset(view, volume) else { return SlotDirectories::new() };
     let slots = view.volume_data.get(&volume).and_then(|data| data.nodes.get(&node));
-    let named = |slot: &u32| (*slot, slot.saturating_sub(offset).to_string());
-    slots.into_iter().flatten().map(named).collect()
+    let named = |slot: u32| (slot, slot.saturating_sub(offset).to_string());
+    slots.into_iter().flatten().copied().map(slot_of).map(named).collect()
 }
 
 /// The directories that an import to `node` restores: those of the removed node `lost`, or only that of `slot`.

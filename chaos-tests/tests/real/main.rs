@@ -89,6 +89,7 @@ mod support;
 mod top;
 mod unusual_input;
 mod upgrades;
+mod volume_drivers;
 mod volumes;
 mod without_nftables;
 mod worker_changes;

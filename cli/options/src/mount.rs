@@ -9,6 +9,7 @@ use swarm_manifest::docker::mounts::{file_mode, volume_name};
 pub use swarm_manifest::docker::mounts::{tmpfs, volume};
 use swarm_manifest::docker::parse_propagation;
 use swarm_manifest::quantity;
+use swarm_model::file_system::FileSystem;
 use swarm_model::mount::{BindSource, Mount, MountSource, Propagation, TmpfsSource, VolumeSource};
 use swarm_model::units::Bytes;
 
@@ -30,6 +31,7 @@ struct Parts {
     no_copy: bool,
     subpath: Option<String>,
     labels: BTreeMap<String, String>,
+    options: BTreeMap<String, String>,
     /// The options that apply to only one kind of mount, as pairs of that kind and the option.
     only: Vec<(&'static str, String)>,
 }
@@ -64,12 +66,6 @@ pub fn mount(text: &str) -> Result<Mount, String> {
         let key = key.trim().to_ascii_lowercase();
         match key.as_str() {
             "type" => parts.kind = Some(value.to_ascii_lowercase()),
-            "source" | "src" if value.contains("{{") && !value.starts_with('/') => {
-                return Err(format!(
-                    "{key}={value}: the name of a volume cannot be a template; to give each task its \
-                     own directory, add volume-subpath={{{{.Task.Slot}}}}"
-                ));
-            }
             "source" | "src" => parts.source = Some(value.to_owned()),
             "target" | "dst" | "destination" => parts.target = Some(value.to_owned()),
             "readonly" | "ro" => parts.read_only = flag(&key, value)?,
@@ -87,10 +83,8 @@ pub fn mount(text: &str) -> Result<Mount, String> {
                 return Err(format!("\"{value}\" is not a driver: the only one is local"));
             }
             "volume-opt" => {
-                return Err(format!(
-                    "volume-opt={value}: the local driver has no options; to use a network file \
-                     system, mount it on the nodes and add type=bind"
-                ));
+                let (name, value) = value.split_once('=').unwrap_or((value, ""));
+                parts.options.insert(name.to_owned(), value.to_owned());
             }
             "bind-recursive" | "bind-nonrecursive" => recursive(&key, value)?,
             "bind-create-src" => parts.create = flag(&key, value)?,
@@ -154,7 +148,7 @@ impl Parts {
                 no_copy: self.no_copy,
                 subpath: self.subpath,
                 labels: self.labels,
-                volume: None,
+                file_system: FileSystem::from_driver(&self.options)?,
                 ..VolumeSource::default()
             }),
             "image" => return Err(IMAGE.to_owned()),
@@ -265,7 +259,7 @@ mod tests {
             ("source=/srv,target=/data", "add type=bind"),
             ("source=a/b,target=/data", "not a valid name"),
             ("source=a,target=/data,volume-driver=nfs", "\"nfs\" is not a driver"),
-            ("source=a,target=/data,volume-opt=type=nfs", "has no options"),
+            ("source=a,target=/data,volume-opt=type=nfs", "device is missing"),
             ("source=a,target=/data,tmpfs-size=1m", "tmpfs-size is for type=tmpfs"),
             ("source=a,\"target=/data", "not closed"),
             ("type=npipe,target=/data", "only on Windows"),

@@ -252,6 +252,9 @@ impl Planner<'_> {
                 // If the volume does not exist yet, its id is filled in when the service is created.
                 let there = self.view.object_named(Kind::Volume, &name);
                 volume.volume = there.map(|object| object.id);
+                if let Some(ObjectSpec::Volume(known)) = there.map(|object| &object.spec) {
+                    volume.file_system = volume.file_system.take().or(known.file_system.clone());
+                }
             }
         }
         if spec.task_template.on_change == OnChange::Signal {

@@ -48,7 +48,7 @@ pub(crate) enum Home {
 pub(crate) fn home(view: &View, service: &Service, slot: Slot) -> Home {
     let mut found = Home::Anywhere;
     for store in stores(&service.spec, &service.template, slot) {
-        let (volume, Some(node)) = (store.id, store.node(view)) else { continue };
+        let (volume, Some(node)) = (store.id, store.node_for(view, service)) else { continue };
         if !view.nodes.contains_key(&node) {
             return Home::Lost { volume };
         }

@@ -48,5 +48,5 @@ pub(crate) async fn launch(
     let order = Order { spec, templated: Vec::new(), supply, volumes };
     let ready = order.fill(&launch, &Probes::default(), Arc::new(|_text| {})).await;
     let ready = ready.map_err(|why| why.to_string())?;
-    Ok((ready.launch, ready.lease))
+    Ok((ready.launch, Box::new((ready.lease, ready.fresh))))
 }

@@ -235,7 +235,7 @@ impl TaskActor {
         };
         let mut error = failure.to_line();
         if let Some(fresh) = fresh
-            && let Some(trouble) = fresh.trouble().await
+            && let Some(trouble) = fresh.trouble(&error).await
         {
             error = format!("{error}; {trouble}");
         }

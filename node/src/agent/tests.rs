@@ -111,6 +111,7 @@ impl Machine {
             publisher: Some(swarm_network::Publisher::DataPlane),
             images: Arc::new(container::NoImages),
             volumes: VolumeDisk {
+                mounts: Arc::new(crate::volume_mounts::VolumeMounts::new(Path::new("/none"))),
                 volumes: Arc::new(swarm_volumes::Volumes::new(Path::new("/none"))),
                 work: Blocking::Inline,
             },

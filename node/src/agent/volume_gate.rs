@@ -11,6 +11,7 @@ use swarm_model::slot::Slot;
 use swarm_model::task_state::{DesiredState, ObservedState};
 use swarm_model::task_template::TaskTemplate;
 use swarm_model::view::View;
+use swarm_model::volume_apart::slot_of;
 use tokio::sync::watch;
 
 /// The status message of a task that waits for the record.
@@ -30,7 +31,8 @@ impl VolumeGate {
     /// The gate for a task on `node`.
     pub(super) fn new(node: NodeId, task: TaskId, slot: Slot, template: &TaskTemplate) -> Self {
         let is_guest = template.standalone().is_some_and(|it| it.local_volumes);
-        let volumes = template.runtime.program().volumes().filter_map(|it| it.volume).collect();
+        let volumes =
+            template.runtime.program().node_volumes().filter_map(|it| it.volume).collect();
         Self { task, node, number: slot.ordinal().filter(|_| !is_guest), volumes }
     }
 
@@ -39,7 +41,8 @@ impl VolumeGate {
     pub(super) fn is_open(&self, view: &View) -> bool {
         let is_recorded = |id: &ObjectId| {
             let slots = view.volume_data.get(id).and_then(|data| data.nodes.get(&self.node));
-            slots.is_some_and(|slots| self.number.is_none_or(|number| slots.contains(&number)))
+            let is_own = |number: &u32| Some(slot_of(*number)) == self.number;
+            slots.is_some_and(|slots| self.number.is_none() || slots.iter().any(is_own))
         };
         // The report of a task that the leader has already given up causes no record.
         let is_reported = view.tasks.get(&self.task).is_some_and(|task| {

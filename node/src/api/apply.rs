@@ -375,7 +375,7 @@ async fn service(
         image_pins::keep_pins(&mut spec, &there.spec);
     }
     let before = there.map(|there| &**there);
-    let kept = before.map(|it| super::required_sources::keep(&mut spec, &it.spec));
+    let kept = before.map(|it| super::required_sources::keep(view, &mut spec, it));
     let (mut spec, mut warnings) = image_pins::pin(api, caller, spec, before).await?;
     warnings.extend(kept.into_iter().flatten());
     if !spec.ipv4_only_ports.is_empty() && !all_read(view, api.backend.node_id(), &spec) {

@@ -12,11 +12,12 @@ use swarm_control::task_name;
 use swarm_model::encoding::Format;
 use swarm_model::id::NodeId;
 use swarm_model::kind::Kind;
-use swarm_model::object::Object;
+use swarm_model::object::{Object, ObjectSpec};
 use swarm_model::service::ServiceSpec;
 use swarm_model::task::Task;
 use swarm_model::task_state::DesiredState;
 use swarm_model::view::View;
+use swarm_model::volume_apart::slot_of;
 use tokio::time::timeout;
 
 use super::consistency::Read;
@@ -78,6 +79,15 @@ pub(super) async fn copy(
     let (client, asked): (_, VolumeCopy) = Client::asking(request, &api).await?;
     let view = &read.view;
     let volume = read.found(resolve::object(view, Kind::Volume, &reference))?;
+    if let ObjectSpec::Volume(spec) = &volume.spec
+        && let Some(file_system) = &spec.file_system
+    {
+        return Err(ApiError::conflict(format!(
+            "the files of volume {} are in {}, and not in a directory of the cluster: copy them there, or with \
+             `swarm cp`",
+            spec.name, file_system.device
+        )));
+    }
     let node = read.found(node_of(&api, view, volume, &asked))?;
     if asked.transfer == VolumeTransfer::Export {
         await_stops(&api, node, volume).await?;
@@ -124,8 +134,9 @@ fn predecessor(
     slot: Option<u32>,
 ) -> Result<Option<NodeId>, ApiError> {
     let (name, data) = (volume.spec.name(), view.volume_data.get(&volume.id));
-    let list =
-        |slots: Vec<&u32>| slots.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    let list = |slots: Vec<&u32>| {
+        slots.iter().map(|it| slot_of(**it).to_string()).collect::<Vec<_>>().join(", ")
+    };
     let mut lost: Vec<_> = lost_data::removed_holders(view, volume.id).collect();
     if let Some(slot) = slot {
         let home = data.and_then(|data| data.home(slot));

@@ -103,8 +103,7 @@ async fn a_node_is_removed_when_down_or_by_force_and_never_by_itself() {
 async fn the_removal_of_a_running_node_names_the_volumes_that_are_lost() {
     let it = Fixture::new(3);
     let (volume, name) = (ObjectId::from_raw(77), "pgdata".parse().expect("a valid name"));
-    let spec =
-        VolumeSpec { name, labels: Default::default(), driver: String::new(), options: [].into() };
+    let spec = VolumeSpec::new(name, Default::default());
     it.backend.must(Op::create_object(volume, spec.into()));
     it.backend.must(Op::ReportVolume { node: node_id(2), volume, has_data: true });
     let refused = it.client.delete("/v1/nodes/n2").await;

@@ -5,6 +5,7 @@
 
 mod entries;
 mod error;
+mod mount;
 mod pack;
 mod store;
 mod subpath;
@@ -12,6 +13,7 @@ mod subpath;
 mod tests;
 
 pub use error::Error;
+pub use mount::{MountError, is_read_only, mount, unmount};
 pub use pack::SkippedFiles;
 pub use store::{Directory, Unused, Volumes};
 pub use subpath::create_subpath;

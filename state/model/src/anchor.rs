@@ -16,6 +16,7 @@ use crate::slot::Slot;
 use crate::task::Task;
 use crate::task_template::TaskTemplate;
 use crate::view::View;
+use crate::volume_apart;
 
 /// How long the task of a job waits for its silent node, unless the job sets another time. Kubernetes waits as
 /// long.
@@ -112,12 +113,26 @@ pub struct Store<'a> {
     pub name: StoreName<'a>,
     /// The slot's number in the record. A folder has a record for each slot, in which the slot is number 1.
     pub number: u32,
+    /// The number of a volume's slot in the record if its service is apart: see [`volume_apart`].
+    pub apart: Option<u32>,
 }
 
 impl Store<'_> {
     /// The node that has the slot's data, which may have been removed since. `None` if there are no data yet.
     pub fn node(&self, view: &View) -> Option<NodeId> {
-        view.volume_data.get(&self.id)?.home(self.number)
+        self.own_node(view).or_else(|| view.volume_data.get(&self.id)?.home(self.number))
+    }
+
+    /// Like [`Self::node`], but `None` if the data belong to a service from which `service` is apart.
+    pub fn node_for(&self, view: &View, service: &Service) -> Option<NodeId> {
+        let is_foreign = |node: &NodeId| {
+            self.apart.is_some() && volume_apart::is_apart(view, service, self.id, *node)
+        };
+        self.own_node(view).or_else(|| self.node(view).filter(|node| !is_foreign(node)))
+    }
+
+    fn own_node(&self, view: &View) -> Option<NodeId> {
+        view.volume_data.get(&self.id)?.recorded(self.apart?)
     }
 }
 
@@ -134,8 +149,9 @@ pub fn stores<'a>(
     slot: Slot,
 ) -> impl Iterator<Item = Store<'a>> {
     slot_number(template, slot).into_iter().flat_map(move |number| {
-        let volumes = template.runtime.program().volumes().filter_map(move |volume| {
-            Some(Store { id: volume.volume?, name: StoreName::Volume(&volume.name), number })
+        let volumes = template.runtime.program().node_volumes().filter_map(move |volume| {
+            let apart = Some(volume_apart::number(&spec.name, number));
+            Some(Store { id: volume.volume?, name: StoreName::Volume(&volume.name), number, apart })
         });
         volumes.chain(folders(spec, template).map(move |folder| folder.store(spec, number)))
     })
@@ -157,7 +173,7 @@ impl<'a> Folder<'a> {
     pub fn store(self, spec: &ServiceSpec, number: u32) -> Store<'a> {
         let key = spec.name.as_str().bytes().chain([0]).chain(number.to_le_bytes());
         let id = ObjectId::from_raw(fnv::hash128(key.chain(self.path.bytes())));
-        Store { id, name: StoreName::Folder(self.path), number: 1 }
+        Store { id, name: StoreName::Folder(self.path), number: 1, apart: None }
     }
 }
 

@@ -23,6 +23,7 @@ pub mod epoch;
 pub mod event;
 pub mod explanation;
 pub mod failover;
+pub mod file_system;
 pub mod fnv;
 pub mod forecast;
 pub mod fuzz;
@@ -79,6 +80,7 @@ pub mod units;
 pub mod unknown_variant;
 pub mod update;
 pub mod view;
+pub mod volume_apart;
 pub mod volume_data;
 
 pub use kind::{balancer, config, network, secret, volume};

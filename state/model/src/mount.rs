@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::file_system::FileSystem;
 use crate::id::ObjectId;
 use crate::labels::{validate_labels, weight};
 use crate::name::Name;
@@ -117,6 +118,40 @@ pub struct VolumeSource {
     /// For a volume without a name: within a task, all mounts with the same key share one directory. That
     /// directory starts empty, and all users may write to it.
     pub key: Option<Name>,
+    /// The file system of the volume, if it has one. The cluster sets it for a volume that exists.
+    pub file_system: Option<FileSystem>,
+}
+
+impl VolumeSource {
+    /// Whether the files stay on the node of the task.
+    pub fn is_on_node(&self) -> bool {
+        self.file_system.as_ref().is_none_or(FileSystem::is_on_node)
+    }
+
+    /// Converts a name like `data-{{.Task.Slot}}`, with which Docker gives each task a volume, into the volume
+    /// `data-slot` with a directory for each task.
+    pub(crate) fn settle_name(&mut self, service: &Name) {
+        let (mut name, mut fields, mut rest) = (String::new(), Vec::new(), &*self.name);
+        while let Some((before, after)) = rest.split_once("{{") {
+            let Some((field, after)) = after.split_once("}}") else { return };
+            name.push_str(before);
+            match field.trim() {
+                ".Service.Name" => name.push_str(service.as_str()),
+                field => {
+                    let mut words = field.rsplit(|it: char| !it.is_ascii_alphanumeric());
+                    let word = words.find(|word| !word.is_empty()).unwrap_or_default();
+                    name.push_str(&word.to_ascii_lowercase());
+                    fields.push(format!("{{{{{field}}}}}"));
+                }
+            }
+            rest = after;
+        }
+        self.name = name + rest;
+        if !fields.is_empty() {
+            let below = self.subpath.as_ref().map(|path| format!("/{path}")).unwrap_or_default();
+            self.subpath = Some(fields.join("-") + &below);
+        }
+    }
 }
 
 impl Mount {
@@ -144,7 +179,8 @@ impl Mount {
             MountSource::Tmpfs(_) => 0,
             MountSource::Volume(volume) => {
                 let subpath = volume.subpath.as_ref().map_or(0, String::len);
-                volume.name.len() + subpath + weight(&volume.labels)
+                let file_system = volume.file_system.as_ref().map_or(0, FileSystem::weight);
+                volume.name.len() + subpath + file_system + weight(&volume.labels)
             }
         };
         self.target.len() + source + 16
@@ -161,6 +197,12 @@ fn check_volume(field: &str, target: &str, volume: &VolumeSource) -> Result<(), 
     let refuse = |reason: String| Err(SpecError::new(field, format!("{target}: {reason}")));
     if volume.key.is_some() && (volume.volume.is_some() || !volume.name.is_empty()) {
         return refuse("only anonymous volumes have a key".to_owned());
+    }
+    if let Some(file_system) = &volume.file_system {
+        if volume.name.is_empty() {
+            return refuse("a volume with driver options needs a name".to_owned());
+        }
+        file_system.check().or_else(refuse)?;
     }
     if volume.name.is_empty() && volume.key.is_none() {
         let is_plain = volume.volume.is_none() && volume.subpath.is_none() && !volume.read_only;
@@ -220,6 +262,25 @@ pub(crate) fn validate_mounts(field: &str, mounts: &[Mount]) -> Result<(), SpecE
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn template_in_the_name_of_a_volume_becomes_a_directory() {
+        let check = |name: &str, subpath: Option<&str>, expect: (&str, Option<&str>)| {
+            let (name, subpath) = (name.to_owned(), subpath.map(str::to_owned));
+            let mut volume = VolumeSource { name, subpath, ..Default::default() };
+            volume.settle_name(&"db".parse().expect("a name"));
+            assert_eq!((&*volume.name, volume.subpath.as_deref()), expect);
+        };
+        check("data", Some("a"), ("data", Some("a")));
+        check("data-{{.Task.Slot}}", None, ("data-slot", Some("{{.Task.Slot}}")));
+        check("{{.Service.Name}}_data", None, ("db_data", None));
+        check(
+            "{{ .Service.Name }}-{{.Node.Hostname}}-{{.Task.Slot}}",
+            Some("a"),
+            ("db-hostname-slot", Some("{{.Node.Hostname}}-{{.Task.Slot}}/a")),
+        );
+        check("data-{{.Task.Slot", None, ("data-{{.Task.Slot", None));
+    }
 
     #[test]
     fn paths_of_mounts_are_absolute_and_each_target_is_used_once() {

@@ -27,6 +27,11 @@ impl ServiceSpec {
     /// # Errors
     /// The first invalid field.
     pub fn declared(mut self) -> Result<Self, SpecError> {
+        for mount in &mut self.task_template.runtime.program_mut().mounts {
+            if let MountSource::Volume(volume) = &mut mount.source {
+                volume.settle_name(&self.name);
+            }
+        }
         texts(&mut self.task_template).for_each(|text| *text = template::stored(text));
         self.task_template.runtime.program_mut().references_mut().for_each(complete);
         self.task_template.settle_ingress();

@@ -390,6 +390,11 @@ impl Program {
         self.mounts.iter().filter_map(Mount::volume)
     }
 
+    /// The named volumes whose files stay on the node of the task.
+    pub fn node_volumes(&self) -> impl Iterator<Item = &VolumeSource> {
+        self.volumes().filter(|volume| volume.is_on_node())
+    }
+
     /// The named volumes that the program may write to.
     pub fn written_volumes(&self) -> impl Iterator<Item = ObjectId> {
         self.volumes().filter(|volume| !volume.read_only).filter_map(|volume| volume.volume)

@@ -31,13 +31,17 @@ pub struct VolumeData {
 }
 
 impl VolumeData {
+    /// The node on which slot `number` has used the volume.
+    pub fn recorded(&self, number: u32) -> Option<NodeId> {
+        self.nodes.iter().find(|(_, slots)| slots.contains(&number)).map(|(node, _)| *node)
+    }
+
     /// The node that has the data for slot `number` (from 1); `None` if the slot's task may start on any node.
     /// Data that no slot uses yet, for example after an import, is assigned to the lowest-numbered slots that have
     /// no data.
     pub fn home(&self, number: u32) -> Option<NodeId> {
-        let own = self.nodes.iter().find(|(_, slots)| slots.contains(&number));
-        if let Some((node, _)) = own {
-            return Some(*node);
+        if let Some(node) = self.recorded(number) {
+            return Some(node);
         }
         let before = self.nodes.values().map(|slots| slots.range(..number).count()).sum::<usize>();
         let turn = usize::try_from(number).unwrap_or(usize::MAX).saturating_sub(1 + before);

@@ -79,6 +79,11 @@ impl Change<'_> {
         }
         spec.validate().map_err(invalid)?;
         self.keep_subnet(id, spec)?;
+        if let (ObjectSpec::Volume(old), ObjectSpec::Volume(new)) = (&object.spec, spec)
+            && old.file_system != new.file_system
+        {
+            return Err(invalid(super::volume::other_file_system("FileSystem", old)));
+        }
         if object.spec == *spec {
             return Ok(Done::Object(id, have));
         }

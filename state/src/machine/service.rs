@@ -36,6 +36,7 @@ impl Change<'_> {
         check_numbers(&spec.task_template.ports).map_err(invalid)?;
         self.check_cycle(spec).map_err(invalid)?;
         self.check_uses(&spec.task_template).map_err(invalid)?;
+        self.check_file_systems(spec).map_err(invalid)?;
         self.check_chosen(id, spec).map_err(invalid)?;
         self.check_ports(id, &spec.task_template.ports)
     }

@@ -13,12 +13,14 @@ use swarm_model::fnv;
 use swarm_model::id::{NodeId, ObjectId, ServiceId};
 use swarm_model::kind::Kind;
 use swarm_model::mount::MountSource;
-use swarm_model::object::Object;
+use swarm_model::object::{Declaration as _, Object};
 use swarm_model::outcome::{Done, Outcome, Rejection, TASK};
 use swarm_model::service::ServiceSpec;
+use swarm_model::spec_error::SpecError;
 use swarm_model::task::Task;
 use swarm_model::task_state::{DesiredState, ObservedState};
 use swarm_model::volume::VolumeSpec;
+use swarm_model::volume_apart::{self, is_apart, slot_of};
 use swarm_model::volume_data::{LOST_ON, VolumeData};
 
 use super::Change;
@@ -30,21 +32,34 @@ impl Change<'_> {
         for mount in &mut spec.task_template.runtime.program_mut().mounts {
             let MountSource::Volume(volume) = &mut mount.source else { continue };
             let Ok(name) = volume.name.parse() else { continue };
-            if volume.volume.is_some() {
-                continue;
-            }
-            let known = self.view.object_named(Kind::Volume, &name).map(|object| object.id);
-            let id = known.unwrap_or_else(|| {
+            let named = self.view.object_named(Kind::Volume, &name).map(|object| object.id);
+            let id = volume.volume.or(named).unwrap_or_else(|| {
                 let id = self.derive_id(service, &volume.name);
-                let (labels, driver, options) =
-                    (volume.labels.clone(), String::new(), Default::default());
-                let spec = VolumeSpec { name, labels, driver, options };
+                let file_system = volume.file_system.clone();
+                let spec =
+                    VolumeSpec { file_system, ..VolumeSpec::new(name, volume.labels.clone()) };
                 let object = Object { id, meta: self.new_meta(), spec: spec.into() };
                 let _declared = self.put_object(object, Action::Create);
                 id
             });
             volume.volume = Some(id);
+            let declared = self.view.objects.get(&id).and_then(|it| VolumeSpec::of(&it.spec));
+            volume.file_system = declared.and_then(|it| it.file_system.clone());
         }
+    }
+
+    /// Refuses a mount that asks for another file system than its volume has.
+    pub(super) fn check_file_systems(&self, spec: &ServiceSpec) -> Result<(), SpecError> {
+        let mounts = spec.task_template.runtime.program().volumes();
+        for mount in mounts.filter(|it| it.file_system.is_some()) {
+            let named =
+                mount.name.parse().ok().and_then(|it| self.view.object_named(Kind::Volume, &it));
+            let Some(known) = named.and_then(|it| VolumeSpec::of(&it.spec)) else { continue };
+            if known.file_system != mount.file_system {
+                return Err(other_file_system("Mounts", known));
+            }
+        }
+        Ok(())
     }
 
     /// A unique id, made from the service's random id, the name, and the current time and log position. Even a
@@ -70,14 +85,15 @@ impl Change<'_> {
         }
         let is_guest = task.template.standalone().is_some_and(|it| it.local_volumes);
         let number = task.slot.ordinal().filter(|_| !is_guest);
-        for id in task.template.runtime.program().volumes().filter_map(|volume| volume.volume) {
+        for id in task.template.runtime.program().node_volumes().filter_map(|volume| volume.volume)
+        {
             let known = self.view.volume_data.get(&id);
             if known.is_some_and(|data| data.removed.is_some()) {
                 continue;
             }
             let slots = known.and_then(|data| data.nodes.get(&node));
-            let home =
-                number.and_then(|number| known?.nodes.iter().find(|(_, it)| it.contains(&number)));
+            let number = number.map(|number| self.number_in_record(task, id, number));
+            let home = number.and_then(|number| known?.recorded(number));
             let is_new = home.is_none() && number.is_some();
             if slots.is_none() || is_new {
                 let mut data = known.map(|data| VolumeData::clone(data)).unwrap_or_default();
@@ -88,6 +104,17 @@ impl Change<'_> {
                 self.view.volume_data.insert(id, Arc::new(data));
             }
         }
+    }
+
+    /// The number under which `task`, whose slot has `number`, uses `volume`.
+    fn number_in_record(&self, task: &Task, volume: ObjectId, number: u32) -> u32 {
+        let (data, service) =
+            (self.view.volume_data.get(&volume), self.view.services.get(&task.service));
+        let Some((data, service)) = data.zip(service) else { return number };
+        let apart = volume_apart::number(&service.spec.name, number);
+        let is_foreign = |home| is_apart(self.view, service, volume, home);
+        let is_own = data.recorded(apart).is_some() || data.home(number).is_some_and(is_foreign);
+        if is_own { apart } else { number }
     }
 
     pub(super) fn report_volume(&mut self, node: NodeId, volume: ObjectId, has: bool) -> Outcome {
@@ -131,7 +158,7 @@ impl Change<'_> {
         if let Some(data) = self.view.volume_data.get_mut(&volume)
             && let Some(slots) = Arc::make_mut(data).nodes.get_mut(&node)
         {
-            slots.remove(&slot);
+            slots.retain(|number| slot_of(*number) != slot);
         }
         Ok(Done::Nothing)
     }
@@ -152,7 +179,7 @@ impl Change<'_> {
         let mut data = known.map(|data| VolumeData::clone(data)).unwrap_or_default();
         let Some(slots) = data.nodes.remove(&node) else { return Ok(Done::Nothing) };
         let (settled, waiting): (BTreeSet<u32>, BTreeSet<u32>) =
-            slots.into_iter().partition(|number| slot.is_none_or(|slot| slot == *number));
+            slots.into_iter().partition(|number| slot.is_none_or(|slot| slot == slot_of(*number)));
         if !waiting.is_empty() {
             data.nodes.insert(node, waiting);
         }
@@ -218,6 +245,16 @@ impl Change<'_> {
         let tasks = self.view.tasks.values().filter(uses);
         tasks.map(|task| format!("{TASK}{}", self.task_name(task))).collect()
     }
+}
+
+/// The refusal to give the existing `volume` another file system, which would hide its files.
+pub(super) fn other_file_system(field: &str, volume: &VolumeSpec) -> SpecError {
+    let reason = format!(
+        "volume {} exists with other driver options, which cannot change: use another name, or remove the \
+         volume first",
+        volume.name
+    );
+    SpecError::new(field, reason)
 }
 
 /// A volume has a directory on each node that holds its data. This function binds each directory that no slot uses

@@ -226,7 +226,7 @@ fn created(objects: Objects, services: Vec<ServiceSpec>) -> Stack {
     };
     let volume = |volume| match volume {
         Volume::Named(declared) => declared.spec,
-        Volume::Directory { .. } => None,
+        Volume::Template(_) | Volume::Directory { .. } => None,
     };
     let mut specs: Vec<NetworkSpec> = objects.networks.into_values().filter_map(network).collect();
     specs.retain(|spec| networks.contains(spec.name.as_str()));

@@ -92,7 +92,13 @@ fn volume(
             let mut labels = declared.spec.as_ref().map(|it| it.labels.clone()).unwrap_or_default();
             labels.extend(options.labels);
             let name = declared.name.to_string();
-            Ok(MountSource::Volume(VolumeSource { name, labels, ..options }))
+            let file_system = declared.spec.as_ref().and_then(|it| it.file_system.clone());
+            Ok(MountSource::Volume(VolumeSource { name, labels, file_system, ..options }))
+        }
+        Some(Volume::Template(declared)) => {
+            let VolumeSource { name, mut labels, file_system, .. } = declared.clone();
+            labels.extend(options.labels);
+            Ok(MountSource::Volume(VolumeSource { name, labels, file_system, ..options }))
         }
         Some(Volume::Directory { path, read_only }) => {
             let (path, read_only) = (path.clone(), *read_only || options.read_only);
@@ -192,11 +198,10 @@ fn long(
             if given.is_empty() {
                 return Err(item.fault("source is missing"));
             }
-            // Docker Compose creates the source by default, although its specification says otherwise. An absolute
-            // source may hold data on another node without holding the slot, so it is created only on request.
+            // Docker Compose creates the source by default, although its specification says otherwise.
             let create = match bind.item("create_host_path") {
                 Some(_) => bind.flag("create_host_path", notes),
-                None => given.ends_with(WAS_RELATIVE) && is_created(&given, read_only, host),
+                None => is_created(&given, read_only, host),
             };
             MountSource::Bind(BindSource { path: given, read_only, propagation, create })
         }

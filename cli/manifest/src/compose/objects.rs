@@ -5,8 +5,10 @@ use std::path::Path;
 
 use swarm_model::config::{ConfigSpec, Data, TEMPLATE_DRIVER, TEMPLATE_LABEL};
 use swarm_model::container;
+use swarm_model::file_system::FileSystem;
 use swarm_model::kind::Named;
 use swarm_model::labels::STACK_LABEL;
+use swarm_model::mount::VolumeSource;
 use swarm_model::name::Name;
 use swarm_model::network::NetworkSpec;
 use swarm_model::secret::SecretSpec;
@@ -54,6 +56,8 @@ pub(super) enum Network {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Volume {
     Named(Declared<VolumeSpec>),
+    /// A volume whose name is a template. Its mounts declare it, because the name may depend on their service.
+    Template(VolumeSource),
     /// A directory on the nodes.
     Directory {
         path: String,
@@ -204,10 +208,14 @@ impl Scope<'_> {
 
     fn volume(&self, key: &str, item: &Item, notes: &mut Notes) -> Option<Volume> {
         let section = Section::new(item, &format!("volume {key}"), VOLUME, notes);
-        let (name, is_external) = self.identity(key, &section, notes)?;
-        if is_external {
-            return Some(Volume::Named(Declared { name, spec: None }));
-        }
+        let template = section.text("name", notes).filter(|name| name.contains("{{"));
+        let name = match template.filter(|_| !section.flag("external", notes)) {
+            Some(template) => Err(template),
+            None => match self.identity(key, &section, notes)? {
+                (name, true) => return Some(Volume::Named(Declared { name, spec: None })),
+                (name, false) => Ok(name),
+            },
+        };
         let driver = section.text("driver", notes).unwrap_or_default();
         let options = section.labels("driver_opts", notes);
         let option = |key: &str| options.get(key).map_or("", String::as_str);
@@ -218,15 +226,26 @@ impl Scope<'_> {
                 option("o").rsplit(',').find(|it| matches!(*it, "ro" | "rw")) == Some("ro");
             return Some(Volume::Directory { path: option("device").to_owned(), read_only });
         }
-        if !is_local || options.values().any(|value| !value.is_empty()) {
-            let reason = "volumes are directories of the nodes: mount NFS and the like on the nodes, and use \
-                          that directory instead of the volume";
-            let key = if is_local { "driver_opts" } else { "driver" };
-            notes.refuse(section.fault(section.place_of(key), reason));
-        }
+        let (key, file_system) = match is_local {
+            true => ("driver_opts", FileSystem::from_driver(&options)),
+            false => (
+                "driver",
+                Err(format!(
+                    "there are no plugins like {driver}: use driver_opts of the driver local for NFS or CIFS"
+                )),
+            ),
+        };
+        let fault = |reason: String| section.fault(section.place_of(key), &reason);
+        let file_system = notes.kept(file_system.map_err(fault)).flatten();
         let labels = self.labels(section.labels("labels", notes));
-        let (driver, options) = (String::new(), BTreeMap::new());
-        let spec = VolumeSpec { name: name.clone(), labels, driver, options };
+        let name = match name {
+            Ok(name) => name,
+            Err(name) => {
+                let source = VolumeSource { name, labels, file_system, ..VolumeSource::default() };
+                return Some(Volume::Template(source));
+            }
+        };
+        let spec = VolumeSpec { file_system, ..VolumeSpec::new(name.clone(), labels) };
         check(&section, &spec, notes);
         Some(Volume::Named(Declared { name, spec: Some(spec) }))
     }

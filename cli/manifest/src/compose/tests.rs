@@ -119,7 +119,7 @@ const PROGRAM: &[(&str, &str, &str)] = &[
     ("volumes: ['/var/lib/swarm/docker.sock:/s']", "@/Mounts/0/Source/Bind/Create", "false"),
     ("volumes: ['/:/d:ro,rslave']", "@/Mounts/0/Source/Bind/Path", r#""/""#),
     ("volumes: [{type: bind, source: ./y, target: /d}]", "@/Mounts/0/Source/Bind/Create", "true"),
-    ("volumes: [{type: bind, source: /y, target: /d}]", "@/Mounts/0/Source/Bind/Create", "false"),
+    ("volumes: [{type: bind, source: /y, target: /d}]", "@/Mounts/0/Source/Bind/Create", "true"),
     (
         "volumes: [{type: bind, source: ./y, target: /d, bind: {create_host_path: false}}]",
         "@/Mounts/0/Source/Bind/Create",
@@ -628,13 +628,10 @@ fn networks_and_volumes_of_other_drivers_are_refused() {
         ("networks: {n: {driver: macvlan}}", "the driver macvlan does not exist here"),
         ("networks: {n: {ipam: {config: [{subnet: 10.0.0.1/8}]}}}", "write 10.0.0.0/8"),
         (
-            "volumes: {v: {driver_opts: {type: nfs, o: 'addr=10.0.0.1', device: ':/x'}}}",
-            "mount NFS",
+            "volumes: {v: {driver_opts: {type: nfs, o: 'addr=10.0.0.1'}}}",
+            "the option device is missing",
         ),
-        (
-            "volumes: {v: {driver: rexray}}",
-            "line 2: volume v: volumes are directories of the nodes",
-        ),
+        ("volumes: {v: {driver: rexray}}", "line 2: volume v: there are no plugins like rexray"),
     ] {
         refused(&[("c.yaml", &format!("services: {{a: {{image: a}}}}\n{object}"))], &[said]);
     }

@@ -123,7 +123,7 @@ pub fn volume_name(name: String) -> Result<String, String> {
         ));
     }
     match name.parse::<Name>() {
-        Err(error) if !name.is_empty() => Err(error.to_string()),
+        Err(error) if !name.is_empty() && !name.contains("{{") => Err(error.to_string()),
         Ok(_) | Err(_) => Ok(name),
     }
 }

@@ -1,6 +1,7 @@
 //! `swarm volume create`: declares a volume.
 
 use clap::Args;
+use swarm_model::file_system::FileSystem;
 use swarm_model::kind::Named as _;
 use swarm_model::name::Name;
 use swarm_model::volume::VolumeSpec;
@@ -27,7 +28,7 @@ pub(crate) struct Create {
     /// Label the volume; may be repeated
     #[arg(short, long = "label", value_name = "KEY=VALUE", value_parser = key_value::label)]
     labels: Vec<(String, String)>,
-    /// Set an option of the driver; may be repeated
+    /// Mount a file system, as in Docker: type=nfs, device=:/export, o=addr=10.0.0.9; may be repeated
     #[arg(short, long = "opt", value_name = "KEY=VALUE", value_parser = key_value::label)]
     options: Vec<(String, String)>,
     #[command(flatten)]
@@ -41,9 +42,10 @@ impl Create {
     /// When the name is taken, or the driver unknown.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let driver = if self.driver == "local" { String::new() } else { self.driver };
-        let (labels, options) =
-            (self.labels.into_iter().collect(), self.options.into_iter().collect());
-        let spec = VolumeSpec { name: self.name, labels, driver, options };
+        let options = self.options.into_iter().collect();
+        let file_system = FileSystem::from_driver(&options).map_err(Failure::usage)?;
+        let plain = VolumeSpec::new(self.name, self.labels.into_iter().collect());
+        let spec = VolumeSpec { driver, file_system, ..plain };
         spec.validate().map_err(|error| Failure::usage(error.to_string()))?;
         let query = self.guard.query(&[]);
         let _written: Written = client.post("/v1/volumes/create", &query, &spec).await?;

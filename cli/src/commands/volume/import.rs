@@ -90,9 +90,7 @@ impl Import {
     }
 
     async fn declare(&self, client: &Client) -> Result<String, Failure> {
-        let (labels, options) = Default::default();
-        let (name, driver) = (self.volume.clone(), String::new());
-        let spec = VolumeSpec { name, labels, driver, options };
+        let spec = VolumeSpec::new(self.volume.clone(), Default::default());
         let written: Written = client.post("/v1/volumes/create", &[], &spec).await?;
         Ok(written.id)
     }

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use http::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use swarm_model::file_system::FileSystem;
 use swarm_model::service::Service;
+use swarm_model::volume::LOCAL;
 use swarm_node::api::types::{Info, Written};
 
 use super::body::is_set;
@@ -47,6 +49,7 @@ pub(crate) fn mountpoint(data_dir: &str, id: &str) -> String {
 /// A volume in Docker's form. `Mountpoint` is set even before the directory exists, because scripts would treat an
 /// empty path as `/`.
 pub(crate) fn to_docker(object: &Object, data_dir: &str) -> Value {
+    let file_system = FileSystem::deserialize(&object.spec["FileSystem"]).unwrap_or_default();
     json!({
         "Name": object.spec["Name"],
         "Driver": "local",
@@ -55,7 +58,7 @@ pub(crate) fn to_docker(object: &Object, data_dir: &str) -> Value {
         "Status": { "Nodes": object.status["Nodes"], "Services": object.status["Services"] },
         "Labels": object.spec["Labels"],
         "Scope": "local",
-        "Options": {},
+        "Options": file_system.to_driver(),
     })
 }
 
@@ -95,19 +98,6 @@ pub(crate) async fn inspect(call: &Call, volume: &str) -> Result<Reply, Error> {
     reply::ok(&to_docker(&object, &data_dir(&call.node).await?))
 }
 
-/// Refuses the driver options that make a volume a bind mount, and names the alternatives.
-fn refuse_bind(options: &BTreeMap<String, String>) -> Result<(), Error> {
-    let is_bind = |flags: &String| flags.split(',').any(|flag| matches!(flag, "bind" | "rbind"));
-    match options.get("device") {
-        Some(directory) if options.get("o").is_some_and(is_bind) => Err(Error::invalid(format!(
-            "a volume cannot be bound to the directory {directory}: use a bind mount like \
-             `-v {directory}:/data`, or run the Compose file with `swarm stack deploy`, \
-             which accepts `o: bind`"
-        ))),
-        _ => Ok(()),
-    }
-}
-
 /// Creates a volume, unless it exists already.
 pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
     let mut spec = call.body::<Spec>().await?.value;
@@ -117,7 +107,10 @@ pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
             ": volumes are directories of the nodes, so leave out options like --type and --scope",
         ));
     }
-    refuse_bind(&spec.driver_opts)?;
+    let is_local = matches!(&*spec.driver, "" | LOCAL);
+    // The node refuses another driver, whatever its options are.
+    spec.driver_opts.retain(|_, _| is_local);
+    let file_system = FileSystem::from_driver(&spec.driver_opts).map_err(Error::invalid)?;
     if spec.name.is_empty() {
         spec.name = format!("{:032x}", rand::random::<u128>());
         spec.labels.insert(ANONYMOUS.to_owned(), String::new());
@@ -126,7 +119,7 @@ pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
         "Name": spec.name,
         "Labels": spec.labels,
         "Driver": spec.driver,
-        "Options": spec.driver_opts,
+        "FileSystem": file_system,
     });
     match call.node.post::<Written>("/v1/volumes/create", &[], &native).await {
         Err(error) if error.code != "name_taken" => return Err(error),
@@ -166,28 +159,5 @@ pub(crate) async fn remove(call: &Call, volume: &str) -> Result<Reply, Error> {
             Err(in_use::explain(&call.node, missing(volume, error), &shown, uses).await)
         }
         _removed => Ok(reply::empty(StatusCode::NO_CONTENT)),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeMap;
-
-    use super::refuse_bind;
-
-    #[test]
-    fn volume_bound_to_a_directory_is_refused_with_the_remedies() {
-        let check = |flags: &str| {
-            let options = [("type", "none"), ("o", flags), ("device", "/srv/data")];
-            let options = options.map(|(key, value)| (key.to_owned(), value.to_owned()));
-            refuse_bind(&BTreeMap::from(options))
-        };
-        for flags in ["bind", "rw,rbind"] {
-            let message = check(flags).expect_err("is refused").message;
-            assert!(message.contains("-v /srv/data:/data"), "{message}");
-            assert!(message.contains("swarm stack deploy"), "{message}");
-        }
-        assert_eq!(check("addr=10.0.0.1"), Ok(()));
-        assert_eq!(refuse_bind(&BTreeMap::new()), Ok(()));
     }
 }

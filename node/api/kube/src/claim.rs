@@ -1,7 +1,5 @@
 //! Translates PersistentVolumeClaims into volumes, or into the directories of PersistentVolumes.
 
-use std::collections::BTreeMap;
-
 use swarm_model::kind::{Kind, ObjectSpec};
 use swarm_model::name::Name;
 use swarm_model::volume::VolumeSpec;
@@ -41,7 +39,7 @@ pub(crate) fn volume(world: &ObjectIndex<'_>, root: &Cursor<'_>) -> Vec<Native> 
     let (name, mut labels) = (root.key().native(), labels(root));
     labels.remove(RELEASED_LABEL);
     check_released(world, root, &name);
-    let spec = VolumeSpec { name, labels, driver: String::new(), options: BTreeMap::new() };
+    let spec = VolumeSpec::new(name, labels);
     vec![Native::Object(spec.into())]
 }
 

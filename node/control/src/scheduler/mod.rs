@@ -70,7 +70,7 @@ impl Wish {
     pub(crate) fn at_home(view: &View, service: &Service, slot: Slot) -> Self {
         let home = volume_affinity::home(view, service, slot);
         let has_volumes =
-            service.template.runtime.program().volumes().any(|it| it.volume.is_some());
+            service.template.runtime.program().node_volumes().any(|it| it.volume.is_some());
         let number = slot_number(&service.template, slot).filter(|_| home == Home::Anywhere);
         let without_data = number.filter(|_| has_volumes);
         let without_folder = number.filter(|_| shareable(service).next().is_some());
@@ -205,7 +205,7 @@ impl<'a> Scheduler<'a> {
         let (view, mut wish) = (self.facts.view, *wish);
         if let Some(number) = wish.without_data {
             let uses = self.first_uses.get_or_insert_with(|| VolumeColocation::of(view));
-            wish.home = uses.home(service, number);
+            wish.home = uses.home(view, service, number);
         }
         if let Some(number) = wish.without_folder {
             let uses = self.folder_uses.get_or_insert_with(|| FolderColocation::of(view));

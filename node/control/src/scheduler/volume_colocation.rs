@@ -11,6 +11,7 @@ use swarm_model::id::{NodeId, ObjectId, ServiceId};
 use swarm_model::service::Service;
 use swarm_model::task_template::TaskTemplate;
 use swarm_model::view::View;
+use swarm_model::volume_apart::is_apart;
 
 use crate::volume_affinity::Home;
 
@@ -20,7 +21,7 @@ use crate::volume_affinity::Home;
 pub(super) struct VolumeColocation(BTreeMap<(ObjectId, u32), (ServiceId, NodeId)>);
 
 fn volumes(template: &TaskTemplate) -> impl Iterator<Item = ObjectId> {
-    template.runtime.program().volumes().filter_map(|volume| volume.volume)
+    template.runtime.program().node_volumes().filter_map(|volume| volume.volume)
 }
 
 impl VolumeColocation {
@@ -51,10 +52,11 @@ impl VolumeColocation {
 
     /// The location of the data for slot `number` of `service`, if another service was the first to use one of the
     /// volumes.
-    pub(super) fn home(&self, service: &Service, number: u32) -> Home {
+    pub(super) fn home(&self, view: &View, service: &Service, number: u32) -> Home {
         let used = |volume| {
             let (user, node) = *self.0.get(&(volume, number))?;
-            (user != service.id).then_some(Home::On { node, volume })
+            let is_shared = user != service.id && !is_apart(view, service, volume, node);
+            is_shared.then_some(Home::On { node, volume })
         };
         volumes(&service.template).find_map(used).unwrap_or_default()
     }

@@ -47,4 +47,5 @@ mod updating;
 mod updating_faults;
 mod updating_property;
 mod volumes;
+mod volumes_apart;
 mod waiting;

@@ -19,7 +19,7 @@ use crate::wait_reasons::WaitReasons;
 use crate::{bound_to, explain};
 
 /// A container that mounts these volumes.
-fn with_volumes(program: &str, volumes: &[&str]) -> TaskTemplate {
+pub(super) fn with_volumes(program: &str, volumes: &[&str]) -> TaskTemplate {
     let mount = |name: &&str| {
         let source = VolumeSource { name: (*name).to_owned(), ..VolumeSource::default() };
         Mount { target: format!("/{name}"), source: MountSource::Volume(source) }
@@ -51,7 +51,7 @@ fn with_two_managers() -> Cluster {
     cluster
 }
 
-fn node_of(cluster: &Cluster, service: ServiceId) -> NodeId {
+pub(super) fn node_of(cluster: &Cluster, service: ServiceId) -> NodeId {
     only(cluster.running(service)).node.expect("the task has a node")
 }
 
@@ -334,8 +334,7 @@ fn imported_data_is_given_to_the_first_slot_without_data() {
     let node = cluster.nodes[2];
     let labels = Default::default();
     let name = "pgdata".parse().expect("valid");
-    let volume_spec =
-        swarm_model::volume::VolumeSpec { name, labels, driver: String::new(), options: [].into() };
+    let volume_spec = swarm_model::volume::VolumeSpec::new(name, labels);
     let id = ObjectId::from_raw(77);
     cluster.apply(Op::create_object(id, volume_spec.into())).expect("the volume is new");
     cluster

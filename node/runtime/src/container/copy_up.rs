@@ -23,11 +23,12 @@ use rustix::io::{Errno, Result};
 use rustix::process::geteuid;
 use swarm_file::DiskReserve;
 
+use super::copy_up_share::{self, is_on_share};
 use super::{path_lookup, remove};
 
 /// The staging directory that holds the files until all are copied. If a volume contains this directory, filling
 /// was interrupted.
-const UNFINISHED: &CStr = c".swarm-unfinished";
+pub(super) const UNFINISHED: &CStr = c".swarm-unfinished";
 /// A directory that even a newly created file system contains.
 const OWN: &CStr = c"lost+found";
 /// Maximum depth of nested directories; real images are not that deep. Each level uses two descriptors.
@@ -39,7 +40,7 @@ const LINKS_BYTES: usize = 32 << 20;
 const LINK_BYTES: usize = 128;
 /// Number of bytes that are copied at a time.
 const PART: u64 = 8 << 20;
-const DIRECTORY: OFlags =
+pub(super) const DIRECTORY: OFlags =
     OFlags::RDONLY.union(OFlags::DIRECTORY).union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC);
 
 /// If `volume` is empty, copies everything in `from` to the volume, including the mode and owner of `from` itself.
@@ -66,6 +67,9 @@ pub(super) fn fill(
     let _lock = home.map(lock).transpose()?;
     // Check again under the lock: another container may have filled the volume since the first check.
     let is_new = is_wanted(&from, &volume)?;
+    if is_on_share(&volume) {
+        return if is_new { copy_up_share::fill(&from, &volume, &mut room) } else { Ok(()) };
+    }
     if is_new {
         match mkdirat(&volume, UNFINISHED, Mode::RWXU) {
             Err(Errno::EXIST) => {}
@@ -150,12 +154,15 @@ fn is_wanted(from: &OwnedFd, volume: &OwnedFd) -> Result<bool> {
     Ok(has_files(from)? || (!is_given_away && access(&image) != access(&now)))
 }
 
-/// Whether a directory has an entry other than [`OWN`] and [`UNFINISHED`]. Stops at the first such entry, because
-/// a volume may have millions.
-fn has_files(dir: &OwnedFd) -> Result<bool> {
+/// Whether a directory has an entry other than [`OWN`] and staging directories. Stops at the first such entry,
+/// because a volume may have millions.
+pub(super) fn has_files(dir: &OwnedFd) -> Result<bool> {
     for entry in Dir::read_from(dir)? {
         let entry = entry?;
-        if ![c".", c"..", OWN, UNFINISHED].contains(&entry.file_name()) {
+        let name = entry.file_name();
+        if ![c".", c"..", OWN].contains(&name)
+            && !name.to_bytes().starts_with(UNFINISHED.to_bytes())
+        {
             return Ok(true);
         }
     }
@@ -172,7 +179,7 @@ pub fn is_half_filled(volume: &Path) -> bool {
     statat(CWD, mark, AtFlags::SYMLINK_NOFOLLOW).is_ok_and(|about| is_staging(&about))
 }
 
-fn names(dir: &OwnedFd) -> Result<Vec<CString>> {
+pub(super) fn names(dir: &OwnedFd) -> Result<Vec<CString>> {
     let entries = Dir::read_from(dir)?.map(|entry| Ok(entry?.file_name().to_owned()));
     let names: Result<Vec<_>> = entries.collect();
     let is_entry = |name: &CString| **name != *c"." && **name != *c"..";
@@ -230,7 +237,7 @@ impl HardLinks<'_> {
 }
 
 /// Copies all entries of a directory. This function avoids recursion, because the stack may be small.
-fn copy_all(from: &OwnedFd, to: &OwnedFd, room: &mut DiskReserve) -> io::Result<()> {
+pub(super) fn copy_all(from: &OwnedFd, to: &OwnedFd, room: &mut DiskReserve) -> io::Result<()> {
     let mut open = vec![Level::new(from.try_clone()?, to.try_clone()?, PathBuf::from("."))?];
     let mut links = HardLinks { staging: to, copies: BTreeMap::new(), bytes_left: LINKS_BYTES };
     while let Some(level) = open.last_mut() {
@@ -290,8 +297,17 @@ fn copy(
         }
     }
     let (uid, gid) = owner(&about);
-    chownat(to, name, uid, gid, AtFlags::SYMLINK_NOFOLLOW)?;
+    unless_squashed(chownat(to, name, uid, gid, AtFlags::SYMLINK_NOFOLLOW), to)?;
     Ok(None)
+}
+
+/// The result of changing an owner on the file system of `on`. A server that does not trust root chooses the
+/// owners itself.
+fn unless_squashed(changed: Result<()>, on: impl AsFd) -> Result<()> {
+    match changed {
+        Err(Errno::PERM | Errno::INVAL | Errno::ACCESS) if is_on_share(&on) => Ok(()),
+        changed => changed,
+    }
 }
 
 fn owner(about: &Stat) -> (Option<Uid>, Option<Gid>) {
@@ -300,9 +316,9 @@ fn owner(about: &Stat) -> (Option<Uid>, Option<Gid>) {
 
 /// Copies owner, mode, times and extended attributes. Changing the owner clears mode bits, so the owner is set
 /// first.
-fn copy_attributes(to: impl AsFd, from: impl AsFd, about: &Stat) -> io::Result<()> {
+pub(super) fn copy_attributes(to: impl AsFd, from: impl AsFd, about: &Stat) -> io::Result<()> {
     let (uid, gid) = owner(about);
-    fchown(&to, uid, gid)?;
+    unless_squashed(fchown(&to, uid, gid), &to)?;
     fchmod(&to, Mode::from_raw_mode(about.st_mode & 0o7777))?;
     let mut list = vec![0; 64 << 10];
     // Ignore errors, because the file system of the source or of the target may not support extended attributes.

@@ -11,6 +11,7 @@ mod check;
 mod companions;
 mod contents;
 mod copy_up;
+mod copy_up_share;
 mod dev;
 mod devices;
 mod etc;

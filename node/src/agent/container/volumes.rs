@@ -6,20 +6,24 @@ use std::sync::Arc;
 
 use swarm_model::container::ContainerSpec;
 use swarm_model::id::ObjectId;
-use swarm_model::mount::MountSource;
+use swarm_model::mount::{MountSource, VolumeSource};
 use swarm_runtime::blocking::Blocking;
 use swarm_runtime::{Launch, Propagation, Source, is_half_filled};
-use swarm_volumes::{Volumes, create_subpath};
+use swarm_volumes::{Directory, MountError, Volumes, create_subpath, is_read_only};
 
 use super::engine_socket;
 use crate::agent::hindrance::{Awaited, Hindrance};
+use crate::core::Core;
 use crate::disk::is_unwritable;
+use crate::volume_mounts::{Mounted, VolumeMounts};
 
 /// Access to this node's volumes.
 #[derive(Debug, Clone)]
 pub struct VolumeDisk {
     /// The directories of the volumes.
     pub volumes: Arc<Volumes>,
+    /// The volumes that are file systems of their own.
+    pub mounts: Arc<VolumeMounts>,
     /// Runs the blocking operations on the disk.
     pub work: Blocking,
 }
@@ -32,6 +36,8 @@ struct Fresh {
     path: PathBuf,
     /// Whether an earlier start or an import has already recorded that the volume has data.
     is_settled: bool,
+    /// Whether the files are on a server.
+    is_share: bool,
 }
 
 /// The volumes that a task's start may fill.
@@ -39,9 +45,48 @@ struct Fresh {
 pub(in crate::agent) struct FreshVolumes {
     disk: VolumeDisk,
     fresh: Vec<Fresh>,
+    /// The file systems stay mounted until the start has ended.
+    _mounted: Vec<Mounted>,
 }
 
 impl VolumeDisk {
+    /// The volumes of the node.
+    pub(crate) fn of(core: &Core) -> Self {
+        Self { volumes: core.volumes.clone(), mounts: core.mounts.clone(), work: core.work }
+    }
+
+    /// The directory with the files of `volume`. A file system that has to be mounted is added to `mounted`.
+    async fn provide(
+        &self,
+        id: ObjectId,
+        volume: &VolumeSource,
+        mounted: &mut Vec<Mounted>,
+    ) -> Result<Directory, Hindrance> {
+        let why = |error: &dyn std::error::Error| format!("volume {}: {error}", volume.name);
+        let mut found = None;
+        if let Some(file_system) = &volume.file_system {
+            let mount =
+                self.mounts.provide(id, file_system).await.map_err(|error| match error {
+                    MountError::Unreachable(_) => Hindrance::Waits(Awaited::Server, why(&error)),
+                    MountError::Refused(_) => Hindrance::Rejects(why(&error)),
+                })?;
+            found = Some(Directory { path: mount.path.clone(), is_filled: true });
+            mounted.push(mount);
+        }
+        if let Some(share) = found.take_if(|_| !volume.is_on_node()) {
+            return Ok(share);
+        }
+        // A mounted disk also gets a directory, which stands for the data that hold the slot on this node.
+        let (volumes, name) = (self.volumes.clone(), volume.name.clone());
+        match self.work.run(move || volumes.provide(id, &name)).await {
+            Ok(own) => Ok(found.unwrap_or(own)),
+            Err(error) if is_unwritable(&error) => {
+                Err(Hindrance::Waits(Awaited::Disk, why(&error)))
+            }
+            Err(error) => Err(why(&error).into()),
+        }
+    }
+
     /// The name of the first of the volumes `ids` that `spec` mounts, and that has no directory on this node.
     pub(in crate::agent) async fn first_missing(
         &self,
@@ -70,9 +115,9 @@ impl VolumeDisk {
         templated: &[String],
         launch: &mut Launch,
     ) -> Result<FreshVolumes, Hindrance> {
-        let mut fresh = Vec::new();
+        let (mut fresh, mut mounted) = (Vec::new(), Vec::new());
         let Some(container) = &mut launch.container else {
-            return Ok(FreshVolumes { disk: self.clone(), fresh });
+            return Ok(FreshVolumes { disk: self.clone(), fresh, _mounted: mounted });
         };
         for mount in &mut container.mounts {
             let asked = spec.program.mounts.iter().find(|asked| asked.target == mount.target);
@@ -93,16 +138,7 @@ impl VolumeDisk {
             }
             let Some(volume) = asked.and_then(|asked| asked.volume()) else { continue };
             let id = volume.volume.ok_or_else(|| format!("volume {} has no id", volume.name))?;
-            let (volumes, name) = (self.volumes.clone(), volume.name.clone());
-            let provided = self.work.run(move || volumes.provide(id, &name)).await;
-            let there = provided.map_err(|error| {
-                let why = format!("volume {}: {error}", volume.name);
-                if is_unwritable(&error) {
-                    Hindrance::Waits(Awaited::Disk, why)
-                } else {
-                    why.into()
-                }
-            })?;
+            let there = self.provide(id, volume, &mut mounted).await?;
             if volume.writable_by_all {
                 let path = there.path.clone();
                 let opened = self.work.run(move || open_if_empty(&path)).await;
@@ -118,17 +154,19 @@ impl VolumeDisk {
                 let created = self.work.run(move || create_subpath(&path, &part)).await;
                 created.map_err(|error| format!("volume {}: {error}", volume.name))?;
             }
-            let (path, read_only) = (there.path, volume.read_only);
+            let is_locked = volume.file_system.as_ref().is_some_and(is_read_only);
+            let (path, read_only) = (there.path, volume.read_only || is_locked);
             // The runtime fills the volume if it is empty when the container starts.
-            mount.source = if volume.no_copy {
+            mount.source = if volume.no_copy || is_locked {
                 Source::Bind { path, subpath, read_only, propagation: Propagation::Private }
             } else {
                 let (name, is_settled) = (volume.name.clone(), there.is_filled);
-                fresh.push(Fresh { id, name, path: path.clone(), is_settled });
+                let is_share = volume.file_system.as_ref().is_some_and(|it| it.is_share());
+                fresh.push(Fresh { id, name, path: path.clone(), is_settled, is_share });
                 Source::Volume { path, subpath, read_only }
             };
         }
-        Ok(FreshVolumes { disk: self.clone(), fresh })
+        Ok(FreshVolumes { disk: self.clone(), fresh, _mounted: mounted })
     }
 }
 
@@ -165,7 +203,7 @@ fn create(path: &Path, target: &str, layers: &[PathBuf]) -> Result<(), String> {
 impl FreshVolumes {
     /// Records that the volumes are filled, because the task has started.
     pub(in crate::agent) async fn settle(self) {
-        let Self { disk: VolumeDisk { volumes, work }, mut fresh } = self;
+        let Self { disk: VolumeDisk { volumes, work, .. }, mut fresh, .. } = self;
         fresh.retain(|volume| !volume.is_settled);
         if fresh.is_empty() {
             return;
@@ -181,8 +219,20 @@ impl FreshVolumes {
     }
 
     /// A message for users if the start failed while a volume was being filled.
-    pub(in crate::agent) async fn trouble(self) -> Option<String> {
-        let Self { disk, fresh } = self;
+    /// `error` is the reason of the failure.
+    pub(in crate::agent) async fn trouble(self, error: &str) -> Option<String> {
+        let Self { disk, mut fresh, .. } = self;
+        if let Some(share) =
+            fresh.iter().find(|it| it.is_share && error.contains(&it.id.to_string()))
+        {
+            return Some(format!(
+                "an empty volume gets the files of the image: if the server of volume {} refuses them, mount it \
+                 with nocopy",
+                share.name
+            ));
+        }
+        // A silent server would block the search.
+        fresh.retain(|volume| !volume.is_share);
         let find = move || fresh.into_iter().find(|volume| is_half_filled(&volume.path));
         let half = disk.work.run(find).await?;
         Some(format!(
@@ -215,7 +265,11 @@ mod tests {
     }
 
     fn disk(home: &Path) -> VolumeDisk {
-        VolumeDisk { volumes: Arc::new(Volumes::new(home)), work: Blocking::Inline }
+        VolumeDisk {
+            volumes: Arc::new(Volumes::new(home)),
+            mounts: Arc::new(VolumeMounts::new(home)),
+            work: Blocking::Inline,
+        }
     }
 
     #[tokio::test]

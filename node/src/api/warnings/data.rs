@@ -12,12 +12,14 @@ use swarm_model::mount::MountSource;
 use swarm_model::placement::{Comparison, Constraint, NodeAttribute};
 use swarm_model::service::{ServiceMode, ServiceSpec};
 use swarm_model::view::View;
+use swarm_model::volume_apart::never_meet;
 use tokio::time::timeout;
 
 use crate::api::image_names::images;
 use crate::api::image_pins;
 use crate::api::registry_access::Access;
 use crate::api::state::Api;
+use crate::volume_users;
 
 /// How long a request waits for the configuration of an image that this node does not have.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -56,6 +58,23 @@ pub(super) fn split_folders(view: &View, spec: &ServiceSpec) -> Vec<String> {
     }
     let others = view.services.values().filter(|it| !it.removing && it.spec.name != spec.name);
     others.filter_map(|it| split(spec, &it.spec).or_else(|| split(&it.spec, spec))).collect()
+}
+
+/// A warning for each service that names a volume of `spec`, but can never run on the same node.
+pub(super) fn split_volumes(view: &View, spec: &ServiceSpec) -> Vec<String> {
+    let mut warnings = BTreeSet::new();
+    let is_placed = |spec: &ServiceSpec| spec.task_template.standalone().is_none();
+    for mount in spec.task_template.runtime.program().node_volumes().filter(|_| is_placed(spec)) {
+        let users = mount.volume.into_iter().flat_map(|id| volume_users::services(view, id));
+        for other in users.filter(|it| is_placed(&it.spec) && never_meet(view, spec, &it.spec)) {
+            warnings.insert(format!(
+                "service {} also mounts volume {}, but never runs on the same node: each node has its own \
+                 directory, so the services see different files",
+                other.spec.name, mount.name
+            ));
+        }
+    }
+    warnings.into_iter().collect()
 }
 
 /// The warning if `user` mounts a declared folder of `owner`, and the scheduler may place them apart. Services

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use swarm_control::node_names::NodeNames;
 use swarm_model::actor::Actor;
-use swarm_model::anchor::{folders, loose_binds, stores};
+use swarm_model::anchor::{folders, stores};
 use swarm_model::id::NodeId;
 use swarm_model::mount::MountSource;
 use swarm_model::service::{Service, ServiceMode, ServiceSpec};
@@ -93,7 +93,7 @@ fn may_leave(view: &View, here: NodeId, service: &Service) -> bool {
         && view.nodes.values().any(|it| it.id != here && rules.iter().all(|rule| rule.allows(it)))
 }
 
-/// The sources of declared folders, and of read-only mounts that a node creates if they are missing.
+/// The sources of declared folders, and of the mounts that a node creates if they are missing.
 fn sources(spec: &ServiceSpec) -> BTreeSet<String> {
     // `folders` leaves out sockets and the paths of the operating system, but also read-only mounts.
     let mut template = spec.task_template.clone();
@@ -102,10 +102,7 @@ fn sources(spec: &ServiceSpec) -> BTreeSet<String> {
             bind.read_only = false;
         }
     }
-    // These mounts have their own warning.
-    let loose = loose_binds(spec);
-    let paths = folders(spec, &template).filter(|it| !loose.contains(&it.path));
-    paths.map(|it| it.path.to_owned()).collect()
+    folders(spec, &template).map(|it| it.path.to_owned()).collect()
 }
 
 /// The target and the source of each bind mount.

@@ -86,6 +86,7 @@ async fn of_service(
     if is_new {
         warnings.extend(access::warnings(view, before, template));
         warnings.extend(data::split_folders(view, spec));
+        warnings.extend(data::split_volumes(view, spec));
         if let Some(previous) = previous {
             let (heard, old) = (api.backend.heard(), &previous.spec.task_template);
             warnings.extend(access::still_open(view, &heard, old, service));

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::file_system::FileSystem;
 use crate::kind::Named;
 use crate::labels::validate_labels;
 use crate::name::Name;
@@ -25,9 +26,19 @@ pub struct VolumeSpec {
     /// The driver that stores the data; empty means `local`.
     #[serde(default)]
     pub driver: String,
-    /// Options of the driver.
+    /// Always empty: the options of Docker's `local` driver are in `FileSystem`.
     #[serde(default)]
     pub options: BTreeMap<String, String>,
+    /// The file system that each node mounts instead of a directory of its own. It cannot change.
+    #[serde(default)]
+    pub file_system: Option<FileSystem>,
+}
+
+impl VolumeSpec {
+    /// A volume that is a directory on each node.
+    pub fn new(name: Name, labels: BTreeMap<String, String>) -> Self {
+        Self { name, labels, driver: String::new(), options: BTreeMap::new(), file_system: None }
+    }
 }
 
 impl Named for VolumeSpec {
@@ -47,8 +58,11 @@ impl Named for VolumeSpec {
             return Err(SpecError::new("Driver", reason));
         }
         if let Some(option) = self.options.keys().next() {
-            let reason = format!("the driver {LOCAL} has no option \"{option}\"");
+            let reason = format!("the driver {LOCAL} has no option \"{option}\": set FileSystem");
             return Err(SpecError::new("Options", reason));
+        }
+        if let Some(file_system) = &self.file_system {
+            file_system.check().map_err(|reason| SpecError::new("FileSystem", reason))?;
         }
         validate_labels("Labels", &self.labels)
     }

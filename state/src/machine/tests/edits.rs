@@ -102,6 +102,7 @@ fn object_is_changed_only_once_and_errors_name_it() {
 fn objects_of_one_kind_are_listed_by_id() {
     let mut log = Log::with_cluster();
     let volume = VolumeSpec {
+        file_system: None,
         name: "a".parse().expect("valid"),
         labels: BTreeMap::new(),
         driver: String::new(),

@@ -26,7 +26,7 @@ fn object(kind: usize, name: usize, content: u8) -> (ObjectId, ObjectSpec) {
     let spec = match kind {
         0 => ConfigSpec { name, labels, data }.into(),
         1 => SecretSpec { name, labels, data }.into(),
-        _ => VolumeSpec { name, labels, driver: String::new(), options: BTreeMap::new() }.into(),
+        _ => VolumeSpec::new(name, labels).into(),
     };
     (id, spec)
 }

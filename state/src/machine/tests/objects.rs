@@ -118,6 +118,7 @@ fn objects_of_different_kinds_can_have_the_same_name() {
     let mut log = running(OnChange::None);
     let name = "app".parse().expect("valid");
     let volume = VolumeSpec {
+        file_system: None,
         name,
         labels: BTreeMap::new(),
         driver: String::new(),

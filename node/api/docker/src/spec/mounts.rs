@@ -2,6 +2,7 @@
 
 use swarm_manifest::docker::parse_propagation;
 use swarm_manifest::docker::templates::expanded;
+use swarm_model::file_system::FileSystem;
 use swarm_model::mount::{self, BindSource, MountSource, Propagation, TmpfsSource, VolumeSource};
 use swarm_model::template::written;
 use swarm_model::units::Bytes;
@@ -41,7 +42,10 @@ pub(super) fn to_docker(mount: &mount::Mount) -> Mount {
                 no_copy: volume.no_copy,
                 labels: volume.labels.clone(),
                 subpath: volume.subpath.clone().unwrap_or_default(),
-                driver_config: Driver::default(),
+                driver_config: Driver {
+                    name: String::new(),
+                    options: volume.file_system.iter().flat_map(FileSystem::to_driver).collect(),
+                },
             }),
             ..shown
         },
@@ -99,12 +103,8 @@ fn bind(mount: &Mount) -> Result<BindSource, String> {
 fn volume(mount: &Mount) -> Result<VolumeSource, String> {
     let options = mount.volume_options.clone().unwrap_or_default();
     let Driver { name, options: settings } = options.driver_config;
-    if !matches!(&*name, "" | "local") || !settings.is_empty() {
-        return Err(
-            "volumes are directories of the nodes: mount NFS and the like on the nodes, and use a mount of the \
-             type bind"
-                .to_owned(),
-        );
+    if !matches!(&*name, "" | "local") {
+        return Err(format!("\"{name}\" is not a driver: the only one is local"));
     }
     Ok(VolumeSource {
         name: mount.source.clone(),
@@ -112,6 +112,7 @@ fn volume(mount: &Mount) -> Result<VolumeSource, String> {
         no_copy: options.no_copy,
         subpath: non_empty(&options.subpath),
         labels: options.labels,
+        file_system: FileSystem::from_driver(&settings)?,
         ..VolumeSource::default()
     })
 }

@@ -311,7 +311,7 @@ fn what_swarm_does_not_have_is_refused_or_named() {
     refused(&container(r#""Mounts":[{"Type":"npipe","Target":"/a"}]"#), "npipe is not supported");
     let nfs = r#""Mounts":[{"Type":"volume","Source":"a","Target":"/a","VolumeOptions":
         {"DriverConfig":{"Options":{"type":"nfs"}}}}]"#;
-    refused(&container(nfs), "mount NFS");
+    refused(&container(nfs), "device is missing");
     refused(&container(r#""Env":["A={{.Node.Platform}}"]"#), "unknown");
     refused(
         r#"{"Name":"web","TaskTemplate":{"Networks":[{"Target":"lan"}]}}"#,

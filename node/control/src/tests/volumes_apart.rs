@@ -1,0 +1,108 @@
+//! Volumes that do not bring their users together: those of services on different nodes, and shares of a server.
+
+use swarm_model::command::Op;
+use swarm_model::file_system::FileSystem;
+use swarm_model::id::{ObjectId, ServiceId};
+use swarm_model::mount::MountSource;
+use swarm_model::node::Reachability;
+use swarm_model::service::ServiceSpec;
+use swarm_model::volume::VolumeSpec;
+
+use super::volumes::{node_of, with_volumes};
+use crate::testing::{Cluster, spec};
+
+fn pin(spec: &mut ServiceSpec, node: usize) {
+    let rule = format!("node.hostname==n{node}");
+    spec.task_template.placement.constraints = vec![rule.parse().expect("valid")];
+}
+
+fn pinned(name: &str, node: usize) -> ServiceSpec {
+    let mut spec = spec(name, Some(1), with_volumes("ok", &["state"]));
+    pin(&mut spec, node);
+    spec
+}
+
+fn waits(cluster: &Cluster, service: ServiceId, expect: &str) {
+    let errors: Vec<_> = cluster.active(service).iter().map(|it| &it.status.error).collect();
+    assert!(errors.iter().any(|error| error.contains(expect)), "{errors:?}");
+}
+
+fn remove(cluster: &mut Cluster, id: ServiceId) {
+    cluster.apply(Op::RemoveService { id }).expect("the service exists");
+    cluster.settle();
+}
+
+#[test]
+fn services_on_different_nodes_keep_their_own_directories_in_any_order() {
+    let mut cluster = Cluster::new(3);
+    let ids = [("one", 0), ("two", 1)].map(|(name, node)| cluster.create(pinned(name, node)));
+    cluster.settle();
+    assert_eq!(ids.map(|id| node_of(&cluster, id)), cluster.nodes[..2]);
+    for id in ids {
+        remove(&mut cluster, id);
+    }
+    for (name, node) in [("two", 1), ("one", 0)] {
+        let id = cluster.create(pinned(name, node));
+        cluster.settle();
+        assert_eq!(node_of(&cluster, id), cluster.nodes[node]);
+        cluster.update(id, |spec| pin(spec, 2));
+        cluster.settle();
+        waits(&cluster, id, &format!("volume state is on n{node}"));
+        remove(&mut cluster, id);
+    }
+}
+
+#[test]
+fn service_that_has_used_shared_data_does_not_leave_them_for_an_empty_directory() {
+    let mut cluster = Cluster::new(3);
+    let [_, two] = ["one", "two"].map(|name| cluster.create(pinned(name, 0)));
+    cluster.settle();
+    cluster.update(two, |spec| pin(spec, 1));
+    cluster.settle();
+    assert_eq!(cluster.running_on(two, cluster.nodes[1]), 0);
+    waits(&cluster, two, "volume state is on n0");
+}
+
+#[test]
+fn data_of_a_removed_service_are_not_left_for_an_empty_directory() {
+    let mut cluster = Cluster::new(3);
+    let old = cluster.create(pinned("old", 0));
+    cluster.settle();
+    remove(&mut cluster, old);
+    let new = cluster.create(pinned("new", 1));
+    cluster.settle();
+    waits(&cluster, new, "volume state is on n0");
+}
+
+fn share(device: &str) -> Option<FileSystem> {
+    Some(FileSystem { kind: "nfs".to_owned(), device: device.to_owned(), options: String::new() })
+}
+
+#[test]
+fn task_with_a_share_leaves_a_silent_node_and_the_share_cannot_change() {
+    let mut cluster = Cluster::new(3);
+    let plain = VolumeSpec::new("state".parse().expect("valid"), Default::default());
+    let volume = VolumeSpec { file_system: share("nas:/a"), ..plain.clone() };
+    let id = ObjectId::from_raw(77);
+    cluster.apply(Op::create_object(id, volume.into())).expect("the volume is new");
+    let mut wanted = spec("web", Some(1), with_volumes("ok", &["state"]));
+    let web = cluster.create(wanted.clone());
+    cluster.settle();
+    let first = node_of(&cluster, web);
+    cluster.reach(first, Reachability::Down);
+    cluster.settle();
+    assert_ne!(node_of(&cluster, web), first);
+    assert!(cluster.view().volume_data.is_empty());
+
+    let mount = &mut wanted.task_template.runtime.program_mut().mounts[0];
+    let MountSource::Volume(source) = &mut mount.source else { panic!("a volume") };
+    source.file_system = share("nas:/b");
+    let ops = [
+        Op::UpdateService { id: web, version: None, spec: Box::new(wanted), steered: true },
+        Op::UpdateObject { id, version: None, spec: Box::new(plain.into()), key: None },
+    ];
+    for op in ops {
+        let refusal = cluster.apply(op).expect_err("the file system stays").to_string();
+        assert!(refusal.contains("exists with other driver options"), "{refusal}");
+    }
+}

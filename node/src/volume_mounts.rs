@@ -1,0 +1,160 @@
+//! Keeps the file systems of volumes mounted while tasks of this node use them.
+//!
+//! The mounts outlive the daemon, as the tasks do. They are outside of the data directory, so nothing that empties
+//! or measures that directory reaches the files of a server.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use swarm_model::file_system::FileSystem;
+use swarm_model::id::ObjectId;
+use swarm_volumes::{MountError, mount, unmount};
+use tokio::sync::{Notify, oneshot};
+use tokio::time::timeout;
+
+use crate::core::Core;
+use crate::disk::memory_dir;
+use crate::volumes;
+
+/// How long a task waits for a mount before it reports the wait. The attempt goes on.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// The pause between two attempts to remove a mount that no known task uses.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// The mount point of one volume. It is locked while a thread changes it.
+type Point = Arc<tokio::sync::Mutex<()>>;
+
+/// The mounted volumes of one node.
+#[derive(Debug)]
+pub struct VolumeMounts {
+    dir: PathBuf,
+    points: Mutex<BTreeMap<ObjectId, Point>>,
+    added: Notify,
+}
+
+/// Keeps a volume mounted for a task that the node's replica may not know yet.
+#[derive(Debug)]
+pub(crate) struct Mounted {
+    pub(crate) path: PathBuf,
+    _point: Point,
+}
+
+impl VolumeMounts {
+    /// The mounts of the node in `data_dir`.
+    pub fn new(data_dir: &Path) -> Self {
+        Self { dir: directory(data_dir), points: Mutex::default(), added: Notify::new() }
+    }
+
+    fn points(&self) -> MutexGuard<'_, BTreeMap<ObjectId, Point>> {
+        self.points.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Mounts `file_system` for the volume `id`, unless it is mounted.
+    ///
+    /// # Errors
+    /// When the mount fails, or takes long.
+    pub(crate) async fn provide(
+        &self,
+        id: ObjectId,
+        file_system: &FileSystem,
+    ) -> Result<Mounted, MountError> {
+        let point = self.points().entry(id).or_default().clone();
+        self.added.notify_one();
+        let path = self.dir.join(id.to_string());
+        let (wanted, at) = (file_system.clone(), path.clone());
+        let silent = || format!("cannot mount {} yet: it does not answer", file_system.device);
+        let done = change(&point, move || mount(&wanted, &at)).await;
+        done.ok_or_else(|| MountError::Unreachable(silent()))??;
+        Ok(Mounted { path, _point: point })
+    }
+
+    /// Unmounts the volume `id`, unless a task is about to start with it.
+    async fn release(&self, id: ObjectId) {
+        let idle = |point: &&Point| Arc::strong_count(point) == 1;
+        let Some(point) = self.points().get(&id).filter(idle).cloned() else { return };
+        let (at, held) = (self.dir.join(id.to_string()), Arc::downgrade(&point));
+        // The table, this function and the lock are three owners. A task may have come since the first check.
+        let done = change(&point, move || (held.strong_count() <= 3).then(|| unmount(&at))).await;
+        drop(point);
+        let Some(Some(result)) = done else { return };
+        if let Err(error) = result {
+            tracing::warn!(volume_id = %id, %error, "cannot unmount a volume");
+        }
+        self.points().retain(|it, point| *it != id || !idle(&&*point));
+    }
+}
+
+/// Runs `work` with the lock of `point`; `None` if it has not ended in time. It gets a thread of its own, because
+/// the daemon's exit waits for the threads of the pool.
+async fn change<T: Send + 'static>(
+    point: &Point,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Option<T> {
+    let attempt = async {
+        let (lock, (done, result)) = (point.clone().lock_owned().await, oneshot::channel());
+        let thread = std::thread::Builder::new().name("volume-mount".to_owned());
+        let run = move || {
+            let outcome = work();
+            drop(lock);
+            done.send(outcome).ok();
+        };
+        thread.spawn(run).ok()?;
+        result.await.ok()
+    };
+    timeout(PATIENCE, attempt).await.ok().flatten()
+}
+
+/// The directory with the mount points of the node in `data_dir`.
+fn directory(data_dir: &Path) -> PathBuf {
+    Path::new("/run/swarm-volumes").join(memory_dir(data_dir).file_name().unwrap_or_default())
+}
+
+fn listed(dir: &Path) -> Vec<ObjectId> {
+    let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
+    entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect()
+}
+
+/// Unmounts each volume when its last task on this node has ended. Runs until the daemon exits.
+pub(crate) async fn run(core: Arc<Core>) {
+    let (mounts, mut views) = (&core.mounts, core.consensus.views());
+    let work = async {
+        let dir = mounts.dir.clone();
+        for id in core.work.run(move || listed(&dir)).await {
+            mounts.points().entry(id).or_default();
+        }
+        loop {
+            let (view, ids) = (
+                views.borrow_and_update().clone(),
+                Vec::from_iter(mounts.points().keys().copied()),
+            );
+            if ids.is_empty() {
+                mounts.added.notified().await;
+                continue;
+            }
+            let is_unused = |id: &ObjectId| volumes::user(&view, core.id, *id).is_none();
+            let unused: Vec<ObjectId> = ids.into_iter().filter(is_unused).collect();
+            drop(view);
+            for id in &unused {
+                mounts.release(*id).await;
+            }
+            tokio::select! {
+                changed = views.changed() => if changed.is_err() { return },
+                () = mounts.added.notified() => {}
+                () = tokio::time::sleep(PAUSE), if !unused.is_empty() => {}
+            }
+        }
+    };
+    core.tasks.token().run_until_cancelled(work).await;
+}
+
+/// Unmounts all volumes of a node that is no longer a member.
+pub(crate) async fn clean_up(data_dir: &Path) {
+    let mounts = VolumeMounts::new(data_dir);
+    for id in listed(&mounts.dir) {
+        mounts.points().entry(id).or_default();
+        mounts.release(id).await;
+    }
+    std::fs::remove_dir(&mounts.dir).ok();
+}

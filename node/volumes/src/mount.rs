@@ -1,0 +1,220 @@
+//! Mounts the file system of a volume, with the options of Docker's `local` driver.
+//!
+//! The kernel mounts it, so the node needs no helper like `mount.nfs`. A call blocks for minutes if a server is
+//! silent.
+
+use std::ffi::CString;
+use std::fs::{self, DirBuilder};
+use std::io;
+use std::net::{IpAddr, ToSocketAddrs as _};
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::Path;
+
+use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
+use rustix::io::Errno;
+use rustix::mount::{self, MountFlags, MountPropagationFlags, UnmountFlags};
+use swarm_model::file_system::FileSystem;
+
+/// The options that are flags of the system call: the option that sets each flag, and the one that clears it.
+const FLAGS: [(&str, &str, MountFlags); 11] = [
+    ("ro", "rw", MountFlags::RDONLY),
+    ("nosuid", "suid", MountFlags::NOSUID),
+    ("nodev", "dev", MountFlags::NODEV),
+    ("noexec", "exec", MountFlags::NOEXEC),
+    ("sync", "async", MountFlags::SYNCHRONOUS),
+    ("dirsync", "", MountFlags::DIRSYNC),
+    ("noatime", "atime", MountFlags::NOATIME),
+    ("nodiratime", "diratime", MountFlags::NODIRATIME),
+    ("relatime", "norelatime", MountFlags::RELATIME),
+    ("strictatime", "nostrictatime", MountFlags::STRICTATIME),
+    ("lazytime", "nolazytime", MountFlags::LAZYTIME),
+];
+/// The options of `/etc/fstab` that the kernel does not read.
+const NOT_FOR_KERNEL: [&str; 7] = ["defaults", "nofail", "_netdev", "auto", "noauto", "bg", "fg"];
+
+/// Why a file system was not mounted. No message has the options, which may contain a password.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum MountError {
+    /// The server cannot be reached. A later attempt may succeed.
+    #[error("{0}")]
+    Unreachable(String),
+    /// The kernel or the server refuses the mount.
+    #[error("{0}")]
+    Refused(String),
+}
+
+/// The mount options, as the system call takes them.
+#[derive(Debug, PartialEq, Eq)]
+struct Options<'a> {
+    flags: MountFlags,
+    data: Vec<&'a str>,
+}
+
+impl<'a> Options<'a> {
+    fn of(text: &'a str) -> Self {
+        let (mut flags, mut data) = (MountFlags::empty(), Vec::new());
+        // An empty part is kept: CIFS reads two commas in a password as one.
+        for option in text.trim_matches(',').split(',') {
+            let is_flag = |it: &&(&str, &str, MountFlags)| it.0 == option || it.1 == option;
+            match FLAGS.iter().find(is_flag).filter(|_| !option.is_empty()) {
+                Some((sets, _, flag)) => flags.set(*flag, *sets == option),
+                None if NOT_FOR_KERNEL.contains(&option) || text.is_empty() => {}
+                None => data.push(option),
+            }
+        }
+        Self { flags, data }
+    }
+
+    /// The name or address of the server: the option `addr`, or else the host in `device`.
+    fn server(&self, device: &'a str) -> Option<&'a str> {
+        let named = |it: &&'a str| it.strip_prefix("addr=").or_else(|| it.strip_prefix("ip="));
+        let in_device = match device.strip_prefix("//") {
+            Some(rest) => rest.split('/').next(),
+            None => device.split_once(":/").map(|(host, _path)| host),
+        };
+        let server = self.data.iter().find_map(named).or(in_device)?;
+        Some(server.trim_matches(['[', ']'])).filter(|it| !it.is_empty())
+    }
+}
+
+/// Whether the options of `file_system` forbid writes.
+pub fn is_read_only(file_system: &FileSystem) -> bool {
+    Options::of(&file_system.options).flags.contains(MountFlags::RDONLY)
+}
+
+/// Mounts `file_system` at the new directory `at`, unless something is mounted there. Only root can reach it.
+///
+/// # Errors
+/// When the mount fails. The directory then does not exist, so no task can take it for the volume.
+pub fn mount(file_system: &FileSystem, at: &Path) -> Result<(), MountError> {
+    if is_mounted(at) {
+        return Ok(());
+    }
+    DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(at)
+        .map_err(|error| MountError::Refused(format!("cannot create {}: {error}", at.display())))?;
+    let mounted = match file_system.is_bind() {
+        true => bind(file_system, at).map_err(|error| explain(file_system, error)),
+        false => attach(file_system, at),
+    };
+    if mounted.is_err() {
+        unmount(at).ok();
+    }
+    mounted
+}
+
+/// Removes the mount at `at` and its directory. Containers keep their own mounts of the file system.
+///
+/// # Errors
+/// When the directory stays.
+pub fn unmount(at: &Path) -> io::Result<()> {
+    if is_mounted(at) {
+        mount::unmount(at, UnmountFlags::DETACH)?;
+    }
+    match fs::remove_dir(at) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    }
+}
+
+/// Whether a file system is mounted at `at`. This asks no server.
+fn is_mounted(at: &Path) -> bool {
+    match statx(CWD, at, AtFlags::STATX_DONT_SYNC, StatxFlags::empty()) {
+        Ok(about) => about.stx_attributes.contains(StatxAttributes::MOUNT_ROOT),
+        Err(error) => error == Errno::STALE,
+    }
+}
+
+fn bind(file_system: &FileSystem, at: &Path) -> Result<(), Errno> {
+    mount::mount_bind_recursive(&*file_system.device, at)?;
+    // Otherwise, the end of this mount would also unmount the file systems below the directory.
+    mount::mount_change(at, MountPropagationFlags::DOWNSTREAM | MountPropagationFlags::REC)?;
+    let flags = Options::of(&file_system.options).flags;
+    if flags.is_empty() { Ok(()) } else { mount::mount_remount(at, flags | MountFlags::BIND, "") }
+}
+
+fn attach(file_system: &FileSystem, at: &Path) -> Result<(), MountError> {
+    let FileSystem { kind, device, options } = file_system;
+    let options = Options::of(options);
+    let mut data: Vec<String> = options.data.iter().map(|it| (*it).to_owned()).collect();
+    if matches!(&**kind, "nfs" | "nfs4" | "cifs" | "smb3") {
+        let missing =
+            || MountError::Refused(format!("{device} names no server: add addr=SERVER to o"));
+        let address = resolve(options.server(device).ok_or_else(missing)?)?;
+        data.retain(|it| !it.starts_with("addr=") && !it.starts_with("ip="));
+        data.insert(0, format!("addr={address}"));
+    }
+    let data = CString::new(data.join(",")).unwrap_or_default();
+    mount::mount(&**device, at, &**kind, options.flags, &*data)
+        .map_err(|error| explain(file_system, error))
+}
+
+/// The address of `server`, because the kernel resolves no names. IPv4 comes first, as in Docker.
+fn resolve(server: &str) -> Result<IpAddr, MountError> {
+    let found = (server, 0).to_socket_addrs().into_iter().flatten().map(|it| it.ip());
+    found.min_by_key(IpAddr::is_ipv6).ok_or_else(|| {
+        MountError::Unreachable(format!("this node cannot resolve the name of the server {server}"))
+    })
+}
+
+fn explain(file_system: &FileSystem, error: Errno) -> MountError {
+    let FileSystem { kind, device, .. } = file_system;
+    let failed = format!("cannot mount {device}: {}", io::Error::from(error));
+    let is_share = file_system.is_share();
+    let remedy = match error {
+        Errno::TIMEDOUT
+        | Errno::CONNREFUSED
+        | Errno::CONNRESET
+        | Errno::CONNABORTED
+        | Errno::HOSTUNREACH
+        | Errno::HOSTDOWN
+        | Errno::NETUNREACH
+        | Errno::INPROGRESS
+        | Errno::AGAIN
+        | Errno::IO
+            if is_share =>
+        {
+            return MountError::Unreachable(format!("{failed}; the server does not answer"));
+        }
+        Errno::NODEV => format!("the kernel of this node has no file system {kind}"),
+        Errno::ACCESS | Errno::PERM | Errno::KEYREJECTED if is_share => {
+            "the server refuses this node or the login".to_owned()
+        }
+        Errno::NOENT | Errno::NOTDIR if is_share => "the server has no such share".to_owned(),
+        Errno::NOENT | Errno::NOTDIR => "this node does not have it".to_owned(),
+        Errno::PROTONOSUPPORT | Errno::OPNOTSUPP if is_share => {
+            "name a version that the server has in o, like vers=4 for NFS".to_owned()
+        }
+        _ => "check the options of the volume; `dmesg` on this node may name the cause".to_owned(),
+    };
+    MountError::Refused(format!("{failed}; {remedy}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn flags_are_taken_out_of_the_options_and_the_last_one_wins() {
+        let options = Options::of("ro,noatime,vers=4,rw,_netdev,password=a,,b,nosuid");
+        assert_eq!(options.flags, MountFlags::NOATIME | MountFlags::NOSUID);
+        assert_eq!(options.data.join(","), "vers=4,password=a,,b");
+        assert_eq!(Options::of(""), Options { flags: MountFlags::empty(), data: Vec::new() });
+    }
+
+    #[test]
+    fn server_is_named_by_an_option_or_by_the_device() {
+        for (options, device, expect) in [
+            ("addr=nas,rw", ":/export", Some("nas")),
+            ("addr=10.0.0.1", "//nas/share", Some("10.0.0.1")),
+            ("", "//nas/share/below", Some("nas")),
+            ("vers=4", "nas:/export", Some("nas")),
+            ("", "[fd00::1]:/export", Some("fd00::1")),
+            ("rw", ":/export", None),
+        ] {
+            assert_eq!(Options::of(options).server(device), expect, "{device}");
+        }
+    }
+}
