@@ -84,6 +84,7 @@ pub const TARGETS: &[Target] = &[
     remote::exec::fuzz::ASK,
     remote::files::fuzz::ASK,
     remote::forward::fuzz::ASK,
+    crate::network::firewalls::FUZZ,
     crate::folders::content::fuzz::ASK,
     crate::folders::content::fuzz::ANSWER,
     remote::load::fuzz::ASK,

@@ -26,7 +26,6 @@ use swarm_net::gossip::StatusKey;
 use swarm_net::rpc::Method;
 use swarm_net::transport::MessageStream;
 use swarm_network::control::PeerStatus;
-use swarm_network::requirements::{HostFirewall, PortFilter, closed_firewalls};
 use swarm_state::feed::Gone;
 use tokio::sync::watch;
 
@@ -42,6 +41,7 @@ use crate::images::NodeImages;
 use crate::membership::keys::ManagerKeys;
 use crate::membership::tokens::{self, TokenSecrets};
 use crate::membership::{authority, leave, sealing};
+use crate::network::firewalls::{self, Traffic};
 use crate::recovery::{epoch, running_node};
 use crate::remote::cpu_use::TaskTop;
 use crate::remote::logs;
@@ -195,10 +195,8 @@ impl Backend for Node {
         network::first_taken_port(&self.core, ports).boxed()
     }
 
-    fn firewalls(&self) -> BoxFuture<'_, (Vec<HostFirewall>, Option<PortFilter>)> {
-        let interface = swarm_network::interface(&self.core.id.to_string());
-        let read = move || (closed_firewalls(&interface).unwrap_or_default(), PortFilter::here());
-        self.core.work.run(read).boxed()
+    fn firewall_obstacles(&self, node: NodeId, traffic: Traffic) -> BoxFuture<'_, Vec<String>> {
+        firewalls::obstacles(&self.core, node, traffic).boxed()
     }
 
     fn routes(&self) -> BoxFuture<'_, Routes> {

@@ -114,3 +114,27 @@ async fn ports_of_containers_follow_their_networks_and_addresses() -> Result<()>
     lab.docker.run("network connect front db").await?;
     lab.opens(NODE, "5432").await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_firewall_of_another_node_is_named_until_its_remedy_is_applied() -> Result<()> {
+    let Some(mut lab) = Lab::start().await? else { return skip(NEEDS) };
+    lab.site.start(&mut lab.cluster, Some(swarm_model::node::Role::Worker)).await?;
+    let inside = format!("netns exec {}", lab.site.network("1"));
+    ip(&format!("{inside} nft add table inet own"))?;
+    ip(&format!(
+        "{inside} nft add chain inet own pass {{ type filter hook forward priority 0 ; policy drop ; }}"
+    ))?;
+    let dir = lab.cluster.nodes()[0].dir.clone();
+    let create = "service create --name web --network ingress --publish 8081:8080 app:1 /bin/app";
+    let words: Vec<_> = create.split(' ').collect();
+    let said = swarm_chaos::real::Swarm::at(&dir, &words).run().await?.stderr;
+    ensure!(said.contains("inet own pass drops packets"), "{said}");
+    let status = lab.swarm("status").await?;
+    let remedy = status.split('`').find(|it| it.starts_with("nft insert"));
+    for command in remedy.ok_or_else(|| anyhow::anyhow!("{status}"))?.split(" && ") {
+        ip(&format!("{inside} {command}"))?;
+    }
+    lab.opens("10.66.0.2", "8081").await?;
+    ensure!(!lab.swarm("status").await?.contains("drops packets"));
+    Ok(())
+}

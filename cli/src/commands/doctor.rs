@@ -98,6 +98,7 @@ fn of_risk(risk: &Risk) -> Finding {
     let check = match risk.kind {
         RiskKind::LostData | RiskKind::UnkeptData => "data",
         RiskKind::LostImage | RiskKind::SingleImage => "images",
+        RiskKind::ClosedFirewall => "firewalls",
     };
     Finding { check: check.to_owned(), verdict, found: found.to_owned(), fix: fix.to_owned() }
 }

@@ -201,6 +201,8 @@ methods! {
     Proxy = 47, Proxy Stream Member;
     /// Asks which of some folders have files on the callee.
     FolderContent = 51, Rpc Unary Manager;
+    /// Asks which firewalls of the callee are in the way of published ports.
+    Firewalls = 52, Rpc Unary Manager;
     /// The caller and the callee exchange the node statuses that they know (gossip's push/pull).
     GossipSync = 40, Gossip Unary Certified;
 }
@@ -267,6 +269,7 @@ mod tests {
             Method::TaskTop,
             Method::TaskLoad,
             Method::FolderContent,
+            Method::Firewalls,
         ];
         let managers = [&reach[..], &asked].concat();
         for method in Method::ALL {

@@ -29,12 +29,12 @@ use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 use swarm_net::transport::MessageStream;
 use swarm_network::control::PeerStatus;
-use swarm_network::requirements::{HostFirewall, PortFilter};
 use swarm_state::feed::Gone;
 
 use crate::doctor::peer_clocks::PeerClock;
 pub use crate::folders::content::{Content, Contents};
 use crate::images::NodeImages;
+pub use crate::network::firewalls::Traffic;
 use crate::remote::cpu_use::TaskTop;
 use crate::remote::request::{Reach, ReachError};
 use swarm_runtime::logs::{LogLine, LogQuery};
@@ -126,10 +126,9 @@ pub trait Backend: Debug + Send + Sync + 'static {
         async { None }.boxed()
     }
 
-    /// The firewalls of this node's host: those that stop the traffic of containers in networks, and the one that
-    /// filters the host's own ports.
-    fn firewalls(&self) -> BoxFuture<'_, (Vec<HostFirewall>, Option<PortFilter>)> {
-        async { (Vec::new(), None) }.boxed()
+    /// The firewalls of `node` that stop `traffic`, each as a sentence of the form `effect: remedy`.
+    fn firewall_obstacles(&self, _node: NodeId, _traffic: Traffic) -> BoxFuture<'_, Vec<String>> {
+        async { Vec::new() }.boxed()
     }
 
     /// The content of the folders `paths` on another node; `None` without an answer in about two seconds.

@@ -20,6 +20,13 @@ use crate::lost_data;
 /// All risks, the losses first.
 pub(super) async fn all(api: &Api, view: &View) -> Vec<Risk> {
     let mut risks = [lost(view), images(view), unkept(api, view).await].concat();
+    for message in super::warnings::firewall::of_cluster(api, view).await {
+        risks.push(Risk {
+            kind: RiskKind::ClosedFirewall,
+            subject: "firewall".to_owned(),
+            message,
+        });
+    }
     risks.sort_by_key(|risk| !risk.kind.is_loss());
     risks
 }

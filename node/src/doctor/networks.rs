@@ -38,9 +38,9 @@ pub(super) fn check(data_dir: &Path) -> Vec<Finding> {
     findings
 }
 
-/// Checks the programs of this host that will get in the way once the node has networks.
+/// Checks the kernel, and the programs of this host that will get in the way once the node has networks.
 pub(super) fn of_new_node(data_dir: &Path) -> Vec<Finding> {
-    let mut findings = Vec::new();
+    let mut findings = vec![kernel(missing())];
     findings.extend(super::dhcpcd::check());
     if let Ok(identity) = Identity::load(data_dir) {
         let interface = swarm_network::interface(&identity.node_id().to_string());

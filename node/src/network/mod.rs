@@ -6,6 +6,7 @@
 
 mod balancers;
 mod blocked_ports;
+pub(crate) mod firewalls;
 mod frames_port;
 mod hostname;
 mod ipv6;

@@ -26,6 +26,8 @@ pub enum RiskKind {
     SingleImage,
     /// A service keeps data outside a volume.
     UnkeptData,
+    /// The firewall of a node stops the traffic of containers.
+    ClosedFirewall,
 }
 
 impl RiskKind {

@@ -1,14 +1,24 @@
-//! Warnings about a firewall of this node that is in the way of newly published ports. Other nodes are not asked.
+//! Warnings about firewalls that are in the way of published ports. A manager asks all nodes that may get the
+//! traffic, and a worker only itself.
 
-use swarm_model::port::{HostPort, Port};
+use futures::future::join_all;
+use swarm_control::node_names::NodeNames;
+use swarm_model::encoding::Format;
+use swarm_model::node::{Node, Role};
+use swarm_model::port::Port;
 use swarm_model::task_template::TaskTemplate;
-use swarm_network::requirements::{HostFirewall, PortFilter};
+use swarm_model::view::View;
 
+use crate::api::backend::Traffic;
 use crate::api::state::Api;
+
+/// The number of warnings that are shown in full.
+const SHOWN_MAX: usize = 5;
 
 /// The warnings about the ports that `template` publishes, and `before` did not.
 pub(super) async fn warnings(
     api: &Api,
+    view: &View,
     before: Option<&TaskTemplate>,
     template: &TaskTemplate,
 ) -> Vec<String> {
@@ -17,45 +27,53 @@ pub(super) async fn warnings(
     if new.is_empty() {
         return Vec::new();
     }
-    let (closed, filter) = api.backend.firewalls().await;
-    if template.runtime.program().networks.is_empty() {
-        return filter.and_then(|filter| in_host_network(filter, &new)).into_iter().collect();
-    }
-    in_networks(&closed, &swarm_network::interface(&api.backend.node_id().to_string()))
+    let is_everywhere = new.iter().any(Port::is_ingress);
+    let traffic = if template.runtime.program().networks.is_empty() {
+        Traffic::Host(new)
+    } else {
+        Traffic::Networks
+    };
+    let rules = &template.placement.constraints;
+    ask(api, view, &traffic, |node| is_everywhere || rules.iter().all(|it| it.allows(node))).await
 }
 
-fn in_networks(closed: &[HostFirewall], interface: &str) -> Vec<String> {
-    let closed = closed.iter().filter(|it| !it.is_opened_by_node());
-    closed.map(|it| format!("on this node, {}: {}", it.effect(), it.advice(interface))).collect()
+/// The warnings about the traffic of networks, if a service publishes a port in one.
+pub(in crate::api) async fn of_cluster(api: &Api, view: &View) -> Vec<String> {
+    let mut templates = view.services.values().filter(|it| !it.removing).map(|it| &it.template);
+    if !templates.any(|it| !it.ports.is_empty() && !it.runtime.program().networks.is_empty()) {
+        return Vec::new();
+    }
+    ask(api, view, &Traffic::Networks, |_node| true).await
 }
 
-fn in_host_network(filter: PortFilter, ports: &[Port]) -> Option<String> {
-    let fixed: Vec<HostPort> = ports.iter().filter(|it| !it.is_free()).map(Port::host).collect();
-    let (name, remedy) = (filter.name(), filter.remedy(&fixed));
-    (!fixed.is_empty()).then(|| {
-        format!("on this node, {name} blocks the published ports unless a rule allows them: run `{remedy}`")
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use swarm_model::port::{Protocol, PublishMode};
-
-    use super::*;
-
-    #[test]
-    fn only_firewalls_that_the_node_does_not_open_are_named() {
-        let found = in_networks(&[HostFirewall::Docker, HostFirewall::Ufw], "swarm-1");
-        assert_eq!(found.len(), 1, "{found:?}");
-        assert!(found[0].contains("run `ufw route allow in on swarm-1 && "), "{found:?}");
+async fn ask(
+    api: &Api,
+    view: &View,
+    traffic: &Traffic,
+    is_concerned: impl Fn(&Node) -> bool,
+) -> Vec<String> {
+    let (own, heard, names) = (api.backend.node_id(), api.backend.heard(), NodeNames::of(view));
+    let is_manager = view.nodes.get(&own).is_some_and(|it| it.spec.role == Role::Manager);
+    let mut asked = Vec::new();
+    for node in view.nodes.values().filter(|it| is_concerned(it)) {
+        let can_answer = heard.contains(&node.id) && !node.description.predates(Format::Eighth);
+        if node.id == own || is_manager && can_answer {
+            let place = if node.id == own {
+                "this node".to_owned()
+            } else {
+                names.get(node.id).to_string()
+            };
+            let found = api.backend.firewall_obstacles(node.id, traffic.clone());
+            asked.push(async move {
+                Vec::from_iter(found.await.iter().map(|it| format!("on {place}, {it}")))
+            });
+        }
     }
-
-    #[test]
-    fn a_fixed_port_in_the_network_of_the_host_needs_its_own_rule() {
-        let (protocol, mode) = (Protocol::Tcp, PublishMode::Host);
-        let ports = [0, 8090].map(|published| Port { protocol, target: 80, published, mode });
-        let warning = in_host_network(PortFilter::Ufw, &ports).expect("one port is fixed");
-        assert!(warning.ends_with("run `ufw allow 8090/tcp`"), "{warning}");
-        assert_eq!(in_host_network(PortFilter::Ufw, &ports[..1]), None);
+    let mut warnings = join_all(asked).await.concat();
+    if warnings.len() > SHOWN_MAX {
+        let more = warnings.split_off(SHOWN_MAX).len();
+        warnings
+            .push(format!("{more} more firewalls are in the way: run `swarm doctor` on each node"));
     }
+    warnings
 }

@@ -4,7 +4,7 @@
 mod access;
 mod capabilities;
 pub(super) mod data;
-mod firewall;
+pub(super) mod firewall;
 mod folders;
 mod name_clashes;
 mod obstacles;
@@ -81,7 +81,7 @@ async fn of_service(
     let mut warnings = obstacles::warnings(view, service);
     warnings.extend(name_clashes::warnings(view, service));
     warnings.extend(published::warnings(api, spec).await);
-    warnings.extend(firewall::warnings(api, before, template).await);
+    warnings.extend(firewall::warnings(api, view, before, template).await);
     let is_new = before != Some(template);
     if is_new {
         warnings.extend(access::warnings(view, before, template));
