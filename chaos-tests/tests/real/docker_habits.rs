@@ -73,6 +73,9 @@ async fn the_log_driver_none_stores_no_output() -> Result<()> {
         );
         let logs = Swarm::at(&cluster.nodes()[0].dir, &["service", "logs", "--raw", driver]);
         assert_eq!(logs.run().await?.ok()?, stored);
+        let job = format!("service create --mode replicated-job --name job-{driver}");
+        docker.run(&format!("{job} --log-driver {driver} app:1 sh -c echo private")).await?;
+        assert_eq!(docker.run(&format!("service logs --raw job-{driver}")).await?, stored);
     }
     fails(&docker.try_run("logs none").await?, 1, "does not support reading")
 }

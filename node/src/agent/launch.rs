@@ -215,7 +215,7 @@ pub(super) fn launch(record: &Record, here: &Here<'_>) -> Result<Launch, templat
         sidecars: process.sidecars.iter().map(sidecar).collect::<Result<_, _>>()?,
         stop_signal: assignment.template.stop_signal,
         stop_grace: Duration::from_millis(assignment.template.stop_grace_ms),
-        log: StandaloneOptions::of(&assignment.template).log.unwrap_or_default(),
+        log: log_limits(&assignment.template),
         input: input(&assignment.template),
         container: container.transpose()?,
         companions: BTreeMap::new(),
@@ -374,6 +374,11 @@ fn awaited_ports(assignment: &Assignment) -> Vec<u16> {
     let applies = assignment.template.ready.is_none() && assignment.slot.run().is_none();
     let ports = assignment.template.ports.iter();
     ports.filter(|port| applies && port.protocol == Protocol::Tcp).map(|port| port.target).collect()
+}
+
+fn log_limits(template: &TaskTemplate) -> swarm_runtime::logs::LogLimits {
+    let of_service = template.runtime.container().and_then(|it| it.log).unwrap_or_default();
+    StandaloneOptions::of(template).log.unwrap_or(of_service.into())
 }
 
 #[cfg(test)]

@@ -29,6 +29,13 @@ pub(super) fn adapt(view: &View, own: NodeId, mut op: Op) -> Op {
         {
             container.apparmor_profile = None;
         }
+        // Version 0.6.0 accepted the log options of Docker's clients and of Compose files, without an effect.
+        if let RuntimeSpec::Container(container) = &mut spec.task_template.runtime
+            && container.log.is_some()
+            && !all_read(view, own, &*container)
+        {
+            container.log = None;
+        }
     };
     if let Op::CreateService { spec, .. } | Op::UpdateService { spec, .. } = &mut op {
         adapt(spec);

@@ -85,6 +85,27 @@ pub struct ContainerSpec {
     /// An AppArmor profile that the nodes have loaded, or `unconfined`; the default profile when unset.
     #[serde(rename = "AppArmorProfile", skip_serializing_if = "Option::is_none")]
     pub apparmor_profile: Option<String>,
+    /// How much of a task's output its node keeps; three files of 10 MiB when unset.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub log: Option<LogRotation>,
+}
+
+/// The files in which a node keeps the output of a task.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(rename_all = "PascalCase")]
+pub struct LogRotation {
+    /// The size at which the next file begins; at least 128 KiB apply.
+    #[serde(rename = "FileSizeBytes")]
+    pub file_size: Bytes,
+    /// The number of files. With 0, no output is stored.
+    pub files: u32,
+}
+
+impl Default for LogRotation {
+    fn default() -> Self {
+        Self { file_size: Bytes(10 << 20), files: 3 }
+    }
 }
 
 /// A resource limit of processes. An unset number means unlimited.

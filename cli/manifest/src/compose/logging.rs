@@ -1,38 +1,28 @@
-//! The key `logging` of a service. Services have no log settings, so this module only decides whether to warn.
+//! The key `logging` of a service.
 
-use swarm_model::units::Bytes;
+use swarm_model::container::LogRotation;
 
 use super::diagnostic::Notes;
 use super::item::Item;
 use super::section::Section;
-use crate::quantity;
+use crate::docker::logging::{Logging, NO_DRIVERS, NO_OPTIONS, logging};
 
-/// The size and the number of the log files that a node keeps for each task.
-const FILE_SIZE: Bytes = Bytes(10 << 20);
-const FILES: u32 = 3;
-
-/// Warns about `logging`, unless it asks for the same log rotation that the nodes already use.
-pub(super) fn check(service: &Section<'_>, notes: &mut Notes) {
-    let Some(item) = service.item("logging") else { return };
-    if !item.is_default() && !is_honoured(item) {
-        let reason = "logging has no effect: each node keeps the last 30 MiB of a task's \
-                      output, and `swarm service logs` shows it";
-        notes.warn(service.place_of_key("logging"), reason);
+/// The rotation that a service asks for. Settings that cannot apply cause a warning.
+pub(super) fn rotation(service: &Section<'_>, notes: &mut Notes) -> Option<LogRotation> {
+    let (item, place) = (service.item("logging")?, service.place_of_key("logging"));
+    let driver = item.field("driver").and_then(Item::scalar).unwrap_or_default();
+    let fields = item.field("options").and_then(|it| it.fields().ok()).unwrap_or_default();
+    let options =
+        fields.iter().filter_map(|it| Some((it.name.clone(), it.item.scalar()?.to_owned())));
+    let found = logging(driver, &options.collect()).unwrap_or_else(|reason| {
+        notes.warn(place, format!("logging has no effect: {reason}"));
+        Logging::default()
+    });
+    if found.is_remote {
+        notes.warn(place, format!("logging has no effect: {NO_DRIVERS}"));
     }
-}
-
-fn is_honoured(logging: &Item) -> bool {
-    logging.field("options").is_some()
-        && logging.fields().unwrap_or_default().iter().all(|field| match field.name.as_str() {
-            "driver" => matches!(field.item.scalar(), Some("json-file" | "local")),
-            "options" => is_rotation_of_nodes(&field.item),
-            _ => false,
-        })
-}
-
-fn is_rotation_of_nodes(options: &Item) -> bool {
-    let size = options.field("max-size").and_then(|item| item.parsed(quantity::bytes).ok());
-    let files = options.field("max-file").and_then(|item| item.number::<u32>().ok());
-    let count = options.fields().unwrap_or_default().len();
-    size == Some(FILE_SIZE) && files == Some(FILES) && count == 2
+    for option in found.ignored {
+        notes.warn(place, format!("logging: the option {option} has no effect: {NO_OPTIONS}"));
+    }
+    found.rotation
 }

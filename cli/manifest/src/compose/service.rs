@@ -62,7 +62,6 @@ impl Scope<'_> {
         let (key, faults) = (field.name.as_str(), notes.faults.len());
         let section = Section::new(&field.item, &format!("service {key}"), SERVICE, notes);
         let deploy = section.section("deploy", DEPLOY, notes);
-        logging::check(&section, notes);
         let named = |name: &str| self.name(name).map_err(|it| section.fault(&field.place, &it));
         let name = notes.kept(named(key))?;
         let image = self.image(key, &section, notes)?;
@@ -141,6 +140,7 @@ impl Scope<'_> {
         notes: &mut Notes,
     ) -> (TaskTemplate, Vec<Port>) {
         let mut container = container(image, service, self.host, notes);
+        container.log = logging::rotation(service, notes);
         container.program.env = self.environment(service, notes);
         container.labels = self.container_labels(service, notes);
         if service.flag("stdin_open", notes) {

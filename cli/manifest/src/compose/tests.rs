@@ -426,22 +426,21 @@ fn further_strings_of_a_shell_check_are_arguments_of_the_shell() {
 }
 
 #[test]
-fn logging_causes_a_warning_unless_it_is_the_rotation_of_the_nodes() {
-    let (any, warning) = (json!("shop_web"), ["line 4: logging has no effect"]);
-    for same in [
-        "{driver: json-file, options: {max-size: 10m, max-file: '3'}}",
-        "{options: {max-size: 10M, max-file: 3}}",
-    ] {
-        check(&format!("logging: {same}"), "/Name", &any, &[]);
-    }
-    for other in [
-        "\n  driver: json-file",
-        "{driver: syslog, options: {max-size: 10m, max-file: 3}}",
-        "{options: {max-size: 10m}}",
-        "{options: {max-size: 1m, max-file: 3}}",
-        "{options: {max-size: 10m, max-file: 3, tag: a}}",
-    ] {
-        check(&format!("logging: {other}"), "/Name", &any, &warning);
+fn logging_sets_the_rotation_and_warns_about_other_drivers() {
+    let path = "/TaskTemplate/Runtime/Container/Log";
+    let rotation = |size: u64, files: u32| json!({ "FileSizeBytes": size << 20, "Files": files });
+    check("logging: {driver: none}", path, &rotation(10, 0), &[]);
+    check(
+        "logging: {driver: local, options: {max-size: 1m, max-file: '5'}}",
+        path,
+        &rotation(1, 5),
+        &[],
+    );
+    let warning = ["line 4: logging: the option tag has no effect"];
+    check("logging: {options: {max-size: 2M, tag: a}}", path, &rotation(2, 3), &warning);
+    for other in ["{driver: syslog, options: {max-size: 1m}}", "{options: {max-file: 0}}"] {
+        let warning = ["line 4: logging has no effect"];
+        check(&format!("logging: {other}"), "/Name", &json!("shop_web"), &warning);
     }
 }
 

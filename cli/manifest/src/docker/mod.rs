@@ -1,6 +1,7 @@
 //! Code that Compose files and Docker's API share. It maps Docker's terms and defaults to the model's types.
 
 pub mod health;
+pub mod logging;
 pub mod mounts;
 pub mod templates;
 

@@ -67,6 +67,7 @@ fn without_derived(request: &ApplyRequest) -> ApplyRequest {
         spec.ipv4_only_ports.clear();
         if let RuntimeSpec::Container(container) = &mut spec.task_template.runtime {
             container.apparmor_profile.take_if(|profile| profile == UNCONFINED);
+            container.log = None;
         }
     }
     request

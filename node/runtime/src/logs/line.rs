@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use swarm_model::container::LogRotation;
 use swarm_model::units::{self, Timestamp};
 
 /// Longer lines are split into parts of this size.
@@ -28,7 +29,13 @@ impl LogLimits {
 
 impl Default for LogLimits {
     fn default() -> Self {
-        Self { max_file: units::Bytes(10 << 20), max_files: 3 }
+        LogRotation::default().into()
+    }
+}
+
+impl From<LogRotation> for LogLimits {
+    fn from(rotation: LogRotation) -> Self {
+        Self { max_file: rotation.file_size, max_files: rotation.files }
     }
 }
 

@@ -1,6 +1,6 @@
 //! Translates the parts of `HostConfig` that become [`StandaloneOptions`]: namespaces, CPUs and logs. Pure.
 
-use swarm_manifest::quantity;
+use swarm_manifest::docker::logging::{NO_DRIVERS, NO_OPTIONS, logging};
 use swarm_model::units::Bytes;
 use swarm_node::standalone_options::StandaloneOptions;
 use swarm_runtime::logs::LogLimits;
@@ -116,38 +116,18 @@ pub(super) fn check_swap(host: &Host, memory: u64, warnings: &mut Vec<String>) {
 }
 
 fn log(wanted: &Logging, warnings: &mut Vec<String>) -> Result<Option<LogLimits>, Error> {
-    match wanted.driver.as_str() {
-        "" | "json-file" | "local" => {}
-        "none" => return Ok(Some(LogLimits { max_files: 0, ..LogLimits::default() })),
-        other if OTHER_DRIVERS.contains(&other) => {
-            warnings
-                .push(warning("LogConfig", "the node keeps the last 30 MiB of output for `logs`"));
-            return Ok(None);
-        }
-        other => {
-            return Err(Error::invalid(format!(
-                "logger: no log driver named '{other}' is registered"
-            )));
-        }
+    let driver = wanted.driver.as_str();
+    let found = logging(driver, &wanted.config).map_err(Error::invalid)?;
+    if found.is_remote && !OTHER_DRIVERS.contains(&driver) {
+        return Err(Error::invalid(format!(
+            "logger: no log driver named '{driver}' is registered"
+        )));
     }
-    let mut limits = LogLimits::default();
-    for (name, value) in &wanted.config {
-        let invalid = |why: String| Error::invalid(format!("log option {name}: {why}"));
-        match name.as_str() {
-            "max-size" => limits.max_file = quantity::bytes(value).map_err(invalid)?,
-            "max-file" => {
-                let count = value.parse().ok().filter(|count| *count > 0);
-                limits.max_files =
-                    count.ok_or_else(|| invalid(format!("\"{value}\" is not a number above 0")))?;
-            }
-            _ => warnings.push(warning(
-                &format!("LogConfig.Config.{name}"),
-                "logs only have max-size and max-file",
-            )),
-        }
-    }
-    if limits.max_file < LOG_FILE_MIN {
+    warnings.extend(found.is_remote.then(|| warning("LogConfig", NO_DRIVERS)));
+    let ignored = found.ignored.iter();
+    warnings.extend(ignored.map(|name| warning(&format!("LogConfig.Config.{name}"), NO_OPTIONS)));
+    if found.rotation.is_some_and(|it| it.file_size < LOG_FILE_MIN) {
         warnings.push("the log option max-size is raised to its minimum of 128k".to_owned());
     }
-    Ok((limits != LogLimits::default()).then_some(limits))
+    Ok(found.rotation.map(LogLimits::from))
 }

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::json;
+use swarm_manifest::docker::logging::{NO_DRIVERS, NO_OPTIONS, logging};
 use swarm_model::container::{ContainerSpec, Network};
 use swarm_model::endpoint::EndpointMode;
 use swarm_model::id::ObjectId;
@@ -22,7 +23,7 @@ use swarm_model::update::{FailureAction, Order, UpdatePolicy};
 use super::container;
 use super::merge::merge_list;
 use super::types::{
-    Attachment, Mode, Placement, Port, Replicated, ReplicatedJob, Resources, RestartPolicy,
+    Attachment, Driver, Mode, Placement, Port, Replicated, ReplicatedJob, Resources, RestartPolicy,
     ServiceSpec, TaskSpec, UpdateConfig,
 };
 use super::units::{milli_cpus, millis, non_empty};
@@ -192,6 +193,15 @@ fn change_template(
     }
     let (version, warnings) = (client.version, &mut client.warnings);
     container::change(template, &shown.container_spec, wanted.container_spec, version, warnings)?;
+    if let RuntimeSpec::Container(container) = &mut template.runtime {
+        let Driver { name, options } = wanted.log_driver.unwrap_or_default();
+        let found = logging(&name, &options).map_err(Error::invalid)?;
+        let ignored = found.ignored.iter().map(|it| (format!(".Options.{it}"), NO_OPTIONS));
+        for (field, why) in ignored.chain(found.is_remote.then(|| (String::new(), NO_DRIVERS))) {
+            warnings.push(format!("TaskTemplate.LogDriver{field} has no effect: {why}"));
+        }
+        container.log = found.rotation;
+    }
     if wanted.networks != shown.networks {
         join(template, &wanted.networks, &client.networks, warnings)?;
     }

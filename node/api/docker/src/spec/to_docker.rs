@@ -103,11 +103,21 @@ pub(crate) fn endpoint_ports(ports: &[port::Port]) -> Vec<Port> {
     ports.iter().map(shown).collect()
 }
 
+fn log_driver(rotation: swarm_model::container::LogRotation) -> super::types::Driver {
+    let options = [("max-size", rotation.file_size.0), ("max-file", rotation.files.into())];
+    let options = options.map(|(name, value)| (name.to_owned(), value.to_string()));
+    match rotation.files {
+        0 => super::types::Driver { name: "none".to_owned(), ..Default::default() },
+        _ => super::types::Driver { name: "json-file".to_owned(), options: options.into() },
+    }
+}
+
 /// The template of the tasks.
 pub(crate) fn template(template: &TaskTemplate) -> TaskSpec {
     let own = template.runtime.container().and_then(|container| container.network);
     TaskSpec {
         container_spec: container(template),
+        log_driver: template.runtime.container().and_then(|it| it.log).map(log_driver),
         resources: resources(&template.resources),
         restart_policy: restart_policy(&template.restart_policy),
         placement: Placement {

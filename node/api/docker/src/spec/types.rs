@@ -113,6 +113,8 @@ pub(crate) struct TaskSpec {
     pub(crate) restart_policy: RestartPolicy,
     pub(crate) placement: Placement,
     pub(crate) networks: Vec<Attachment>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) log_driver: Option<Driver>,
     pub(crate) force_update: u64,
     pub(crate) runtime: String,
 }
