@@ -21,6 +21,8 @@ use crate::{Digest, Error, ImageConfig, Lack, Platform, Reference, Tasks, progra
 pub struct Settings {
     /// The platform of this node, which selects the variant of each image.
     pub platform: Platform,
+    /// The directory of `binfmt_misc`. An image for one other platform runs if it has an emulator for that.
+    pub emulators: Option<PathBuf>,
     /// Number of bytes that must stay free on the disk when images are stored.
     pub reserve_bytes: u64,
     /// The tasks of this node. Their images are kept.
@@ -35,7 +37,7 @@ impl Default for Settings {
     fn default() -> Self {
         let registries = RegistrySettings::default();
         let (platform, reserve_bytes) = (Platform::here(), RESERVE_BYTES);
-        Self { platform, reserve_bytes, tasks: None, registries, clock: None }
+        Self { platform, emulators: None, reserve_bytes, tasks: None, registries, clock: None }
     }
 }
 
@@ -341,7 +343,9 @@ impl Images {
         let (layers, root) =
             self.stack(&manifest.layers, &config.rootfs.diff_ids, &mut lease, open)?;
         let (here, label) = (&self.settings().platform, config.platform);
-        if !label.os.is_empty() && !here.runs(&label) {
+        let is_emulated =
+            || self.settings().emulators.as_ref().is_some_and(|it| label.is_emulated(it));
+        if !label.os.is_empty() && !here.runs(&label) && !is_emulated() {
             if !programs::are_for(&layers, &here.architecture) {
                 return Err(self.other_platform(digest, vec![label]));
             }

@@ -100,6 +100,23 @@ impl Platform {
         self.suits(offered).is_some() || self.fallback().is_some_and(|other| other.runs(offered))
     }
 
+    /// Whether the kernel starts this platform's programs with QEMU. `handlers` is the directory of `binfmt_misc`.
+    /// Only a handler with the flag F works in a container, which does not have the emulator's file.
+    pub(crate) fn is_emulated(&self, handlers: &std::path::Path) -> bool {
+        let machine = match self.architecture.as_str() {
+            "amd64" => "x86_64",
+            "386" => "i386",
+            "arm64" => "aarch64",
+            same @ ("arm" | "riscv64" | "ppc64le" | "s390x") => same,
+            _other => return false,
+        };
+        let handler =
+            std::fs::read_to_string(handlers.join(format!("qemu-{machine}"))).unwrap_or_default();
+        let is_fixed =
+            |line: &str| line.strip_prefix("flags:").is_some_and(|flags| flags.contains('F'));
+        handler.starts_with("enabled") && handler.lines().any(is_fixed)
+    }
+
     /// How suitable an image for `offered` is for this machine: higher is better, `None` is unsuitable.
     pub(crate) fn suits(&self, offered: &Self) -> Option<u32> {
         self.suits_at(amd64_level(), offered)
@@ -162,6 +179,20 @@ impl FromStr for Platform {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_an_enabled_handler_with_its_emulator_loaded_counts() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let arm: Platform = "linux/arm64".parse().expect("a platform");
+        assert!(!arm.is_emulated(dir.path()));
+        for (state, flags, expect) in
+            [("enabled", "POCF", true), ("enabled", "OC", false), ("disabled", "F", false)]
+        {
+            let text = format!("{state}\ninterpreter /usr/bin/qemu\nflags: {flags}\noffset 0\n");
+            std::fs::write(dir.path().join("qemu-aarch64"), text).expect("is written");
+            assert_eq!(arm.is_emulated(dir.path()), expect, "{state} {flags}");
+        }
+    }
 
     #[test]
     fn machines_that_may_run_an_image_are_not_excluded() {

@@ -48,7 +48,7 @@ pub(super) async fn check(backend: &dyn Backend, op: &Op) -> Result<(), ApiError
 }
 
 /// How to make `program` release its port.
-fn remedy(program: &str) -> &'static str {
+pub(super) fn remedy(program: &str) -> &'static str {
     // The kernel cuts the name of a process after 15 bytes.
     if program.starts_with("systemd-resolve") {
         "set DNSStubListener=no in /etc/systemd/resolved.conf and run `systemctl restart systemd-resolved`"

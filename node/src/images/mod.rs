@@ -112,6 +112,7 @@ fn settings(data_dir: &Path, cluster: &Connection) -> Settings {
     let home = std::env::var_os("HOME").map(PathBuf::from).or_else(of_root);
     settings.registries.docker_config = home.map(|home| home.join(".docker/config.json"));
     settings.registries.proxies = Proxies::from_env();
+    settings.emulators = Some(PathBuf::from("/proc/sys/fs/binfmt_misc"));
     settings.clock = Some(Arc::new(SystemClock));
     settings.tasks = Some(Arc::new(RunDirs::of(data_dir)));
     settings

@@ -155,11 +155,16 @@ pub(crate) async fn info(call: &Call) -> Result<Reply, Error> {
         "DockerRootDir": info.data_dir,
         "Labels": labels,
         "Runtimes": {},
-        "SecurityOptions": ["name=seccomp,profile=builtin"],
+        "SecurityOptions": security_options(),
         "RegistryConfig": { "IndexConfigs": {}, "InsecureRegistryCIDRs": [], "Mirrors": [] },
         "Swarm": swarm,
         "Warnings": warnings,
     })))
+}
+
+fn security_options() -> Vec<&'static str> {
+    let apparmor = swarm_runtime::apparmor::is_enforced().then_some("name=apparmor");
+    apparmor.into_iter().chain(["name=seccomp,profile=builtin"]).collect()
 }
 
 /// Adds the fields that say which limits containers can have on this node.

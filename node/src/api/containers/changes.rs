@@ -191,10 +191,18 @@ impl Target {
         let ports: Vec<_> = ports.map(|port| (port.host(), options.addresses(port))).collect();
         for (port, addresses) in ports {
             while !(local.is_free(port) || self.can_share(port, &addresses)) {
-                let taken = || {
-                    ApiError::conflict(format!("cannot publish {port}: port is already allocated"))
+                let Some(left) = checks.checked_sub(1) else {
+                    let holder = self.api.backend.first_taken_port(vec![port]).await;
+                    let resolver =
+                        holder.filter(|(_, program)| program.starts_with("systemd-resolve"));
+                    let more = resolver
+                        .map(|(_, it)| format!(" by {it}: {}", crate::api::new_ports::remedy(&it)));
+                    let more = more.unwrap_or_default();
+                    return Err(ApiError::conflict(format!(
+                        "cannot publish {port}: port is already allocated{more}"
+                    )));
                 };
-                checks = checks.checked_sub(1).ok_or_else(taken)?;
+                checks = left;
                 sleep(pause).await;
             }
         }

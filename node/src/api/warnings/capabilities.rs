@@ -15,7 +15,12 @@ use crate::api::state::Api;
 /// How long a request waits for the image's configuration and layers.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// The warning for a service whose program does not start as root. Root has the capabilities anyway.
+/// The tools to which distributions give capabilities. Root does not need them, and no server is among them.
+const OF_DISTRIBUTIONS: [&str; 6] =
+    ["ping", "ping6", "arping", "clockdiff", "newuidmap", "newgidmap"];
+
+/// The warning for a service whose image has file capabilities. A program that starts as root may need them, too,
+/// once it has become another user.
 pub(super) async fn warning(api: &Api, caller: &Actor, spec: &ServiceSpec) -> Option<String> {
     spec.task_template.runtime.container().filter(|it| !it.new_privileges && !it.privileged)?;
     let file = timeout(PATIENCE, Box::pin(capable_file(api, caller, spec))).await.ok()??;
@@ -37,8 +42,8 @@ async fn capable_file(api: &Api, caller: &Actor, spec: &ServiceSpec) -> Option<S
         Some(user) => user.clone(),
         None => Box::pin(images.here().defaults(&name, &how)).await.ok()?.user,
     };
-    if matches!(user.split(':').next(), Some("" | "0" | "root")) {
-        return None;
-    }
-    Box::pin(images.here().capable_file(&name, &how)).await.ok()?
+    let is_root = matches!(user.split(':').next(), Some("" | "0" | "root"));
+    let file = Box::pin(images.here().capable_file(&name, &how)).await.ok()??;
+    let is_tool = file.rsplit('/').next().is_some_and(|name| OF_DISTRIBUTIONS.contains(&name));
+    (!is_root || !is_tool).then_some(file)
 }
