@@ -2,8 +2,11 @@
 
 use anyhow::{Context as _, Result, ensure};
 
+use swarm_model::node::Role;
+
+use crate::docker::Docker;
 use crate::docker_run::{NEEDS, node};
-use crate::support::skip;
+use crate::support::{fails, skip};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn published_ports_answer_at_the_gateway() -> Result<()> {
@@ -70,4 +73,41 @@ async fn a_bridge_network_is_a_lan() -> Result<()> {
     }
     docker.run("network disconnect lan client").await?;
     docker.shows("exec client sh -c busybox ip address | busybox grep -c 172.30.37", &["0"]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_node_has_its_own_containers_and_networks_of_one_name() -> Result<()> {
+    let Some((mut cluster, one)) = node().await? else { return skip(NEEDS) };
+    let at = cluster.join(Role::Manager).await?;
+    let two = Docker::of(&cluster.nodes()[at].dir, cluster.scratch()).await?;
+    let up = async |docker: &Docker| {
+        docker.run("network create p_default").await?;
+        docker.run("run -d --name p-web-1 --network p_default app:1 /bin/app").await
+    };
+    two.run("pull app:1").await?;
+    let (first, second) = tokio::try_join!(up(&one), up(&two))?;
+    let address = "inspect --format {{.NetworkSettings.Networks.p_default.IPAddress}} p-web-1";
+    for (docker, id) in [(&one, &first), (&two, &second)] {
+        docker.shows("ps --format {{.Names}}:{{.Networks}}", &["p-web-1:p_default"]).await?;
+        docker.shows("network ls -f type=custom --format {{.Name}}", &["p_default"]).await?;
+        assert_eq!(docker.run("inspect --format {{.Id}} p-web-1").await?, *id);
+        let own = docker.run(address).await?;
+        let found =
+            docker.run("run --rm --network p_default app:1 busybox ping -c1 p-web-1").await?;
+        ensure!(found.contains(&format!("({})", own.trim())), "{own} is not in {found}");
+        fails(&docker.try_run("network create p_default").await?, 1, "already exists")?;
+        let again = docker.try_run("create --name p-web-1 app:1 sh").await?;
+        ensure!(again.stderr.contains("already in use"), "{again:?}");
+        // Compose gives a recreated container its name in this way.
+        docker.run("rename p-web-1 old").await?;
+        docker.run("rename old p-web-1").await?;
+    }
+    for docker in [&one, &two] {
+        docker.run("rm -f p-web-1").await?;
+    }
+    one.run("system prune -f").await?;
+    one.shows("network ls -f type=custom -q", &[]).await?;
+    fails(&one.try_run("network rm p_default").await?, 1, "not found")?;
+    two.run("network rm p_default").await?;
+    Ok(())
 }

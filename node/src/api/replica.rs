@@ -48,6 +48,11 @@ impl Replica {
         Self { api, caches: Arc::default() }
     }
 
+    /// The id of this node.
+    pub fn node_id(&self) -> swarm_model::id::NodeId {
+        self.api.backend.node_id()
+    }
+
     /// The state with everything that was committed before the call; the local state if there is no quorum.
     pub async fn read(&self) -> Reading {
         self.reading(None).await

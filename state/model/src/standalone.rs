@@ -9,6 +9,23 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::id::NodeId;
+use crate::name::Name;
+
+/// Stands for `@` between a name and a node.
+const AT: &str = "_x40_";
+
+/// The cluster's name for a container or network of `node`, if another node has one called `name`. `None` if it
+/// would be too long.
+pub fn scoped(name: &Name, node: NodeId) -> Option<Name> {
+    format!("{name}{AT}{}", node.short()).parse().ok()
+}
+
+/// The name that the users of a container or network know: the inverse of [`scoped`].
+pub fn unscoped(name: &str) -> &str {
+    let parts =
+        name.rsplit_once(AT).filter(|(_, node)| node.len() == NodeId::default().short().len());
+    parts.map_or(name, |(plain, _node)| plain)
+}
 
 /// The settings of a standalone container.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]

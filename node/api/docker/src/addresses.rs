@@ -50,7 +50,9 @@ impl Addresses {
     pub(crate) fn add_to_networks(&self, entry: &ContainerEntry, settings: &mut Value) {
         let endpoints = settings.get_mut("Networks").and_then(Value::as_object_mut);
         for (name, endpoint) in endpoints.into_iter().flatten() {
-            self.add(entry, &networks::name::native(name), endpoint);
+            let mut joined = entry.task_template.runtime.program().networks.iter();
+            let own = joined.find(|it| networks::name::shown(&it.name) == *name);
+            self.add(entry, own.map_or(name, |it| &it.name), endpoint);
         }
     }
 }

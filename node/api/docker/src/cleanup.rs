@@ -103,8 +103,10 @@ async fn prune(
 pub(crate) async fn networks(call: &Call) -> Result<Reply, Error> {
     let mut filters = Filters::of(&call.query)?;
     let until = filters.take_until(SystemClock.now())?;
+    let scope = crate::scope::Scope::of(&call.node).await;
     let wanted = |network: &Object| {
         ![BRIDGE, INGRESS].iter().any(|name| network.spec["Name"] == *name)
+            && !scope.is_foreign(crate::networks::settings::Declared::of(network).node)
             && until.is_none_or(|until| network.meta.created_at < until)
     };
     let removed = prune(call, "networks", &filters, &wanted).await?;

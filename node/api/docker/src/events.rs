@@ -237,6 +237,9 @@ impl EventStream {
             // Native events shorten the slot of a global service.
             event.attributes.insert("name".to_owned(), name.clone());
         }
+        if let Some(name) = event.attributes.get_mut("name") {
+            *name = swarm_model::standalone::unscoped(name).to_owned();
+        }
         event.attributes =
             labels.clone().into_iter().chain(std::mem::take(&mut event.attributes)).collect();
         if event.action != "destroy" && self.labels.len() < LABEL_CACHE_MAX {

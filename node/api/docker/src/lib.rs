@@ -35,6 +35,7 @@ mod reply;
 mod response_cache;
 mod retry;
 mod routes;
+mod scope;
 mod services;
 mod session;
 mod spec;

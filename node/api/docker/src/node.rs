@@ -25,6 +25,11 @@ pub(crate) fn path(kind: &str, reference: &str) -> String {
 }
 
 impl Node {
+    /// The node's id.
+    pub(crate) fn id(&self) -> swarm_model::id::NodeId {
+        self.0.replica().node_id()
+    }
+
     /// Reads the cluster's state directly, with the same freshness as a GET request but without the cost of JSON.
     /// Meant for the routes that clients poll.
     pub(crate) async fn reading(&self) -> Reading {

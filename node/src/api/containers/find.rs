@@ -8,6 +8,7 @@ use swarm_model::id::{NodeId, ServiceId};
 use swarm_model::job::RunPhase;
 use swarm_model::restart::RestartCondition;
 use swarm_model::service::Service;
+use swarm_model::standalone::unscoped;
 use swarm_model::task::Task;
 use swarm_model::task_state::ObservedState;
 use swarm_model::view::View;
@@ -110,8 +111,10 @@ impl Container {
 
     pub(super) fn name(&self) -> String {
         let name = &self.service.spec.name;
-        self.of_service()
-            .map_or_else(|| name.to_string(), |it| format!("{name}.{}.{}", it.slot, it.id))
+        self.of_service().map_or_else(
+            || unscoped(name.as_str()).to_owned(),
+            |it| format!("{name}.{}.{}", it.slot, it.id),
+        )
     }
 
     /// The same container in a newer view; `None` if the container is gone.

@@ -3,9 +3,11 @@
 use http::StatusCode;
 use serde_json::{Value, json};
 use swarm_model::container::{ContainerSpec, Network};
+use swarm_model::kind::Kind;
 use swarm_model::mount::{Mount, MountSource, VolumeSource};
 use swarm_model::name::Name;
 use swarm_model::runtime::{NetworkReference, RuntimeSpec};
+use swarm_model::task_template::TaskTemplate;
 use swarm_node::api::types::{ContainerRequest, Written};
 use swarm_node::standalone_options::MAC_ADDRESS;
 use swarm_runtime::Borrowed;
@@ -20,7 +22,7 @@ use crate::node::Node;
 use crate::objects::Object;
 use crate::reply::{self, Reply};
 use crate::volumes::ANONYMOUS;
-use crate::{canonical, images, networks};
+use crate::{canonical, images, networks, scope};
 
 /// Parses the name of a container.
 pub(super) fn name(text: &str) -> Result<Name, Error> {
@@ -100,11 +102,32 @@ pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
         ignored::keep(&body, &warnings, standalone);
         options.write(standalone);
     }
-    let wanted = ContainerRequest { name, task_template };
-    let done = node.post::<Written>("/v1/containers/create", &[], &wanted).await;
+    let done = store(node, name, task_template).await;
     let done = done.map_err(reworded).map_err(name_conflict(given_name.unwrap_or_default()))?;
     warnings.extend(done.warnings);
     reply::json(StatusCode::CREATED, &json!({ "Id": done.id, "Warnings": warnings }))
+}
+
+/// Stores a new container.
+async fn store(node: &Node, name: Option<Name>, template: TaskTemplate) -> Result<Written, Error> {
+    let post = |own: Option<Name>| {
+        let mut task_template = template.clone();
+        // The cluster resolves only the name that it knows. In the shared `bridge`, the plain one is taken.
+        if let Some(plain) = name.as_ref().filter(|_| own != name) {
+            let joined = task_template.runtime.program_mut().networks.iter_mut();
+            for network in
+                joined.filter(|it| it.name != networks::BRIDGE && !it.aliases.contains(plain))
+            {
+                network.aliases.push(plain.clone());
+            }
+        }
+        let wanted = ContainerRequest { name: own, task_template };
+        async move { node.post("/v1/containers/create", &[], &wanted).await }
+    };
+    match &name {
+        Some(name) => scope::with_name(node, Kind::Service, name, |own| post(Some(own))).await,
+        None => post(None).await,
+    }
 }
 
 /// Adds an anonymous volume at each of the `targets` that has no mount. Anonymous volumes get random names,

@@ -7,6 +7,8 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use swarm_model::container::Network;
 use swarm_model::id::ObjectId;
+use swarm_model::kind::Kind;
+use swarm_model::name::Name;
 use swarm_model::restart::RestartPolicy;
 use swarm_model::runtime::{NetworkReference, RuntimeSpec};
 use swarm_model::service::ServiceSpec;
@@ -26,7 +28,7 @@ use crate::networks;
 use crate::node::Node;
 use crate::objects::Object;
 use crate::reply::{self, Reply};
-use crate::retry;
+use crate::{retry, scope};
 
 /// An editable copy of the job behind a standalone container.
 struct Draft {
@@ -60,14 +62,17 @@ impl Draft {
 /// Renames a container.
 pub(crate) async fn rename(call: &Call, container: &str) -> Result<Reply, Error> {
     let name = call.query.text("name").unwrap_or_default();
-    let renamed = retry::on_conflict(|| store_name(&call.node, container, name)).await;
+    let node = &call.node;
+    let store =
+        |own: Name| async move { retry::on_conflict(|| store_name(node, container, &own)).await };
+    let renamed = scope::with_name(node, Kind::Service, &create::name(name)?, store).await;
     renamed.map_err(create::name_conflict(name))?;
     Ok(reply::empty(StatusCode::NO_CONTENT))
 }
 
-async fn store_name(node: &Node, container: &str, name: &str) -> Result<(), Error> {
+async fn store_name(node: &Node, container: &str, name: &Name) -> Result<(), Error> {
     let mut draft = Draft::of(node, container).await?;
-    draft.spec.name = create::name(name)?;
+    draft.spec.name = name.clone();
     draft.store(node).await
 }
 

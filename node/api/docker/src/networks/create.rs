@@ -7,7 +7,9 @@ use http::StatusCode;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use swarm_manifest::docker::IPV6_LABEL;
+use swarm_model::id::NodeId;
 use swarm_model::ingress::INGRESS;
+use swarm_model::kind::Kind;
 use swarm_model::name::Name;
 use swarm_model::subnet::Subnet;
 use swarm_node::api::types::{NodeEntry, Written};
@@ -22,6 +24,7 @@ use crate::error::Error;
 use crate::node::Node;
 use crate::objects::Object;
 use crate::reply::{self, Reply};
+use crate::scope;
 
 /// The maximum number of subnets to try from a pool. An attempt fails if another client takes the same subnet at
 /// the same time.
@@ -81,7 +84,7 @@ impl Spec {
         if name::shown(&name::native(&self.name)) != self.name {
             let (name, escape) = (&self.name, name::native(" "));
             return Err(Error::invalid(format!(
-                "the network name {name} is reserved: {escape} stands for a space"
+                "the network name {name} is reserved: {escape} stands for a space, and _x40_ precedes a node"
             )));
         }
         if !matches!(&*self.driver, "" | "default" | "bridge" | "overlay") {
@@ -114,7 +117,11 @@ impl Spec {
     }
 
     /// The body for the native API, and whether the network's scope is `local` rather than `swarm`.
-    fn into_native(mut self, warnings: &mut Vec<String>) -> Result<(Value, bool), Error> {
+    fn into_native(
+        mut self,
+        here: NodeId,
+        warnings: &mut Vec<String>,
+    ) -> Result<(Value, bool), Error> {
         self.check()?;
         let bridge = self.driver != "overlay";
         let local = bridge && self.scope != "swarm";
@@ -134,6 +141,7 @@ impl Spec {
         let declared = Declared {
             bridge,
             local,
+            node: local.then_some(here),
             not_attachable: !self.attachable,
             ipam_options: self.ipam.options,
             pool,
@@ -173,11 +181,11 @@ fn is_false(value: &Value) -> bool {
 pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
     let Parsed { value: spec, mut warnings } = call.body::<Spec>().await?;
     let (wanted, is_ingress) = (spec.name.clone(), spec.ingress);
-    let (native, is_local) = spec.into_native(&mut warnings)?;
+    let (native, is_local) = spec.into_native(call.node.id(), &mut warnings)?;
     let node = &call.node;
     // Check for a name conflict here. The cluster does not know the client's name for the ingress network, so it
     // cannot detect conflicts with that name.
-    if let Ok(known) = name::find(node, &wanted).await
+    if let Ok(known) = name::find(node, &wanted, false).await
         && name::of(&known) == wanted
         && (is_ingress || known.name() == INGRESS)
     {
@@ -188,9 +196,15 @@ pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
         require_active(node, &call.method).await?;
         pool = Stored::read(node, false).await?.record.pool.filter(|_| native["Subnet"].is_null());
     }
-    let done: Result<Written, Error> = match pool {
-        Some(pool) => create_in(node, &pool, native).await,
-        None => node.post("/v1/networks/create", &[], &native).await,
+    let post = |own: Name| {
+        let mut native = native.clone();
+        native["Name"] = json!(own);
+        async move { node.post("/v1/networks/create", &[], &native).await }
+    };
+    let done: Result<Written, Error> = match (pool, Name::deserialize(&native["Name"])) {
+        (Some(pool), _) => create_in(node, &pool, native).await,
+        (None, Ok(name)) if is_local => scope::with_name(node, Kind::Network, &name, post).await,
+        (None, _) => node.post("/v1/networks/create", &[], &native).await,
     };
     let done = done.map_err(|error| reworded(&wanted, error))?;
     warnings.extend(done.warnings);
@@ -252,7 +266,7 @@ mod tests {
 
     fn native(body: &str) -> Result<(Value, bool, Vec<String>), Error> {
         let Parsed { value, mut warnings } = parse::<Spec>(body.as_bytes())?;
-        let (native, is_local) = value.into_native(&mut warnings)?;
+        let (native, is_local) = value.into_native(NodeId::default(), &mut warnings)?;
         Ok((native, is_local, warnings))
     }
 

@@ -29,6 +29,7 @@ use super::in_use;
 use super::node::Node;
 use super::objects::Object;
 use super::reply::{self, Reply};
+use super::scope::Scope;
 
 /// Names and drivers of the networks that always exist for clients.
 const PREDEFINED: [(&str, &str); 3] = [(BRIDGE, "bridge"), ("host", "host"), ("none", "null")];
@@ -138,7 +139,9 @@ pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
         true => used(&call.node).await?,
         false => BTreeSet::new(),
     };
-    let own: Vec<Object> = call.node.get("/v1/networks", &[]).await?;
+    let mut own: Vec<Object> = call.node.get("/v1/networks", &[]).await?;
+    let scope = Scope::of(&call.node).await;
+    own.retain(|network| !scope.is_foreign(Declared::of(network).node));
     let is_new = |name: &str| own.iter().all(|network| network.spec["Name"] != name);
     let predefined = PREDEFINED.iter().filter(|(name, _)| is_new(name));
     let predefined = predefined.map(|(name, driver)| with_defaults(name, name, driver));
@@ -150,7 +153,8 @@ pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
 /// Shows one network.
 pub(crate) async fn inspect(call: &Call, network: &str) -> Result<Reply, Error> {
     let predefined = PREDEFINED.iter().find(|(name, _)| *name == network);
-    let (mut shown, object) = match (name::find(&call.node, network).await, predefined) {
+    let anywhere = call.query.text("scope") == Some("swarm");
+    let (mut shown, object) = match (name::find(&call.node, network, anywhere).await, predefined) {
         (Ok(object), _) => (to_docker(&object), Some(object)),
         (Err(error), Some((name, driver))) if error.is_not_found() => {
             (with_defaults(name, name, driver), None)
@@ -205,7 +209,7 @@ pub(crate) async fn find(node: &Node, network: &str) -> Result<(ObjectId, String
 /// When the network does not exist.
 pub(crate) async fn find_object(node: &Node, network: &str) -> Result<Object, Error> {
     let network = if network == "default" { BRIDGE } else { network };
-    let target = name::path(network);
+    let target = name::own_path(&Scope::of(node).await, network);
     match node.get(&target, &[]).await {
         Err(error) if error.is_not_found() && network == BRIDGE => {
             create_if_missing(node, BRIDGE).await?;
@@ -238,7 +242,7 @@ pub(crate) async fn remove(call: &Call, network: &str) -> Result<Reply, Error> {
         let reason = format!("{network} is a pre-defined network and cannot be removed");
         return Err(Error::forbidden(reason));
     }
-    let found = name::find(&call.node, network).await.map_err(|it| missing(network, it))?;
+    let found = name::find(&call.node, network, false).await.map_err(|it| missing(network, it))?;
     let is_local = Declared::of(&found).local;
     let (shown, id) = (format!("network {}", name::of(&found)), found.id);
     let (target, end) = (name::path(&id), Instant::now() + REMOVE_TIMEOUT);

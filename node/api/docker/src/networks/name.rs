@@ -5,10 +5,14 @@
 //! chose.
 
 use swarm_model::ingress::INGRESS;
+use swarm_model::kind::Kind;
+use swarm_model::standalone::unscoped;
 
+use super::settings::Declared;
 use crate::error::Error;
 use crate::node::{self, Node};
 use crate::objects::Object;
+use crate::scope::Scope;
 
 /// The label with the client's name for the ingress network. The label is hidden from Docker's clients.
 pub(super) const LABEL: &str = "swarm.docker.name";
@@ -22,12 +26,18 @@ pub(crate) fn native(name: &str) -> String {
 
 /// The name that clients see.
 pub(crate) fn shown(name: &str) -> String {
-    name.replace(SPACE, " ")
+    unscoped(name).replace(SPACE, " ")
 }
 
 /// The native API path of the network that a client refers to by name or id.
 pub(crate) fn path(reference: &str) -> String {
     node::path("networks", &native(reference))
+}
+
+/// Like [`path`], but a network of this node comes before its namesake on another node.
+pub(super) fn own_path(scope: &Scope, reference: &str) -> String {
+    let own = native(reference).parse().ok().and_then(|it| scope.existing(Kind::Network, &it));
+    path(own.as_ref().map_or(reference, |own| own.as_str()))
 }
 
 /// The name of `network` that clients see.
@@ -36,12 +46,19 @@ pub(super) fn of(network: &Object) -> String {
     own.map_or_else(|| shown(network.name()), str::to_owned)
 }
 
-/// Reads the network that a client refers to by name or id.
+/// Reads the network that a client refers to by name or id. Unless `anywhere` is set, the name of another node's
+/// bridge network is unknown.
 ///
 /// # Errors
 /// When the network does not exist, or the node refuses.
-pub(super) async fn find(node: &Node, reference: &str) -> Result<Object, Error> {
-    match node.get(&path(reference), &[]).await {
+pub(super) async fn find(node: &Node, reference: &str, anywhere: bool) -> Result<Object, Error> {
+    let scope = Scope::of(node).await;
+    let is_hidden =
+        |it: &Object| !anywhere && of(it) == reference && scope.is_foreign(Declared::of(it).node);
+    match node.get(&own_path(&scope, reference), &[]).await {
+        Ok(found) if is_hidden(&found) => {
+            Err(Error::not_found(format!("network {reference} not found")))
+        }
         Err(error) if error.is_not_found() => {
             let ingress = node.get::<Object>(&path(INGRESS), &[]).await;
             ingress.ok().filter(|it| of(it) == reference).ok_or(error)

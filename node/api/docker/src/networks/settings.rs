@@ -2,12 +2,13 @@
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
+use swarm_model::id::NodeId;
 use swarm_node::standalone_addresses::NETWORK_LABEL;
 
 use crate::objects::Object;
 
 /// The label that stores the settings. Docker's clients do not see it.
-pub(super) const LABEL: &str = NETWORK_LABEL;
+pub(crate) const LABEL: &str = NETWORK_LABEL;
 /// The default network of containers. It is a cluster network, created when a container first needs it.
 pub(crate) const BRIDGE: &str = "bridge";
 
@@ -22,6 +23,9 @@ pub(crate) struct Declared {
     /// Whether the scope is `local` instead of `swarm`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) local: bool,
+    /// The node on which a `local` network was created. Only the clients of that node list and prune it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) node: Option<NodeId>,
     /// Whether the client has not asked for `Attachable`. Containers can join the network regardless.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) not_attachable: bool,
@@ -45,7 +49,11 @@ impl Declared {
         if network.spec["Name"] == BRIDGE {
             return Self { bridge: true, local: true, ..Self::default() };
         }
-        let text = network.spec["Labels"][LABEL].as_str();
+        Self::read(network.spec["Labels"][LABEL].as_str())
+    }
+
+    /// The settings in the value of [`LABEL`].
+    pub(crate) fn read(text: Option<&str>) -> Self {
         text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
     }
 
