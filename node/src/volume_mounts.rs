@@ -107,7 +107,7 @@ async fn change<T: Send + 'static>(
 }
 
 /// The directory with the mount points of the node in `data_dir`.
-fn directory(data_dir: &Path) -> PathBuf {
+pub fn directory(data_dir: &Path) -> PathBuf {
     Path::new("/run/swarm-volumes").join(memory_dir(data_dir).file_name().unwrap_or_default())
 }
 

@@ -140,7 +140,9 @@ fn predecessor(
     let mut lost: Vec<_> = lost_data::removed_holders(view, volume.id).collect();
     if let Some(slot) = slot {
         let home = data.and_then(|data| data.home(slot));
-        lost.retain(|(holder, _slots)| Some(*holder) == home);
+        lost.retain(|(holder, slots)| {
+            Some(*holder) == home || slots.iter().any(|it| slot_of(*it) == slot)
+        });
         if lost.is_empty() && home != Some(node) {
             return Err(ApiError::conflict(format!(
                 "slot {slot} has no lost data in volume {name}, and no data on this node: check --slot and --node"

@@ -34,7 +34,7 @@ pub(super) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Topology
         // Containers join the ingress network only to publish ports, so they are isolated from each other in it.
         let is_isolated = spec.name.as_str() == INGRESS;
         let network = Network {
-            name: spec.name.to_string(),
+            name: swarm_model::standalone::unscoped(spec.name.as_str()).to_owned(),
             subnet,
             is_internal: spec.internal,
             is_isolated,
@@ -200,11 +200,16 @@ fn entry(
             hostname: hostname::of(view, task),
         })
     };
+    // In the default network of all nodes, the plain name belongs to the container that had it first.
+    let is_shared =
+        || view.objects.get(&network).is_some_and(|it| it.spec.name().as_str() == "bridge");
+    let plain = swarm_model::standalone::unscoped(service.spec.name.as_str());
+    let alias = (plain != service.spec.name.as_str() && !is_shared()).then(|| plain.to_owned());
     topology::Service {
         name: service.spec.name.to_string(),
         address: address.copied().filter(|_address| endpoint.mode == EndpointMode::Vip),
         balance: endpoint.balance,
-        aliases: Vec::new(),
+        aliases: Vec::from_iter(alias),
         tasks: view.tasks_of(service.id).filter_map(member).collect(),
         ports: Vec::new(),
     }

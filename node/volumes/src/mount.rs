@@ -88,7 +88,11 @@ pub fn is_read_only(file_system: &FileSystem) -> bool {
 /// When the mount fails. The directory then does not exist, so no task can take it for the volume.
 pub fn mount(file_system: &FileSystem, at: &Path) -> Result<(), MountError> {
     if is_mounted(at) {
-        return Ok(());
+        // This asks the server, so a task waits here for a silent one, and not while it starts.
+        match rustix::fs::statfs(at) {
+            Err(Errno::STALE) => drop(unmount(at)),
+            asked => return asked.map(drop).map_err(|error| explain(file_system, error)),
+        }
     }
     DirBuilder::new()
         .recursive(true)

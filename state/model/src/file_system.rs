@@ -3,18 +3,19 @@
 //! This module reads the options of Docker's `local` driver. The nodes interpret the mount options.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
 /// The longest list of mount options that the kernel reads, in bytes, less room for the server's address.
 const OPTIONS_MAX: usize = 4000;
 /// The types whose files are on a server.
-const SHARES: [&str; 7] = ["nfs", "nfs4", "cifs", "smb3", "ceph", "lustre", "beegfs"];
+const SHARES: [&str; 5] = ["nfs", "nfs4", "cifs", "smb3", "ceph"];
 /// The types whose files end with the mount.
 const IN_MEMORY: [&str; 2] = ["tmpfs", "ramfs"];
 
 /// A file system, as in a line of `/etc/fstab`.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct FileSystem {
@@ -25,6 +26,25 @@ pub struct FileSystem {
     pub device: String,
     /// The mount options, separated by commas.
     pub options: String,
+}
+
+impl fmt::Debug for FileSystem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {} {}", self.kind, self.device, without_passwords(&self.options))
+    }
+}
+
+/// `text` without the values of mount options like `password=`. A value ends at a single comma or at a quote.
+pub fn without_passwords(text: &str) -> String {
+    let (mut shown, mut rest) = (String::new(), text);
+    let keys = ["password=", "password2=", "pass=", "secret="];
+    while let Some(start) = keys.iter().filter_map(|key| Some(rest.find(key)? + key.len())).min() {
+        shown.push_str(&rest[..start]);
+        shown.push_str("***");
+        let value = rest[start..].replace(",,", "  ").replace("\\\"", "  ");
+        rest = &rest[start + value.find([',', '"']).unwrap_or(value.len())..];
+    }
+    shown + rest
 }
 
 impl FileSystem {
@@ -73,7 +93,12 @@ impl FileSystem {
 
     /// Whether the files stay on the node that mounts the file system.
     pub fn is_on_node(&self) -> bool {
-        self.is_bind() || !self.is_share() && !IN_MEMORY.contains(&&*self.kind)
+        !self.is_share() && !self.is_in_memory()
+    }
+
+    /// Whether each mount starts without files.
+    pub fn is_in_memory(&self) -> bool {
+        !self.is_bind() && IN_MEMORY.contains(&&*self.kind)
     }
 
     /// Total size of the strings, in bytes.
@@ -127,6 +152,12 @@ mod tests {
             assert_eq!(FileSystem::from_driver(&found.to_driver()), Ok(Some(found)));
         }
         assert_eq!((read(""), read("type= o=")), (Ok(None), Ok(None)));
+    }
+
+    #[test]
+    fn password_is_hidden_up_to_its_end() {
+        assert_eq!(without_passwords("user=a,password=b,,c,vers=3"), "user=a,password=***,vers=3");
+        assert_eq!(without_passwords(r#"{"o":"pass=a\"b"}"#), r#"{"o":"pass=***"}"#);
     }
 
     #[test]

@@ -119,6 +119,7 @@ pub struct VolumeSource {
     /// directory starts empty, and all users may write to it.
     pub key: Option<Name>,
     /// The file system of the volume, if it has one. The cluster sets it for a volume that exists.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub file_system: Option<FileSystem>,
 }
 
@@ -147,7 +148,8 @@ impl VolumeSource {
             rest = after;
         }
         self.name = name + rest;
-        if !fields.is_empty() {
+        // In Docker, all volumes with one device show the same files.
+        if !fields.is_empty() && self.file_system.as_ref().is_none_or(FileSystem::is_in_memory) {
             let below = self.subpath.as_ref().map(|path| format!("/{path}")).unwrap_or_default();
             self.subpath = Some(fields.join("-") + &below);
         }

@@ -27,11 +27,7 @@ impl ServiceSpec {
     /// # Errors
     /// The first invalid field.
     pub fn declared(mut self) -> Result<Self, SpecError> {
-        for mount in &mut self.task_template.runtime.program_mut().mounts {
-            if let MountSource::Volume(volume) = &mut mount.source {
-                volume.settle_name(&self.name);
-            }
-        }
+        self.settle_volume_names();
         texts(&mut self.task_template).for_each(|text| *text = template::stored(text));
         self.task_template.runtime.program_mut().references_mut().for_each(complete);
         self.task_template.settle_ingress();
@@ -39,6 +35,15 @@ impl ServiceSpec {
         self.validate()?;
         self.check_empty_values()?;
         Ok(self)
+    }
+
+    /// Replaces the templates in the names of volumes with directories in those volumes.
+    pub fn settle_volume_names(&mut self) {
+        for mount in &mut self.task_template.runtime.program_mut().mounts {
+            if let MountSource::Volume(volume) = &mut mount.source {
+                volume.settle_name(&self.name);
+            }
+        }
     }
 
     /// Whether the published `port` stays closed over IPv6. The port's mode is ignored, so that another mode does

@@ -9,6 +9,8 @@ use crate::id::{NodeId, ObjectId};
 use crate::name::Name;
 use crate::node::Node;
 use crate::service::{Service, ServiceSpec};
+use crate::task::Task;
+use crate::task_template::TaskTemplate;
 use crate::view::View;
 
 /// The bit that marks the number of a slot that is apart. The next 15 bits stand for its service.
@@ -30,24 +32,41 @@ pub fn slot_of(number: u32) -> u32 {
 /// with `service`. This is never true for a service that may have used these data.
 pub fn is_apart(view: &View, service: &Service, volume: ObjectId, home: NodeId) -> bool {
     let Some(node) = view.nodes.get(&home) else { return false };
-    let may_use = |spec: &ServiceSpec| mounts(spec, volume) && allows(spec, node);
-    let history = view.histories.get(&service.id).into_iter().flat_map(|it| it.records());
-    let earlier = history.map(|it| &it.spec).chain(&service.previous_spec);
-    if [&service.spec].into_iter().chain(earlier).any(|spec| may_use(spec))
+    let may_use = |spec: &ServiceSpec| mounts(spec, volume) && allows(&spec.task_template, node);
+    if may_use(&service.spec)
+        || !is_recorded_by_all(view)
         || view.tasks_of(service.id).any(|task| task.node == Some(home))
-        // An older replica would not record the directory.
-        || view.nodes.values().any(|it| it.description.predates(Format::Eighth))
     {
         return false;
     }
-    let mut others = view.services.values().filter(|it| !it.removing && may_use(&it.spec));
-    others.any(|other| never_meet(view, &service.spec, &other.spec))
+    // Labels of nodes change, so a spec that has run may have used the data whatever it allows today.
+    let first = number(&service.spec.name, 1);
+    let is_known = view.volume_data.get(&volume).is_some_and(|it| it.recorded(first).is_some());
+    let mut history = view.histories.get(&service.id).into_iter().flat_map(|it| it.records());
+    if !is_known && history.any(|it| may_use(&it.spec) || it.proven && mounts(&it.spec, volume)) {
+        return false;
+    }
+    let is_owner = |other: &Service| {
+        !other.removing && other.template.standalone().is_none() && may_use(&other.spec)
+    };
+    view.services.values().any(|it| is_owner(it) && never_meet(view, &service.spec, &it.spec))
+}
+
+/// Whether `task` was placed apart from the data on the node `home`. The other service may be gone by now.
+pub fn runs_apart(view: &View, task: &Task, home: NodeId) -> bool {
+    let is_excluded = view.nodes.get(&home).is_some_and(|it| !allows(&task.template, it));
+    task.node != Some(home) && is_excluded && is_recorded_by_all(view)
+}
+
+/// Whether all replicas record the directory of a slot that is apart.
+fn is_recorded_by_all(view: &View) -> bool {
+    !view.nodes.values().any(|it| it.description.predates(Format::Eighth))
 }
 
 /// Whether each of two services has a node that fits its constraints, but no node fits both.
 pub fn never_meet(view: &View, one: &ServiceSpec, other: &ServiceSpec) -> bool {
     let fits = |specs: &[&ServiceSpec]| {
-        view.nodes.values().any(|node| specs.iter().all(|spec| allows(spec, node)))
+        view.nodes.values().any(|node| specs.iter().all(|spec| allows(&spec.task_template, node)))
     };
     !fits(&[one, other]) && fits(&[one]) && fits(&[other])
 }
@@ -56,6 +75,6 @@ fn mounts(spec: &ServiceSpec, volume: ObjectId) -> bool {
     spec.task_template.runtime.program().volumes().any(|it| it.volume == Some(volume))
 }
 
-fn allows(spec: &ServiceSpec, node: &Node) -> bool {
-    spec.task_template.placement.constraints.iter().all(|rule| rule.allows(node))
+fn allows(template: &TaskTemplate, node: &Node) -> bool {
+    template.placement.constraints.iter().all(|rule| rule.allows(node))
 }

@@ -20,7 +20,7 @@ use swarm_model::spec_error::SpecError;
 use swarm_model::task::Task;
 use swarm_model::task_state::{DesiredState, ObservedState};
 use swarm_model::volume::VolumeSpec;
-use swarm_model::volume_apart::{self, is_apart, slot_of};
+use swarm_model::volume_apart::{self, runs_apart, slot_of};
 use swarm_model::volume_data::{LOST_ON, VolumeData};
 
 use super::Change;
@@ -112,7 +112,7 @@ impl Change<'_> {
             (self.view.volume_data.get(&volume), self.view.services.get(&task.service));
         let Some((data, service)) = data.zip(service) else { return number };
         let apart = volume_apart::number(&service.spec.name, number);
-        let is_foreign = |home| is_apart(self.view, service, volume, home);
+        let is_foreign = |home| runs_apart(self.view, task, home);
         let is_own = data.recorded(apart).is_some() || data.home(number).is_some_and(is_foreign);
         if is_own { apart } else { number }
     }

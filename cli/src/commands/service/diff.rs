@@ -71,7 +71,7 @@ fn shown(field: &str, value: &Value) -> String {
             let words: Vec<_> = items.iter().filter_map(Value::as_str).collect();
             Value::from(secret::words(words)).to_string()
         }
-        _ => value.to_string(),
+        _ => swarm_model::file_system::without_passwords(&value.to_string()),
     }
 }
 

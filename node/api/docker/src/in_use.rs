@@ -30,7 +30,9 @@ pub(crate) async fn explain(
             Some(_) if here.iter().any(|it| it.service == service.id) => &mut own,
             Some(_) => &mut others,
         };
-        names.push(service.spec.name.to_string());
+        // Only `swarm service rm` needs the cluster's name.
+        let own = here.iter().find(|it| it.id == service.id.to_string());
+        names.push(own.map_or_else(|| service.spec.name.to_string(), |it| it.name.clone()));
     }
     let parts = [
         part("container", &own, "", "docker rm --force"),

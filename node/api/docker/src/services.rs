@@ -197,7 +197,8 @@ async fn requested(
 async fn networks(node: &Node, spec: &ServiceSpec) -> Result<Networks, Error> {
     let mut networks = Networks::new();
     for target in spec::targets(spec) {
-        let found: Value = node.get(&super::networks::name::path(&target), &[]).await?;
+        let path = super::networks::name::own_path(&super::scope::Scope::of(node).await, &target);
+        let found: Value = node.get(&path, &[]).await?;
         let id: Option<ObjectId> = found["ID"].as_str().and_then(|id| id.parse().ok());
         let name = found["Spec"]["Name"].as_str().unwrap_or(&target).to_owned();
         networks.insert(target, (id.unwrap_or_default(), name));

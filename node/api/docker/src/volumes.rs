@@ -42,7 +42,13 @@ pub(crate) async fn data_dir(node: &Node) -> Result<String, Error> {
 }
 
 /// The directory that holds the data of the volume `id` on this node.
-pub(crate) fn mountpoint(data_dir: &str, id: &str) -> String {
+pub(crate) fn mountpoint(data_dir: &str, id: &str, is_mounted: bool) -> String {
+    if is_mounted {
+        return swarm_node::volume_mounts::directory(data_dir.as_ref())
+            .join(id)
+            .display()
+            .to_string();
+    }
     format!("{data_dir}/volumes/{id}/data")
 }
 
@@ -53,7 +59,7 @@ pub(crate) fn to_docker(object: &Object, data_dir: &str) -> Value {
     json!({
         "Name": object.spec["Name"],
         "Driver": "local",
-        "Mountpoint": mountpoint(data_dir, &object.id),
+        "Mountpoint": mountpoint(data_dir, &object.id, !object.spec["FileSystem"].is_null()),
         "CreatedAt": object.meta.created_at,
         "Status": { "Nodes": object.status["Nodes"], "Services": object.status["Services"] },
         "Labels": object.spec["Labels"],
@@ -126,6 +132,13 @@ pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
         _created => {}
     }
     let object: Object = call.node.get(&path("volumes", &spec.name), &[]).await?;
+    if file_system.is_some_and(|wanted| json!(wanted) != object.spec["FileSystem"]) {
+        return Err(Error::conflict(format!(
+            "volume {} exists in the cluster with other driver options: use another name, or remove it on all \
+             nodes with `swarm volume rm`",
+            spec.name
+        )));
+    }
     reply::json(StatusCode::CREATED, &to_docker(&object, &data_dir(&call.node).await?))
 }
 

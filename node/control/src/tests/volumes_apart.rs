@@ -106,3 +106,24 @@ fn task_with_a_share_leaves_a_silent_node_and_the_share_cannot_change() {
         assert!(refusal.contains("exists with other driver options"), "{refusal}");
     }
 }
+
+#[test]
+fn moved_label_does_not_part_a_service_from_the_data_that_it_has_used() {
+    let mut cluster = Cluster::new(3);
+    let label = |cluster: &mut Cluster, at: usize, value: &str| {
+        let node = cluster.nodes[at];
+        cluster.update_node(node, |it| drop(it.labels.insert("db".to_owned(), value.to_owned())));
+    };
+    label(&mut cluster, 0, "1");
+    let mut db = pinned("db", 0);
+    db.task_template.placement.constraints = vec!["node.labels.db==1".parse().expect("valid")];
+    let [db, _] = [db, pinned("backup", 0)].map(|spec| cluster.create(spec));
+    cluster.settle();
+    cluster.scale(db, 0);
+    cluster.settle();
+    label(&mut cluster, 0, "0");
+    label(&mut cluster, 1, "1");
+    cluster.scale(db, 1);
+    cluster.settle();
+    waits(&cluster, db, "volume state is on n0");
+}

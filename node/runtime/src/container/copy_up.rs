@@ -60,6 +60,9 @@ pub(super) fn fill(
 ) -> io::Result<()> {
     let from = openat(from, ".", DIRECTORY, Mode::empty())?;
     let volume = openat(volume, ".", DIRECTORY, Mode::empty())?;
+    if is_on_share(&volume) {
+        return copy_up_share::fill(&from, &volume, &mut room);
+    }
     // Look for the mark after the files, because they may belong to a copy that has only just begun.
     if !is_wanted(&from, &volume)? && staging(&volume)?.is_none() {
         return Ok(());
@@ -67,9 +70,6 @@ pub(super) fn fill(
     let _lock = home.map(lock).transpose()?;
     // Check again under the lock: another container may have filled the volume since the first check.
     let is_new = is_wanted(&from, &volume)?;
-    if is_on_share(&volume) {
-        return if is_new { copy_up_share::fill(&from, &volume, &mut room) } else { Ok(()) };
-    }
     if is_new {
         match mkdirat(&volume, UNFINISHED, Mode::RWXU) {
             Err(Errno::EXIST) => {}
@@ -144,7 +144,7 @@ fn remove_staging(volume: &OwnedFd, dir: &OwnedFd) -> io::Result<()> {
 ///
 /// An empty `from` gives only its owner and mode, and only while no other user can write to the volume. Otherwise
 /// each start of a container with a bare mount point would take the volume away from that user.
-fn is_wanted(from: &OwnedFd, volume: &OwnedFd) -> Result<bool> {
+pub(super) fn is_wanted(from: &OwnedFd, volume: &OwnedFd) -> Result<bool> {
     if has_files(volume)? {
         return Ok(false);
     }

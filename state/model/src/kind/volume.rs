@@ -30,7 +30,7 @@ pub struct VolumeSpec {
     #[serde(default)]
     pub options: BTreeMap<String, String>,
     /// The file system that each node mounts instead of a directory of its own. It cannot change.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub file_system: Option<FileSystem>,
 }
 

@@ -111,17 +111,7 @@ pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
 /// Stores a new container.
 async fn store(node: &Node, name: Option<Name>, template: TaskTemplate) -> Result<Written, Error> {
     let post = |own: Option<Name>| {
-        let mut task_template = template.clone();
-        // The cluster resolves only the name that it knows. In the shared `bridge`, the plain one is taken.
-        if let Some(plain) = name.as_ref().filter(|_| own != name) {
-            let joined = task_template.runtime.program_mut().networks.iter_mut();
-            for network in
-                joined.filter(|it| it.name != networks::BRIDGE && !it.aliases.contains(plain))
-            {
-                network.aliases.push(plain.clone());
-            }
-        }
-        let wanted = ContainerRequest { name: own, task_template };
+        let wanted = ContainerRequest { name: own, task_template: template.clone() };
         async move { node.post("/v1/containers/create", &[], &wanted).await }
     };
     match &name {

@@ -127,7 +127,9 @@ fn host_config(entry: &ContainerEntry, container: &ContainerSpec) -> Value {
         })
     };
     let StandaloneOptions { cpu, links, .. } = StandaloneOptions::of(template);
-    let links = links.iter().map(|(alias, link)| format!("/{}:/{}/{alias}", link.name, entry.name));
+    let links = links.iter().map(|(alias, link)| {
+        format!("/{}:/{}/{alias}", swarm_model::standalone::unscoped(&link.name), entry.name)
+    });
     let links = Some(links.collect::<Vec<_>>()).filter(|links| !links.is_empty());
     let memory = limits.memory.map_or(0, |it| it.0);
     json!({

@@ -150,8 +150,11 @@ pub(super) fn gateway(entry: &ContainerEntry, network: &str) -> String {
 pub(crate) fn networks(entry: &ContainerEntry) -> BTreeMap<String, Value> {
     let container = container(entry);
     let options = StandaloneOptions::of(&entry.task_template);
-    let links: Vec<_> =
-        options.links.iter().map(|(alias, link)| format!("{}:{alias}", link.name)).collect();
+    let links: Vec<_> = options
+        .links
+        .iter()
+        .map(|(alias, link)| format!("{}:{alias}", swarm_model::standalone::unscoped(&link.name)))
+        .collect();
     let joined = &container.program.networks;
     let endpoint = |name: &str, id: String, aliases: Value| {
         // For its predefined networks, Docker shows links only in `HostConfig`.
@@ -226,7 +229,11 @@ pub(crate) fn add_volume_paths(entry: &ContainerEntry, data_dir: &str, shown: &m
     for (shown, mount) in all.zip(listed_mounts(entry)) {
         let id = mount.volume().and_then(|it| it.volume);
         if let Some((id, fields)) = id.zip(shown.as_object_mut()) {
-            fields.insert("Source".to_owned(), json!(mountpoint(data_dir, &id.to_string())));
+            let is_mounted = mount.volume().is_some_and(|it| it.file_system.is_some());
+            fields.insert(
+                "Source".to_owned(),
+                json!(mountpoint(data_dir, &id.to_string(), is_mounted)),
+            );
         }
     }
 }

@@ -35,7 +35,7 @@ pub(crate) fn path(reference: &str) -> String {
 }
 
 /// Like [`path`], but a network of this node comes before its namesake on another node.
-pub(super) fn own_path(scope: &Scope, reference: &str) -> String {
+pub(crate) fn own_path(scope: &Scope, reference: &str) -> String {
     let own = native(reference).parse().ok().and_then(|it| scope.existing(Kind::Network, &it));
     path(own.as_ref().map_or(reference, |own| own.as_str()))
 }

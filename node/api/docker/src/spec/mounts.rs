@@ -42,10 +42,8 @@ pub(super) fn to_docker(mount: &mount::Mount) -> Mount {
                 no_copy: volume.no_copy,
                 labels: volume.labels.clone(),
                 subpath: volume.subpath.clone().unwrap_or_default(),
-                driver_config: Driver {
-                    name: String::new(),
-                    options: volume.file_system.iter().flat_map(FileSystem::to_driver).collect(),
-                },
+                // Only a client that has sent the options reads them back.
+                driver_config: Driver::default(),
             }),
             ..shown
         },

@@ -45,10 +45,18 @@ impl Request {
     ) -> Result<(service::ServiceSpec, Vec<String>), Error> {
         round_trip::forget_newer(&mut self.sent, version);
         let mut client = Client { version, networks, warnings: self.warnings };
+        // Version 0.6.0 only echoed the log driver. Scaling such a service must not replace its tasks.
+        let driver = |spec: &Value| spec.pointer("/TaskTemplate/LogDriver").cloned();
+        if let Some(before) =
+            before.filter(|it| driver(&round_trip::show(it, false)) == driver(&self.sent))
+        {
+            self.wanted.task_template.log_driver = ServiceSpec::of(before).task_template.log_driver;
+        }
         let mut spec = match before {
             Some(before) => changed(before, self.wanted, &mut client)?,
             None => changed(&empty(&self.wanted.name)?, self.wanted, &mut client)?,
         };
+        spec.settle_volume_names();
         let same_image = before.filter(|before| round_trip::repeats_image(before, &self.sent));
         if let Some(before) = same_image {
             round_trip::keep_digest(before, &mut spec);
@@ -238,6 +246,35 @@ mod tests {
         let spec = create(&body, TOOL);
         assert!(spec.labels[LABEL].len() <= LABEL_MAX);
         assert_eq!(show(&spec, false), show(&create(&plain(), TOOL), false));
+    }
+
+    #[test]
+    fn a_log_driver_that_was_only_echoed_stays_without_effect_until_it_changes() {
+        let mut spec = create(&plain(), TOOL);
+        let sum = swarm_model::fnv::hash32("null".bytes());
+        let label = json!({ "/TaskTemplate/LogDriver": [sum, { "Name": "none" }] });
+        spec.labels.insert(LABEL.to_owned(), label.to_string());
+        let log = |body: Value| {
+            let request = Request::new(body, TOOL).expect("is a spec");
+            let (spec, _) =
+                request.apply(Some(&spec), Version(1, 45), Networks::new()).expect("is valid");
+            spec.task_template.runtime.container().and_then(|it| it.log).map(|it| it.files)
+        };
+        let mut body = show(&spec, false);
+        assert_eq!(log(body.clone()), None);
+        body["TaskTemplate"]["LogDriver"] = json!({ "Options": { "max-file": "7" } });
+        assert_eq!(log(body), Some(7));
+    }
+
+    #[test]
+    fn a_volume_reads_back_with_the_template_and_the_options_that_were_sent() {
+        let mut body = plain();
+        let options =
+            json!({ "DriverConfig": { "Options": { "type": "tmpfs", "device": "tmpfs" } } });
+        let mounts = json!([{ "Type": "volume", "Source": "a-{{.Task.Slot}}", "Target": "/a", "VolumeOptions": options }]);
+        body["TaskTemplate"]["ContainerSpec"]["Mounts"] = mounts.clone();
+        let spec = create(&body, TOOL).declared().expect("is valid");
+        assert_eq!(show(&spec, false)["TaskTemplate"]["ContainerSpec"]["Mounts"], mounts);
     }
 
     #[test]
