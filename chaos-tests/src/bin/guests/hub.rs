@@ -14,6 +14,7 @@ pub(crate) const HUB: &str = "registry-1.docker.io";
 const ROOT: &str = "
 rm -rf root; mkdir -p root/bin root/etc root/www; mkdir -m 1777 root/tmp
 cp /bin/busybox root/bin/
+echo nobody:x:65534:65534::/:/bin/false >root/etc/passwd
 for name in $(/bin/busybox --list); do [ $name = busybox ] || ln -s busybox root/bin/$name; done
 for name in lib lib32 lib64; do ln -s usr/$name root/$name; done
 ";

@@ -45,6 +45,11 @@ pub(super) fn firewalld(trial: &Trial<'_>) -> Result {
     firewall.run(trial)
 }
 
+/// Repeats a command of the firewall, because a slow firewalld misses the time limit of D-Bus.
+fn apply(guest: &Guest<'_>, command: &str) -> Result {
+    wait::until(|| guest.run(command)).map(drop)
+}
+
 impl Firewall {
     fn run(&self, trial: &Trial<'_>) -> Result {
         let (mut first, second) = (Guest::installed(trial, 1)?, Guest::installed(trial, 2)?);
@@ -66,11 +71,11 @@ impl Firewall {
         let direct = first.run(&format!("{create} direct {port} nginx:1.27"))?;
         trial.check("the firewall has the effect that they name", self.blocks(trial, &first));
 
-        first.run(remedy)?;
-        second.run(join.remedy(self.allow_networks)?)?;
-        first.run(direct.remedy(self.allow_port)?)?;
+        apply(&first, remedy)?;
+        apply(&second, join.remedy(self.allow_networks)?)?;
+        apply(&first, direct.remedy(self.allow_port)?)?;
         trial.check("the advice works", self.is_open(trial, &first, &second));
-        first.run(self.reload)?;
+        apply(&first, self.reload)?;
         trial.check("it outlasts a reload", self.is_open(trial, &first, &second));
         first.reboot()?;
         trial.check("it outlasts a reboot", self.is_open(trial, &first, &second));
@@ -78,7 +83,7 @@ impl Firewall {
     }
 
     fn blocks(&self, trial: &Trial<'_>, guest: &Guest<'_>) -> Result {
-        guest.await_output("swarm exec web wget -qO- http://web/", PAGE_OF_TASK)?;
+        guest.await_output("swarm exec web wget -qO- http://127.0.0.1/", PAGE_OF_TASK)?;
         guest.await_output("curl -fsS localhost:8090", "nginx:1.27")?;
         if self.leaves_ports_open {
             await_page(trial, guest, 8080, PAGE_OF_TASK)?;

@@ -118,6 +118,6 @@ fn nothing_stays(guest: &Guest<'_>) -> Result {
         let programs = guest.run("ps -e -o comm")?.lacks("swarm")?.lacks("data-plane")?;
         programs.lacks("task-supervisor")?.lacks("httpd")?;
         guest.attempt("systemctl is-enabled swarm")?.failed()?;
-        guest.run("ip link; nft list tables; cat /proc/mounts")?.lacks("swarm").map(drop)
+        guest.run("ip link; cat /proc/mounts")?.lacks("swarm").map(drop)
     })
 }

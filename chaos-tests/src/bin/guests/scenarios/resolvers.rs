@@ -7,10 +7,12 @@ use crate::lan::{GATEWAY, NAS, PAGE};
 use crate::trial::Trial;
 use crate::wait::{self, BOOT_PATIENCE};
 
-/// Takes effect at the next boot. Without a lease, the host has no name server.
+/// Takes effect at the next boot. Without a lease, the host has no name server. NetworkManager would leave
+/// resolv.conf to systemd-resolved, because the image has that package, too.
 const USE_NETWORK_MANAGER: &str = "systemctl disable systemd-networkd; systemctl enable NetworkManager
     umask 077; nmcli --offline connection add type ethernet con-name lan ipv4.dhcp-timeout infinity \
         >/etc/NetworkManager/system-connections/lan.nmconnection
+    printf '[main]\\nrc-manager=file\\n' >/etc/NetworkManager/conf.d/resolver.conf
     : >/etc/resolv.conf";
 const USE_RESOLVED: &str = "systemctl enable --now systemd-resolved
     ln -sf ../run/systemd/resolve/stub-resolv.conf /etc/resolv.conf";
@@ -69,6 +71,8 @@ pub(super) fn resolved(trial: &Trial<'_>) -> Result {
 /// Creates a node with the service `direct` in the host's network, and the service `web` in another network.
 fn create_clients(guest: &Guest<'_>, direct: &str) -> Result {
     guest.run("swarm init; swarm network create shop")?;
+    // While a guest loads the kernel's network modules, it can be too slow for the time limit of a registry.
+    wait::until(|| guest.run("swarm image pull busybox"))?;
     guest.run(&format!("swarm service create --name direct {direct}"))?;
     guest.run("swarm service create --name web --network shop --publish 8080:80 busybox").map(drop)
 }
