@@ -126,8 +126,7 @@ pub(super) async fn apply(
         answer.warnings.extend(complete.fallbacks);
         return Ok(read.answer(&answer));
     }
-    // Time spent on registry requests does not count towards the change's deadline.
-    let write = Write { deadline: api.write_deadline(), ..write };
+    let write = write.after_registry(&api);
     let mut answer = make(&api, &write, &read, &complete).await?;
     answer.warnings.extend(complete.fallbacks);
     Ok(answer::json(StatusCode::OK, &answer))

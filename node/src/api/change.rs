@@ -38,6 +38,11 @@ impl FromRequestParts<Api> for Change {
 }
 
 impl Change {
+    /// See [`Write::after_registry`].
+    pub(super) fn after_registry(self) -> Self {
+        Self { write: self.write.after_registry(&self.api), ..self }
+    }
+
     /// The object's name or id, as given in the path.
     pub(super) fn reference(&self) -> &str {
         &self.reference

@@ -65,6 +65,13 @@ impl FromRequestParts<Api> for Write {
     }
 }
 
+impl Write {
+    /// The same write with a new deadline: time spent on registry requests does not count.
+    pub(super) fn after_registry(self, api: &Api) -> Self {
+        Self { deadline: api.write_deadline(), ..self }
+    }
+}
+
 /// A JSON body with at most `MAX` bytes.
 #[derive(Debug)]
 pub(super) struct Json<T, const MAX: usize = BODY_MAX>(pub(super) T);

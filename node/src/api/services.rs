@@ -207,6 +207,7 @@ pub(super) async fn create(
     params.allow(&[GUARD])?;
     let spec = declared(&api.backend.view(), spec, None)?;
     let (spec, fallbacks) = image_pins::pin(&api, &write.caller, spec, None).await?;
+    let write = write.after_registry(&api);
     let spec = node_ids::complete(&api, spec, None).await?;
     let spec = ask_for_newest(&api.backend.view(), None, spec);
     let id = ServiceId::from_raw(api.backend.draw_id());
@@ -242,6 +243,7 @@ pub(super) async fn update(
     }
     let spec = declared(&api.backend.view(), spec, before.as_deref())?;
     let (spec, fallbacks) = image_pins::pin(&api, &caller, spec, before.as_deref()).await?;
+    let change = change.after_registry();
     let spec = node_ids::complete(&api, spec, Some(change.reference())).await?;
     let mut spec = ask_for_newest(&api.backend.view(), Some(change.reference()), spec);
     if let Some(before) = &before {

@@ -123,7 +123,7 @@ pub(super) async fn create(
     let spec = services::declared(&api.backend.view(), spec, None)?;
     let spec = node_ids::complete(&api, spec, None).await?;
     let (spec, fallbacks) = image_pins::pin(&api, &write.caller, spec, None).await?;
-    let spec = Box::new(spec);
+    let (spec, write) = (Box::new(spec), write.after_registry(&api));
     let applied = api.propose(&write, Op::CreateService { id, spec }).await?;
     let mut written = write_response::of(&applied, id);
     warnings::add(&api, &write.caller, None, &mut written).await;
