@@ -45,7 +45,7 @@ use crate::recovery::{divergence, epoch, incarnation, loss, quarantine, readmiss
 use crate::remote::upgrader::Upgrader;
 use crate::router::Router;
 use crate::session::{LeaderProbe, MeshSessions, StatusGossip};
-use crate::volume_mounts::{self, VolumeMounts};
+use crate::volume_mounts::VolumeMounts;
 use crate::volumes;
 use swarm_runtime::Registry;
 use swarm_runtime::blocking::Blocking;
@@ -265,7 +265,6 @@ fn spawn_loops(core: &Arc<Core>, peers: &Peers) {
     core.tasks.spawn("epoch", epoch::run(core.clone()));
     core.tasks.spawn("disk pressure", pressure::run(core.clone()));
     core.tasks.spawn("volumes", volumes::run(core.clone()));
-    core.tasks.spawn("volume mounts", volume_mounts::run(core.clone()));
     core.tasks.spawn("folders", crate::folders::run(core.clone()));
     core.tasks.spawn("containers", crate::container_cleanup::run(core.clone()));
 }
@@ -384,7 +383,8 @@ async fn start_agent(
     let board = Arc::new(StatusTable::new(Arc::new(gossip)));
     core.board.set(board.clone());
     let secrets = Secrets::new(table.secrets(), core.identity.borrow().key(), core.work);
-    let volumes = VolumeDisk::of(core);
+    let volumes =
+        VolumeDisk { volumes: core.volumes.clone(), mounts: core.mounts.clone(), work: core.work };
     volumes::clean(core).await;
     let agent = Agent::start(agent::Options {
         node: core.id,

@@ -224,6 +224,11 @@ impl Backend for Node {
         .boxed()
     }
 
+    fn begin_volume(&self, id: ObjectId, name: String) -> BoxFuture<'_, bool> {
+        let volumes = self.core.volumes.clone();
+        self.core.work.run(move || volumes.provide(id, &name).is_ok()).boxed()
+    }
+
     fn folder_content(&self, node: NodeId, paths: Vec<String>) -> BoxFuture<'_, Option<Contents>> {
         content::ask(&self.core, node, paths).boxed()
     }

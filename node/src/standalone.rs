@@ -188,7 +188,11 @@ impl LocalContainers {
     ) -> Result<MessageStream, String> {
         let (core, runtime) = (self.0.clone(), self.runtime()?);
         let images = core.images.clone().ok_or("this node has no images")?;
-        let volumes = VolumeDisk::of(&core);
+        let volumes = VolumeDisk {
+            volumes: core.volumes.clone(),
+            mounts: core.mounts.clone(),
+            work: core.work,
+        };
         let task = TaskId::from_raw(core.draw());
         let (launch, lease) = idle::launch(service, task, Arc::new(images), volumes).await?;
         let (launch, (ours, theirs)) = (Arc::new(launch), MessageStream::pair(MESSAGES));

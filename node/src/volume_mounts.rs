@@ -10,13 +10,13 @@ use std::time::Duration;
 
 use swarm_model::file_system::FileSystem;
 use swarm_model::id::ObjectId;
-use swarm_volumes::{MountError, mount, unmount};
-use tokio::sync::{Notify, oneshot};
+use swarm_model::view::View;
+use swarm_runtime::blocking::Blocking;
+use swarm_volumes::{MountError, mount, source, unmount};
+use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::timeout;
 
-use crate::core::Core;
 use crate::disk::memory_dir;
-use crate::volumes;
 
 /// How long a task waits for a mount before it reports the wait. The attempt goes on.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -64,7 +64,8 @@ impl VolumeMounts {
         self.added.notify_one();
         let path = self.dir.join(id.to_string());
         let (wanted, at) = (file_system.clone(), path.clone());
-        let silent = || format!("cannot mount {} yet: it does not answer", file_system.device);
+        let silent =
+            || format!("cannot mount {} yet: the server does not answer", source(file_system));
         let done = change(&point, move || mount(&wanted, &at)).await;
         done.ok_or_else(|| MountError::Unreachable(silent()))??;
         Ok(Mounted { path, _point: point })
@@ -116,37 +117,35 @@ fn listed(dir: &Path) -> Vec<ObjectId> {
     entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect()
 }
 
-/// Unmounts each volume when its last task on this node has ended. Runs until the daemon exits.
-pub(crate) async fn run(core: Arc<Core>) {
-    let (mounts, mut views) = (&core.mounts, core.consensus.views());
-    let work = async {
-        let dir = mounts.dir.clone();
-        for id in core.work.run(move || listed(&dir)).await {
-            mounts.points().entry(id).or_default();
+/// Unmounts each volume that `is_used` no longer finds in the replica. Runs until the daemon exits.
+pub(crate) async fn run(
+    mounts: &VolumeMounts,
+    work: Blocking,
+    mut views: watch::Receiver<Arc<View>>,
+    is_used: impl Fn(&View, ObjectId) -> bool,
+) {
+    let dir = mounts.dir.clone();
+    for id in work.run(move || listed(&dir)).await {
+        mounts.points().entry(id).or_default();
+    }
+    loop {
+        let mut unused = Vec::from_iter(mounts.points().keys().copied());
+        if unused.is_empty() {
+            mounts.added.notified().await;
+            continue;
         }
-        loop {
-            let (view, ids) = (
-                views.borrow_and_update().clone(),
-                Vec::from_iter(mounts.points().keys().copied()),
-            );
-            if ids.is_empty() {
-                mounts.added.notified().await;
-                continue;
-            }
-            let is_unused = |id: &ObjectId| volumes::user(&view, core.id, *id).is_none();
-            let unused: Vec<ObjectId> = ids.into_iter().filter(is_unused).collect();
-            drop(view);
-            for id in &unused {
-                mounts.release(*id).await;
-            }
-            tokio::select! {
-                changed = views.changed() => if changed.is_err() { return },
-                () = mounts.added.notified() => {}
-                () = tokio::time::sleep(PAUSE), if !unused.is_empty() => {}
-            }
+        let view = views.borrow_and_update().clone();
+        unused.retain(|id| !is_used(&view, *id));
+        drop(view);
+        for id in &unused {
+            mounts.release(*id).await;
         }
-    };
-    core.tasks.token().run_until_cancelled(work).await;
+        tokio::select! {
+            changed = views.changed() => if changed.is_err() { return },
+            () = mounts.added.notified() => {}
+            () = tokio::time::sleep(PAUSE), if !unused.is_empty() => {}
+        }
+    }
 }
 
 /// Unmounts all volumes of a node that is no longer a member.

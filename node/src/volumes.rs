@@ -14,7 +14,7 @@ use swarm_model::task::Task;
 use swarm_model::view::View;
 
 use crate::core::Core;
-use crate::{lost_data, propose, volume_users};
+use crate::{lost_data, propose, volume_mounts, volume_users};
 
 /// Pause between two rounds of deletions, and between retries. The pause is usually long enough for the cluster to
 /// record this node's reports. Failed steps are repeated in the next round.
@@ -44,7 +44,10 @@ pub(crate) async fn run(core: Arc<Core>) {
         }
     };
     let forgotten = Box::pin(announce_forgotten(&core));
-    cancel.run_until_cancelled(futures::future::join(forgotten, work)).await;
+    let is_used = |view: &View, id| user(view, core.id, id).is_some();
+    let mounts =
+        Box::pin(volume_mounts::run(&core.mounts, core.work, core.consensus.views(), is_used));
+    cancel.run_until_cancelled(futures::future::join3(forgotten, work, mounts)).await;
 }
 
 /// The removed volumes that have data on `node`.

@@ -90,6 +90,15 @@ async fn removal_of_a_volume_or_its_node_keeps_the_files_of_its_device() -> Resu
     says(&dir, &["service", "ps", "--no-trunc", "a"], "this node does not have it").await?;
     fs::create_dir(&device)?;
     says(&dir, &["exec", "a", "busybox", "touch", "/bin2/kept"], "").await?;
+
+    run(&dir, "service scale a=0").await?;
+    let away = cluster.scratch().join("away");
+    fs::rename(&device, &away)?;
+    fs::create_dir(&device)?;
+    run(&dir, "service scale --detach a=1").await?;
+    says(&dir, &["service", "ps", "--no-trunc", "a"], "have vanished").await?;
+    fs::rename(&away, &device)?;
+    says(&dir, &["exec", "a", "busybox", "ls", "/bin2"], "kept").await?;
     run(&dir, "service rm a").await?;
     unmounted(&dir, "disk").await?;
     says(&dir, &["volume", "rm", "disk"], "disk").await?;
@@ -100,5 +109,40 @@ async fn removal_of_a_volume_or_its_node_keeps_the_files_of_its_device() -> Resu
     run(&dir, "leave --force").await?;
     ensure!(!fs::read_to_string("/proc/self/mounts")?.contains(id.trim()), "the mount stays");
     ensure!(device.join("kept").exists(), "the files are gone");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_shared_volume_begins_where_the_files_of_its_proxy_are() -> Result<()> {
+    if !can_run() {
+        return skip("containers need root, and their image /bin/busybox");
+    }
+    let mut cluster = node_with_image().await?;
+    let (dir, project) = (cluster.nodes()[0].dir.clone(), cluster.scratch().join("project"));
+    fs::create_dir(&project)?;
+    let at = cluster.join(swarm_model::node::Role::Worker).await?;
+    // The second node does not see the project.
+    let hide = format!("mount -t tmpfs none {} && exec \"$@\"", project.display());
+    let other = cluster.node(at);
+    other.stop().await?;
+    other.wrap(["unshare", "--mount", "sh", "-c", &hide, "sh"].map(str::to_owned).to_vec());
+    other.restart()?;
+    other.serving().await?;
+    cluster.settled().await?;
+
+    // With this task, the second node is the better place for the application.
+    let id = run(&dir, "node inspect self --format {{.ID}}").await?;
+    let pin = format!("--constraint node.id=={} --stop-grace-period 0s", id.trim());
+    run(&dir, &format!("service create --name busy {pin} app:1 /bin/app")).await?;
+    fs::write(project.join("proxy.conf"), "x")?;
+    let plain = "image: 'app:1', command: /bin/app, stop_grace_period: 0s, network_mode: none";
+    let stack = format!(
+        "services:\n  app: {{{plain}, volumes: ['static:/s']}}\n  \
+         proxy: {{{plain}, depends_on: [app], volumes: ['static:/s', './proxy.conf:/conf:ro']}}\nvolumes: {{static: }}"
+    );
+    fs::write(project.join("compose.yaml"), stack)?;
+    run(&dir, &format!("stack deploy -c {}/compose.yaml p", project.display())).await?;
+    run(&dir, "exec p_app busybox touch /s/page").await?;
+    assert_eq!(run(&dir, "exec p_proxy busybox ls /s").await?, "page\n");
     Ok(())
 }

@@ -27,8 +27,8 @@ pub enum Awaited {
     Image,
     /// Space on the node's disk.
     Disk,
-    /// The server of a volume.
-    Server,
+    /// The server or the disk of a volume.
+    Files,
     /// Another part of the node: the data plane, a config or secret, or time on a slow machine.
     Node,
 }
@@ -39,7 +39,7 @@ impl Awaited {
         let message = match self {
             Self::Image => AWAITS_IMAGE,
             Self::Disk => "waiting for disk space",
-            Self::Server => "waiting for the server of a volume",
+            Self::Files => "waiting for the server of a volume",
             Self::Node => "waiting for its node",
         };
         TaskStatus { error: why, ..TaskStatus::new(ObservedState::Preparing, since, message) }
@@ -49,7 +49,7 @@ impl Awaited {
     pub(super) fn pause(self, earlier: u32) -> Duration {
         let (first_ms, longest_ms) = match self {
             Self::Image => (1000, 30_000),
-            Self::Disk | Self::Server => (1000, 10_000),
+            Self::Disk | Self::Files => (1000, 10_000),
             Self::Node => (50, 1000),
         };
         Duration::from_millis(u64::min(first_ms << earlier.min(16), longest_ms))
@@ -59,7 +59,7 @@ impl Awaited {
     pub(super) fn patience(self) -> Duration {
         match self {
             Self::Image | Self::Disk => Duration::ZERO,
-            Self::Server | Self::Node => Duration::from_secs(30),
+            Self::Files | Self::Node => Duration::from_secs(30),
         }
     }
 }

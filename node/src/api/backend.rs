@@ -131,6 +131,11 @@ pub trait Backend: Debug + Send + Sync + 'static {
         async { Vec::new() }.boxed()
     }
 
+    /// Creates the empty directory of a new volume on this node. Returns whether it exists.
+    fn begin_volume(&self, _id: ObjectId, _name: String) -> BoxFuture<'_, bool> {
+        async { false }.boxed()
+    }
+
     /// The content of the folders `paths` on another node; `None` without an answer in about two seconds.
     fn folder_content(&self, node: NodeId, paths: Vec<String>) -> BoxFuture<'_, Option<Contents>>;
 

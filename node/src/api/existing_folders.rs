@@ -58,7 +58,7 @@ pub(super) struct Survey {
     silent: Vec<NodeId>,
 }
 
-/// Commits the [`records`] for `op`, and returns their warnings.
+/// Commits the [`records`] for `op` and those of its [new volumes](super::project_volumes). Returns the warnings.
 ///
 /// # Errors
 /// When a record cannot be committed. The caller must not propose `op` then.
@@ -69,6 +69,13 @@ pub(super) async fn record(
     op: &Op,
 ) -> Result<Vec<String>, ApiError> {
     let Records { ops, warnings } = records(api, &write.caller, view, op).await;
+    let (node, mut ops) = (api.backend.node_id(), ops);
+    for (volume, name) in super::project_volumes::find(api, &write.caller, view, &ops, op).await {
+        // A recorded volume without a directory counts as lost.
+        if api.backend.begin_volume(volume, name).await {
+            ops.push(Op::ReportVolume { node, volume, has_data: true });
+        }
+    }
     for record in ops {
         let request = RequestId::from_raw(api.backend.draw_id());
         api.try_propose(write, request, record).await.map_err(|error| api.refused(error))?;
@@ -226,7 +233,7 @@ pub(super) fn is_single(spec: &ServiceSpec) -> bool {
 }
 
 /// The replicated services that `op` creates.
-fn created(op: &Op) -> Vec<(ServiceId, &ServiceSpec)> {
+pub(super) fn created(op: &Op) -> Vec<(ServiceId, &ServiceSpec)> {
     let has_slots = |spec: &ServiceSpec| matches!(spec.mode, ServiceMode::Replicated { .. });
     match op {
         Op::CreateService { id, spec } if has_slots(spec) => vec![(*id, &**spec)],

@@ -54,6 +54,7 @@ mod paths;
 mod plan;
 mod planning;
 mod progress;
+mod project_volumes;
 mod published;
 mod rebalance;
 mod recovery;

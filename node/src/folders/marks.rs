@@ -45,7 +45,7 @@ const SHARED_FUSE: [&str; 9] = [
 ];
 
 /// Marks the folder at `path` as used, if it holds its slot. Returns whether it does.
-pub(super) fn claim(path: &Path, is_declared: bool) -> bool {
+pub(crate) fn claim(path: &Path, is_declared: bool) -> bool {
     let is_held = holds(path, is_declared);
     if is_held {
         rustix::fs::setxattr(path, USED, b"1", XattrFlags::empty()).ok();
@@ -55,7 +55,7 @@ pub(super) fn claim(path: &Path, is_declared: bool) -> bool {
 
 /// Marks the recorded folder at `path` as used. Returns false if it has vanished: nothing is at `path`, or only an
 /// empty directory without the mark. A directory that cannot be marked counts as marked.
-pub(super) fn renew_mark(path: &Path) -> bool {
+pub(crate) fn renew_mark(path: &Path) -> bool {
     let is_empty = match std::fs::read_dir(path) {
         Ok(mut entries) => entries.next().is_none(),
         Err(error) => return error.kind() != ErrorKind::NotFound,

@@ -26,8 +26,8 @@ pub enum Traffic {
     Host(Vec<Port>),
 }
 
-/// A sentence of the form `effect: remedy` for each firewall of `node` that stops `traffic`. Empty if the node does
-/// not answer.
+/// A sentence of the form `effect: remedy` for each firewall of `node` that stops `traffic`. Empty if the node
+/// does not answer.
 pub(crate) async fn obstacles(core: &Core, node: NodeId, traffic: Traffic) -> Vec<String> {
     if node == core.id {
         let interface = swarm_network::interface(&node.to_string());

@@ -197,7 +197,7 @@ async fn set(core: &Core, last: Option<&Topology>, topology: &Topology) -> bool 
         }
         Ok(_) => true,
         Err(error) => {
-            tracing::error!(%error, "container networks are out of date");
+            tracing::warn!(%error, "container networks are out of date");
             false
         }
     }

@@ -13,7 +13,7 @@ mod subpath;
 mod tests;
 
 pub use error::Error;
-pub use mount::{MountError, is_read_only, mount, unmount};
+pub use mount::{MountError, is_read_only, mount, source, unmount};
 pub use pack::SkippedFiles;
 pub use store::{Directory, Unused, Volumes};
 pub use subpath::create_subpath;

@@ -77,6 +77,13 @@ impl<'a> Options<'a> {
     }
 }
 
+/// The device of `file_system` for messages, with its server.
+pub fn source(file_system: &FileSystem) -> String {
+    let FileSystem { device, options, .. } = file_system;
+    let server = Options::of(options).server(device).filter(|_| device.starts_with(':'));
+    format!("{}{device}", server.unwrap_or_default())
+}
+
 /// Whether the options of `file_system` forbid writes.
 pub fn is_read_only(file_system: &FileSystem) -> bool {
     Options::of(&file_system.options).flags.contains(MountFlags::RDONLY)
@@ -87,6 +94,10 @@ pub fn is_read_only(file_system: &FileSystem) -> bool {
 /// # Errors
 /// When the mount fails. The directory then does not exist, so no task can take it for the volume.
 pub fn mount(file_system: &FileSystem, at: &Path) -> Result<(), MountError> {
+    if file_system.is_bind() && !is_same(Path::new(&file_system.device), at) {
+        // A disk has been mounted on the directory since, or taken away.
+        unmount(at).ok();
+    }
     if is_mounted(at) {
         // This asks the server, so a task waits here for a silent one, and not while it starts.
         match rustix::fs::statfs(at) {
@@ -131,6 +142,11 @@ fn is_mounted(at: &Path) -> bool {
     }
 }
 
+fn is_same(one: &Path, other: &Path) -> bool {
+    let identity = |path| rustix::fs::stat(path).map(|about| (about.st_dev, about.st_ino));
+    identity(one) == identity(other)
+}
+
 fn bind(file_system: &FileSystem, at: &Path) -> Result<(), Errno> {
     mount::mount_bind_recursive(&*file_system.device, at)?;
     // Otherwise, the end of this mount would also unmount the file systems below the directory.
@@ -164,7 +180,7 @@ fn resolve(server: &str) -> Result<IpAddr, MountError> {
 }
 
 fn explain(file_system: &FileSystem, error: Errno) -> MountError {
-    let FileSystem { kind, device, .. } = file_system;
+    let (kind, device) = (&file_system.kind, source(file_system));
     let failed = format!("cannot mount {device}: {}", io::Error::from(error));
     let is_share = file_system.is_share();
     let remedy = match error {

@@ -130,20 +130,28 @@ impl VolumeSource {
     }
 
     /// Converts a name like `data-{{.Task.Slot}}`, with which Docker gives each task a volume, into the volume
-    /// `data-slot` with a directory for each task.
-    pub(crate) fn settle_name(&mut self, service: &Name) {
+    /// `data-slot` with a directory for each task. A name with an unknown field stays as it is, and is invalid.
+    pub(crate) fn settle_name(&mut self, service: &Name, labels: &BTreeMap<String, String>) {
         let (mut name, mut fields, mut rest) = (String::new(), Vec::new(), &*self.name);
         while let Some((before, after)) = rest.split_once("{{") {
             let Some((field, after)) = after.split_once("}}") else { return };
             name.push_str(before);
-            match field.trim() {
-                ".Service.Name" => name.push_str(service.as_str()),
-                field => {
-                    let mut words = field.rsplit(|it: char| !it.is_ascii_alphanumeric());
-                    let word = words.find(|word| !word.is_empty()).unwrap_or_default();
-                    name.push_str(&word.to_ascii_lowercase());
+            let field = field.trim();
+            let label = field.strip_prefix(".Service.Labels.");
+            let label = label
+                .or_else(|| Some(field.strip_prefix("index .Service.Labels ")?.trim_matches('"')));
+            match (field, label.and_then(|key| labels.get(key))) {
+                (_, Some(value)) => name.push_str(value),
+                (".Service.Name", None) => name.push_str(service.as_str()),
+                (
+                    ".Task.Slot" | ".Task.Index" | ".Task.ID" | ".Task.Name" | ".Node.ID"
+                    | ".Node.Hostname",
+                    None,
+                ) => {
+                    name.push_str(&field.rsplit('.').next().unwrap_or(field).to_ascii_lowercase());
                     fields.push(format!("{{{{{field}}}}}"));
                 }
+                (_unknown, None) => return,
             }
             rest = after;
         }
@@ -270,7 +278,8 @@ mod tests {
         let check = |name: &str, subpath: Option<&str>, expect: (&str, Option<&str>)| {
             let (name, subpath) = (name.to_owned(), subpath.map(str::to_owned));
             let mut volume = VolumeSource { name, subpath, ..Default::default() };
-            volume.settle_name(&"db".parse().expect("a name"));
+            let labels = BTreeMap::from([("a.b".to_owned(), "shop".to_owned())]);
+            volume.settle_name(&"db".parse().expect("a name"), &labels);
             assert_eq!((&*volume.name, volume.subpath.as_deref()), expect);
         };
         check("data", Some("a"), ("data", Some("a")));
@@ -281,6 +290,8 @@ mod tests {
             Some("a"),
             ("db-hostname-slot", Some("{{.Node.Hostname}}-{{.Task.Slot}}/a")),
         );
+        check(r#"{{index .Service.Labels "a.b"}}_data"#, None, ("shop_data", None));
+        check("data-{{.Task.Slto}}", None, ("data-{{.Task.Slto}}", None));
         check("data-{{.Task.Slot", None, ("data-{{.Task.Slot", None));
     }
 

@@ -41,7 +41,7 @@ impl ServiceSpec {
     pub fn settle_volume_names(&mut self) {
         for mount in &mut self.task_template.runtime.program_mut().mounts {
             if let MountSource::Volume(volume) = &mut mount.source {
-                volume.settle_name(&self.name);
+                volume.settle_name(&self.name, &self.labels);
             }
         }
     }

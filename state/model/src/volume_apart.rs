@@ -13,14 +13,15 @@ use crate::task::Task;
 use crate::task_template::TaskTemplate;
 use crate::view::View;
 
-/// The bit that marks the number of a slot that is apart. The next 15 bits stand for its service.
+/// The bit that marks the number of a slot that is apart. The next 20 bits stand for its service.
 const APART: u32 = 1 << 31;
-const SLOT: u32 = 0xffff;
+const SLOT: u32 = 0x7ff;
 
 /// The number under which the data of `slot` are recorded if `service` is apart.
 pub fn number(service: &Name, slot: u32) -> u32 {
-    let [.., low, high] = fnv::hash128(service.as_str().bytes()).to_le_bytes();
-    APART | u32::from_le_bytes([0, 0, low, high]) | slot & SLOT
+    // The last byte of a name changes few bits of the hash, so all bits are folded in.
+    let hash = fnv::hash32(service.as_str().bytes());
+    APART | (hash ^ hash >> 20) << SLOT.count_ones() | slot & SLOT
 }
 
 /// The slot that a `number` in a volume's record belongs to.

@@ -19,7 +19,7 @@ use super::diagnostic::{Notes, Place};
 use super::host::Host;
 use super::item::Item;
 use super::keys::{NETWORK, OBJECT, VOLUME};
-use super::paths::binds;
+use super::paths::{WAS_RELATIVE, binds};
 use super::section::Section;
 use super::variables::Variables;
 
@@ -226,6 +226,9 @@ impl Scope<'_> {
                 option("o").rsplit(',').find(|it| matches!(*it, "ro" | "rw")) == Some("ro");
             return Some(Volume::Directory { path: option("device").to_owned(), read_only });
         }
+        let plain =
+            |(key, value): (String, String)| (key, value.trim_end_matches(WAS_RELATIVE).to_owned());
+        let options = options.into_iter().map(plain).collect();
         let (key, file_system) = match is_local {
             true => ("driver_opts", FileSystem::from_driver(&options)),
             false => (

@@ -39,7 +39,10 @@ impl Folders {
         }
         for volume in objects(file, "volumes") {
             if let Some(options) = field(&mut volume.item, "driver_opts") {
-                let is_bind = options.field("o").and_then(Item::scalar).is_some_and(binds);
+                let is_bind = options
+                    .field("o")
+                    .and_then(Item::scalar)
+                    .is_some_and(|flags| flags.split(',').any(binds));
                 if is_bind
                     && field(options, "device").and_then(|it| it.scalar()).is_some_and(is_path)
                 {

@@ -484,9 +484,10 @@ fn a_volume_with_the_options_of_a_bind_mount_is_a_directory() {
         assert_eq!(mount["Source"]["Bind"]["Path"], "/shop/disk", "{options}");
         assert_eq!(mount["Source"]["Bind"]["ReadOnly"], read_only, "{options}");
     }
-    for options in ["type: none, o: 'bind,noexec'", "type: ext4, o: ro"] {
-        refused(&[("c.yaml", &file(options))], &["volumes are directories of the nodes"]);
-    }
+    let stack = stack_of(&[("c.yaml", &file("type: none, o: 'bind,noexec'"))], &[]);
+    let mount = json!(stack.services[0].task_template.runtime.program().mounts[0]);
+    let expect = json!({ "Type": "none", "Device": "/shop/disk", "Options": "bind,noexec" });
+    assert_eq!(mount["Source"]["Volume"]["FileSystem"], expect);
 }
 
 #[test]

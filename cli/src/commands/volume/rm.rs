@@ -53,7 +53,9 @@ pub(super) async fn remove(
         let volume: Option<Entry> = client.get(&path, &[]).await.ok();
         guard.follow(&client.delete(&path, &guard.query(&[])).await?);
         line(&reference)?;
-        if let Some(volume) = volume.filter(|it| !it.status.nodes.is_empty()) {
+        if let Some(volume) =
+            volume.filter(|it| !it.status.nodes.is_empty() && it.spec.file_system.is_none())
+        {
             note(&format!(
                 "The data of {} are being deleted on {}.",
                 volume.spec.name,

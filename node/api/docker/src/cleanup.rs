@@ -121,7 +121,9 @@ pub(crate) async fn volumes(call: &Call) -> Result<Reply, Error> {
         || call.version < KEEPS_NAMED_VOLUMES;
     let info: Info = call.node.get("/v1/info", &[]).await?;
     let wanted = |volume: &Object| {
+        // As in Docker, a volume with driver options stays: another node would get an empty directory instead.
         volumes::is_local(volume, &info)
+            && volume.spec["FileSystem"].is_null()
             && (all || volume.spec["Labels"].get(volumes::ANONYMOUS).is_some())
     };
     let disk: DiskUsage = call.node.get("/v1/system/df", &[("type", "volumes")]).await?;

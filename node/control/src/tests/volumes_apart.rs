@@ -35,19 +35,24 @@ fn remove(cluster: &mut Cluster, id: ServiceId) {
 #[test]
 fn services_on_different_nodes_keep_their_own_directories_in_any_order() {
     let mut cluster = Cluster::new(3);
-    let ids = [("one", 0), ("two", 1)].map(|(name, node)| cluster.create(pinned(name, node)));
+    let ids = [("p_a", 0), ("p_b", 1)].map(|(name, node)| cluster.create(pinned(name, node)));
     cluster.settle();
     assert_eq!(ids.map(|id| node_of(&cluster, id)), cluster.nodes[..2]);
+    for (id, node) in ids.into_iter().zip(cluster.nodes.clone()) {
+        cluster.fail(cluster.running(id)[0].id, "crashed");
+        cluster.settle();
+        assert_eq!(node_of(&cluster, id), node);
+    }
     for id in ids {
         remove(&mut cluster, id);
     }
-    for (name, node) in [("two", 1), ("one", 0)] {
+    for (name, node) in [("p_b", 1), ("p_a", 0)] {
         let id = cluster.create(pinned(name, node));
         cluster.settle();
         assert_eq!(node_of(&cluster, id), cluster.nodes[node]);
         cluster.update(id, |spec| pin(spec, 2));
         cluster.settle();
-        waits(&cluster, id, &format!("volume state is on n{node}"));
+        assert_eq!(node_of(&cluster, id), cluster.nodes[node]);
         remove(&mut cluster, id);
     }
 }
@@ -59,8 +64,7 @@ fn service_that_has_used_shared_data_does_not_leave_them_for_an_empty_directory(
     cluster.settle();
     cluster.update(two, |spec| pin(spec, 1));
     cluster.settle();
-    assert_eq!(cluster.running_on(two, cluster.nodes[1]), 0);
-    waits(&cluster, two, "volume state is on n0");
+    assert_eq!(node_of(&cluster, two), cluster.nodes[0]);
 }
 
 #[test]

@@ -13,8 +13,8 @@ use swarm_volumes::{Directory, MountError, Volumes, create_subpath, is_read_only
 
 use super::engine_socket;
 use crate::agent::hindrance::{Awaited, Hindrance};
-use crate::core::Core;
 use crate::disk::is_unwritable;
+use crate::folders::marks;
 use crate::volume_mounts::{Mounted, VolumeMounts};
 
 /// Access to this node's volumes.
@@ -50,11 +50,6 @@ pub(in crate::agent) struct FreshVolumes {
 }
 
 impl VolumeDisk {
-    /// The volumes of the node.
-    pub(crate) fn of(core: &Core) -> Self {
-        Self { volumes: core.volumes.clone(), mounts: core.mounts.clone(), work: core.work }
-    }
-
     /// The directory with the files of `volume`. A file system that has to be mounted is added to `mounted`.
     async fn provide(
         &self,
@@ -67,7 +62,7 @@ impl VolumeDisk {
         if let Some(file_system) = &volume.file_system {
             let mount =
                 self.mounts.provide(id, file_system).await.map_err(|error| match error {
-                    MountError::Unreachable(_) => Hindrance::Waits(Awaited::Server, why(&error)),
+                    MountError::Unreachable(_) => Hindrance::Waits(Awaited::Files, why(&error)),
                     MountError::Refused(_) => Hindrance::Rejects(why(&error)),
                 })?;
             found = Some(Directory { path: mount.path.clone(), is_filled: true });
@@ -79,12 +74,39 @@ impl VolumeDisk {
         // A mounted disk also gets a directory, which stands for the data that hold the slot on this node.
         let (volumes, name) = (self.volumes.clone(), volume.name.clone());
         match self.work.run(move || volumes.provide(id, &name)).await {
-            Ok(own) => Ok(found.unwrap_or(own)),
+            Ok(own) => match volume.file_system.as_ref().filter(|it| it.is_bind()) {
+                Some(bind) => self
+                    .check_bound(id, &bind.device, own.is_filled)
+                    .await
+                    .map(|()| found.unwrap_or(own)),
+                None => Ok(found.unwrap_or(own)),
+            },
             Err(error) if is_unwritable(&error) => {
                 Err(Hindrance::Waits(Awaited::Disk, why(&error)))
             }
             Err(error) => Err(why(&error).into()),
         }
+    }
+
+    /// Marks the directory `device` of the volume `id`. Waits if the volume `was_used` here, and the directory is
+    /// the bare mount point of a missing disk.
+    async fn check_bound(
+        &self,
+        id: ObjectId,
+        device: &str,
+        was_used: bool,
+    ) -> Result<(), Hindrance> {
+        let (volumes, path) = (self.volumes.clone(), PathBuf::from(device));
+        let check = move || {
+            if !was_used && marks::claim(&path, true) {
+                volumes.settle(id).ok();
+            }
+            !was_used || marks::renew_mark(&path)
+        };
+        let why = format!(
+            "the files in {device} have vanished: mount their disk, or create a file there to start empty"
+        );
+        self.work.run(check).await.then_some(()).ok_or(Hindrance::Waits(Awaited::Files, why))
     }
 
     /// The name of the first of the volumes `ids` that `spec` mounts, and that has no directory on this node.
@@ -195,7 +217,7 @@ fn create(path: &Path, target: &str, layers: &[PathBuf]) -> Result<(), String> {
     if !path.exists() {
         std::fs::create_dir_all(path)
             .map_err(|error| format!("cannot create {}: {error}", path.display()))?;
-        crate::folders::marks::mark_created(path);
+        marks::mark_created(path);
     }
     Ok(())
 }

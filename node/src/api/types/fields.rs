@@ -64,7 +64,14 @@ mod tests {
         let fields = Field::all(Kind::Volume);
         let fields: Vec<_> =
             fields.iter().map(|it| (it.name.as_str(), it.is_required, it.form)).collect();
-        assert_eq!(fields, [("Driver", false, Form::Text), ("Options", false, Form::Json)]);
+        assert_eq!(
+            fields,
+            [
+                ("Driver", false, Form::Text),
+                ("FileSystem", false, Form::Json),
+                ("Options", false, Form::Json)
+            ]
+        );
         let fields = Field::all(Kind::Network);
         let fields: Vec<_> = fields.iter().map(|it| (it.name.as_str(), it.form)).collect();
         let network = [("Driver", Form::Text), ("Internal", Form::Switch), ("Subnet", Form::Text)];

@@ -77,6 +77,23 @@ pub(super) fn split_volumes(view: &View, spec: &ServiceSpec) -> Vec<String> {
     warnings.into_iter().collect()
 }
 
+/// A warning for each volume that Docker would have given to the first slot, if `spec` uses a directory instead.
+pub(super) fn passed_over(view: &View, spec: &ServiceSpec) -> Vec<String> {
+    let mounts = spec.task_template.runtime.program().volumes();
+    let of_slots =
+        mounts.filter(|it| it.subpath.as_ref().is_some_and(|it| it.contains(".Task.Slot")));
+    let warning = |mount: &swarm_model::mount::VolumeSource| {
+        let (before, after) = mount.name.rsplit_once("slot")?;
+        let first = format!("{before}1{after}");
+        view.object_named(swarm_model::kind::Kind::Volume, &first.parse().ok()?)?;
+        Some(format!(
+            "slot 1 does not use the existing volume {first}, but the directory 1 of volume {}",
+            mount.name
+        ))
+    };
+    of_slots.filter_map(warning).collect()
+}
+
 /// The warning if `user` mounts a declared folder of `owner`, and the scheduler may place them apart. Services
 /// that are global, or that both name their nodes, are placed as their user has asked.
 fn split(owner: &ServiceSpec, user: &ServiceSpec) -> Option<String> {

@@ -87,6 +87,7 @@ async fn of_service(
         warnings.extend(access::warnings(view, before, template));
         warnings.extend(data::split_folders(view, spec));
         warnings.extend(data::split_volumes(view, spec));
+        warnings.extend(data::passed_over(view, spec));
         if let Some(previous) = previous {
             let (heard, old) = (api.backend.heard(), &previous.spec.task_template);
             warnings.extend(access::still_open(view, &heard, old, service));

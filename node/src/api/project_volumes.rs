@@ -1,0 +1,87 @@
+//! Begins a new volume on this node, if one of its services reads files that only some nodes have.
+//!
+//! The first task to be placed decides the node of a volume. Without this step, an application could take the
+//! volume that it shares with its proxy to a node that lacks the proxy's configuration file.
+
+use swarm_control::taints;
+use swarm_model::actor::Actor;
+use swarm_model::anchor::stores;
+use swarm_model::command::{Command, Op};
+use swarm_model::edit::Edit;
+use swarm_model::id::ObjectId;
+use swarm_model::meta::{Revision, Term};
+use swarm_model::mount::MountSource;
+use swarm_model::object::ObjectSpec;
+use swarm_model::service::{Service, ServiceSpec};
+use swarm_model::slot::Slot;
+use swarm_model::view::View;
+use swarm_state::machine::Machine;
+
+use super::existing_folders::{created, survey};
+use super::state::Api;
+use crate::volume_users;
+
+/// The ids and names of the volumes that `op` creates, and that have to begin on this node. `records` are the
+/// commands that precede `op`.
+pub(super) async fn find(
+    api: &Api,
+    caller: &Actor,
+    view: &View,
+    records: &[Op],
+    op: &Op,
+) -> Vec<(ObjectId, String)> {
+    let (Op::EditAll { edits }, Some(own)) = (op, view.nodes.get(&api.backend.node_id())) else {
+        return Vec::new();
+    };
+    let (services, mut found) = (created(op), Vec::new());
+    for edit in edits.iter().filter(|_| view.nodes.len() > 1 && own.takes_tasks()) {
+        let Edit::CreateObject { id, spec, .. } = edit else { continue };
+        let ObjectSpec::Volume(volume) = &**spec else { continue };
+        let mounts = |spec: &&ServiceSpec| {
+            spec.task_template
+                .runtime
+                .program()
+                .node_volumes()
+                .any(|it| it.name == volume.name.as_str())
+        };
+        let users: Vec<_> = services.iter().map(|(_, spec)| *spec).filter(mounts).collect();
+        let paths = users.iter().filter(|_| users.len() > 1).flat_map(|it| required(it)).collect();
+        let held = survey(api, caller, paths).await.held;
+        let is_here = held.values().all(|it| it.nodes.contains(&own.id));
+        if is_here && held.values().any(|it| it.nodes.len() < view.nodes.len()) {
+            found.push((*id, volume.name.to_string()));
+        }
+    }
+    if found.is_empty() {
+        return found;
+    }
+    let mut machine = Machine::trial(view.clone());
+    for op in records.iter().chain([op]).cloned() {
+        let (at, actor) = (api.backend.now(), caller.clone());
+        let command = Command { request: None, at, actor, op, if_revision: None };
+        if machine
+            .apply(Revision(machine.view().revision.0 + 1), Term::default(), &command)
+            .0
+            .is_err()
+        {
+            return Vec::new();
+        }
+    }
+    let after = machine.view();
+    let fits = |user: &Service| {
+        let mut stores = stores(&user.spec, &user.template, Slot::Replica(1));
+        user.template.placement.constraints.iter().all(|rule| rule.allows(own))
+            && taints::admits(user, own)
+            && stores.all(|store| store.node(after).is_none_or(|home| home == own.id))
+    };
+    found.retain(|(id, _)| volume_users::services(after, *id).all(|user| fits(user)));
+    found
+}
+
+/// The sources of the read-only bind mounts without which a node rejects the tasks of `spec`.
+fn required(spec: &ServiceSpec) -> impl Iterator<Item = String> {
+    spec.task_template.runtime.program().mounts.iter().filter_map(|mount| match &mount.source {
+        MountSource::Bind(bind) => (bind.read_only && !bind.create).then(|| bind.path.clone()),
+        MountSource::Tmpfs(_) | MountSource::Volume(_) => None,
+    })
+}
