@@ -45,9 +45,13 @@ pub(super) fn firewalld(trial: &Trial<'_>) -> Result {
     firewall.run(trial)
 }
 
-/// Repeats a command of the firewall, because a slow firewalld misses the time limit of D-Bus.
+/// Runs a command of the firewall. A slow firewalld misses the time limit of D-Bus, but completes its reload.
 fn apply(guest: &Guest<'_>, command: &str) -> Result {
-    wait::until(|| guest.run(command)).map(drop)
+    let output = guest.attempt(command)?;
+    if output.text.contains("Did not receive a reply") {
+        return guest.await_output("firewall-cmd --state", "running").map(drop);
+    }
+    output.succeeded().map(drop)
 }
 
 impl Firewall {
