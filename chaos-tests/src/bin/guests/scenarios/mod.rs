@@ -6,6 +6,7 @@ mod limits;
 mod power;
 mod readme;
 mod resolvers;
+mod shares;
 
 use crate::command::Result;
 use crate::guest::Guest;
@@ -20,7 +21,7 @@ pub(crate) struct Scenario {
     pub(crate) run: fn(&Trial<'_>) -> Result,
 }
 
-pub(crate) static ALL: [Scenario; 8] = [
+pub(crate) static ALL: [Scenario; 9] = [
     Scenario { name: "readme", about: "the README's steps on three machines", run: readme::run },
     Scenario { name: "limits", about: "cgroup v2, seccomp and AppArmor", run: limits::run },
     Scenario { name: "power", about: "shutdowns, reboots and a power cut", run: power::run },
@@ -33,6 +34,7 @@ pub(crate) static ALL: [Scenario; 8] = [
         run: resolvers::network_manager,
     },
     Scenario { name: "resolved", about: "port 53 and search domains", run: resolvers::resolved },
+    Scenario { name: "shares", about: "volumes on NFS and CIFS", run: shares::run },
 ];
 
 /// The page that the image `busybox` serves.
