@@ -113,3 +113,22 @@ async fn the_client_can_squash_a_build() -> Result<()> {
     // One character for each layer.
     docker.shows("image inspect --format {{range.RootFS.Layers}}x{{end}} app:2", &["xx"]).await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refusal_waits_for_the_body_of_its_request() -> Result<()> {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    let Some((cluster, _docker)) = node().await? else { return skip(NEEDS) };
+    let mut stream =
+        tokio::net::UnixStream::connect(cluster.nodes()[0].dir.join("docker.sock")).await?;
+    // The socket cannot buffer this body, so the write fails unless the node reads it.
+    let body = " ".repeat(1 << 20);
+    let head = "POST /swarm/join HTTP/1.1\r\nHost: docker\r\nConnection: close";
+    stream
+        .write_all(format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len()).as_bytes())
+        .await?;
+    let mut answer = String::new();
+    timeout(SOON, stream.read_to_string(&mut answer)).await??;
+    ensure!(answer.contains("swarm join"), "{answer}");
+    Ok(())
+}

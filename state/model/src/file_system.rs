@@ -120,7 +120,7 @@ impl FileSystem {
         } else if texts.iter().any(|text| text.contains(char::is_control)) {
             "an option has a control character"
         } else if self.device.contains("{{") {
-            "the device cannot be a template: to give each task a directory, put the template into the subpath of the mount"
+            "the device cannot be a template: put the template into the subpath of the mount"
         } else {
             return Ok(());
         };

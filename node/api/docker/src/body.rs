@@ -39,13 +39,14 @@ pub(crate) struct Parsed<T> {
 /// # Errors
 /// When the body is too large, is incomplete, or does not deserialize to `T`.
 pub(crate) async fn read<T: DeserializeOwned>(body: Body) -> Result<Parsed<T>, Error> {
-    let whole = timeout(BODY_TIMEOUT, collect_body(body)).await;
+    let whole = timeout(BODY_TIMEOUT, collect(body)).await;
     let whole = whole.map_err(|_elapsed| Error::invalid("the request body timed out"))?;
     let whole = whole.map_err(|error| Error::invalid(format!("invalid request body: {error}")))?;
     parse(&whole)
 }
 
-async fn collect_body(mut body: Body) -> Result<Vec<u8>, String> {
+/// Reads a whole body of limited size.
+pub(crate) async fn collect(mut body: Body) -> Result<Vec<u8>, String> {
     let mut whole = Vec::new();
     while let Some(frame) = body.frame().await {
         let frame = frame.map_err(|error| error.to_string())?;

@@ -1,5 +1,7 @@
 //! An incoming request, split into API version, path, query and body.
 
+use std::time::Duration;
+
 use http::{HeaderMap, Method, Request};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
@@ -14,6 +16,9 @@ use super::execs::Execs;
 use super::node::Node;
 use super::query::Query;
 use super::version::{NEWEST, Version};
+
+/// How long an answer waits for a body that it does not need.
+const DISCARD_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A request to Docker's API.
 #[derive(Debug)]
@@ -71,6 +76,14 @@ impl Call {
     /// When the body does not deserialize to `T`.
     pub(crate) async fn body<T: DeserializeOwned>(&mut self) -> Result<Parsed<T>, Error> {
         body::read(self.take_body()).await
+    }
+
+    /// Reads a body that the route has not needed. A client that is still sending would otherwise get a broken
+    /// pipe instead of the answer.
+    pub(crate) async fn discard_body(&mut self) {
+        if self.upgrade.is_none() && !self.headers.contains_key(http::header::EXPECT) {
+            drop(tokio::time::timeout(DISCARD_TIMEOUT, body::collect(self.take_body())).await);
+        }
     }
 
     /// Takes the body, as a stream of any size.

@@ -22,16 +22,19 @@ const HINTS: &[(&str, &str)] =
 /// Answers a request.
 pub(crate) async fn answer(native: Native, execs: Execs, request: Request<Incoming>) -> Reply {
     let answered = match Call::new(native, execs, request) {
-        Ok(call) => Box::pin(route(call)).await,
+        Ok(mut call) => {
+            let answered = Box::pin(route(&mut call)).await;
+            call.discard_body().await;
+            answered
+        }
         Err(error) => Err(error),
     };
     answered.unwrap_or_else(|error| reply::refusal(&error))
 }
 
-async fn route(mut call: Call) -> Result<Reply, Error> {
+async fn route(call: &mut Call) -> Result<Reply, Error> {
     let (method, path) = (call.method.clone(), call.path.clone());
     let path: Vec<&str> = path.iter().map(String::as_str).collect();
-    let call = &mut call;
     if let ["configs" | "nodes" | "secrets" | "services" | "tasks", ..] = path.as_slice() {
         Box::pin(record::require_active(&call.node, &call.method)).await?;
     }
