@@ -1,6 +1,6 @@
 //! Runs process tasks with their run directories on the disk. If the disk was not writable when the daemon
-//! started, new tasks get their run directories in memory instead. So does a container that is restarted in its
-//! task while the disk is full. A task stays in memory until it ends.
+//! started, new tasks get their run directories in memory instead. So does a container that is restarted
+//! while the disk is full. A task stays in memory until it ends.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -90,7 +90,7 @@ impl Fallback {
     /// nobody could delete files through it. The files of a standalone container cannot leave the disk.
     fn is_crowded_out(&self, launch: &Launch) -> bool {
         launch.container.as_ref().is_some_and(|it| it.kept.is_none())
-            && self.have_run().contains(&launch.task)
+            && (launch.is_restart || self.have_run().contains(&launch.task))
             && !(self.0.has_room)()
     }
 

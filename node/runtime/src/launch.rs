@@ -26,6 +26,8 @@ pub(super) const STOP_GRACE: Duration = Duration::from_secs(10);
 /// One run of one program.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Launch {
+    /// Whether the task replaces one that has crashed, and no other node can take it.
+    pub is_restart: bool,
     /// The task.
     pub task: TaskId,
     /// The name of the task's service, for messages.
@@ -142,6 +144,7 @@ impl Launch {
     /// A run of `command` with default settings.
     pub fn new(task: TaskId, command: impl IntoIterator<Item = impl Into<String>>) -> Self {
         Self {
+            is_restart: false,
             task,
             service_name: String::new(),
             slot: 0,

@@ -215,6 +215,7 @@ pub(super) fn launch(record: &Record, here: &Here<'_>) -> Result<Launch, templat
         sidecars: process.sidecars.iter().map(sidecar).collect::<Result<_, _>>()?,
         stop_signal: assignment.template.stop_signal,
         stop_grace: Duration::from_millis(assignment.template.stop_grace_ms),
+        is_restart: false,
         log: log_limits(&assignment.template),
         input: input(&assignment.template),
         container: container.transpose()?,

@@ -185,11 +185,25 @@ impl TaskActor {
         if self.wanted() >= DesiredState::Shutdown {
             return Ok(false);
         }
-        let prepared = self.runtime.prepare(self.launch.clone()).await;
+        let prepared = match self.runtime.prepare(self.launch.clone()).await {
+            // The leader has replaced a crashed task just before the disk was found full.
+            Err(swarm_runtime::Failure::DiskFull { .. }) if self.is_pinned_restart() => {
+                let launch = Launch { is_restart: true, ..(*self.launch).clone() };
+                self.runtime.prepare(Arc::new(launch)).await
+            }
+            prepared => prepared,
+        };
         prepared.map_err(|failure| Hindrance::from(&failure))?;
         self.post(ObservedState::Ready, "prepared");
         self.await_turn(beginning).await;
         Ok(self.wanted() < DesiredState::Shutdown)
+    }
+
+    /// Whether the task replaces a crashed one, and no other node can take it.
+    fn is_pinned_restart(&self) -> bool {
+        let (view, task) = (self.views.borrow().clone(), self.launch.task);
+        view.tasks.get(&task).is_some_and(|it| it.restart.attempts > 0)
+            && !swarm_control::moves_if_rejected(&view, task, self.clock.now())
     }
 
     /// Waits until the task may write to its volumes. Returns false if the task is told to stop first.
