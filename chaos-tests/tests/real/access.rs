@@ -126,10 +126,21 @@ async fn the_firewall_of_another_node_is_named_until_its_remedy_is_applied() -> 
     ))?;
     let dir = lab.cluster.nodes()[0].dir.clone();
     let create = "service create --name web --network ingress --publish 8081:8080 app:1 /bin/app";
-    let words: Vec<_> = create.split(' ').collect();
-    let said = swarm_chaos::real::Swarm::at(&dir, &words).run().await?.stderr;
-    ensure!(said.contains("inet own pass drops packets"), "{said}");
-    let status = lab.swarm("status").await?;
+    lab.swarm(create).await?;
+    let status = wait_until("status names the firewall", SOON, async || {
+        lab.swarm("status").await.ok().filter(|it| it.contains("drops packets"))
+    })
+    .await?;
+    // A node that answers late is left out.
+    let mut port = 9000;
+    wait_until("a new port gets the warning", SOON, async || {
+        port += 1;
+        let line = format!("service update --detach --publish-add {port}:8080 web");
+        let words: Vec<_> = line.split(' ').collect();
+        let said = swarm_chaos::real::Swarm::at(&dir, &words).run().await.ok()?.stderr;
+        said.contains("inet own pass drops packets").then_some(())
+    })
+    .await?;
     let remedy = status.split('`').find(|it| it.starts_with("nft insert"));
     for command in remedy.ok_or_else(|| anyhow::anyhow!("{status}"))?.split(" && ") {
         ip(&format!("{inside} {command}"))?;
