@@ -84,7 +84,10 @@ async fn each_node_has_its_own_containers_and_networks_of_one_name() -> Result<(
         docker.run("network create p_default").await?;
         docker.run("run -d --name p-web-1 --network p_default app:1 /bin/app").await
     };
-    two.run("pull app:1").await?;
+    cluster.settled().await?;
+    let archive = cluster.scratch().join("saved.tar");
+    one.run(&format!("save -o {} app:1", archive.display())).await?;
+    two.run(&format!("load -i {}", archive.display())).await?;
     let (first, second) = tokio::try_join!(up(&one), up(&two))?;
     let address = "inspect --format {{.NetworkSettings.Networks.p_default.IPAddress}} p-web-1";
     for (docker, id) in [(&one, &first), (&two, &second)] {
