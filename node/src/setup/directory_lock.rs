@@ -9,6 +9,7 @@ use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as 
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{FlockOperation, flock};
+use swarm_file::FileLock;
 
 use crate::config::CONFIG_FILE;
 use crate::setup::error::SetupError;
@@ -29,19 +30,7 @@ pub(crate) struct LockedDirectory {
     dir: PathBuf,
     made: bool,
     kept: bool,
-    lock: Lock,
-}
-
-/// A lock on a directory, held until this value is dropped or the process exits. It leaves no file behind.
-#[derive(Debug)]
-struct Lock(File);
-
-impl Drop for Lock {
-    fn drop(&mut self) {
-        // Closing the file does not always release the lock: if another thread is spawning a program, the child
-        // briefly inherits the file and its lock.
-        flock(&self.0, FlockOperation::Unlock).ok();
-    }
+    lock: FileLock,
 }
 
 impl LockedDirectory {
@@ -68,10 +57,10 @@ impl LockedDirectory {
             Err(rustix::io::Errno::WOULDBLOCK) => return Err(busy()),
             Err(error) => return Err(failed(error.into())),
         }
-        let lock = Lock(lock);
+        let lock = FileLock::from(lock);
         // The previous holder of the lock may have removed the locked directory, so the path may now name a
         // different directory.
-        match (fs::metadata(dir), lock.0.metadata()) {
+        match (fs::metadata(dir), lock.metadata()) {
             (Ok(now), Ok(locked)) if (now.dev(), now.ino()) == (locked.dev(), locked.ino()) => {}
             (Ok(_), Ok(_)) | (Err(_), _) | (_, Err(_)) => return Err(busy()),
         }
@@ -100,7 +89,7 @@ impl LockedDirectory {
             .mode(0o600)
             .open(dir.join(PREPARING))
             .and_then(|mark| mark.sync_all())
-            .and_then(|()| claim.lock.0.sync_all())
+            .and_then(|()| claim.lock.sync_all())
             .map_err(failed)?;
         Ok(claim)
     }
@@ -216,7 +205,7 @@ mod tests {
         let home = tempfile::tempdir().expect("temp dir");
         let claim = LockedDirectory::take(home.path()).expect("free");
         // This simulates a program that is being started, and has inherited the file.
-        let inherited = claim.lock.0.try_clone().expect("a free file descriptor");
+        let inherited = claim.lock.try_clone().expect("a free file descriptor");
         drop(claim);
         drop(LockedDirectory::take(home.path()).expect("free again"));
         drop(inherited);

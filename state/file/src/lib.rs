@@ -11,6 +11,8 @@
 pub mod blocking;
 mod disk_reserve;
 pub mod encoding;
+mod lock;
+pub mod shared;
 mod spare;
 pub mod system_text;
 
@@ -23,6 +25,7 @@ use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
 pub use disk_reserve::{DiskReserve, FILES_SHARE, RESERVE_BYTES};
+pub use lock::FileLock;
 pub use spare::keep_spare;
 
 /// The size limit for a file. The limit is larger than any file that this crate writes.

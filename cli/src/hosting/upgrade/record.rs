@@ -96,14 +96,8 @@ impl Record {
 /// A lock that lets one process at a time upgrade the node of a data directory. The kernel releases the lock when
 /// the process exits.
 #[derive(Debug)]
-pub(crate) struct Lock(File);
-
-impl Drop for Lock {
-    fn drop(&mut self) {
-        // Unlock explicitly, because closing the file may not release the lock. A child process that is being
-        // started may have inherited the file descriptor.
-        flock(&self.0, FlockOperation::Unlock).ok();
-    }
+pub(crate) struct Lock {
+    _file: swarm_file::FileLock,
 }
 
 impl Lock {
@@ -118,7 +112,7 @@ impl Lock {
         let mut options = File::options();
         let file = options.write(true).create(true).truncate(false).open(&path).map_err(failed)?;
         match flock(&file, FlockOperation::NonBlockingLockExclusive) {
-            Ok(()) => Ok(Some(Self(file))),
+            Ok(()) => Ok(Some(Self { _file: file.into() })),
             Err(rustix::io::Errno::WOULDBLOCK) => Ok(None),
             Err(error) => Err(failed(error.into())),
         }

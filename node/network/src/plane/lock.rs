@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
+use swarm_file::FileLock;
 
 use crate::time;
 
@@ -34,7 +35,8 @@ pub(super) fn take(dir: &Path) -> io::Result<File> {
 
 /// Whether a data plane lives in `dir`. It may still be starting, or already exiting.
 pub fn is_running(dir: &Path) -> bool {
-    let is_held =
-        |lock| flock(&lock, FlockOperation::NonBlockingLockShared) == Err(Errno::WOULDBLOCK);
-    File::open(dir.join(LOCK)).is_ok_and(is_held)
+    let is_held = |lock: FileLock| {
+        flock(&*lock, FlockOperation::NonBlockingLockShared) == Err(Errno::WOULDBLOCK)
+    };
+    File::open(dir.join(LOCK)).map(FileLock::from).is_ok_and(is_held)
 }

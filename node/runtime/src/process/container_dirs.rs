@@ -12,6 +12,7 @@ use std::os::unix::net;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
+use swarm_file::FileLock;
 use swarm_model::id::{ServiceId, TaskId};
 use tokio::net::{UnixListener, UnixStream};
 
@@ -118,10 +119,10 @@ impl KeptFiles {
     /// When a task or a [`WritableLayer`] still uses the files, or the disk fails. The call can be repeated.
     pub fn remove(&self, service: ServiceId) -> io::Result<()> {
         let path = self.0.join(service.to_string());
-        let dir = File::open(&path)?;
+        let dir = FileLock::from(File::open(&path)?);
         dir.try_lock()?;
-        let layer = File::open(path.join(container::UPPER)).ok();
-        layer.iter().try_for_each(File::try_lock)?;
+        let layer = File::open(path.join(container::UPPER)).ok().map(FileLock::from);
+        layer.iter().try_for_each(|layer| layer.try_lock())?;
         container::remove(&path)
     }
 
@@ -138,13 +139,13 @@ impl KeptFiles {
 
     /// Takes a shared lock on the writable layer, if it exists. A running task locks the layer's parent directory
     /// instead.
-    fn lock_layer(&self, service: ServiceId) -> io::Result<Option<File>> {
+    fn lock_layer(&self, service: ServiceId) -> io::Result<Option<FileLock>> {
         let layer = match File::open(self.0.join(service.to_string()).join(container::UPPER)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             opened => opened?,
         };
         layer.lock_shared()?;
-        Ok(Some(layer))
+        Ok(Some(layer.into()))
     }
 
     /// Attaches to the program of a container. If no program is running, attaches to the next program that starts,
@@ -171,7 +172,7 @@ impl KeptFiles {
 pub struct WritableLayer {
     mount: OwnedFd,
     /// Prevents the deletion of the files.
-    _lock: File,
+    _lock: FileLock,
 }
 
 impl WritableLayer {

@@ -21,6 +21,7 @@ use rustix::fs::{FallocateFlags, FlockOperation, fallocate, flock};
 use rustix::io::retry_on_intr;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use swarm_file::FileLock;
 use swarm_model::standalone::Input;
 use swarm_model::units::Timestamp;
 
@@ -229,7 +230,7 @@ impl RunDir {
     /// Whether a supervisor is running or being started.
     pub(super) fn is_locked(&self) -> io::Result<bool> {
         // A shared lock, so that several readers do not disturb each other.
-        Ok(self.try_lock(FlockOperation::NonBlockingLockShared)?.is_none())
+        Ok(self.try_lock(FlockOperation::NonBlockingLockShared)?.map(FileLock::from).is_none())
     }
 
     fn try_lock(&self, operation: FlockOperation) -> io::Result<Option<File>> {

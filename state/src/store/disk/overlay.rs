@@ -10,6 +10,8 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use swarm_file::FileLock;
+
 use super::real::LOCK;
 use super::{Disk, DiskFile};
 use crate::store::Error;
@@ -18,7 +20,7 @@ use crate::store::Error;
 /// locked [`RealDisk`](super::RealDisk) does.
 #[derive(Debug)]
 pub struct Overlay {
-    _lock: File,
+    _lock: FileLock,
     /// Every file that was opened, created or removed. The entry of a removed file is `None`.
     files: Mutex<BTreeMap<PathBuf, Option<Arc<Page>>>>,
 }
@@ -32,7 +34,7 @@ impl Overlay {
         let path = dir.join(LOCK);
         let lock = File::open(&path).map_err(Error::io("open", &path))?;
         match lock.try_lock() {
-            Ok(()) => Ok(Self { _lock: lock, files: Mutex::default() }),
+            Ok(()) => Ok(Self { _lock: lock.into(), files: Mutex::default() }),
             Err(fs::TryLockError::WouldBlock) => {
                 Err(Error::InUse { dir: dir.to_owned(), pid: None })
             }

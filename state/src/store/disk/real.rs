@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{Pid, PidfdFlags, pidfd_open};
+use swarm_file::FileLock;
 
 use super::reserve::{Reserve, Room, options};
 use super::{Disk, DiskFile};
@@ -22,7 +23,7 @@ const EXIT: Timespec = Timespec { tv_sec: 1, tv_nsec: 0 };
 /// the disk, so the lock is released when the last table is dropped.
 #[derive(Debug, Default)]
 pub struct RealDisk {
-    lock: Option<File>,
+    lock: Option<FileLock>,
     reserve: Arc<Reserve>,
 }
 
@@ -67,7 +68,7 @@ impl RealDisk {
         if let Err(error) = file.set_len(0).and_then(|()| write!(file, "{}", std::process::id())) {
             tracing::debug!(%error, "process id not written to the lock file");
         }
-        Ok(Self { lock: Some(file), reserve: Arc::default() })
+        Ok(Self { lock: Some(file.into()), reserve: Arc::default() })
     }
 
     /// Whether this disk holds a data directory's lock.
@@ -78,7 +79,7 @@ impl RealDisk {
     /// A handle for `file`. Its shared lock keeps the reserve from using the file again after its removal.
     fn handle(&self, file: File) -> Arc<dyn DiskFile> {
         file.try_lock_shared().ok();
-        Arc::new(RealFile(file, self.reserve.clone()))
+        Arc::new(RealFile(file.into(), self.reserve.clone()))
     }
 }
 
@@ -156,7 +157,7 @@ impl Disk for RealDisk {
 }
 
 #[derive(Debug)]
-struct RealFile(File, Arc<Reserve>);
+struct RealFile(FileLock, Arc<Reserve>);
 
 impl DiskFile for RealFile {
     fn size(&self) -> io::Result<u64> {
@@ -184,5 +185,19 @@ impl DiskFile for RealFile {
         self.0.sync_data()?;
         self.1.refill();
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_program_that_is_being_spawned_keeps_no_directory_locked() {
+        let dir = tempfile::tempdir().unwrap();
+        let disk = RealDisk::locked(dir.path()).unwrap();
+        let _inherited = disk.lock.as_ref().unwrap().try_clone().unwrap();
+        drop(disk);
+        RealDisk::locked(dir.path()).unwrap();
     }
 }
