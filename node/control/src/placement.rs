@@ -164,7 +164,9 @@ impl<'a> Placer<'a> {
         {
             return Some(why);
         }
-        if let Some(why) = volume_affinity::namesake(facts.view, service, need.slot) {
+        if let Some(why) = volume_affinity::namesake(facts.view, service, need.slot)
+            .or_else(|| volume_affinity::share_in_use(facts.view, service, need.slot))
+        {
             return Some(why);
         }
         let full = trial.is_late() && self.permits.get(&service.id).is_none_or(|left| *left == 0);

@@ -4,8 +4,9 @@
 
 use std::rc::Rc;
 
-use swarm_model::anchor::{StoreName, folders, stores};
+use swarm_model::anchor::{StoreName, folders, moves_with_state, stores, written_shares};
 use swarm_model::id::{NodeId, ObjectId};
+use swarm_model::node::Reachability;
 use swarm_model::service::Service;
 use swarm_model::slot::Slot;
 use swarm_model::task::Task;
@@ -176,4 +177,24 @@ pub(crate) fn namesake(view: &View, service: &Service, slot: Slot) -> Option<Rc<
     let task = removed.flat_map(|it| view.tasks_in(it.id, slot)).find(|it| it.holds_node())?;
     let node = NodeNames::of(view).get(task.node?);
     Some(format!("waits for {name}.{slot} of the removed service to end on {node}").into())
+}
+
+/// Why a new task in `slot` must wait for a task of a removed service, which may still write to the same share. A
+/// declared folder is left to [`removed_writers`], because it may exist on the writer's node only.
+pub(crate) fn share_in_use(view: &View, service: &Service, slot: Slot) -> Option<Rc<str>> {
+    if !moves_with_state(view, service, slot) || !removed_writers(view, service).is_empty() {
+        return None;
+    }
+    let is_up =
+        |node| view.nodes.get(&node).is_some_and(|it| it.status.reachability != Reachability::Down);
+    view.services.values().filter(|it| it.removing).find_map(|other| {
+        let mut live =
+            view.tasks_of(other.id).filter(|it| it.holds_node() && it.node.is_some_and(is_up));
+        live.find_map(|task| {
+            let share = written_shares(&task.template)
+                .find(|it| written_shares(&service.template).any(|own| own == *it))?;
+            let (name, slot) = (&other.spec.name, task.slot);
+            Some(format!("waits for {name}.{slot} to end: {share} is in use").into())
+        })
+    })
 }

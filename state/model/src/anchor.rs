@@ -15,6 +15,7 @@ use crate::service::{Service, ServiceSpec};
 use crate::slot::Slot;
 use crate::task::Task;
 use crate::task_template::TaskTemplate;
+use crate::update::Order;
 use crate::view::View;
 use crate::volume_apart;
 
@@ -86,6 +87,26 @@ pub fn keeps_state(view: &View, service: &Service, slot: Slot) -> bool {
         || folders(spec, template).any(is_kept)
 }
 
+/// The volumes and folders to which tasks with `template` write, and which may be the same on all nodes. Only the
+/// nodes know whether a folder is on a share.
+pub fn written_shares(template: &TaskTemplate) -> impl Iterator<Item = StoreName<'_>> {
+    let volumes = template.runtime.program().volumes().filter(|volume| {
+        !volume.read_only && volume.file_system.as_ref().is_some_and(|it| it.is_share())
+    });
+    let binds = written_binds(template).filter(|(_, bind)| !is_system(&bind.path));
+    let binds = binds.map(|(_, bind)| StoreName::Folder(&bind.path));
+    volumes.map(|volume| StoreName::Volume(&volume.name)).chain(binds)
+}
+
+/// Whether the state of `slot` may follow it to another node. A new task then starts only after the old one has
+/// ended, unless the old task's node is silent.
+pub fn moves_with_state(view: &View, service: &Service, slot: Slot) -> bool {
+    service.update_order() == Some(Order::StopFirst)
+        && slot_number(&service.template, slot).is_some()
+        && written_shares(&service.template).next().is_some()
+        && stores(&service.spec, &service.template, slot).all(|store| store.node(view).is_none())
+}
+
 /// A volume or a folder, as users name it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StoreName<'a> {
@@ -123,12 +144,17 @@ impl Store<'_> {
         self.own_node(view).or_else(|| view.volume_data.get(&self.id)?.home(self.number))
     }
 
-    /// Like [`Self::node`], but `None` if the data belong to a service from which `service` is apart.
+    /// Like [`Self::node`], but without the data of services from which `service` is apart.
     pub fn node_for(&self, view: &View, service: &Service) -> Option<NodeId> {
         let is_foreign = |node: &NodeId| {
             self.apart.is_some() && volume_apart::is_apart(view, service, self.id, *node)
         };
-        self.own_node(view).or_else(|| self.node(view).filter(|node| !is_foreign(node)))
+        self.own_node(view).or_else(|| match self.node(view)? {
+            node if is_foreign(&node) => {
+                volume_apart::other_home(view, service, self.id, self.number)
+            }
+            node => Some(node),
+        })
     }
 
     fn own_node(&self, view: &View) -> Option<NodeId> {

@@ -53,6 +53,20 @@ pub fn is_apart(view: &View, service: &Service, volume: ObjectId, home: NodeId) 
     view.services.values().any(|it| is_owner(it) && never_meet(view, &service.spec, &it.spec))
 }
 
+/// A node that suits `service`, and on which `slot` of another service has used `volume`. Services that are both
+/// apart from a third one share their data.
+pub(crate) fn other_home(
+    view: &View,
+    service: &Service,
+    volume: ObjectId,
+    slot: u32,
+) -> Option<NodeId> {
+    let nodes = view.volume_data.get(&volume)?.nodes.iter();
+    let used = nodes.filter(|(_, numbers)| numbers.iter().any(|it| slot_of(*it) == slot));
+    let mut nodes = used.filter_map(|(node, _)| view.nodes.get(node));
+    nodes.find(|node| allows(&service.template, node)).map(|node| node.id)
+}
+
 /// Whether `task` was placed apart from the data on the node `home`. The other service may be gone by now.
 pub fn runs_apart(view: &View, task: &Task, home: NodeId) -> bool {
     let is_excluded = view.nodes.get(&home).is_some_and(|it| !allows(&task.template, it));

@@ -3,6 +3,7 @@
 //! The new task is *staged*: it is created in the desired state Ready, so that its node fetches its image. The old
 //! task stops only when the new task is ready, and the new task starts only when the old task has ended.
 
+use swarm_model::anchor::moves_with_state;
 use swarm_model::encoding::Format;
 use swarm_model::service::Service;
 use swarm_model::task::Task;
@@ -42,7 +43,12 @@ pub(crate) fn stages(view: &View, service: &Service, old: Old<'_>, has_room: boo
     };
     // A retry must not stop the task that took over from the same version, or the slot would alternate for ever.
     let stops_first = stops_first && !has_taken_over(service, old);
-    service.spec.has_identity() || old.stance == Stance::Outdated && stops_first && can_stage(view)
+    let excludes = if old.stance == Stance::Outdated {
+        stops_first
+    } else {
+        moves_with_state(view, service, old.task.slot)
+    };
+    service.spec.has_identity() || excludes && can_stage(view)
 }
 
 /// Whether `old` took over its slot after the new version had failed there in the current update.
@@ -70,6 +76,7 @@ pub(super) fn next<'a>(
     let stops_first = service.update_order() == Some(Order::StopFirst);
     let excludes = |other: &Task| {
         service.spec.has_identity()
+            || moves_with_state(facts.view, service, plan.slot)
             || stops_first && other.template_version != keep.template_version
             || is_staged(keep) && other.node == keep.node && lacks_own_room(facts.view, keep)
     };

@@ -15,10 +15,10 @@ use swarm_model::volume_apart::is_apart;
 
 use crate::volume_affinity::Home;
 
-/// For each pair of volume and slot number: the first service whose task uses the volume in that slot, and the
-/// node of that task.
+/// For each pair of volume and slot number: the services whose tasks use the volume in that slot, and the nodes
+/// of those tasks.
 #[derive(Debug, Default)]
-pub(super) struct VolumeColocation(BTreeMap<(ObjectId, u32), (ServiceId, NodeId)>);
+pub(super) struct VolumeColocation(BTreeMap<(ObjectId, u32), Vec<(ServiceId, NodeId)>>);
 
 fn volumes(template: &TaskTemplate) -> impl Iterator<Item = ObjectId> {
     template.runtime.program().node_volumes().filter_map(|volume| volume.volume)
@@ -46,7 +46,7 @@ impl VolumeColocation {
         node: NodeId,
     ) {
         for volume in volumes(template) {
-            self.0.entry((volume, number)).or_insert((service, node));
+            self.0.entry((volume, number)).or_default().push((service, node));
         }
     }
 
@@ -54,9 +54,9 @@ impl VolumeColocation {
     /// volumes.
     pub(super) fn home(&self, view: &View, service: &Service, number: u32) -> Home {
         let used = |volume| {
-            let (user, node) = *self.0.get(&(volume, number))?;
-            let is_shared = user != service.id && !is_apart(view, service, volume, node);
-            is_shared.then_some(Home::On { node, volume })
+            let mut users = self.0.get(&(volume, number))?.iter().copied();
+            let (user, node) = users.find(|(_, node)| !is_apart(view, service, volume, *node))?;
+            (user != service.id).then_some(Home::On { node, volume })
         };
         volumes(&service.template).find_map(used).unwrap_or_default()
     }

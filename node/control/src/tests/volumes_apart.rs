@@ -3,9 +3,11 @@
 use swarm_model::command::Op;
 use swarm_model::file_system::FileSystem;
 use swarm_model::id::{ObjectId, ServiceId};
-use swarm_model::mount::MountSource;
+use swarm_model::mount::{BindSource, MountSource, VolumeSource};
 use swarm_model::node::Reachability;
 use swarm_model::service::ServiceSpec;
+use swarm_model::task_state::DesiredState;
+use swarm_model::update::Order;
 use swarm_model::volume::VolumeSpec;
 
 use super::volumes::{node_of, with_volumes};
@@ -130,4 +132,86 @@ fn moved_label_does_not_part_a_service_from_the_data_that_it_has_used() {
     cluster.scale(db, 1);
     cluster.settle();
     waits(&cluster, db, "volume state is on n0");
+}
+
+/// A service that writes to a share: through a volume, or through a folder that each host has mounted.
+fn on_share(name: &str, is_volume: bool) -> ServiceSpec {
+    let mut spec = spec(name, Some(1), with_volumes("ok", &["state"]));
+    let (name, file_system) = ("state".to_owned(), share("nas:/a"));
+    spec.task_template.runtime.program_mut().mounts[0].source = if is_volume {
+        MountSource::Volume(VolumeSource { name, file_system, ..VolumeSource::default() })
+    } else {
+        MountSource::Bind(BindSource { path: "/mnt/nas/db".to_owned(), ..BindSource::default() })
+    };
+    spec
+}
+
+/// Lets the cluster work. Returns the largest number of tasks whose programs could run at the same time.
+fn most_writers(cluster: &mut Cluster) -> usize {
+    let step = |_| {
+        cluster.round();
+        let placed = cluster.view().tasks.values().filter(|it| it.holds_node());
+        let count = placed.filter(|it| it.desired != DesiredState::Ready).count();
+        cluster.agents();
+        count
+    };
+    (0..30).map(step).max().expect("there are steps")
+}
+
+#[test]
+fn drain_moves_the_writer_of_a_share_without_an_overlap_unless_it_starts_first() {
+    for is_volume in [true, false] {
+        for (order, most) in [(None, 1), (Some(Order::StartFirst), 2)] {
+            let (mut cluster, mut wanted) = (Cluster::new(3), on_share("db", is_volume));
+            wanted.update.order = order;
+            let db = cluster.create(wanted);
+            cluster.settle();
+            let first = node_of(&cluster, db);
+            cluster.drain(first);
+            assert_eq!(most_writers(&mut cluster), most, "{is_volume} {order:?}");
+            assert_ne!(node_of(&cluster, db), first);
+        }
+    }
+}
+
+#[test]
+fn writer_of_a_share_waits_for_that_of_a_removed_service_unless_its_node_is_down() {
+    for (name, is_volume) in [("db", true), ("renamed", true), ("db", false), ("renamed", false)] {
+        let mut cluster = Cluster::new(3);
+        let old = cluster.create(on_share("db", is_volume));
+        cluster.settle();
+        cluster.apply(Op::RemoveService { id: old }).expect("the service exists");
+        let new = cluster.create(on_share(name, is_volume));
+        assert_eq!(most_writers(&mut cluster), 1, "{name} {is_volume}");
+
+        cluster.reach(node_of(&cluster, new), Reachability::Down);
+        cluster.apply(Op::RemoveService { id: new }).expect("the service exists");
+        let last = cluster.create(on_share("db", is_volume));
+        cluster.settle_now();
+        assert_eq!(cluster.running(last).len(), 1);
+    }
+}
+
+#[test]
+fn services_that_are_apart_from_a_third_still_share_their_directory() {
+    let elsewhere = |name: &str| {
+        let mut spec = pinned(name, 0);
+        let rule = "node.hostname!=n0".parse().expect("valid");
+        spec.task_template.placement.constraints = vec![rule];
+        spec
+    };
+    let mut cluster = Cluster::new(4);
+    cluster.create(pinned("backup", 0));
+    cluster.settle();
+    let [app, web] = ["app", "web"].map(|name| cluster.create(elsewhere(name)));
+    cluster.settle();
+    let home = node_of(&cluster, app);
+    assert_eq!(node_of(&cluster, web), home);
+
+    remove(&mut cluster, app);
+    remove(&mut cluster, web);
+    cluster.reach(home, Reachability::Down);
+    let later = cluster.create(elsewhere("later"));
+    cluster.settle();
+    waits(&cluster, later, "volume state is on");
 }
