@@ -22,7 +22,7 @@ use crate::{Exit, Failure, Interface, Launch};
 pub(super) struct Inner {
     pub(super) config: ProcessConfig,
     pub(super) cgroups: OnceLock<Cgroups>,
-    pub(super) starts: Semaphore,
+    pub(super) starts: super::start_limit::StartLimit,
     /// Limits scans of the machine's processes to one at a time.
     pub(super) looks: Semaphore,
     /// The binary that runs as the supervisor of each task, and as the helper processes for `exec` and probes.

@@ -54,6 +54,7 @@ mod sockets;
 mod source;
 mod spawn;
 mod staged;
+mod start_limit;
 mod supervised_task;
 mod supervisor;
 mod terminal;
@@ -89,9 +90,6 @@ pub use descriptors::close_inherited;
 pub use role::run_if_asked;
 pub use socket_queue::has_unread_output;
 
-/// Maximum number of concurrent starts: more would only queue in the kernel, and each needs a thread.
-const CONCURRENT_STARTS: usize = 8;
-
 /// Runs tasks as processes.
 #[derive(Debug)]
 pub struct ProcessRuntime {
@@ -102,7 +100,7 @@ impl ProcessRuntime {
     /// Creates a runtime with these settings. This call changes nothing on the machine.
     pub fn new(config: ProcessConfig) -> Self {
         let (cgroups, binary, children, zygote) = Default::default();
-        let (starts, looks) = (Semaphore::new(CONCURRENT_STARTS), Semaphore::new(1));
+        let (starts, looks) = (start_limit::StartLimit::new(), Semaphore::new(1));
         let sockets = recent_sockets::RecentSockets::default();
         let inner = Inner { config, cgroups, starts, looks, binary, children, zygote, sockets };
         Self { inner: Arc::new(inner) }
@@ -155,12 +153,8 @@ impl TaskRuntime for ProcessRuntime {
         let (inner, task) = (Arc::clone(&self.inner), launch.task);
         async move {
             let starting = Arc::clone(&inner);
-            // Acquiring cannot fail, because the semaphore is never closed. If it did fail, only the concurrency
-            // limit would be lost.
-            let permit = inner.starts.acquire().await.ok();
-            let started = blocking(move || launcher::start(&starting, &launch)).await?;
-            drop(permit);
-            match started {
+            let start = async { blocking(move || launcher::start(&starting, &launch)).await };
+            match inner.starts.run(start).await? {
                 Some(started) => Ok(started),
                 None => watch::started(inner.clone(), task).await,
             }
