@@ -125,7 +125,8 @@ impl Fallback {
 
 /// Adapts a launch to a node without a writable disk.
 fn in_memory(launch: &Launch) -> Launch {
-    let mut launch = Launch { log: LOG, ..launch.clone() };
+    let log = if launch.log.is_off() { launch.log } else { LOG };
+    let mut launch = Launch { log, ..launch.clone() };
     if let Some(container) = &mut launch.container {
         container.memory = Some(ROOT);
         tracing::warn!(
@@ -429,5 +430,13 @@ mod tests {
             }
             assert!(disk.adopt().await.expect("readable").is_empty(), "reset: {is_reset}");
         }
+    }
+
+    #[test]
+    fn a_task_without_a_log_gets_none_in_memory() {
+        let mut launch = Launch::new(TaskId::from_raw(1), ["sleep"]);
+        assert_eq!(in_memory(&launch).log, LOG);
+        launch.log.max_files = 0;
+        assert!(in_memory(&launch).log.is_off());
     }
 }
