@@ -125,7 +125,8 @@ async fn the_firewall_of_another_node_is_named_until_its_remedy_is_applied() -> 
         "{inside} nft add chain inet own pass {{ type filter hook forward priority 0 ; policy drop ; }}"
     ))?;
     let dir = lab.cluster.nodes()[0].dir.clone();
-    let create = "service create --name web --network ingress --publish 8081:8080 app:1 /bin/app";
+    let create = "service create --name web --network ingress --publish 8081:8080 \
+                  --constraint node.role==manager app:1 /bin/app";
     lab.swarm(create).await?;
     let status = wait_until("status names the firewall", SOON, async || {
         lab.swarm("status").await.ok().filter(|it| it.contains("drops packets"))
@@ -146,6 +147,15 @@ async fn the_firewall_of_another_node_is_named_until_its_remedy_is_applied() -> 
         ip(&format!("{inside} {command}"))?;
     }
     lab.opens("10.66.0.2", "8081").await?;
-    ensure!(!lab.swarm("status").await?.contains("drops packets"));
+    // A second closed chain proves that the node has answered.
+    ip(&format!("{inside} nft add table inet next"))?;
+    ip(&format!(
+        "{inside} nft add chain inet next pass {{ type filter hook forward priority 0 ; policy drop ; }}"
+    ))?;
+    let status = wait_until("status names the second firewall", SOON, async || {
+        lab.swarm("status").await.ok().filter(|it| it.contains("inet next pass"))
+    })
+    .await?;
+    ensure!(!status.contains("inet own pass"), "{status}");
     Ok(())
 }

@@ -96,10 +96,7 @@ fn kernel(tried: io::Result<Vec<Missing>>) -> Finding {
 fn firewall(closed: io::Result<Vec<HostFirewall>>, interface: &str) -> Finding {
     const CHECK: &str = "host firewall";
     match closed {
-        Ok(closed) if closed.is_empty() => {
-            let found = "allows container traffic, unless iptables-legacy rules drop it";
-            Finding::ok(CHECK, found)
-        }
+        Ok(closed) if closed.is_empty() => Finding::ok(CHECK, "allows container traffic"),
         Ok(closed) => {
             let effects: Vec<String> = closed.iter().map(HostFirewall::effect).collect();
             let advice: Vec<String> = closed.iter().map(|it| it.advice(interface)).collect();

@@ -1,6 +1,6 @@
 //! The kernel's part of a network: namespaces, interfaces, routes, nftables and TUN devices.
 //!
-//! Nothing here knows the cluster. All requests go through netlink, so no program has to be installed.
+//! Nothing here knows the cluster. All requests go straight to the kernel, so no program has to be installed.
 
 mod conntrack;
 mod docker_forward;
@@ -11,6 +11,7 @@ mod firewall;
 mod fragments;
 mod ipv6;
 mod key;
+mod legacy_filter;
 mod link;
 mod namespace;
 mod netlink;
@@ -33,6 +34,7 @@ pub(crate) use firewall::{Chain, Firewall, Hook, Map, Table, Value};
 pub(crate) use fragments::{allow_fragments, forbid_fragments};
 pub(crate) use ipv6::{Ipv6Route, ipv6_interfaces, ipv6_setting, set_ipv6};
 pub(crate) use key::{KeyField, interface_name};
+pub(crate) use legacy_filter::LegacyFilter;
 pub(crate) use link::{Ethernet, Links, VethPair};
 pub(crate) use namespace::{Namespace, in_new_namespace, within};
 pub(crate) use ports::{Reservation, holder, listeners, owner};

@@ -4,7 +4,7 @@ use std::io;
 
 use swarm_model::port::HostPort;
 
-use crate::kernel::{Contents, is_ufw_active, tables};
+use crate::kernel::{Contents, LegacyFilter, is_ufw_active, tables};
 
 /// The address family of tables for IPv6.
 const IPV6: u8 = 10;
@@ -20,6 +20,8 @@ pub enum HostFirewall {
     Ufw,
     /// Rules of iptables.
     Iptables,
+    /// Rules of iptables-legacy, which may be Docker's.
+    IptablesLegacy,
     /// A chain of ip6tables.
     Ip6tables(&'static str),
     /// A chain of nftables: address family, table and chain.
@@ -38,6 +40,9 @@ pub enum PortFilter {
 impl PortFilter {
     /// The filter of this host; `None` if there is none, or if this process may not read the rules.
     pub fn here() -> Option<Self> {
+        if LegacyFilter::read().is_some_and(|it| it.has_ufw()) {
+            return Some(Self::Ufw);
+        }
         tables(|_rule| false).ok()?.iter().find_map(|((_, name), table)| {
             if name == "firewalld" && table.chains.contains("filter_INPUT") {
                 return Some(Self::Firewalld);
@@ -79,6 +84,11 @@ pub fn closed_firewalls(interface: &str) -> io::Result<Vec<HostFirewall>> {
     {
         closed.extend(judge(*family, name, table).filter(|it| !closed.contains(it)));
     }
+    let legacy =
+        LegacyFilter::read().filter(|it| it.drops && !it.names(interface) && !it.names("swarm-+"));
+    let legacy = legacy
+        .map(|it| if it.has_ufw() { HostFirewall::Ufw } else { HostFirewall::IptablesLegacy });
+    closed.extend(legacy.filter(|it| !closed.contains(it)));
     Ok(closed)
 }
 
@@ -129,6 +139,7 @@ impl HostFirewall {
             Self::Firewalld => "firewalld",
             Self::Ufw => "ufw",
             Self::Iptables => "iptables",
+            Self::IptablesLegacy => "iptables-legacy",
             Self::Ip6tables(_) => "ip6tables",
             Self::Nftables(chain) => chain,
         }
@@ -154,7 +165,7 @@ impl HostFirewall {
     pub fn advice(&self, interface: &str) -> String {
         let lasting = match self {
             Self::Docker | Self::Firewalld | Self::Ufw | Self::Ip6tables("DOCKER-USER") => "",
-            Self::Iptables | Self::Ip6tables(_) => {
+            Self::Iptables | Self::IptablesLegacy | Self::Ip6tables(_) => {
                 ", and save the rules for the next boot, for example with `netfilter-persistent save`"
             }
             Self::Nftables(_) => {
@@ -174,6 +185,14 @@ impl HostFirewall {
         match self {
             Self::Docker => iptables("iptables", "DOCKER-USER"),
             Self::Iptables => iptables("iptables", "FORWARD"),
+            Self::IptablesLegacy => {
+                // The rules overrule only the policy, and keep the ports closed that Docker does not publish.
+                let rule = |part| format!("iptables-legacy -A FORWARD {part}");
+                let closed =
+                    ["docker0", "br-+"].map(|to| rule(format!("-i {interface} -o {to} -j DROP")));
+                let open = ["-i", "-o"].map(|side| rule(format!("{side} {interface} -j ACCEPT")));
+                [closed, open].concat().join(" && ")
+            }
             Self::Ip6tables(chain) => iptables("ip6tables", chain),
             Self::Firewalld => both(
                 format!("firewall-cmd --permanent --zone=trusted --add-interface={interface}"),

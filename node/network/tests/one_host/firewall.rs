@@ -77,6 +77,22 @@ fn the_command_for_a_closed_firewall_lets_containers_connect() {
     assert!(!connects(DROPPED_AFTER));
     run(&host, &closed()[0].remedy(&interface), "");
     assert!(closed().is_empty() && connects(PATIENCE));
+
+    // The rules of iptables-legacy are outside of nftables. Many kernels have no support for them.
+    if Path::new("/proc/net/ip_tables_names").exists()
+        && has(Path::new("/usr/sbin/iptables-legacy"))
+    {
+        run(&host, "iptables-legacy -A FORWARD -p udp --dport 9 -j DROP", "");
+        assert!(closed().is_empty() && connects(PATIENCE));
+        run(&host, "iptables-legacy -P FORWARD DROP", "");
+        assert!(!connects(DROPPED_AFTER));
+        run(&host, &closed()[0].remedy(&interface), "");
+        assert!(closed().is_empty() && connects(PATIENCE));
+        run(&host, "iptables-legacy -F && iptables-legacy -N ufw-user-forward", "");
+        assert_eq!(closed()[0].name(), "ufw");
+        run(&host, "iptables-legacy -A FORWARD -i swarm-+ -j ACCEPT", "");
+        assert!(closed().is_empty());
+    }
 }
 
 /// The rules of Docker, without a bridge.
