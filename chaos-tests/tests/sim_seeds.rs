@@ -61,11 +61,11 @@ fn random_faults_break_no_invariant() {
     }
 }
 
-/// Runs each seed twice. The second run has a different directory, more environment variables and different memory
+/// Runs a seed twice. The second run has a different directory, more environment variables and different memory
 /// addresses, and the load on the machine differs too.
 #[test]
 fn one_seed_gives_the_same_trace_in_every_environment() {
-    let (held, text) = fuzz(&["--from", "1000", "--seeds", "2", "--twice"]);
+    let (held, text) = fuzz(&["--from", "1000", "--seeds", "1", "--twice"]);
     assert!(held, "{text}");
 }
 

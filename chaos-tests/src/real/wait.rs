@@ -5,8 +5,10 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use tokio::time::{Instant, sleep};
 
-/// Pause between two checks.
-const LOOK_PAUSE: Duration = Duration::from_millis(10);
+/// The shortest and the longest pause between two checks. In between, a pause is a twentieth of the wait so far,
+/// because many checks start a program, and would otherwise keep a core busy.
+const PAUSE_MIN: Duration = Duration::from_millis(10);
+const PAUSE_MAX: Duration = Duration::from_millis(200);
 
 /// Calls `look` repeatedly until it returns a value.
 ///
@@ -17,15 +19,15 @@ pub async fn wait_until<T>(
     deadline: Duration,
     mut look: impl AsyncFnMut() -> Option<T>,
 ) -> Result<T> {
-    let end = Instant::now() + deadline;
+    let began = Instant::now();
     loop {
         if let Some(seen) = look().await {
             return Ok(seen);
         }
-        if Instant::now() >= end {
+        if began.elapsed() >= deadline {
             bail!("timed out after {deadline:?} waiting for: {what}");
         }
-        sleep(LOOK_PAUSE).await;
+        sleep((began.elapsed() / 20).clamp(PAUSE_MIN, PAUSE_MAX)).await;
     }
 }
 

@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, ensure};
 use swarm_chaos::real::{Cluster, Outage, Registry, Swarm, architecture, busybox, wait_until};
 
 use crate::images::can_run;
-use crate::support::{LONG, SOON, fails, skip};
+use crate::support::{IDLE, LONG, SOON, fails, skip};
 
 /// A digest that no image has.
 const NOTHING: &str = "sha256:aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa";
@@ -23,7 +23,7 @@ async fn service_ps_shows_each_problem_with_an_image() -> Result<()> {
     let mut cluster = Cluster::start(1, 0).await?;
     let dir = cluster.nodes()[0].dir.clone();
     let run = async |words: &[&str]| Swarm::at(&dir, words).run().await?.ok();
-    let archive = busybox(cluster.scratch(), "one", "exec sleep 86400")?;
+    let archive = busybox(cluster.scratch(), "one", IDLE)?;
     run(&["image", "import", &archive.to_string_lossy(), "app:1"]).await?;
 
     let images = Registry::start()?;
@@ -88,7 +88,7 @@ async fn images_that_cannot_be_used_are_refused_before_a_task_exists() -> Result
     let dir = cluster.nodes()[0].dir.clone();
     let run = async |line: &str| Swarm::at(&dir, &line.split(' ').collect::<Vec<_>>()).run().await;
     let registry = Registry::start()?.address();
-    let archive = busybox(cluster.scratch(), "one", "exec sleep 86400")?;
+    let archive = busybox(cluster.scratch(), "one", IDLE)?;
     run(&format!("image import {} app:1", archive.display())).await?.ok()?;
     run("service create --name db -v data:/data app:1").await.map(drop)?;
     let large = cluster.scratch().join("large");

@@ -8,7 +8,7 @@ use swarm_chaos::real::{Cluster, busybox, processes};
 
 use crate::images::can_run;
 use crate::pages::{commands, page, run};
-use crate::support::skip;
+use crate::support::{IDLE, skip};
 
 /// The address of the first machine in the README.
 const FIRST: &str = "10.0.0.1";
@@ -52,8 +52,11 @@ async fn first_steps(cluster: &Cluster, places: &[(PathBuf, SocketAddr)]) -> Res
     ensure!(nodes.lines().count() == 4, "{nodes}");
 
     for version in ["1.27", "1.28"] {
-        let files =
-            busybox(cluster.scratch(), version, &format!("echo {version}; exec sleep 9999"))?;
+        let files = busybox(
+            cluster.scratch(),
+            version,
+            &format!("echo {version}; busybox httpd -p 80; {IDLE}"),
+        )?;
         run(first, &format!("swarm image import {} nginx:{version}", files.display())).await?;
     }
     let steps = commands(&readme, "Run a service")?;

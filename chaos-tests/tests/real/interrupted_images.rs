@@ -81,7 +81,8 @@ async fn a_kill_during_the_start_of_a_container_leaves_no_remains() -> Result<()
         // Each round has a layer that the node does not have yet.
         let layer = archive(&scratch, &name, LAYER, u8::try_from(round)?)?;
         let image = registry.image(vec![program.clone(), layer]);
-        run(&["service", "create", "-d", "--name", &name, &image]).await?;
+        run(&["service", "create", "-d", "--stop-grace-period=1s", "--name", &name, &image])
+            .await?;
         sleep(LATER * round).await;
         // Even rounds kill only the daemon. Odd rounds also kill the supervisors of tasks.
         let node = cluster.node(0);

@@ -7,6 +7,7 @@ mod absences;
 mod access;
 mod addresses;
 mod adoption;
+mod all_simulated;
 mod ansible;
 mod authority;
 mod bad_builds;

@@ -7,7 +7,7 @@ use swarm_chaos::real::{Cluster, Swarm, busybox, wait_until};
 use swarm_node::api::types::NodeEntry;
 
 use crate::images::can_run;
-use crate::support::{SOON, skip};
+use crate::support::{IDLE, SOON, skip};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_without_an_image_for_its_platform_gets_no_task() -> Result<()> {
@@ -31,7 +31,7 @@ async fn a_node_without_an_image_for_its_platform_gets_no_task() -> Result<()> {
     })
     .await?;
 
-    let files = busybox(cluster.scratch(), "one", "exec sleep 86400")?;
+    let files = busybox(cluster.scratch(), "one", IDLE)?;
     run(&["image", "import", &files.to_string_lossy(), "app:1"]).await?;
     run(&["service", "create", "--name", "web", "--replicas", "4", "app:1", "/bin/app"]).await?;
     let shown = run(&["service", "ps", "web", "--format", "{{.Node}} {{.CurrentState}}"]).await?;

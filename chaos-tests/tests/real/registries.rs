@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use swarm_chaos::real::{Cluster, Outage, Registry, Swarm, busybox};
 
 use crate::images::can_run;
-use crate::support::{fails, skip};
+use crate::support::{IDLE, fails, skip};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deploy_spares_the_pull_limit_and_fails_if_the_registry_refuses() -> Result<()> {
@@ -17,7 +17,7 @@ async fn a_deploy_spares_the_pull_limit_and_fails_if_the_registry_refuses() -> R
     let dir = cluster.nodes()[0].dir.clone();
     let run = async |line: &str| Swarm::at(&dir, &line.split(' ').collect::<Vec<_>>()).run().await;
     let publish = |version: &str| -> Result<String> {
-        let files = fs::read(busybox(cluster.scratch(), version, "exec sleep 86400")?)?;
+        let files = fs::read(busybox(cluster.scratch(), version, IDLE)?)?;
         Ok(registry.tag(&registry.image(vec![files]), "stable"))
     };
     let image = publish("one")?;

@@ -165,3 +165,7 @@ pub(crate) fn skip(why: &str) -> Result<()> {
     }
     Ok(())
 }
+
+/// The end of a script that runs until its task is stopped. As a container's first process, `sleep` would ignore
+/// SIGTERM, and each stop would take the whole grace period.
+pub(crate) const IDLE: &str = "trap 'exit 0' TERM; sleep 86400 & wait";

@@ -123,8 +123,8 @@ pub(crate) struct Cluster {
     later: BTreeSet<(Timestamp, ServiceId)>,
 }
 
-/// Settings that run a property test with `factor` times the usual number of cases. (`PROPTEST_CASES` overrides
-/// the number. To cover more cases, use other seeds.)
+/// Settings that run a property test with `factor` times 64 cases. (`PROPTEST_CASES` overrides the number.
+/// `.ci/run properties` covers more cases with other seeds.)
 pub(crate) fn times(factor: u32) -> ProptestConfig {
     let default = ProptestConfig::default();
     let seed = match default.rng_seed {
@@ -134,7 +134,7 @@ pub(crate) fn times(factor: u32) -> ProptestConfig {
     // This is shown if the property fails.
     println!("PROPTEST_RNG_SEED={seed} draws the same cases again");
     ProptestConfig {
-        cases: default.cases * factor,
+        cases: 64 * factor,
         failure_persistence: None,
         // A case that does not settle takes seconds, and shrinking tries thousands of cases.
         max_shrink_time: 60_000,

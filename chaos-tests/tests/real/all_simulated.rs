@@ -1,5 +1,8 @@
 //! Runs every scenario of the simulation, as many at a time as there are CPUs. `SWARM_SIM_SEEDS=N` runs N seeds of
 //! each scenario instead of one. `.ci/run sim` runs more seeds, and runs each seed twice.
+//!
+//! The scenarios only compute, so they run at the lowest priority while the tests of real daemons wait. Tests start
+//! in the order of their names, and this one has to start early.
 
 use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -13,7 +16,8 @@ fn seeds(usual: u64) -> u64 {
 
 /// Runs `fuzz` with `args` and returns its output.
 fn fuzz(args: &[&str]) -> String {
-    let output = Command::new(env!("CARGO_BIN_EXE_fuzz")).args(args).output();
+    let output =
+        Command::new("nice").args(["-n", "19", env!("CARGO_BIN_EXE_fuzz")]).args(args).output();
     let output = output.expect("the program was built beside this test");
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(output.status.success(), "fuzz {args:?} failed:\n{text}");
