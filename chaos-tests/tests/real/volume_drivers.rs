@@ -9,7 +9,7 @@ use swarm_chaos::real::{Cluster, Swarm, busybox, wait_until};
 
 use crate::images::can_run;
 use crate::networks::run;
-use crate::support::{SOON, fails, skip};
+use crate::support::{IDLE, SOON, fails, skip};
 use crate::volumes::says;
 
 const STACK: &str = "
@@ -29,7 +29,7 @@ volumes:
 
 async fn node_with_image() -> Result<Cluster> {
     let cluster = Cluster::start(1, 0).await?;
-    let image = busybox(cluster.scratch(), "app", "exec sleep 86400")?;
+    let image = busybox(cluster.scratch(), "app", IDLE)?;
     run(&cluster.nodes()[0].dir, &format!("image import {} app:1", image.display())).await?;
     Ok(cluster)
 }
@@ -72,7 +72,28 @@ async fn tasks_share_a_volume_in_memory_across_a_restart_of_the_daemon() -> Resu
 
     run(&dir, "stack rm s").await?;
     unmounted(&dir, "s_memory").await?;
+    // Without its options, the name would stand for a new, empty directory.
+    says(&dir, &["volume", "prune", "--force"], "s_reader-slot").await?;
+    run(&dir, "volume inspect s_memory").await?;
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_volume_that_is_smaller_than_the_reserve_of_the_node_is_filled() -> Result<()> {
+    if !can_run() {
+        return skip("containers need root, and their image /bin/busybox");
+    }
+    let cluster = node_with_image().await?;
+    let (dir, context) = (cluster.nodes()[0].dir.clone(), cluster.scratch().join("context"));
+    fs::create_dir(&context)?;
+    (0..100).try_for_each(|page| fs::write(context.join(page.to_string()), "page"))?;
+    fs::write(context.join("Dockerfile"), "FROM app:1\nCOPY . /www\n")?;
+    run(&dir, &format!("image build -t site:1 {}", context.display())).await?;
+    run(&dir, "volume create -o type=tmpfs -o o=size=5m -o device=tmpfs www").await?;
+    run(&dir, "service create --name a --stop-grace-period 0s -v www:/www site:1 /bin/app").await?;
+    assert_eq!(run(&dir, "exec a cat /www/99").await?, "page");
+    run(&dir, "service rm a").await?;
+    unmounted(&dir, "www").await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -94,8 +115,9 @@ async fn removal_of_a_volume_or_its_node_keeps_the_files_of_its_device() -> Resu
     run(&dir, "service scale a=0").await?;
     let away = cluster.scratch().join("away");
     fs::rename(&device, &away)?;
-    fs::create_dir(&device)?;
     run(&dir, "service scale --detach a=1").await?;
+    says(&dir, &["service", "ps", "--no-trunc", "a"], "waits for the disk").await?;
+    fs::create_dir(&device)?;
     says(&dir, &["service", "ps", "--no-trunc", "a"], "have vanished").await?;
     fs::rename(&away, &device)?;
     says(&dir, &["exec", "a", "busybox", "ls", "/bin2"], "kept").await?;

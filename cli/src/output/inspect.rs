@@ -4,6 +4,7 @@ use clap::Args;
 use serde::Deserialize as _;
 use serde_json::Value;
 use swarm_model::config::Data;
+use swarm_model::file_system::without_passwords;
 use swarm_options::template;
 
 use super::format::Format;
@@ -141,6 +142,10 @@ fn write_fields(value: &Value, depth: usize, parent: &str, text: &mut String) {
                 let value = escape::one_line(&secret::shown(field, inner));
                 text.push_str(&format!("{indent}{key}: {value}\n"));
             }
+            Value::String(inner) if parent == "FileSystem" => {
+                let value = escape::one_line(&without_passwords(inner));
+                text.push_str(&format!("{indent}{key}: {value}\n"));
+            }
             Value::String(_) | Value::Bool(_) | Value::Number(_) => {
                 text.push_str(&format!("{indent}{key}: {}\n", shown(value)));
             }
@@ -184,5 +189,11 @@ mod tests {
             outline(&object),
             "Command: web --token ********\nEnv:\n  DB_PASSWORD: ********\n  MODE: fast\nLabels:\n  token: a\n"
         );
+    }
+
+    #[test]
+    fn outlines_hide_the_password_of_a_share() {
+        let object = json!({"FileSystem": {"Options": "password=x,vers=3"}});
+        assert_eq!(outline(&object), "File System:\n  Options: password=***,vers=3\n");
     }
 }

@@ -39,7 +39,7 @@ impl Awaited {
         let message = match self {
             Self::Image => AWAITS_IMAGE,
             Self::Disk => "waiting for disk space",
-            Self::Files => "waiting for the server of a volume",
+            Self::Files => "waiting for the files of a volume",
             Self::Node => "waiting for its node",
         };
         TaskStatus { error: why, ..TaskStatus::new(ObservedState::Preparing, since, message) }

@@ -55,7 +55,7 @@ pub(super) struct Survey {
     /// The folders that have content on a node, by path.
     pub(super) held: BTreeMap<String, Holders>,
     /// The nodes that were to be asked, and gave no answer.
-    silent: Vec<NodeId>,
+    pub(super) silent: Vec<NodeId>,
 }
 
 /// Commits the [`records`] for `op` and those of its [new volumes](super::project_volumes). Returns the warnings.
@@ -103,12 +103,7 @@ pub(super) async fn records(api: &Api, caller: &Actor, view: &View, op: &Op) -> 
     if held.is_empty() {
         return records;
     }
-    let (at, actor) = (api.backend.now(), caller.clone());
-    let command = Command { request: None, at, actor, op: op.clone(), if_revision: None };
-    let mut machine = Machine::trial(view.clone());
-    if machine.apply(Revision(view.revision.0 + 1), Term::default(), &command).0.is_err() {
-        return records;
-    }
+    let Some(machine) = trial(api, caller, view, [op]) else { return records };
     let (after, mut chosen) = (machine.view(), BTreeMap::new());
     let mut services: Vec<_> =
         created.iter().filter_map(|(id, _)| after.services.get(id)).collect();
@@ -137,6 +132,22 @@ pub(super) async fn records(api: &Api, caller: &Actor, view: &View, op: &Op) -> 
         }
     }
     records
+}
+
+/// The state after `ops`; `None` if the cluster would refuse one of them.
+pub(super) fn trial<'o>(
+    api: &Api,
+    caller: &Actor,
+    view: &View,
+    ops: impl IntoIterator<Item = &'o Op>,
+) -> Option<Machine> {
+    let mut machine = Machine::trial(view.clone());
+    for op in ops.into_iter().cloned() {
+        let (at, actor) = (api.backend.now(), caller.clone());
+        let command = Command { request: None, at, actor, op, if_revision: None };
+        machine.apply(Revision(machine.view().revision.0 + 1), Term::default(), &command).0.ok()?;
+    }
+    Some(machine)
 }
 
 /// The folder that decides the node of `service`: the first with the strongest claim.
@@ -257,13 +268,16 @@ fn may_start_on(view: &View, service: &Service, node: &Node) -> bool {
     let own: Vec<&str> = declared(&service.spec).collect();
     let mut users =
         view.services.values().filter(|it| declared(&it.spec).any(|path| own.contains(&path)));
-    users.all(|user| {
-        let mut stores = stores(&user.spec, &user.template, Slot::Replica(1));
-        user.template.placement.constraints.iter().all(|rule| rule.allows(node))
-            && taints::admits(user, node)
-            && view
-                .tasks_in(user.id, Slot::Replica(1))
-                .all(|it| !it.holds_node() || it.node == Some(node.id))
-            && stores.all(|store| store.node(view).is_none_or(|home| home == node.id))
-    })
+    users.all(|user| suits(view, user, node))
+}
+
+/// Whether the first slot of `user` can run on `node`, and has neither a task nor data elsewhere.
+pub(super) fn suits(view: &View, user: &Service, node: &Node) -> bool {
+    let mut stores = stores(&user.spec, &user.template, Slot::Replica(1));
+    user.template.placement.constraints.iter().all(|rule| rule.allows(node))
+        && taints::admits(user, node)
+        && view
+            .tasks_in(user.id, Slot::Replica(1))
+            .all(|it| !it.holds_node() || it.node == Some(node.id))
+        && stores.all(|store| store.node(view).is_none_or(|home| home == node.id))
 }

@@ -3,21 +3,16 @@
 //! The first task to be placed decides the node of a volume. Without this step, an application could take the
 //! volume that it shares with its proxy to a node that lacks the proxy's configuration file.
 
-use swarm_control::taints;
 use swarm_model::actor::Actor;
-use swarm_model::anchor::stores;
-use swarm_model::command::{Command, Op};
+use swarm_model::command::Op;
 use swarm_model::edit::Edit;
 use swarm_model::id::ObjectId;
-use swarm_model::meta::{Revision, Term};
 use swarm_model::mount::MountSource;
 use swarm_model::object::ObjectSpec;
-use swarm_model::service::{Service, ServiceSpec};
-use swarm_model::slot::Slot;
+use swarm_model::service::ServiceSpec;
 use swarm_model::view::View;
-use swarm_state::machine::Machine;
 
-use super::existing_folders::{created, survey};
+use super::existing_folders::{Survey, created, suits, survey, trial};
 use super::state::Api;
 use crate::volume_users;
 
@@ -46,35 +41,22 @@ pub(super) async fn find(
         };
         let users: Vec<_> = services.iter().map(|(_, spec)| *spec).filter(mounts).collect();
         let paths = users.iter().filter(|_| users.len() > 1).flat_map(|it| required(it)).collect();
-        let held = survey(api, caller, paths).await.held;
+        let Survey { held, silent } = survey(api, caller, paths).await;
         let is_here = held.values().all(|it| it.nodes.contains(&own.id));
-        if is_here && held.values().any(|it| it.nodes.len() < view.nodes.len()) {
+        let is_rare = held.values().any(|it| it.nodes.len() < view.nodes.len());
+        // If this node's disk is too slow to tell, the files are most likely beside the stack's file.
+        if is_here && is_rare || silent.contains(&own.id) {
             found.push((*id, volume.name.to_string()));
         }
     }
     if found.is_empty() {
         return found;
     }
-    let mut machine = Machine::trial(view.clone());
-    for op in records.iter().chain([op]).cloned() {
-        let (at, actor) = (api.backend.now(), caller.clone());
-        let command = Command { request: None, at, actor, op, if_revision: None };
-        if machine
-            .apply(Revision(machine.view().revision.0 + 1), Term::default(), &command)
-            .0
-            .is_err()
-        {
-            return Vec::new();
-        }
-    }
-    let after = machine.view();
-    let fits = |user: &Service| {
-        let mut stores = stores(&user.spec, &user.template, Slot::Replica(1));
-        user.template.placement.constraints.iter().all(|rule| rule.allows(own))
-            && taints::admits(user, own)
-            && stores.all(|store| store.node(after).is_none_or(|home| home == own.id))
+    let Some(machine) = trial(api, caller, view, records.iter().chain([op])) else {
+        return Vec::new();
     };
-    found.retain(|(id, _)| volume_users::services(after, *id).all(|user| fits(user)));
+    let after = machine.view();
+    found.retain(|(id, _)| volume_users::services(after, *id).all(|user| suits(after, user, own)));
     found
 }
 

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use rustix::fs::XattrFlags;
 use rustix::io::Errno;
+use swarm_file::shared;
 
 use super::content::Content;
 
@@ -12,23 +13,6 @@ use super::content::Content;
 const CREATED: &str = "user.swarm.created";
 /// The extended attribute of a folder that holds a slot. The mount point of a missing disk does not have it.
 const USED: &str = "user.swarm.used";
-/// The types in `statfs` of file systems that several machines share: NFS, SMB (three), Ceph, AFS (two), Coda,
-/// OCFS2, GFS2, Lustre, GPFS and BeeGFS.
-const SHARED: [u32; 13] = [
-    0x6969,
-    0x517b,
-    0xfe53_4d42,
-    0xff53_4d42,
-    0x00c3_6400,
-    0x5346_414f,
-    0x6b41_4653,
-    0x7375_7245,
-    0x7461_636f,
-    0x0116_1970,
-    0x0bd0_0bd0,
-    0x4750_4653,
-    0x1983_0326,
-];
 /// The type in `statfs` of all file systems in user space, local or not.
 const FUSE: u32 = 0x6573_5546;
 /// The names in the mount table of the file systems in user space that several machines share.
@@ -48,9 +32,14 @@ const SHARED_FUSE: [&str; 9] = [
 pub(crate) fn claim(path: &Path, is_declared: bool) -> bool {
     let is_held = holds(path, is_declared);
     if is_held {
-        rustix::fs::setxattr(path, USED, b"1", XattrFlags::empty()).ok();
+        mark_used(path);
     }
     is_held
+}
+
+/// Marks the folder at `path` as used, so that [`renew_mark`] can tell it from a bare mount point.
+pub(crate) fn mark_used(path: &Path) {
+    rustix::fs::setxattr(path, USED, b"1", XattrFlags::empty()).ok();
 }
 
 /// Marks the recorded folder at `path` as used. Returns false if it has vanished: nothing is at `path`, or only an
@@ -84,16 +73,13 @@ fn holds(path: &Path, is_declared: bool) -> bool {
         Ok(_) => true,
         Err(error) => error == Errno::NOTSUP && path.is_dir(),
     };
-    rustix::fs::statfs(path).is_ok_and(|of| {
-        // The field has another width and sign on each architecture.
-        let kind = u32::try_from(i128::from(of.f_type) & 0xffff_ffff).unwrap_or_default();
-        !is_shared(path, kind) && (is_declared || is_created())
-    })
+    rustix::fs::statfs(path)
+        .is_ok_and(|of| !is_shared(path, shared::kind(&of)) && (is_declared || is_created()))
 }
 
 fn is_shared(path: &Path, kind: u32) -> bool {
     if kind != FUSE {
-        return SHARED.contains(&kind);
+        return shared::is_shared(kind);
     }
     let mounts = std::fs::read_to_string("/proc/self/mounts").unwrap_or_default();
     let path = path.canonicalize().unwrap_or_default();

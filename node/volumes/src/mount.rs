@@ -38,6 +38,9 @@ pub enum MountError {
     /// The server cannot be reached. A later attempt may succeed.
     #[error("{0}")]
     Unreachable(String),
+    /// The node lacks the disk or the directory.
+    #[error("{0}")]
+    Missing(String),
     /// The kernel or the server refuses the mount.
     #[error("{0}")]
     Refused(String),
@@ -203,7 +206,9 @@ fn explain(file_system: &FileSystem, error: Errno) -> MountError {
             "the server refuses this node or the login".to_owned()
         }
         Errno::NOENT | Errno::NOTDIR if is_share => "the server has no such share".to_owned(),
-        Errno::NOENT | Errno::NOTDIR => "this node does not have it".to_owned(),
+        Errno::NOENT | Errno::NOTDIR | Errno::NXIO => {
+            return MountError::Missing(format!("{failed}; this node does not have it"));
+        }
         Errno::PROTONOSUPPORT | Errno::OPNOTSUPP if is_share => {
             "name a version that the server has in o, like vers=4 for NFS".to_owned()
         }

@@ -12,8 +12,8 @@ use crate::output::{line, raw};
 
 /// Remove unused volumes with their data
 ///
-/// Keeps volumes that a service uses or would use after a rollback, and volumes of Kubernetes claims. Shows what
-/// would be deleted, and asks for confirmation.
+/// Keeps volumes that a service uses or would use after a rollback, volumes of Kubernetes claims, and volumes with
+/// driver options. Shows what would be deleted, and asks for confirmation.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  swarm volume prune\n  swarm volume prune --force")]
 pub(crate) struct Prune {
@@ -34,8 +34,11 @@ impl Prune {
     /// When the user does not confirm, or a volume has come into use in the meantime. In the latter case, the
     /// other volumes are still removed.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let is_unused = |Entry { status, .. }: &Entry| {
-            status.services.is_empty() && status.claimed_by.is_none() && !status.removing
+        let is_unused = |Entry { spec, status, .. }: &Entry| {
+            status.services.is_empty()
+                && status.claimed_by.is_none()
+                && !status.removing
+                && spec.file_system.is_none()
         };
         let mut volumes = all(client, None, false).await?;
         volumes.retain(is_unused);

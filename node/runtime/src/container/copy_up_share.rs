@@ -11,7 +11,7 @@ use std::os::fd::{AsFd, OwnedFd};
 
 use rustix::fs::{AtFlags, Mode, fstat, fstatfs, mkdirat, openat, renameat, statat, syncfs};
 use rustix::io::Errno;
-use swarm_file::DiskReserve;
+use swarm_file::{DiskReserve, shared};
 
 use super::copy_up::{
     DIRECTORY, UNFINISHED, copy_all, copy_attributes, has_files, is_wanted, names,
@@ -20,21 +20,18 @@ use super::remove;
 
 /// The name of a staging directory that has all files.
 const COMPLETE: &CStr = c".swarm-unfinished-complete";
-/// The types in `statfs` of NFS, SMB (two) and Ceph.
-const SHARES: [u32; 4] = [0x6969, 0xfe53_4d42, 0xff53_4d42, 0x00c3_6400];
 
 /// Whether `file` is on a server.
 pub(super) fn is_on_share(file: impl AsFd) -> bool {
-    // The field is signed, and has 32 bits on some architectures.
-    let kind = fstatfs(file).map(|about| i128::from(about.f_type) & 0xffff_ffff);
-    kind.is_ok_and(|kind| SHARES.map(i128::from).contains(&kind))
+    fstatfs(file).is_ok_and(|about| shared::is_shared(shared::kind(&about)))
 }
 
 /// Ends a fill that another task has begun. If the volume is then empty, copies everything in `from` to it.
 pub(super) fn fill(from: &OwnedFd, volume: &OwnedFd, room: &mut DiskReserve) -> io::Result<()> {
     finish(volume)?;
     if !is_wanted(from, volume)? {
-        return Ok(());
+        // The files may be the first of a fill that has become complete just now.
+        return finish(volume);
     }
     if has_files(from)? {
         let number = RandomState::new().hash_one(0);
@@ -65,8 +62,13 @@ fn stage(from: &OwnedFd, volume: &OwnedFd, name: &CStr, room: &mut DiskReserve) 
 
 /// Moves the entries of a complete staging directory into the volume, and removes all staging directories.
 fn finish(volume: &OwnedFd) -> io::Result<()> {
-    let Ok(complete) = openat(volume, COMPLETE, DIRECTORY, Mode::empty()) else { return Ok(()) };
-    for name in names(&complete).unwrap_or_default() {
+    let complete = openat(volume, COMPLETE, DIRECTORY, Mode::empty());
+    let (entries, complete) = match complete.and_then(|dir| Ok((names(&dir)?, dir))) {
+        // There is no fill, or another task has ended it. A server may also deny root the access.
+        Err(Errno::NOENT | Errno::STALE | Errno::ACCESS) => return Ok(()),
+        listed => listed?,
+    };
+    for name in entries {
         // NFS has no rename that refuses to replace a file.
         let moved = match statat(volume, &*name, AtFlags::SYMLINK_NOFOLLOW) {
             Err(Errno::NOENT) => renameat(&complete, &*name, volume, &*name),
@@ -113,5 +115,12 @@ mod tests {
         fs::write(complete.join("a"), "old").unwrap();
         assert_eq!(fill(), [c"a", c"b"]);
         assert_eq!(fs::read_to_string(volume.path().join("a")).unwrap(), "a");
+    }
+
+    #[test]
+    fn unreadable_staging_directory_fails_the_start() {
+        let volume = tempfile::tempdir().unwrap();
+        fs::write(volume.path().join(COMPLETE.to_str().unwrap()), "").unwrap();
+        assert!(finish(&File::open(&volume).unwrap().into()).is_err());
     }
 }

@@ -6,7 +6,7 @@ use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{
-    CWD, Gid, Mode, OFlags, ResolveFlags, Uid, fchmod, fchown, fstat, mkdirat, openat,
+    CWD, Gid, Mode, OFlags, ResolveFlags, Uid, fchmod, fchown, fstat, mkdirat, openat, stat,
 };
 use rustix::io::Errno;
 use rustix::mount::{MountAttrFlags, MountPropagationFlags, OpenTreeFlags, open_tree};
@@ -221,7 +221,7 @@ fn fill_all(root: &OwnedFd, spec: &Container, opened: &[Option<OwnedFd>]) -> Res
                 // Other containers can mount such a directory only if it belongs to a standalone container.
                 _ => spec.kept.as_ref().map(|kept| own_path(&kept.dir, index)),
             };
-            fill(&from, volume, home.as_deref(), room(source, spec.memory.is_some())).of(part)?;
+            fill(&from, volume, home.as_deref(), room(source, spec)).of(part)?;
         }
     }
     Ok(())
@@ -235,11 +235,18 @@ pub(super) fn file_change(mode: u32) -> MountChange {
     if is_program { change.without(MountAttrFlags::MOUNT_ATTR_NOEXEC) } else { change }
 }
 
-/// The disk space that must stay free while the image's files are copied into a new volume. `in_memory` says
-/// whether the task's own directories are in memory, where a separate limit applies.
-fn room(source: &Source, in_memory: bool) -> DiskReserve {
+/// The disk space that must stay free while the image's files are copied into a new volume. The node needs its
+/// reserve neither in memory nor on a file system that belongs to the volume alone.
+fn room(source: &Source, spec: &Container) -> DiskReserve {
+    let device = |path: &Path| stat(path).ok().map(|about| about.st_dev);
+    let is_apart = |path: &Path| {
+        let mut of_node =
+            path.parent().into_iter().chain(spec.layers.first().map(PathBuf::as_path));
+        of_node.all(|it| device(it) != device(path))
+    };
     match source {
-        Source::Own {} if in_memory => DiskReserve::new(0),
+        Source::Own {} if spec.memory.is_some() => DiskReserve::new(0),
+        Source::Volume { path, .. } if is_apart(path) => DiskReserve::new(0),
         _ => DiskReserve::beyond(SMALL, RESERVE_BYTES),
     }
 }

@@ -60,11 +60,10 @@ impl VolumeDisk {
         let why = |error: &dyn std::error::Error| format!("volume {}: {error}", volume.name);
         let mut found = None;
         if let Some(file_system) = &volume.file_system {
-            let mount =
-                self.mounts.provide(id, file_system).await.map_err(|error| match error {
-                    MountError::Unreachable(_) => Hindrance::Waits(Awaited::Files, why(&error)),
-                    MountError::Refused(_) => Hindrance::Rejects(why(&error)),
-                })?;
+            let mount = match self.mounts.provide(id, file_system).await {
+                Ok(mount) => mount,
+                Err(error) => return Err(self.hindrance(id, &error, why(&error)).await),
+            };
             found = Some(Directory { path: mount.path.clone(), is_filled: true });
             mounted.push(mount);
         }
@@ -88,6 +87,19 @@ impl VolumeDisk {
         }
     }
 
+    /// What a failed mount of the volume `id` means for its task. A disk that was here before may only be late.
+    async fn hindrance(&self, id: ObjectId, error: &MountError, why: String) -> Hindrance {
+        let volumes = self.volumes.clone();
+        let was_used = self.work.run(move || volumes.find(id).is_some()).await;
+        match error {
+            MountError::Unreachable(_) => Hindrance::Waits(Awaited::Files, why),
+            MountError::Missing(_) if was_used => {
+                Hindrance::Waits(Awaited::Files, format!("{why}, so the task waits for the disk"))
+            }
+            MountError::Missing(_) | MountError::Refused(_) => Hindrance::Rejects(why),
+        }
+    }
+
     /// Marks the directory `device` of the volume `id`. Waits if the volume `was_used` here, and the directory is
     /// the bare mount point of a missing disk.
     async fn check_bound(
@@ -98,7 +110,8 @@ impl VolumeDisk {
     ) -> Result<(), Hindrance> {
         let (volumes, path) = (self.volumes.clone(), PathBuf::from(device));
         let check = move || {
-            if !was_used && marks::claim(&path, true) {
+            if !was_used {
+                marks::mark_used(&path);
                 volumes.settle(id).ok();
             }
             !was_used || marks::renew_mark(&path)

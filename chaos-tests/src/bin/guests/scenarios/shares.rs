@@ -55,6 +55,10 @@ pub(super) fn run(trial: &Trial<'_>) -> Result {
     }
     trial.check("a wrong password is refused, and not shown", is_refused(&manager, &server));
     trial.check("a tmpfs has its size", tmpfs_is_mounted(&manager));
+    trial.check(
+        "a task waits for a share that its host lacks",
+        waits_for_the_host(&manager, &server),
+    );
     manager.run("swarm service rm nfs4 cifs; swarm stack rm old")?;
     trial.check(
         "no mount outlasts its tasks",
@@ -128,6 +132,20 @@ fn tmpfs_is_mounted(manager: &Guest<'_>) -> Result {
         "{docker} run --rm --network none -v cache:/cache busybox grep /cache /proc/mounts"
     );
     manager.run(&mounts)?.has("tmpfs")?.has("size=5120k").map(drop)
+}
+
+/// A volume is bound to a share that the host mounts, and the host has only the bare mount point at the next start.
+fn waits_for_the_host(manager: &Guest<'_>, server: &Guest<'_>) -> Result {
+    let mount = format!("mount -t nfs4 {}:/srv/nfs4 /mnt", server.address());
+    manager
+        .run(&format!("{mount}; swarm volume create -o type=none -o o=bind -o device=/mnt nas"))?;
+    manager.run(&writer("nas", "nas", "--constraint node.role==manager"))?;
+    server.await_output("cat /srv/nfs4/nas-guest1", "guest1")?;
+    manager.run("swarm service scale nas=0; umount /mnt; swarm service scale -d nas=1")?;
+    manager.await_output("swarm service ps --no-trunc nas", "have vanished")?;
+    manager.run(&mount)?;
+    manager.await_output("swarm exec nas cat /www/nfs4-guest2", "guest2")?;
+    manager.run("swarm service rm nas").map(drop)
 }
 
 fn is_unmounted(guest: &Guest<'_>) -> Result {
