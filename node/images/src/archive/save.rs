@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tar::{Builder, EntryType, Header};
 
 use super::names::{CONTAINERD, OCI};
-use crate::manifest::{Document, OCI_INDEX, OCI_MANIFEST};
+use crate::manifest::{Document, Manifest, OCI_INDEX, OCI_MANIFEST};
 use crate::{Digest, Error, Images, Reference};
 
 impl Images {
@@ -20,6 +20,7 @@ impl Images {
     pub fn save(&self, names: &[Reference], mut archive: impl Write) -> Result<(), Error> {
         let mut lease = self.lease();
         let (mut entries, mut docker, mut blobs) = (Vec::new(), Vec::new(), BTreeSet::new());
+        let mut configs = BTreeMap::new();
         for name in names {
             let digest = self.find(name)?;
             lease.add(digest);
@@ -30,11 +31,17 @@ impl Images {
             entries.push(self.entry(name, digest)?);
             // The list for older Docker versions supports only one platform per image, and this node's platform is
             // used. A multi-platform image that is not stored for this platform has no entry in that list.
-            docker.extend(self.old_entry(name, digest));
+            if let Ok((_digest, manifest)) = self.own_manifest(digest) {
+                // Tools like Ansible take the name of the config for the image's id, so the list names a copy.
+                let config = format!("{}.json", digest.hex());
+                docker.push(old_entry(name, &config, &manifest));
+                configs.insert(config, manifest.config.digest);
+            }
         }
-        let blobs: Vec<_> = blobs
+        let files: Vec<_> = configs
             .into_iter()
-            .filter_map(|digest| Some((digest, self.blobs().size(digest)?)))
+            .chain(blobs.into_iter().map(|digest| (blob_path(digest), digest)))
+            .filter_map(|(name, digest)| Some((name, digest, self.blobs().size(digest)?)))
             .collect();
         let unread = |why| Error::Unread { why };
         // A dropped builder writes the end marker, which would make a failed archive look complete.
@@ -45,9 +52,8 @@ impl Images {
         let index = json!({"schemaVersion": 2, "mediaType": OCI_INDEX, "manifests": entries});
         small("index.json", &index).map_err(unread)?;
         small("manifest.json", &Value::Array(docker)).map_err(unread)?;
-        for (digest, size) in blobs {
+        for (name, digest, size) in files {
             let file = self.blobs().reader("blob", digest)?;
-            let name = format!("blobs/sha256/{}", digest.hex());
             archive.append(&header(&name, size), file.take(size)).map_err(unread)?;
         }
         ManuallyDrop::into_inner(archive).into_inner().and_then(Write::flush).map_err(unread)
@@ -68,14 +74,16 @@ impl Images {
         let size = self.blobs().size(digest);
         Ok(json!({"mediaType": kind, "digest": digest, "size": size, "annotations": notes}))
     }
+}
 
-    fn old_entry(&self, name: &Reference, digest: Digest) -> Option<Value> {
-        let (_digest, manifest) = self.own_manifest(digest).ok()?;
-        let path = |digest: Digest| format!("blobs/sha256/{}", digest.hex());
-        let layers: Vec<_> = manifest.layers.iter().map(|layer| path(layer.digest)).collect();
-        let tags: Vec<_> = name.tagged().iter().map(Reference::familiar).collect();
-        Some(json!({"Config": path(manifest.config.digest), "RepoTags": tags, "Layers": layers}))
-    }
+fn blob_path(digest: Digest) -> String {
+    format!("blobs/sha256/{}", digest.hex())
+}
+
+fn old_entry(name: &Reference, config: &str, manifest: &Manifest) -> Value {
+    let layers: Vec<_> = manifest.layers.iter().map(|layer| blob_path(layer.digest)).collect();
+    let tags: Vec<_> = name.tagged().iter().map(Reference::familiar).collect();
+    json!({"Config": config, "RepoTags": tags, "Layers": layers})
 }
 
 fn header(name: &str, size: u64) -> Header {
@@ -90,4 +98,28 @@ fn header(name: &str, size: u64) -> Header {
 
 fn add(archive: &mut Builder<impl Write>, name: &str, content: &[u8]) -> io::Result<()> {
     archive.append(&header(name, content.len() as u64), content)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{Layout, Tar, images};
+
+    #[test]
+    fn the_config_in_dockers_list_is_named_after_the_id_of_its_image() {
+        let ((_dir, images), mut layout) = (images(), Layout::default());
+        let id = layout.image("app", &[Tar::new().file("a", "1").bytes()], json!({"Cmd": ["/a"]}));
+        images.load(layout.tar().as_slice()).unwrap();
+        let mut saved = Vec::new();
+        images.save(&["app".parse().unwrap()], &mut saved).unwrap();
+        let read = |name: &str| -> Value {
+            let mut archive = tar::Archive::new(saved.as_slice());
+            let mut files = archive.entries().unwrap().map(Result::unwrap);
+            let file = files.find(|it| *it.path_bytes() == *name.as_bytes());
+            serde_json::from_reader(file.unwrap()).unwrap()
+        };
+        let name = format!("{}.json", id.hex());
+        assert_eq!(read("manifest.json")[0]["Config"], name);
+        assert_eq!(read(&name)["config"]["Cmd"], json!(["/a"]));
+    }
 }
