@@ -164,7 +164,7 @@ async fn the_second_run_of_each_module_changes_nothing() -> Result<()> {
     let Some(machines) = Machines::new(&["managers"])? else { return Ok(()) };
     machines.plays(CLUSTER, "", 2).await?;
     machines.build_image().await?;
-    machines.converges(MODULES, "", 14).await?;
+    machines.converges(MODULES, "", 15).await?;
 
     // With `resolve_image`, a service follows its tag.
     let other = busybox(machines.cluster.scratch(), "other", SERVER)?;

@@ -22,6 +22,10 @@
         name: built:1
         repository: ["moving:1"]
 
+    - community.docker.docker_image_export:
+        names: ["built:1"]
+        path: "{{ inventory_dir }}/built.tar"
+
     - community.docker.docker_network:
         name: front
         ipam_config: [{subnet: 172.30.0.0/24, gateway: 172.30.0.1}]
@@ -59,6 +63,7 @@
     - community.docker.docker_container:
         name: member
         cpus: 0.5005
+        cpu_shares: 1
         memory: 64M
         restart_policy: always
         networks: [{name: front, aliases: [www], ipv4_address: 172.30.0.9}]

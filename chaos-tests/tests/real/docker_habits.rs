@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::process::Stdio;
+use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, ensure};
 use http::Method;
@@ -39,6 +40,9 @@ async fn background_processes_of_exec_run_until_the_container_ends() -> Result<(
         docker.run("exec web sh -c : >/go").await?;
         docker.shows("exec web cat /on", &["on"]).await?;
         wait_until("the job runs", SOON, async || (jobs()? > 0).then_some(())).await?;
+        let execs = "inspect --format {{range.ExecIDs}}x{{end}}. web";
+        docker.run("exec -d web sleep 1000").await?;
+        docker.shows(execs, &["x."]).await?;
         docker.run("rm -f web").await?;
         wait_until("the job has ended", SOON, async || (jobs()? == 0).then_some(())).await?;
     }
@@ -111,7 +115,16 @@ async fn the_client_can_squash_a_build() -> Result<()> {
     let built = timeout(SOON, build.env("DOCKER_BUILDKIT", "0").output()).await??;
     ensure!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
     // One character for each layer.
-    docker.shows("image inspect --format {{range.RootFS.Layers}}x{{end}} app:2", &["xx"]).await
+    docker.shows("image inspect --format {{range.RootFS.Layers}}x{{end}} app:2", &["xx"]).await?;
+
+    // The filter `ancestor` includes derived images.
+    docker.run("create --name base --network none app:1 sh").await?;
+    docker.run("create --name built --network none app:2 sh").await?;
+    docker.run("commit base app:3").await?;
+    docker.run("create --name committed --network none app:3 sh").await?;
+    let list = "ps -a --format {{.Names}} --filter ancestor";
+    docker.shows(&format!("{list}=app:1"), &["committed", "built", "base"]).await?;
+    docker.shows(&format!("{list}=app:2"), &["built"]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -130,5 +143,35 @@ async fn a_refusal_waits_for_the_body_of_its_request() -> Result<()> {
     let mut answer = String::new();
     timeout(SOON, stream.read_to_string(&mut answer)).await??;
     ensure!(answer.contains("swarm join"), "{answer}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn compose_can_read_the_output_of_a_restarted_container() -> Result<()> {
+    let Some((_cluster, docker)) = node().await? else { return skip(NEEDS) };
+    let run = "run -d --network none --label com.docker.compose.project=shop";
+    let mut events = docker.command("events --since 0 -f event=die --format {{.TimeNano}}");
+    let mut events = events.stdout(Stdio::piped()).spawn()?;
+    let mut lines = BufReader::new(events.stdout.take().context("no output")?).lines();
+    let mut next = async || timeout(SOON, lines.next_line()).await??.context("the events ended");
+    docker.run(&format!("{run} --restart on-failure:1 app:1 sh -c exit 1")).await?;
+    next().await?;
+    // Compose stops reading at the last `die`.
+    let died = UNIX_EPOCH + Duration::from_nanos(next().await?.parse()?);
+    let delay = died.elapsed()?;
+
+    // Compose reads the log from `StartedAt` on, which must not be the time of the next start.
+    docker.run(&format!("{run} --name web --restart always app:1 sh -c echo up; exit 1")).await?;
+    let started = wait_until("the container waits for a restart", SOON, async || {
+        let format = "{{.State.Status}}@{{.State.FinishedAt}}@{{.State.StartedAt}}";
+        let state = docker.run(&format!("inspect --format {format} web")).await.ok()?;
+        Some(state.trim().strip_prefix("restarting@")?.to_owned())
+    })
+    .await?;
+    let (finished, started) = started.split_once('@').context("no times")?;
+    ensure!(
+        started <= finished && delay >= Duration::from_millis(400),
+        "ran from {started} to {finished}; `die` came after {delay:?}"
+    );
     Ok(())
 }

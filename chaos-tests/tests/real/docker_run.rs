@@ -5,7 +5,7 @@ use std::os::unix::fs::FileTypeExt as _;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
-use swarm_chaos::real::{Cluster, busybox, wait_until};
+use swarm_chaos::real::{Cluster, Registry, busybox, wait_until};
 
 use crate::docker::Docker;
 use crate::images::can_run;
@@ -80,7 +80,15 @@ async fn run_connects_the_client_with_the_program() -> Result<()> {
     ensure!(
         docker.run(&format!("load -i {}", archive.display())).await? == "Loaded image: other:2\n"
     );
-    Ok(())
+    let events = "events --since 0 --until 0s --filter type=image --format {{.Action}}";
+    docker.shows(&format!("{events} --filter image=other"), &["tag"]).await?;
+    docker.run("rmi app:1 other:2").await?;
+    let registry = Registry::start()?;
+    let image = registry.image(vec![fs::read(busybox(cluster.scratch(), "pulled", "")?)?]);
+    let name = registry.tag(&image, "stable");
+    ensure!(docker.try_run(&format!("pull {name}-missing")).await?.code == 1);
+    docker.run(&format!("pull {name}")).await?;
+    docker.shows(events, &["tag", "untag", "untag", "untag", "delete", "pull"]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -111,12 +119,18 @@ async fn a_container_keeps_its_files_until_it_is_removed() -> Result<()> {
 
     docker.run("rename a b").await?;
     docker.run("start b").await?;
+    docker.run("pause b").await?;
+    docker.run("unpause b").await?;
+    // A request that is refused or changes nothing has no event.
+    ensure!(docker.try_run("unpause b").await?.code == 1);
+    ensure!(docker.try_run("kill --signal NOTHING b").await?.code == 1);
     docker.run("kill b").await?;
+    docker.run("stop b").await?;
     ensure!(docker.run("wait b").await? == "137\n");
     docker.run("rm b").await?;
     let events = "events --since 0 --until 0s --filter type=container --format {{.Action}}";
-    let expected = ["create", "start", "die", "start", "die", "start", "die", "destroy"];
-    docker.shows(events, &expected).await
+    let expected = "create start kill die stop start restart kill die stop start pause unpause kill die destroy";
+    docker.shows(events, &expected.split(' ').collect::<Vec<_>>()).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -146,6 +160,17 @@ async fn containers_have_names_ports_and_health() -> Result<()> {
         .await?;
     let refused = docker.try_run(&format!("run -d -p {port}:80 app:1 sh")).await?;
     ensure!(refused.stderr.contains("did not start"), "{refused:?}");
+
+    // Each start takes a free port of a range. The first port is that of `web`.
+    let first: u16 = port.parse()?;
+    for name in ["a", "b"] {
+        let range = format!("127.0.0.1:{first}-{}:80", first + 20);
+        docker.run(&format!("create --name {name} -p {range} app:1 /bin/app")).await?;
+    }
+    tokio::try_join!(docker.run("start a"), docker.run("start b"))?;
+    let chosen = [docker.run("port a 80").await?, docker.run("port b 80").await?];
+    let is_in_range = |it: &String| (1..=20).any(|n| *it == format!("127.0.0.1:{}\n", first + n));
+    ensure!(chosen[0] != chosen[1] && chosen.iter().all(is_in_range), "{chosen:?}");
     Ok(())
 }
 

@@ -1,8 +1,7 @@
 //! The table of exec instances.
 //!
-//! The table is this crate's only state besides cached responses. The table is needed because Docker's API
-//! spreads one session over several requests that share an id. The ids need not survive a restart of the daemon,
-//! because the programs do not survive it either.
+//! The table is needed because Docker's API spreads one session over several requests that share an id. The ids
+//! need not survive a restart of the daemon, because the programs do not survive it either.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -72,6 +71,13 @@ impl Execs {
         let id = format!("{:032x}", rand::random::<u128>());
         all.push_back((id.clone(), exec));
         id
+    }
+
+    /// The ids of the instances in `task` that have not ended.
+    pub(crate) fn open_in(&self, task: TaskId) -> Vec<String> {
+        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_open = |it: &Exec| it.task == task && (!it.is_started || it.is_running());
+        all.iter().filter(|(_, exec)| is_open(exec)).map(|(id, _)| id.clone()).collect()
     }
 
     /// Calls `change` with the instance `id`.

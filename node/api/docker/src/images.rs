@@ -13,6 +13,7 @@ use swarm_node::clock::SystemClock;
 
 use super::call::Call;
 use super::error::Error;
+use super::events::journal;
 use super::filters::Filters;
 use super::in_use;
 use super::node::{Node, read};
@@ -43,6 +44,11 @@ pub(crate) async fn find(node: &Node, name: &str) -> Result<ImageDetails, Error>
 /// The name of an image without its tag and digest.
 fn repository(name: &str) -> &str {
     Reference::split(name).0
+}
+
+/// The name of an image without the default registry.
+pub(crate) fn familiar(name: &str) -> String {
+    name.parse::<Reference>().map_or_else(|_invalid| name.to_owned(), |it| it.familiar())
 }
 
 /// The digests of an image in Docker's form, which has no tag.
@@ -221,6 +227,20 @@ fn removals(removed: &ImagesRemoved) -> Vec<Value> {
     untagged.chain(removed.deleted.iter().map(|id| json!({ "Deleted": id }))).collect()
 }
 
+/// Removes a tag or an image, and records the events.
+async fn delete(node: &Node, name: &str) -> Result<ImagesRemoved, Error> {
+    let id = find(node, name).await.map_or_else(|_unknown| name.to_owned(), |it| it.image.id);
+    let answer = node.send(Method::DELETE, "/v1/images", &[("name", name)], Bytes::new()).await?;
+    let removed: ImagesRemoved = read(answer).await?;
+    for _name in &removed.untagged {
+        journal::image(node, "untag", &id, &id).await;
+    }
+    for id in &removed.deleted {
+        journal::image(node, "delete", id, id).await;
+    }
+    Ok(removed)
+}
+
 /// Whether `name` is the id of `image`, and the image has tags in several repositories.
 fn needs_force(image: &ImageEntry, name: &str) -> bool {
     let repositories: BTreeSet<_> = image.repo_tags.iter().map(|tag| repository(tag)).collect();
@@ -238,10 +258,8 @@ pub(crate) async fn remove(call: &Call, name: &str) -> Result<Reply, Error> {
             "conflict: unable to delete {name} (must be forced) - image is referenced in multiple repositories"
         )));
     }
-    let answer =
-        call.node.send(Method::DELETE, "/v1/images", &[("name", name)], Bytes::new()).await;
-    let error = match answer {
-        Ok(answer) => return reply::ok(&removals(&read(answer).await?)),
+    let error = match delete(&call.node, name).await {
+        Ok(removed) => return reply::ok(&removals(&removed)),
         Err(error) => missing(name)(error),
     };
     let Ok(ImageDetails { image, .. }) = find(&call.node, name).await else { return Err(error) };
@@ -270,9 +288,8 @@ pub(crate) async fn prune(call: &Call) -> Result<Reply, Error> {
 async fn remove_unused(node: &Node, filters: Filters) -> Result<ImagesRemoved, Error> {
     let mut all = ImagesRemoved::default();
     for (image, _labels) in filtered(node, filters).await? {
-        match node.send(Method::DELETE, "/v1/images", &[("name", &image.id)], Bytes::new()).await {
-            Ok(answer) => {
-                let one: ImagesRemoved = read(answer).await?;
+        match delete(node, &image.id).await {
+            Ok(one) => {
                 all.untagged.extend(one.untagged);
                 all.deleted.extend(one.deleted);
                 all.space_reclaimed += one.space_reclaimed;
@@ -297,7 +314,9 @@ pub(crate) fn tagged(call: &Call, repository: &str) -> String {
 pub(crate) async fn tag(call: &Call, source: &str) -> Result<Reply, Error> {
     let name = tagged(call, call.query.text("repo").unwrap_or_default());
     let request = TagRequest { source: source.to_owned(), name };
-    call.node.post::<Value>("/v1/images/tag", &[], &request).await.map_err(missing(source))?;
+    let image: ImageEntry =
+        call.node.post("/v1/images/tag", &[], &request).await.map_err(missing(source))?;
+    journal::image(&call.node, "tag", &image.id, &familiar(&request.name)).await;
     Ok(reply::empty(StatusCode::CREATED))
 }
 

@@ -10,10 +10,12 @@ use http_body_util::BodyExt as _;
 use serde_json::{Value, json};
 use swarm_images::Reference;
 use swarm_node::api::types::{ImageEntry, ImageLine, ImageName};
+use tokio::sync::watch;
 
 use super::call::Call;
 use super::error::Error;
-use super::images::{find, missing, tagged};
+use super::events::journal;
+use super::images::{familiar, find, missing, tagged};
 use super::lines::{failure, translated};
 use super::logins;
 use super::node::{Node, Pairs, read};
@@ -123,12 +125,24 @@ async fn transfer(
         Transfer::Push { .. } => None,
     };
     let answer = node.send(Method::POST, path, query, body).await?;
+    let (done, is_done) = watch::channel(false);
     let messages = translated(answer.into_body(), move |line, out| {
+        if let Some(Ok(ImageLine::Done(_))) = line.map(serde_json::from_slice) {
+            done.send_replace(true);
+        }
         let lines =
             line.map(|line| progress(line, transfer, old_id.as_deref())).unwrap_or_default();
         lines.iter().for_each(|line| out.extend_from_slice(format!("{line}\r\n").as_bytes()));
     });
-    Ok(reply::stream("application/json", messages))
+    let (node, name) = (node.clone(), familiar(&name));
+    let record = async move {
+        if *is_done.borrow() {
+            let action = if transfer == Transfer::Pull { "pull" } else { "push" };
+            journal::image(&node, action, &name, Reference::split(&name).0).await;
+        }
+        futures::stream::empty()
+    };
+    Ok(reply::stream("application/json", messages.chain(record.flatten_stream())))
 }
 
 /// Translates a progress line into Docker's messages. `old_id` is the image that had the name before a pull.

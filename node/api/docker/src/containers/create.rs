@@ -14,7 +14,7 @@ use swarm_runtime::Borrowed;
 
 use super::request::{Chosen, Endpoint, Request};
 use super::sharing::{self, is_mounted};
-use super::{ignored, links, reworded, static_addresses, template};
+use super::{ignored, links, port_ranges, reworded, static_addresses, template};
 use crate::body::{self, Parsed};
 use crate::call::Call;
 use crate::error::Error;
@@ -102,6 +102,7 @@ pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
         ignored::keep(&body, &warnings, standalone);
         options.write(standalone);
     }
+    port_ranges::choose(node, &mut task_template).await;
     let done = store(node, name, task_template).await;
     let done = done.map_err(reworded).map_err(name_conflict(given_name.unwrap_or_default()))?;
     warnings.extend(done.warnings);

@@ -6,12 +6,13 @@ use std::net::{IpAddr, Ipv4Addr};
 use swarm_manifest::docker::{capability, mounts};
 use swarm_model::container::{ContainerSpec, DeviceMapping, Dns, HostEntry, Seccomp};
 use swarm_model::mount::{Mount, MountSource};
-use swarm_model::port::{ANY, Port, PublishMode};
+use swarm_model::port::{ANY, HostPort, Port, PublishMode};
 use swarm_model::resources::ResourceRequirements;
 use swarm_model::restart::{RestartCondition, RestartPolicy};
 use swarm_model::template::literal;
 use swarm_model::units::{Bytes, MilliCpu};
 
+use super::port_ranges;
 use super::request::{Binding, Host, Restart};
 use crate::error::Error;
 use crate::{canonical, spec};
@@ -20,6 +21,12 @@ use crate::{canonical, spec};
 pub(super) const RESTART_NAME: &str = "HostConfig.RestartPolicy.Name";
 /// The annotation that stores the CPU limit, as the client has sent it. The template rounds it to thousandths.
 pub(super) const NANO_CPUS: &str = "HostConfig.NanoCpus";
+/// The annotation that stores the CPU weight, as the client has sent it. The kernel accepts a smaller range.
+pub(super) const CPU_SHARES: &str = "HostConfig.CpuShares";
+/// The annotation that stores the published ports, as the client has sent them.
+pub(super) const PORT_BINDINGS: &str = "HostConfig.PortBindings";
+/// The mount options for access times, except the default.
+const ACCESS_TIMES: [&str; 3] = ["noatime", "nodiratime", "strictatime"];
 /// The period of CPU quotas in microseconds, if the client names none.
 const CPU_PERIOD: u64 = 100_000;
 
@@ -72,11 +79,11 @@ pub(super) fn isolate(
     let servers = servers.collect::<Result<_, _>>()?;
     let dns = Dns { servers, search: host.dns_search.clone(), options: host.dns_options.clone() };
     container.dns = (dns != Dns::default()).then_some(dns);
-    container.program.mounts = all_mounts(host)?;
+    container.program.mounts = all_mounts(host, warnings)?;
     Ok(())
 }
 
-fn all_mounts(host: &Host) -> Result<Vec<Mount>, Error> {
+fn all_mounts(host: &Host, warnings: &mut Vec<String>) -> Result<Vec<Mount>, Error> {
     let mut all = host.mounts.iter().map(spec::mount).collect::<Result<Vec<_>, _>>()?;
     for mount in &mut all {
         if let MountSource::Tmpfs(tmpfs) = &mut mount.source {
@@ -94,7 +101,12 @@ fn all_mounts(host: &Host) -> Result<Vec<Mount>, Error> {
         all.push(mount);
     }
     for (target, options) in &host.tmpfs {
-        let mount = mounts::tmpfs(&format!("{target}:noexec,{options}"));
+        let (ignored, options): (Vec<_>, Vec<_>) =
+            options.split(',').partition(|it| ACCESS_TIMES.contains(it));
+        warnings.extend(
+            ignored.iter().map(|it| format!("tmpfs {target} uses relatime instead of {it}")),
+        );
+        let mount = mounts::tmpfs(&format!("{target}:noexec,{}", options.join(",")));
         all.push(mount.map_err(|reason| Error::invalid(format!("tmpfs {target}: {reason}")))?);
     }
     for mount in &mut all {
@@ -128,7 +140,9 @@ pub(super) fn ports(
         |port: &&String| host.publish_all_ports && wanted.iter().all(|(own, _)| own != *port);
     let others: Vec<_> = exposed.iter().filter(is_open).map(|port| (port.clone(), &any)).collect();
     wanted.extend(others);
-    let (mut ports, mut open) = (Vec::new(), Vec::new());
+    // A range must leave the single ports to their bindings.
+    wanted.sort_by_key(|(_, binding)| port_ranges::parse(&binding.host_port).is_some());
+    let (mut ports, mut open) = (Vec::<Port>::new(), Vec::new());
     for (port, Binding { host_ip, host_port }) in wanted {
         let refused = |reason: &str| Error::invalid(format!("port {port}: {reason}"));
         let address = match host_ip.parse::<IpAddr>() {
@@ -146,15 +160,18 @@ pub(super) fn ports(
         };
         let (target, protocol) = port.split_once('/').unwrap_or_default();
         let number = |text: &str| {
-            text.parse()
-                .map_err(|_text| refused(&format!("\"{text}\" is not a single port number")))
+            text.parse().map_err(|_text| refused(&format!("\"{text}\" is not a port number")))
         };
-        let port = Port {
-            protocol: protocol.parse().map_err(|_word| refused("the protocols are tcp and udp"))?,
-            target: number(target)?,
-            published: if host_port.is_empty() { ANY } else { number(host_port)? },
-            mode: PublishMode::Host,
+        let protocol =
+            protocol.parse().map_err(|_word| refused("the protocols are tcp and udp"))?;
+        let published = match port_ranges::parse(host_port) {
+            Some(mut range) => range
+                .find(|&number| ports.iter().all(|it| it.host() != HostPort { number, protocol }))
+                .ok_or_else(|| refused(&format!("the range {host_port} has too few ports")))?,
+            None if host_port.is_empty() => ANY,
+            None => number(host_port)?,
         };
+        let port = Port { protocol, target: number(target)?, published, mode: PublishMode::Host };
         if !ports.contains(&port) {
             ports.push(port);
         }

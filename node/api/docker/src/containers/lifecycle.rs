@@ -6,11 +6,13 @@ use serde_json::json;
 use swarm_model::runtime::Signal;
 use swarm_model::task_state::ObservedState;
 use swarm_node::api::types::{ContainerEnd, ContainerEntry};
+use tokio::sync::OwnedSemaphorePermit;
 
 use super::template::grace_ms;
-use super::{find, image, missing, route, running};
+use super::{find, image, missing, port_ranges, route, running, update};
 use crate::call::Call;
 use crate::error::Error;
+use crate::events::journal::{self, Signalling};
 use crate::lines::{failure, translated};
 use crate::node::{Node, Pairs};
 use crate::reply::{self, Reply};
@@ -43,8 +45,32 @@ async fn act(call: &Call, container: &str, action: &str, query: Pairs<'_>) -> Re
     Ok(reply::empty(if is_changed { StatusCode::NO_CONTENT } else { StatusCode::NOT_MODIFIED }))
 }
 
+/// Reads a container without asking the leader, if this node knows the container.
+async fn find_local(node: &Node, container: &str) -> Result<ContainerEntry, Error> {
+    match node.get(&route(container, ""), &[("stale", "true")]).await {
+        Ok(entry) => Ok(entry),
+        Err(_unknown) => find(node, container).await,
+    }
+}
+
+/// Chooses the ports of a container that has ranges. The caller keeps the permit until the container has started.
+async fn reserve_ports(
+    node: &Node,
+    entry: &ContainerEntry,
+) -> Result<Option<OwnedSemaphorePermit>, Error> {
+    if entry.state.is_active() {
+        return Ok(None);
+    }
+    let turn = port_ranges::turn(node, &entry.task_template).await;
+    if turn.is_some() {
+        retry::on_conflict(|| update::choose_ports(node, &entry.id)).await?;
+    }
+    Ok(turn)
+}
+
 /// Starts a container.
 pub(crate) async fn start(call: &Call, container: &str) -> Result<Reply, Error> {
+    let _turn = reserve_ports(&call.node, &find_local(&call.node, container).await?).await?;
     act(call, container, "start", &[]).await
 }
 
@@ -53,23 +79,32 @@ pub(crate) async fn stop(call: &Call, container: &str, again: bool) -> Result<Re
     let seconds = call.query.text("t").map(str::parse::<i64>).transpose();
     let seconds = seconds.map_err(|_text| Error::invalid("the parameter t is not a number"))?;
     let grace = seconds.map(|seconds| grace_ms(seconds).to_string()).unwrap_or_default();
+    let (node, entry) = (&call.node, find_local(&call.node, container).await?);
     let signal = match call.query.text("signal") {
-        None if seconds.is_some() && !again => signal_of_task(&call.node, container).await,
+        None if seconds.is_some() && !again => signal_of_task(node, &entry).await,
         given => given.map(str::to_owned),
     };
     let mut query = vec![("grace-ms", &*grace), ("signal", signal.as_deref().unwrap_or_default())];
     query.extend(again.then_some(("restart", "true")));
-    act(call, container, if again { "start" } else { "stop" }, &query).await
+    let _turn = if again { reserve_ports(node, &entry).await? } else { None };
+    let sent = signal.as_ref().and_then(|it| it.parse().ok());
+    let events =
+        Signalling::stop(node, &entry, sent.unwrap_or(entry.task_template.stop_signal)).await;
+    let reply = act(call, container, if again { "start" } else { "stop" }, &query).await?;
+    events.confirm();
+    if again {
+        journal::container(node, &entry, "restart").await;
+    }
+    Ok(reply)
 }
 
 /// The stop signal that a service's container inherits from its image.
-async fn signal_of_task(node: &Node, container: &str) -> Option<String> {
-    let entry = find(node, container).await.ok()?;
+async fn signal_of_task(node: &Node, entry: &ContainerEntry) -> Option<String> {
     let template = &entry.task_template;
     if template.standalone().is_some() || template.stop_signal != Signal::TERM {
         return None;
     }
-    image(node, &entry).await.ok()?.config.stop_signal
+    image(node, entry).await.ok()?.config.stop_signal
 }
 
 /// Sends a signal. After SIGKILL, a standalone container is not restarted.
@@ -79,17 +114,24 @@ pub(crate) async fn kill(call: &Call, container: &str) -> Result<Reply, Error> {
     if !entry.state.is_active() {
         running(&entry)?;
     }
-    let stops = signal.parse() == Ok(Signal::KILL) && entry.task_template.standalone().is_some();
+    let sent = signal.parse::<Signal>().map_err(|error| Error::invalid(error.to_string()))?;
+    let events = Signalling::kill(&call.node, &entry, sent).await;
+    let stops = sent == Signal::KILL && entry.task_template.standalone().is_some();
     act(call, &entry.id, if stops { "stop" } else { "signal" }, &[("signal", signal)]).await?;
+    events.confirm();
     Ok(reply::empty(StatusCode::NO_CONTENT))
 }
 
 /// Pauses or unpauses a container.
 pub(crate) async fn pause(call: &Call, container: &str, is_paused: bool) -> Result<Reply, Error> {
     let (action, unchanged) = if is_paused { ("pause", "already") } else { ("unpause", "not") };
+    let entry = find_local(&call.node, container).await?;
     let done = call.node.post::<bool>(&route(container, action), &[], &()).await;
     match done.map_err(missing(container))? {
-        true => Ok(reply::empty(StatusCode::NO_CONTENT)),
+        true => {
+            journal::container(&call.node, &entry, action).await;
+            Ok(reply::empty(StatusCode::NO_CONTENT))
+        }
         false => Err(Error::conflict(format!("Container {container} is {unchanged} paused"))),
     }
 }
@@ -101,10 +143,12 @@ pub(crate) async fn remove(call: &Call, container: &str) -> Result<Reply, Error>
     }
     let entry = find(&call.node, container).await?;
     let force = call.query.flag("force").to_string();
+    let events = Signalling::kill(&call.node, &entry, Signal::KILL).await;
     call.node
         .delete(&route(&entry.id, ""), &[("force", &force)])
         .await
         .map_err(missing(container))?;
+    events.confirm();
     if call.query.flag("v") {
         remove_volumes(&call.node, &entry).await?;
     }

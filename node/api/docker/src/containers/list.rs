@@ -8,7 +8,7 @@ use swarm_model::port::Port;
 use swarm_node::api::types::{ContainerEntry, ContainerState};
 use swarm_node::clock::SystemClock;
 
-use super::{details, find, inherited, layer, route, summary};
+use super::{ancestors, details, find, inherited, layer, route, running, summary};
 use crate::addresses::Addresses;
 use crate::call::Call;
 use crate::error::Error;
@@ -101,6 +101,7 @@ async fn filtered(call: &Call) -> Result<Vec<ContainerEntry>, Error> {
     if let Some(until) = filters.take_until(SystemClock.now())? {
         all.retain(|entry| entry.created_at <= until);
     }
+    ancestors::add_descendants(&call.node, &mut filters, &all).await;
     all.retain(|entry| filters.all(&|key, value| matches(entry, key, value) == Some(true)));
     Ok(all)
 }
@@ -141,11 +142,30 @@ pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
     reply::ok(&list)
 }
 
+/// Shows the times of the last run instead of those of the task that waits for its start. Compose reads the log
+/// from `StartedAt` on.
+async fn add_last_run(node: &Node, entry: &ContainerEntry, state: &mut Value) {
+    if entry.task_template.standalone().is_none() {
+        return;
+    }
+    let reading = node.0.replica().read_local().await;
+    let ended = reading.view().tasks_of(entry.service).filter(|task| task.status.exit.is_some());
+    if let Some(task) = ended.max_by_key(|task| task.meta.created_at) {
+        state["StartedAt"] = json!(task.not_before.unwrap_or(task.meta.created_at));
+        state["FinishedAt"] = json!(task.status.since);
+    }
+}
+
 /// Shows one container.
 pub(crate) async fn inspect(call: &Call, container: &str) -> Result<Reply, Error> {
     let mut entry = find(&call.node, container).await?;
     inherited::add_defaults(&call.node, std::slice::from_mut(&mut entry)).await;
     let mut shown = details::to_docker(&entry);
+    let execs = running(&entry).map(|task| call.execs.open_in(task));
+    shown["ExecIDs"] = json!(execs.ok().filter(|ids| !ids.is_empty()));
+    if entry.state == ContainerState::Restarting {
+        add_last_run(&call.node, &entry, &mut shown["State"]).await;
+    }
     let data_dir = data_dir(&call.node, &[&entry]).await?;
     summary::add_volume_paths(&entry, &data_dir, &mut shown);
     let addresses = Addresses::read(&call.node, [&entry.task_template]).await?;

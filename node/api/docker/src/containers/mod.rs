@@ -4,6 +4,7 @@
 //! into a task template. In the other direction, `summary` produces Docker's form for lists, and `details`
 //! produces it for `docker inspect`.
 
+mod ancestors;
 pub(crate) mod archive;
 pub(crate) mod create;
 mod details;
@@ -17,6 +18,7 @@ pub(crate) mod list;
 mod membership;
 pub(crate) mod one_off;
 mod options;
+mod port_ranges;
 mod request;
 mod sharing;
 mod static_addresses;

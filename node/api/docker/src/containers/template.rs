@@ -157,7 +157,7 @@ fn health(request: &Request, image: &ImageDetails) -> Option<Healthcheck> {
 
 /// The settings that the template stores in another spelling, or with defaults. Tools like Ansible compare them
 /// with their request, and recreate the container if they differ.
-fn spellings(request: &Request, image: &ImageDetails) -> [(&'static str, Value); 9] {
+fn spellings(request: &Request, image: &ImageDetails) -> [(&'static str, Value); 10] {
     let host = &request.host_config;
     let mut check = json!(health(request, image));
     if let Value::Object(fields) = &mut check {
@@ -172,7 +172,8 @@ fn spellings(request: &Request, image: &ImageDetails) -> [(&'static str, Value);
         ("HostConfig.CapAdd", json!(host.cap_add)),
         ("HostConfig.CapDrop", json!(host.cap_drop)),
         ("HostConfig.ExtraHosts", json!(host.extra_hosts)),
-        ("HostConfig.PortBindings", json!(bindings.collect::<BTreeMap<_, _>>())),
+        (host::CPU_SHARES, json!(host.cpu_shares)),
+        (host::PORT_BINDINGS, json!(bindings.collect::<BTreeMap<_, _>>())),
         (host::NANO_CPUS, json!(host.nano_cpus)),
     ]
 }

@@ -188,11 +188,13 @@ fn inspect_shows_the_spelling_of_the_client() {
     for (field, value) in [
         ("CapAdd", json!(["net_admin", "CAP_SYS_TIME", "CHOWN"])),
         ("CapDrop", json!(["all"])),
+        ("CpuShares", json!(1)),
         ("ExtraHosts", json!(["node:host-gateway"])),
         ("NanoCpus", json!(500_500_000)),
         ("OomKillDisable", json!(false)),
         ("OomKillDisable", json!(true)),
         ("PortBindings", json!({ "80/tcp": both })),
+        ("PortBindings", json!({ "80/tcp": [{ "HostIp": "", "HostPort": "9000-9002" }] })),
     ] {
         let shown = details::to_docker(&entry(json!({ "HostConfig": { field: value } })));
         assert_eq!(shown["HostConfig"][field], value, "{field}");
@@ -397,4 +399,11 @@ fn only_a_stopped_container_of_compose_run_is_a_leftover() {
     assert!(one_off::is_leftover(&once) && !one_off::is_leftover(&labelled("False")));
     once.state = ContainerState::Running;
     assert!(!one_off::is_leftover(&once));
+}
+
+#[test]
+fn the_access_times_of_a_tmpfs_cause_a_warning() {
+    let request = json!({ "HostConfig": { "Tmpfs": { "/run": "noatime,size=1m" } } });
+    let (_template, warnings) = made(request).expect("is valid");
+    assert!(matches!(&warnings[..], [only] if only.contains("noatime")), "{warnings:?}");
 }

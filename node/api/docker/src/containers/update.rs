@@ -19,7 +19,8 @@ use swarm_node::standalone_options::StandaloneOptions;
 
 use super::request::{Endpoint, Request};
 use super::{
-    create, find, host, ignored, links, membership, options, reworded, route, static_addresses,
+    create, find, host, ignored, links, membership, options, port_ranges, reworded, route,
+    static_addresses,
 };
 use crate::body::{self, Parsed};
 use crate::call::Call;
@@ -76,6 +77,17 @@ async fn store_name(node: &Node, container: &str, name: &Name) -> Result<(), Err
     draft.store(node).await
 }
 
+/// Gives a stopped container free ports of its ranges. The caller retries after a version conflict.
+pub(super) async fn choose_ports(node: &Node, container: &str) -> Result<(), Error> {
+    let mut draft = Draft::of(node, container).await?;
+    let before = draft.spec.task_template.ports.clone();
+    port_ranges::choose(node, &mut draft.spec.task_template).await;
+    if draft.is_active || draft.spec.task_template.ports == before {
+        return Ok(());
+    }
+    draft.store(node).await
+}
+
 /// Changes limits and the restart policy.
 pub(crate) async fn update(call: &mut Call, container: &str) -> Result<Reply, Error> {
     let body = json!({ "HostConfig": call.body::<Value>().await?.value });
@@ -110,6 +122,9 @@ async fn update_once(node: &Node, container: &str, body: &Value) -> Result<Reply
             annotations.insert(host::NANO_CPUS.to_owned(), wanted.nano_cpus.to_string());
             annotations.insert("HostConfig.CpuQuota".to_owned(), wanted.cpu_quota.to_string());
             annotations.insert("HostConfig.CpuPeriod".to_owned(), wanted.cpu_period.to_string());
+        }
+        if wanted.cpu_shares > 0 {
+            annotations.insert(host::CPU_SHARES.to_owned(), wanted.cpu_shares.to_string());
         }
         if wanted.memory_swap != 0 {
             annotations.remove("HostConfig.MemorySwap");

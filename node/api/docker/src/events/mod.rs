@@ -1,45 +1,23 @@
-//! `/events`: changes to the cluster's objects and to this node's containers.
+//! `/events`: changes to the cluster's objects, and to this node's containers and images.
+//!
+//! This module translates the cluster's events, `journal` has those of the node, and `feed` merges both.
+
+mod feed;
+pub(crate) mod journal;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bytes::Bytes;
-use futures::{StreamExt as _, stream};
-use http::Method;
 use serde_json::{Value, json};
-use swarm_node::api::BodyError;
-use swarm_node::api::types::{ContainerEntry, ContainerState, EventEntry, Info};
+use swarm_node::api::types::EventEntry;
 
-use super::call::Call;
-use super::containers::{self, summary};
-use super::error::Error;
+pub(crate) use self::feed::stream;
 use super::filters::Filters;
-use super::lines::translated;
-use super::logs::time_parameter;
 use super::networks;
-use super::node::Node;
-use super::reply::{self, Reply};
-
-const FILTERS: [&str; 12] = [
-    "config",
-    "container",
-    "event",
-    "image",
-    "label",
-    "network",
-    "node",
-    "scope",
-    "secret",
-    "service",
-    "type",
-    "volume",
-];
-/// Maximum number of containers whose labels one stream remembers.
-const LABEL_CACHE_MAX: usize = 4096;
 
 type Attributes = BTreeMap<String, String>;
 
 /// An event in Docker's terms.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 struct Event {
     kind: String,
     action: String,
@@ -113,7 +91,7 @@ fn translate(event: &EventEntry, here: &str) -> Vec<Event> {
 
 impl Event {
     fn scope(&self) -> &'static str {
-        if self.kind == "container" { "local" } else { "swarm" }
+        if matches!(&*self.kind, "container" | "image") { "local" } else { "swarm" }
     }
 
     fn matches(&self, key: &str, value: &str) -> bool {
@@ -123,7 +101,8 @@ impl Event {
             "scope" => self.scope() == value,
             "event" => self.action == value || self.action.split(':').next() == Some(value),
             "label" => Filters::has_label(&self.attributes, value),
-            "image" => attribute("image")
+            "image" if self.kind == "image" && self.id == value => true,
+            "image" => attribute(if self.kind == "image" { "name" } else { "image" })
                 .strip_prefix(value)
                 .is_some_and(|tag| tag.is_empty() || tag.starts_with(':')),
             kind => self.kind == kind && (self.id.starts_with(value) || attribute("name") == value),
@@ -143,6 +122,8 @@ impl Event {
             // Older API versions have only these fields.
             (shown["status"], shown["id"], shown["from"]) =
                 (json!(self.action), json!(self.id), json!(self.attributes.get("image")));
+        } else if self.kind == "image" {
+            (shown["status"], shown["id"]) = (json!(self.action), json!(self.id));
         }
         shown
     }
@@ -194,89 +175,6 @@ impl Removals {
         self.running.remove(id);
         self.delayed.remove(id)
     }
-}
-
-/// One stream of events.
-struct EventStream {
-    node: Node,
-    here: String,
-    filters: Filters,
-    /// Labels by container id. They are cached because events need them after the container is removed.
-    labels: BTreeMap<String, Attributes>,
-    removals: Removals,
-}
-
-impl EventStream {
-    async fn lines(&mut self, native: &[u8]) -> Bytes {
-        let mut out = String::new();
-        for line in native.split(|byte| *byte == b'\n') {
-            let Ok(entry) = serde_json::from_slice::<EventEntry>(line) else { continue };
-            for mut event in self.removals.events(&entry, &self.here) {
-                if event.kind == "container" {
-                    self.label(&mut event).await;
-                }
-                if self.filters.all(&|key, value| event.matches(key, value)) {
-                    out.push_str(&format!("{}\n", event.to_docker(entry.time.as_millis())));
-                }
-            }
-        }
-        out.into()
-    }
-
-    async fn label(&mut self, event: &mut Event) {
-        let labels = match self.labels.remove(&event.id) {
-            Some(known) => known,
-            None => containers::find(&self.node, &event.id)
-                .await
-                .map(|it| summary::labels(&it))
-                .unwrap_or_default(),
-        };
-        if let Some(name) =
-            labels.get("com.docker.swarm.task.name").filter(|it| it.ends_with(&event.id))
-        {
-            // Native events shorten the slot of a global service.
-            event.attributes.insert("name".to_owned(), name.clone());
-        }
-        if let Some(name) = event.attributes.get_mut("name") {
-            *name = swarm_model::standalone::unscoped(name).to_owned();
-        }
-        event.attributes =
-            labels.clone().into_iter().chain(std::mem::take(&mut event.attributes)).collect();
-        if event.action != "destroy" && self.labels.len() < LABEL_CACHE_MAX {
-            self.labels.insert(event.id.clone(), labels);
-        }
-    }
-}
-
-/// Streams events.
-pub(crate) async fn stream(call: &Call) -> Result<Reply, Error> {
-    let (node, filters) = (call.node.clone(), Filters::of(&call.query)?);
-    filters.allow(&FILTERS)?;
-    let [since, until] = ["since", "until"].map(|name| time_parameter(&call.query, name));
-    // `since=0` means all events.
-    let all = call.query.text("since").map(|_zero| "1970-01-01T00:00:00Z".to_owned());
-    let (since, until) = (since?.or(all).unwrap_or_default(), until?.unwrap_or_default());
-    let answer = node
-        .send(Method::GET, "/v1/events", &[("since", &since), ("until", &until)], Bytes::new())
-        .await?;
-    let here = node.get::<Info>("/v1/info", &[]).await?.node_id.to_string();
-    let known: Vec<ContainerEntry> = node.get("/v1/containers", &[]).await?;
-    let labels = known.iter().map(|entry| (entry.id.clone(), summary::labels(entry))).collect();
-    let running = known.iter().filter(|it| it.state == ContainerState::Running);
-    let running = running.map(|it| it.id.clone()).collect();
-    let removals = Removals { running, ..Removals::default() };
-    let native =
-        translated(answer.into_body(), |line, out| out.extend_from_slice(line.unwrap_or_default()))
-            .boxed();
-    let events = stream::unfold(
-        (native, EventStream { node, here, filters, labels, removals }),
-        |(mut native, mut feed)| async move {
-            let piece = native.next().await?.ok()?;
-            let lines = Box::pin(feed.lines(&piece)).await;
-            Some((Ok::<_, BodyError>(lines), (native, feed)))
-        },
-    );
-    Ok(reply::stream("application/json", events))
 }
 
 #[cfg(test)]
