@@ -74,7 +74,7 @@ pub(crate) fn of_task<'a>(view: &View, service: &'a Service, task: &'a Task) -> 
         return losses.chain(of_folders).take(1).collect();
     }
     let losses = stores(&service.spec, &task.template, task.slot).filter_map(|store| {
-        let node = store.node(view).filter(|node| !view.nodes.contains_key(node))?;
+        let node = store.node_for(view, service).filter(|node| !view.nodes.contains_key(node))?;
         Some(Loss { data: store.id, name: store.name, node })
     });
     losses.collect()

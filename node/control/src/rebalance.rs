@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 
-use swarm_model::anchor::{Anchor, anchor};
+use swarm_model::anchor::{Anchor, anchor, moves_with_state};
 use swarm_model::forecast::Move;
 use swarm_model::id::{ServiceId, TaskId};
 use swarm_model::service::{Service, ServiceMode};
@@ -56,7 +56,9 @@ fn is_at_rest(facts: RoundContext<'_>, service: &Service) -> bool {
         let runs = task.status.runs() && task.is_active();
         let is_free = || match anchor(facts.view, service, task) {
             Some(Anchor::Data(_) | Anchor::Identity) => false,
-            Some(Anchor::Node | Anchor::Delay(_)) | None => true,
+            Some(Anchor::Node | Anchor::Delay(_)) | None => {
+                !moves_with_state(facts.view, service, task.slot)
+            }
         };
         ended || runs && stance(facts, service, task) == Stance::Good && is_free()
     };

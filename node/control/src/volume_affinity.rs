@@ -4,10 +4,10 @@
 
 use std::rc::Rc;
 
-use swarm_model::anchor::{StoreName, folders, moves_with_state, stores, written_shares};
+use swarm_model::anchor::{Store, StoreName, folders, moves_with_state, stores, written_shares};
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::node::Reachability;
-use swarm_model::service::Service;
+use swarm_model::service::{Service, ServiceMode};
 use swarm_model::slot::Slot;
 use swarm_model::task::Task;
 use swarm_model::task_state::DesiredState;
@@ -179,22 +179,28 @@ pub(crate) fn namesake(view: &View, service: &Service, slot: Slot) -> Option<Rc<
     Some(format!("waits for {name}.{slot} of the removed service to end on {node}").into())
 }
 
-/// Why a new task in `slot` must wait for a task of a removed service, which may still write to the same share. A
-/// declared folder is left to [`removed_writers`], because it may exist on the writer's node only.
+/// Why a new task in `slot` must wait for an ending task of another service, which may still write to the same
+/// share. A task whose folder is known to be on its node is left to [`removed_writers`].
 pub(crate) fn share_in_use(view: &View, service: &Service, slot: Slot) -> Option<Rc<str>> {
-    if !moves_with_state(view, service, slot) || !removed_writers(view, service).is_empty() {
+    if !moves_with_state(view, service, slot) {
         return None;
     }
+    let own: Vec<_> = written_shares(&service.template).collect();
     let is_up =
         |node| view.nodes.get(&node).is_some_and(|it| it.status.reachability != Reachability::Down);
-    view.services.values().filter(|it| it.removing).find_map(|other| {
-        let mut live =
-            view.tasks_of(other.id).filter(|it| it.holds_node() && it.node.is_some_and(is_up));
-        live.find_map(|task| {
-            let share = written_shares(&task.template)
-                .find(|it| written_shares(&service.template).any(|own| own == *it))?;
-            let (name, slot) = (&other.spec.name, task.slot);
-            Some(format!("waits for {name}.{slot} to end: {share} is in use").into())
-        })
+    let is_local =
+        |store: Store<'_>| matches!(store.name, StoreName::Folder(_)) && store.node(view).is_some();
+    let ends =
+        |it: &Service| it.removing || it.spec.mode == ServiceMode::Replicated { replicas: 0 };
+    view.services.values().filter(|it| ends(it)).find_map(|other| {
+        let share = written_shares(&other.template).find(|it| own.contains(it))?;
+        let task = view.tasks_of(other.id).find(|task| {
+            task.holds_node()
+                && task.node.is_some_and(is_up)
+                && !stores(&other.spec, &task.template, task.slot).any(is_local)
+        })?;
+        Some(
+            format!("waits for {}.{} to end: {share} is in use", other.spec.name, task.slot).into(),
+        )
     })
 }

@@ -7,7 +7,7 @@ use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use swarm_model::anchor::Anchor;
+use swarm_model::anchor::{Anchor, moves_with_state};
 use swarm_model::id::ServiceId;
 use swarm_model::service::Service;
 use swarm_model::slot::Slot;
@@ -130,7 +130,11 @@ fn why_held_back(view: &View, task: &Task, now: Timestamp, known: &Known) -> Opt
         return Some("the new version failed in this slot and will be tried again".into());
     }
     let share = service.spec.min_available?;
+    let is_drained = matches!(stance, Stance::Drained { .. });
+    let stops_first =
+        is_drained && (service.spec.has_identity() || moves_with_state(view, service, task.slot));
     let goes = match stance {
+        Stance::Drained { .. } if stops_first => true,
         Stance::Drained { deadline } => {
             let over = deadline.is_some_and(|at| at <= now);
             let lacks_ports = || *known.lacks_ports.get_or_init(|| lacks_ports(facts, service));
@@ -150,8 +154,13 @@ fn why_held_back(view: &View, task: &Task, now: Timestamp, known: &Known) -> Opt
     }
     let budget = known.budget.get_or_init(|| budget::of(facts, service, &|_| false));
     let Budget { least, available } = budget.filter(|budget| budget.available <= budget.least)?;
+    let remedy = if stops_first {
+        "; the task stops before its replacement starts, so a lower minimum lets it move"
+    } else {
+        ""
+    };
     Some(format!(
-        "held back by --min-available {share}: {available} running, at least {least} required"
+        "held back by --min-available {share}: {available} running, at least {least} required{remedy}"
     ))
 }
 

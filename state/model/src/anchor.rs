@@ -11,7 +11,7 @@ use crate::id::{NodeId, ObjectId};
 use crate::labels::{KUBE_OBJECT_LABEL, STACK_LABEL};
 use crate::mount::{BindSource, Mount, MountSource};
 use crate::restart::Reschedule;
-use crate::service::{Service, ServiceSpec};
+use crate::service::{Service, ServiceMode, ServiceSpec};
 use crate::slot::Slot;
 use crate::task::Task;
 use crate::task_template::TaskTemplate;
@@ -90,18 +90,29 @@ pub fn keeps_state(view: &View, service: &Service, slot: Slot) -> bool {
 /// The volumes and folders to which tasks with `template` write, and which may be the same on all nodes. Only the
 /// nodes know whether a folder is on a share.
 pub fn written_shares(template: &TaskTemplate) -> impl Iterator<Item = StoreName<'_>> {
-    let volumes = template.runtime.program().volumes().filter(|volume| {
-        !volume.read_only && volume.file_system.as_ref().is_some_and(|it| it.is_share())
+    fn folder(path: &str) -> StoreName<'_> {
+        StoreName::Folder(path.trim_end_matches("/.").trim_end_matches('/'))
+    }
+    let volumes = template.runtime.program().volumes().filter(|volume| !volume.read_only);
+    let volumes = volumes.filter_map(|volume| match volume.file_system.as_ref()? {
+        bound if bound.is_bind() => Some(folder(&bound.device)),
+        other => other.is_share().then_some(StoreName::Volume(&volume.name)),
     });
     let binds = written_binds(template).filter(|(_, bind)| !is_system(&bind.path));
-    let binds = binds.map(|(_, bind)| StoreName::Folder(&bind.path));
-    volumes.map(|volume| StoreName::Volume(&volume.name)).chain(binds)
+    volumes.chain(binds.map(|(_, bind)| folder(&bind.path)))
 }
 
 /// Whether the state of `slot` may follow it to another node. A new task then starts only after the old one has
-/// ended, unless the old task's node is silent.
+/// ended, unless the old task's node is silent. Replicas with the same paths write side by side anyway.
 pub fn moves_with_state(view: &View, service: &Service, slot: Slot) -> bool {
+    let has_peers = matches!(service.spec.mode, ServiceMode::Replicated { replicas: 2.. });
+    let has_own_path = |mount: &Mount| match &mount.source {
+        MountSource::Bind(bind) => bind.path.contains("{{"),
+        MountSource::Volume(volume) => volume.subpath.as_ref().is_some_and(|it| it.contains("{{")),
+        MountSource::Tmpfs(_) => false,
+    };
     service.update_order() == Some(Order::StopFirst)
+        && (!has_peers || service.template.runtime.program().mounts.iter().any(has_own_path))
         && slot_number(&service.template, slot).is_some()
         && written_shares(&service.template).next().is_some()
         && stores(&service.spec, &service.template, slot).all(|store| store.node(view).is_none())

@@ -54,7 +54,7 @@ pub fn is_apart(view: &View, service: &Service, volume: ObjectId, home: NodeId) 
 }
 
 /// A node that suits `service`, and on which `slot` of another service has used `volume`. Services that are both
-/// apart from a third one share their data.
+/// apart from a third one share their data. A removed node may have suited, so it comes last.
 pub(crate) fn other_home(
     view: &View,
     service: &Service,
@@ -63,8 +63,8 @@ pub(crate) fn other_home(
 ) -> Option<NodeId> {
     let nodes = view.volume_data.get(&volume)?.nodes.iter();
     let used = nodes.filter(|(_, numbers)| numbers.iter().any(|it| slot_of(*it) == slot));
-    let mut nodes = used.filter_map(|(node, _)| view.nodes.get(node));
-    nodes.find(|node| allows(&service.template, node)).map(|node| node.id)
+    let suits = |id: &NodeId| view.nodes.get(id).is_none_or(|it| allows(&service.template, it));
+    used.map(|(id, _)| *id).filter(suits).min_by_key(|id| !view.nodes.contains_key(id))
 }
 
 /// Whether `task` was placed apart from the data on the node `home`. The other service may be gone by now.

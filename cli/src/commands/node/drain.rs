@@ -18,7 +18,8 @@ use crate::output::progress::Progress;
 
 /// Move all tasks off a node and wait until the node is empty
 ///
-/// Each task stops after its replacement runs on another node. Shows which tasks cannot move, and why. A task
+/// Each task stops after its replacement runs on another node, but the only writer of a share or a bind mount
+/// stops first. Shows which tasks cannot move, and why. A task
 /// whose data are on the node keeps running, and the command fails, unless --deadline is given. The node
 /// accepts no new tasks until `swarm node update --availability active`.
 ///

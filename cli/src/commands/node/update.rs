@@ -16,7 +16,7 @@ use crate::output::{line, note};
 
 /// Change a node's availability, role or labels
 ///
-/// With drain, the node's tasks move to other nodes, and each replacement starts before the old task stops. With
+/// With drain, the node's tasks move to other nodes, as with `swarm node drain`. With
 /// pause, the node only refuses new tasks.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \

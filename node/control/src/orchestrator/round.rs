@@ -18,6 +18,7 @@ use super::slot::{self, Next, SlotPlan};
 use super::update_monitor::unproven_until;
 use crate::anchoring::last_run;
 use crate::draft::Draft;
+use crate::enforcer::Stance;
 use crate::enforcer::is_staged;
 use crate::lifecycle;
 use crate::reaper;
@@ -115,6 +116,10 @@ impl<'a> Round<'a, '_> {
     fn hand_over(&mut self, plan: &SlotPlan<'a>, tasks: &[&'a Task], keep: &Task) {
         match handover::next(self.facts, plan, tasks, keep) {
             Handover::Wait => {}
+            // Constraints take precedence over the minimum of running tasks.
+            Handover::Stop(old) if plan.old.is_some_and(|it| it.stance == Stance::Forbidden) => {
+                self.draft.stop(old)
+            }
             Handover::Stop(old) => {
                 self.draft.give_way_within(self.facts, self.service, old, &[]);
             }

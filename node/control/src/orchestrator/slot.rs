@@ -4,7 +4,7 @@
 //! Each slot is decided independently; the module `update` limits how many slots may change at the same time.
 //! Here, a version of a service means one of its templates.
 
-use swarm_model::anchor::keeps_state;
+use swarm_model::anchor::{keeps_state, moves_with_state};
 use swarm_model::meta::Revision;
 use swarm_model::restart::RestartRecord;
 use swarm_model::service::Service;
@@ -153,6 +153,7 @@ pub(super) fn assess_as<'a>(
     let is_live = |task: &&Task| matches!(facts.host(task.node), Host::Alive(_));
     let is_exclusive = || {
         service.update_order() != Some(Order::StartFirst) && keeps_state(facts.view, service, slot)
+            || moves_with_state(facts.view, service, slot)
     };
     match plan.keep {
         Some(keep) => plan.overlap = overlap(facts, tasks, keep),

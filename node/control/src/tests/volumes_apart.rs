@@ -12,6 +12,7 @@ use swarm_model::volume::VolumeSpec;
 
 use super::volumes::{node_of, with_volumes};
 use crate::testing::{Cluster, spec};
+use crate::wait_reasons::WaitReasons;
 
 fn pin(spec: &mut ServiceSpec, node: usize) {
     let rule = format!("node.hostname==n{node}");
@@ -214,4 +215,60 @@ fn services_that_are_apart_from_a_third_still_share_their_directory() {
     let later = cluster.create(elsewhere("later"));
     cluster.settle();
     waits(&cluster, later, "volume state is on");
+    cluster.apply(Op::RemoveNode { id: home, force: true }).expect("the node is a worker");
+    cluster.settle();
+    waits(&cluster, later, "was on a removed node");
+}
+
+#[test]
+fn writer_of_a_share_that_is_still_starting_ends_before_its_successor() {
+    let mut cluster = Cluster::new(3);
+    let db = cluster.create(on_share("db", false));
+    cluster.round();
+    cluster.drain(cluster.active(db)[0].node.expect("the task is placed"));
+    assert_eq!((most_writers(&mut cluster), cluster.running(db).len()), (1, 1));
+}
+
+#[test]
+fn replicas_that_write_side_by_side_are_drained_without_a_gap() {
+    let mut cluster = Cluster::new(1);
+    let web = cluster.create(on_share("web", true));
+    cluster.scale(web, 2);
+    cluster.settle();
+    cluster.add_node();
+    cluster.drain(cluster.nodes[0]);
+    assert_eq!(most_writers(&mut cluster), 4);
+}
+
+#[test]
+fn minimum_holds_the_writer_of_a_share_in_a_drain_but_not_against_a_constraint() {
+    let (mut cluster, mut wanted) = (Cluster::new(3), on_share("db", true));
+    wanted.min_available = Some("1".parse().expect("valid"));
+    wanted.task_template.placement.constraints = vec!["node.labels.a!=1".parse().expect("valid")];
+    let db = cluster.create(wanted);
+    cluster.settle();
+    let first = node_of(&cluster, db);
+    cluster.update_node(first, |it| drop(it.labels.insert("a".to_owned(), "1".to_owned())));
+    assert_eq!(most_writers(&mut cluster), 1);
+    assert_ne!(node_of(&cluster, db), first);
+
+    cluster.drain(node_of(&cluster, db));
+    cluster.settle_now();
+    let why = WaitReasons::new(cluster.view(), cluster.now).why(cluster.running(db)[0]);
+    assert!(why.as_ref().is_some_and(|it| it.contains("a lower minimum")), "{why:?}");
+}
+
+#[test]
+fn writer_waits_for_a_service_without_replicas_that_names_the_folder_in_another_way() {
+    let mut cluster = Cluster::new(3);
+    let old = cluster.create(on_share("old", false));
+    cluster.settle();
+    cluster.scale(old, 0);
+    let mut wanted = on_share("new", true);
+    let mount = &mut wanted.task_template.runtime.program_mut().mounts[0];
+    let MountSource::Volume(source) = &mut mount.source else { panic!("a volume") };
+    let [kind, device, options] = ["none", "/mnt/nas/db/", "bind"].map(str::to_owned);
+    source.file_system = Some(FileSystem { kind, device, options });
+    let new = cluster.create(wanted);
+    assert_eq!((most_writers(&mut cluster), cluster.running(new).len()), (1, 1));
 }
