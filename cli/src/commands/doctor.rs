@@ -52,7 +52,11 @@ impl Doctor {
         }
         let status = status(&global.client()?).await;
         let mut findings = doctor::examine(&inputs(global, status.as_ref()).await?);
-        findings.extend(status.iter().flat_map(|status| &status.risks).map(of_risk));
+        let mut risks: Vec<_> =
+            status.iter().flat_map(|status| &status.risks).map(of_risk).collect();
+        // The cluster also reports the firewall of this machine.
+        risks.retain(|risk| risk.fix.is_empty() || findings.iter().all(|own| own.fix != risk.fix));
+        findings.extend(risks);
         if needs_sudo(&global.data_dir()?) {
             advise_sudo(&mut findings);
         }

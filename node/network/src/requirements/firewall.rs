@@ -21,7 +21,12 @@ pub enum HostFirewall {
     /// Rules of iptables.
     Iptables,
     /// Rules of iptables-legacy, which may be Docker's.
-    IptablesLegacy,
+    IptablesLegacy {
+        /// The position of the rule or the policy that drops the packets.
+        position: usize,
+        /// Docker's bridges.
+        bridges: Vec<String>,
+    },
     /// A chain of ip6tables.
     Ip6tables(&'static str),
     /// A chain of nftables: address family, table and chain.
@@ -84,10 +89,11 @@ pub fn closed_firewalls(interface: &str) -> io::Result<Vec<HostFirewall>> {
     {
         closed.extend(judge(*family, name, table).filter(|it| !closed.contains(it)));
     }
-    let legacy =
-        LegacyFilter::read().filter(|it| it.drops && !it.names(interface) && !it.names("swarm-+"));
-    let legacy = legacy
-        .map(|it| if it.has_ufw() { HostFirewall::Ufw } else { HostFirewall::IptablesLegacy });
+    let legacy = LegacyFilter::read().filter(|it| !it.names(interface));
+    let legacy = legacy.and_then(|it| match it.drops_at? {
+        _ if it.has_ufw() => Some(HostFirewall::Ufw),
+        position => Some(HostFirewall::IptablesLegacy { position, bridges: it.bridges }),
+    });
     closed.extend(legacy.filter(|it| !closed.contains(it)));
     Ok(closed)
 }
@@ -139,7 +145,7 @@ impl HostFirewall {
             Self::Firewalld => "firewalld",
             Self::Ufw => "ufw",
             Self::Iptables => "iptables",
-            Self::IptablesLegacy => "iptables-legacy",
+            Self::IptablesLegacy { .. } => "iptables-legacy",
             Self::Ip6tables(_) => "ip6tables",
             Self::Nftables(chain) => chain,
         }
@@ -165,7 +171,7 @@ impl HostFirewall {
     pub fn advice(&self, interface: &str) -> String {
         let lasting = match self {
             Self::Docker | Self::Firewalld | Self::Ufw | Self::Ip6tables("DOCKER-USER") => "",
-            Self::Iptables | Self::IptablesLegacy | Self::Ip6tables(_) => {
+            Self::Iptables | Self::IptablesLegacy { .. } | Self::Ip6tables(_) => {
                 ", and save the rules for the next boot, for example with `netfilter-persistent save`"
             }
             Self::Nftables(_) => {
@@ -185,13 +191,12 @@ impl HostFirewall {
         match self {
             Self::Docker => iptables("iptables", "DOCKER-USER"),
             Self::Iptables => iptables("iptables", "FORWARD"),
-            Self::IptablesLegacy => {
-                // The rules overrule only the policy, and keep the ports closed that Docker does not publish.
-                let rule = |part| format!("iptables-legacy -A FORWARD {part}");
-                let closed =
-                    ["docker0", "br-+"].map(|to| rule(format!("-i {interface} -o {to} -j DROP")));
-                let open = ["-i", "-o"].map(|side| rule(format!("{side} {interface} -j ACCEPT")));
-                [closed, open].concat().join(" && ")
+            Self::IptablesLegacy { position, bridges } => {
+                // Earlier rules still count, and the ports that Docker does not publish stay closed.
+                let open = ["-i", "-o"].map(|side| format!("{side} {interface} -j ACCEPT"));
+                let closed = bridges.iter().map(|to| format!("-i {interface} -o {to} -j DROP"));
+                let insert = |rule| format!("iptables-legacy -I FORWARD {position} {rule}");
+                open.into_iter().chain(closed).map(insert).collect::<Vec<_>>().join(" && ")
             }
             Self::Ip6tables(chain) => iptables("ip6tables", chain),
             Self::Firewalld => both(

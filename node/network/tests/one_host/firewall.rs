@@ -88,9 +88,19 @@ fn the_command_for_a_closed_firewall_lets_containers_connect() {
         assert!(!connects(DROPPED_AFTER));
         run(&host, &closed()[0].remedy(&interface), "");
         assert!(closed().is_empty() && connects(PATIENCE));
+        run(&host, "iptables-legacy -F && iptables-legacy -A FORWARD -j REJECT", "");
+        run(&host, &closed()[0].remedy(&interface), "");
+        assert!(closed().is_empty() && connects(PATIENCE));
+        // The other machine now stands for a container of Docker with an unpublished port.
+        run(&host, "iptables-legacy -F && iptables-legacy -N DOCKER", "");
+        run(&host, "iptables-legacy -A FORWARD -o wire -j DOCKER", "");
+        run(&host, &closed()[0].remedy(&interface), "");
+        assert!(closed().is_empty() && !connects(DROPPED_AFTER));
         run(&host, "iptables-legacy -F && iptables-legacy -N ufw-user-forward", "");
         assert_eq!(closed()[0].name(), "ufw");
         run(&host, "iptables-legacy -A FORWARD -i swarm-+ -j ACCEPT", "");
+        assert!(!closed().is_empty());
+        run(&host, "iptables-legacy -A FORWARD -o swarm-+ -j ACCEPT", "");
         assert!(closed().is_empty());
     }
 }
