@@ -269,12 +269,14 @@ mod tests {
     #[test]
     fn a_volume_reads_back_with_the_template_and_the_options_that_were_sent() {
         let mut body = plain();
-        let options =
-            json!({ "DriverConfig": { "Options": { "type": "tmpfs", "device": "tmpfs" } } });
+        let share =
+            json!({ "type": "cifs", "device": "//nas/a", "o": "password=swordfish,vers=3" });
+        let options = json!({ "DriverConfig": { "Options": share } });
         let mounts = json!([{ "Type": "volume", "Source": "a-{{.Task.Slot}}", "Target": "/a", "VolumeOptions": options }]);
         body["TaskTemplate"]["ContainerSpec"]["Mounts"] = mounts.clone();
         let spec = create(&body, TOOL).declared().expect("is valid");
         assert_eq!(show(&spec, false)["TaskTemplate"]["ContainerSpec"]["Mounts"], mounts);
+        assert!(!spec.labels[LABEL].contains("swordfish"));
     }
 
     #[test]

@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use swarm_images::Reference;
+use swarm_model::file_system::without_passwords;
 use swarm_model::fnv;
 use swarm_model::labels::LABEL_MAX;
 use swarm_model::runtime::RuntimeSpec;
@@ -107,8 +108,23 @@ fn variable_name(entry: &Value) -> &str {
     entry.as_str().and_then(|text| text.split('=').next()).unwrap_or_default()
 }
 
-/// `spec` without the values of its variables, and without the digest that the cluster adds to its image.
+/// The driver options of the mounts in `spec`.
+fn driver_options(spec: &mut Value) -> impl Iterator<Item = &mut Value> {
+    let mounts = spec.pointer_mut(&format!("{CONTAINER}/Mounts")).and_then(Value::as_array_mut);
+    mounts
+        .into_iter()
+        .flatten()
+        .filter_map(|it| it.pointer_mut("/VolumeOptions/DriverConfig/Options"))
+}
+
+/// `spec` without the values of its variables, the passwords of its shares, and the digest that the cluster adds
+/// to its image.
 fn comparable(mut spec: Value) -> Value {
+    for options in driver_options(&mut spec) {
+        if let Some(Value::String(text)) = options.get_mut("o") {
+            *text = without_passwords(text);
+        }
+    }
     if let Some(Value::Array(entries)) = spec.pointer_mut(ENV) {
         *entries = entries.iter().map(|entry| json!(variable_name(entry))).collect();
     }
@@ -260,6 +276,15 @@ fn as_sent(spec: &service::ServiceSpec, kept: SentValues, with_defaults: bool) -
             }
         }
         put(&mut shown, &pointer, value);
+    }
+    for options in driver_options(&mut shown) {
+        let mut own = spec.task_template.runtime.program().volumes().flat_map(|it| &it.file_system);
+        let own = own.find(|it| {
+            options["device"] == it.device && options["o"] == without_passwords(&it.options)
+        });
+        if let Some(own) = own {
+            options["o"] = json!(own.options);
+        }
     }
     let dns = format!("{CONTAINER}/DNSConfig");
     if with_defaults && shown.pointer(&dns).is_none() {
