@@ -58,13 +58,11 @@ async fn reserve_ports(
     node: &Node,
     entry: &ContainerEntry,
 ) -> Result<Option<OwnedSemaphorePermit>, Error> {
-    if entry.state.is_active() {
+    if entry.state.is_active() || !port_ranges::has_range(&entry.task_template) {
         return Ok(None);
     }
-    let turn = port_ranges::turn(node, &entry.task_template).await;
-    if turn.is_some() {
-        retry::on_conflict(|| update::choose_ports(node, &entry.id)).await?;
-    }
+    let turn = port_ranges::turn(node).await;
+    retry::on_conflict(|| update::choose_ports(node, &entry.id)).await?;
     Ok(turn)
 }
 

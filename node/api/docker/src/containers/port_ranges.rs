@@ -7,6 +7,7 @@ use std::io::ErrorKind;
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::time::Duration;
 
 use swarm_model::port::{HostPort, Port, Protocol};
 use swarm_model::runtime::RuntimeSpec;
@@ -47,10 +48,17 @@ fn ranges(template: &TaskTemplate) -> Vec<(usize, RangeInclusive<u16>)> {
     template.ports.iter().enumerate().filter_map(range).collect()
 }
 
-/// Waits until no other container with a range is starting; `None` if `template` has no range.
-pub(super) async fn turn(node: &Node, template: &TaskTemplate) -> Option<OwnedSemaphorePermit> {
-    ranges(template).first()?;
-    node.0.replica().cache::<Starts>().0.clone().acquire_owned().await.ok()
+/// Whether a port of `template` has a range.
+pub(super) fn has_range(template: &TaskTemplate) -> bool {
+    !ranges(template).is_empty()
+}
+
+/// Waits until no other container with a range is starting; `None` if another start hangs. Its task has its port
+/// by then.
+pub(super) async fn turn(node: &Node) -> Option<OwnedSemaphorePermit> {
+    const PATIENCE: Duration = Duration::from_secs(30);
+    let permit = node.0.replica().cache::<Starts>().0.clone().acquire_owned();
+    tokio::time::timeout(PATIENCE, permit).await.ok()?.ok()
 }
 
 /// Moves each port that is in use to a free number of its range. A port with a full range stays, so that the
