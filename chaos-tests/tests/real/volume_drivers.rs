@@ -116,7 +116,7 @@ async fn removal_of_a_volume_or_its_node_keeps_the_files_of_its_device() -> Resu
     let away = cluster.scratch().join("away");
     fs::rename(&device, &away)?;
     run(&dir, "service scale --detach a=1").await?;
-    says(&dir, &["service", "ps", "--no-trunc", "a"], "waits for the disk").await?;
+    says(&dir, &["service", "ps", "--no-trunc", "a"], "mount its disk again").await?;
     fs::create_dir(&device)?;
     says(&dir, &["service", "ps", "--no-trunc", "a"], "have vanished").await?;
     fs::rename(&away, &device)?;

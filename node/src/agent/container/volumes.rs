@@ -93,9 +93,10 @@ impl VolumeDisk {
         let was_used = self.work.run(move || volumes.find(id).is_some()).await;
         match error {
             MountError::Unreachable(_) => Hindrance::Waits(Awaited::Files, why),
-            MountError::Missing(_) if was_used => {
-                Hindrance::Waits(Awaited::Files, format!("{why}, so the task waits for the disk"))
-            }
+            MountError::Missing(_) if was_used => Hindrance::Waits(
+                Awaited::Files,
+                format!("{why} at the moment: mount its disk again"),
+            ),
             MountError::Missing(_) | MountError::Refused(_) => Hindrance::Rejects(why),
         }
     }
