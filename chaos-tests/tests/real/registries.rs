@@ -27,10 +27,13 @@ async fn a_deploy_spares_the_pull_limit_and_fails_if_the_registry_refuses() -> R
     run(&update).await?.ok()?;
     assert_eq!(registry.take_manifest_gets(), 0);
 
-    registry.set(Outage::Closed);
-    let offline = run(&update).await?;
-    ensure!(offline.stderr.contains("keeps the image that it runs"), "{}", offline.stderr);
-    offline.ok()?;
+    // The wait for a silent registry is longer than the deadline of a write.
+    for outage in [Outage::Closed, Outage::Silent] {
+        registry.set(outage);
+        let offline = run(&update).await?;
+        ensure!(offline.stderr.contains("keeps the image that it runs"), "{}", offline.stderr);
+        offline.ok()?;
+    }
 
     registry.set(Outage::Denied);
     let refused = run(&update).await?;
