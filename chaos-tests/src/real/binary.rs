@@ -43,6 +43,13 @@ fn find() -> Result<PathBuf> {
         && is_stale(&binary)?
     {
         let mut build = Command::new(cargo);
+        // Cargo has set these for the test. Build scripts watch them, and would have most crates compiled again.
+        for (name, _) in std::env::vars_os() {
+            let text = name.to_string_lossy();
+            if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {
+                build.env_remove(name);
+            }
+        }
         // With `--workspace`, cargo selects the same features as it did for the tests.
         build.args(["build", "--quiet", "--workspace", "--bin", "swarm"]);
         build.arg("--manifest-path").arg(root().join("Cargo.toml"));
