@@ -149,8 +149,11 @@ async fn a_layer_that_does_not_fit_on_the_disk_is_removed_again() -> Result<()> 
         words.iter().all(|word| last.contains(word)).then_some(())
     });
     told.await.with_context(|| last)?;
-    let left = unfinished(&dir.join("images"))?;
-    ensure!(left.is_empty(), "{left:?}");
+    // The node may be in its next attempt already.
+    wait_until("the unfinished layer is removed", LONG, async || {
+        unfinished(&dir.join("images")).ok()?.is_empty().then_some(())
+    })
+    .await?;
     run(&["service", "rm", "big"]).await?;
     cluster.node(0).lose_machine()
 }
