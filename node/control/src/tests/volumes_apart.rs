@@ -215,7 +215,7 @@ fn services_that_are_apart_from_a_third_still_share_their_directory() {
     let later = cluster.create(elsewhere("later"));
     cluster.settle();
     waits(&cluster, later, "volume state is on");
-    cluster.apply(Op::RemoveNode { id: home, force: true }).expect("the node is a worker");
+    cluster.apply(Op::AbandonNode { id: home }).expect("the node is a worker");
     cluster.settle();
     waits(&cluster, later, "was on a removed node");
 }
