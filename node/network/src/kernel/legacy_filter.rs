@@ -11,7 +11,7 @@ const GET_INFO: i32 = 64;
 const GET_ENTRIES: i32 = 65;
 /// The length of a table's name, with which each request begins.
 const NAME: usize = 32;
-/// The size of `ipt_getinfo`, and the offsets of its fields: `hook_entry` and `underflow` of `FORWARD`, and `size`.
+/// The size of `ipt_getinfo`, and the offsets of `hook_entry` and `underflow` of `FORWARD`, and `size`.
 const INFO: usize = 84;
 const INFO_FIRST: usize = 44;
 const INFO_POLICY: usize = 64;
