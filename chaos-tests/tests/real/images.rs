@@ -40,7 +40,11 @@ async fn an_image_that_was_loaded_on_one_node_runs_on_all() -> Result<()> {
     for slot in ["web.1", "web.2", "web.3"] {
         assert_eq!(run(0, &["exec", slot, "cat", "/version"]).await?.ok()?, "one");
     }
-    let logs = run(2, &["service", "logs", "--raw", "web"]).await?.ok()?;
+    let logs = wait_until("each task has logged a line", SOON, async || {
+        let logs = run(2, &["service", "logs", "--raw", "web"]).await.ok()?.ok().ok()?;
+        (logs.lines().count() >= 3).then_some(logs)
+    })
+    .await?;
     assert_eq!(logs, "one\none\none\n");
     let id = run(0, &["image", "ls", "-q", "app:one"]).await?.ok()?;
     for node in 1..3 {

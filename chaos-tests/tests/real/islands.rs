@@ -30,6 +30,17 @@ async fn serves(site: &Site, runs: &str) -> Result<String> {
     .await
 }
 
+/// Waits until the log of `web` on the node in `dir` has exactly `starts` starts.
+async fn has_logged(dir: &Path, starts: usize) -> Result<()> {
+    let mut last = String::new();
+    wait_until(&format!("the log has {starts} starts"), SOON, async || {
+        last = run(dir, "service logs web").await.ok()?;
+        (last.matches("started").count() == starts).then_some(())
+    })
+    .await
+    .map_err(|error| error.context(last))
+}
+
 /// Kills the program of `service` on the node in `dir`.
 async fn crash(dir: &Path, service: &str) -> Result<()> {
     let pid = run(dir, &format!("service ps {service} --stale --format {{{{.PID}}}}")).await?;
@@ -64,6 +75,8 @@ async fn a_worker_alone_restarts_a_container_after_a_crash_and_after_a_reboot() 
     cluster.node(0).lose_machine()?;
     crash(&worker, "web").await?;
     ensure!(serves(&site, "xx").await? == page, "the secret or the address has changed");
+    // A line that is still in its pipe would be lost with the machine.
+    has_logged(&worker, 2).await?;
 
     cluster.node(1).lose_machine()?;
     let id = cluster.scratch().join("boot_id");
@@ -73,8 +86,7 @@ async fn a_worker_alone_restarts_a_container_after_a_crash_and_after_a_reboot() 
     cluster.node(1).restart()?;
     ensure!(serves(&site, "xxx").await? == page, "the secret or the address has changed");
     prints(&worker, "exec web.1 cat /scratch/runs", "xxx").await?;
-    let logs = run(&worker, "service logs web").await?;
-    ensure!(logs.matches("started").count() == 3, "{logs}");
+    has_logged(&worker, 3).await?;
 
     cluster.node(0).restart()?;
     prints(&manager, "service ps web --format {{.State}}/{{.Restarts}}", "Running/1").await?;

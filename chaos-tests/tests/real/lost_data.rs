@@ -4,10 +4,10 @@
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
-use swarm_chaos::real::{Cluster, Swarm, busybox};
+use swarm_chaos::real::{Cluster, Swarm, busybox, wait_until};
 
 use crate::images::can_run;
-use crate::support::{fails, skip};
+use crate::support::{SOON, fails, skip};
 use crate::volumes::says;
 
 const APP: &str = "echo start >>/data/log; exec sleep 86400";
@@ -47,8 +47,11 @@ async fn image_outlives_its_node_and_a_task_waits_for_the_lost_volume() -> Resul
     fails(&Swarm::at(&dir, &["doctor"]).run().await?, 1, "BAD")?;
     ok(&dir, &format!("volume import --replace pgdata {}", archive.display())).await?;
     says(&dir, &["exec", "db.1", "cat", "/data/log"], "start\nstart\n").await?;
-    ensure!(!ok(&dir, "status").await?.contains("Missing"));
-    Ok(())
+    // The node reports its copy of the image in the background.
+    wait_until("status shows nothing as missing", SOON, async || {
+        (!ok(&dir, "status").await.ok()?.contains("Missing")).then_some(())
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread")]

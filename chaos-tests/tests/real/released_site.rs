@@ -144,9 +144,11 @@ async fn a_cluster_of_0_6_opens_whole_and_is_upgraded_without_a_restart() -> Res
     for service in ["db", "web", "on-host", "shop_app", "by-docker", "front.till", "ledger.till"] {
         sample.cluster.converged(0, service, LONG).await?;
     }
-    let before = sample.programs()?;
-    // Ten tasks of services, and a standalone container.
-    ensure!(before.len() >= 11, "only {} programs run", before.len());
+    // The replica may still show a task as running from before the kill.
+    let before = wait_until("ten tasks and a standalone container run", LONG, async || {
+        sample.programs().ok().filter(|all| all.len() >= 11)
+    })
+    .await?;
 
     // The leader is upgraded first, so that it has to serve older nodes.
     let leader = sample.cluster.leader().await?;
