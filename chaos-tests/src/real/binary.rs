@@ -11,7 +11,7 @@ use anyhow::{Context as _, Result, anyhow, bail};
 
 /// The directories and files from which the binary is built.
 const SOURCES: [&str; 8] = [
-    "cli/manifest",
+    "state/manifest",
     "cli/options",
     "cli/src",
     "net/src",
