@@ -17,9 +17,9 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::agent::node_settings::Offers;
-use crate::api::Translator;
 use crate::assembly::AssemblyError;
 use crate::config::ConfigError;
+use crate::frontend::Frontend;
 use crate::lifecycle::{clean_up, live};
 use crate::membership::keys::KeyError;
 use crate::recovery::quarantine::OpenError;
@@ -27,7 +27,7 @@ use crate::recovery::request::RecoveryRequest;
 use crate::recovery::start_count;
 use crate::remote::upgrader::Upgrader;
 use crate::setup::directory_lock::DAEMON_LOG;
-use crate::{api, disk};
+use crate::{api_socket, disk};
 
 /// The file with the daemon's process id in the data directory.
 pub const PID_FILE: &str = "swarm.pid";
@@ -78,7 +78,7 @@ pub enum DaemonError {
     Assembly(#[from] AssemblyError),
     /// The API cannot be served on the node's socket.
     #[error(transparent)]
-    Api(#[from] api::BindError),
+    Api(#[from] api_socket::BindError),
     /// A system call failed.
     #[error("cannot {what}")]
     Io {
@@ -116,8 +116,7 @@ pub enum Ended {
 /// only exception is that another process has taken over the node's identity.
 ///
 /// `offers` has the node's counted resources, devices, labels and name, which are stored in the node's settings.
-/// `upgrader` replaces the program when a manager sends a new program. `translators` are the APIs that are served
-/// in addition to the native API.
+/// `upgrader` replaces the program when a manager sends a new program. `frontend` serves the APIs.
 ///
 /// # Errors
 /// See [`DaemonError`]. Tasks keep running in any case.
@@ -125,11 +124,11 @@ pub fn run<'a>(
     dir: &'a Path,
     offers: &'a Offers,
     upgrader: Arc<dyn Upgrader>,
-    translators: Vec<Arc<dyn Translator>>,
+    frontend: Arc<dyn Frontend>,
     stop: CancellationToken,
 ) -> BoxFuture<'a, Result<Ended, DaemonError>> {
     // The future is boxed, so that the binary's crate does not compile the node's code a second time.
-    Box::pin(live_on(dir, offers, upgrader, translators, stop))
+    Box::pin(live_on(dir, offers, upgrader, frontend, stop))
 }
 
 /// Removes a stopped node and its tasks from `dir`. The cluster is not informed.
@@ -151,7 +150,7 @@ async fn live_on(
     dir: &Path,
     offers: &Offers,
     upgrader: Arc<dyn Upgrader>,
-    translators: Vec<Arc<dyn Translator>>,
+    frontend: Arc<dyn Frontend>,
     stop: CancellationToken,
 ) -> Result<Ended, DaemonError> {
     keep_core_files_away();
@@ -160,8 +159,7 @@ async fn live_on(
     let mut reminder = Reminder::default();
     let mut read_only = None;
     loop {
-        let error = match live(dir, offers, &upgrader, &translators, &stop, read_only.take()).await
-        {
+        let error = match live(dir, offers, &upgrader, &frontend, &stop, read_only.take()).await {
             Err(error) => error,
             ended => return ended,
         };
@@ -255,7 +253,7 @@ fn has_exited(pid: u32) -> bool {
 
 /// Whether the daemon that uses `dir` answers. A stopping daemon closes its socket first.
 fn is_served(dir: &Path) -> bool {
-    UnixStream::connect(dir.join(api::SOCKET_NAME)).is_ok()
+    UnixStream::connect(dir.join(api_socket::SOCKET_NAME)).is_ok()
 }
 
 /// Whether a start failed only because the disk is not writable.
@@ -297,7 +295,8 @@ mod tests {
         let other = tempfile::tempdir().expect("a directory");
         let used = |pid| patience(&store::Error::InUse { dir: other.path().into(), pid }.into());
         assert_eq!(used(None), STOP_PATIENCE);
-        let _daemon = UnixListener::bind(other.path().join(api::SOCKET_NAME)).expect("bound");
+        let _daemon =
+            UnixListener::bind(other.path().join(api_socket::SOCKET_NAME)).expect("bound");
         for pid in [None, Some(std::process::id())] {
             assert_eq!(used(pid), Duration::ZERO, "a running daemon is not waited for");
         }

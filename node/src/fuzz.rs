@@ -16,7 +16,7 @@ use swarm_net::frame;
 use swarm_net::fuzz::{ROOT_PEM, message};
 use swarm_runtime::fuzz::{json, json_of};
 
-use crate::api::backend::TaskLine;
+use crate::backend::TaskLine;
 use crate::config::{NodeConfig, Peers};
 use crate::dispatch::wire::{Hello, StatusBatch};
 use crate::membership::certificate;
@@ -24,7 +24,7 @@ use crate::membership::departure::LeaveRequest;
 use crate::membership::join::{JoinGrant, JoinRequest};
 use crate::membership::keys::ManagerKeys;
 use crate::recovery::{epoch, incarnation, loss, quarantine, readmission};
-use crate::{agent, api, backup, propose, proxy, remote};
+use crate::{agent, backup, propose, proxy, remote};
 use swarm_runtime::logs::{LogLimits, LogLine, LogQuery, LogStream};
 
 /// The decoders of this crate.
@@ -105,11 +105,6 @@ pub const TARGETS: &[Target] = &[
     Target::new("node.log-limits", json::<LogLimits>, || {
         vec![json_of(&LogLimits { max_file: Bytes(1 << 20), max_files: 3 })]
     }),
-    api::fuzz::SERVICE,
-    api::fuzz::CONFIG,
-    api::fuzz::OTHERS,
-    api::fuzz::RECOVERY,
-    api::fuzz::FILTERS,
 ];
 
 const NODE: NodeId = NodeId::from_raw(1);

@@ -1,8 +1,9 @@
-//! One running node: leader loop, dispatch, agent, runtimes and API.
+//! One running node: leader loop, dispatch, agent and runtimes.
 
 pub mod agent;
-pub mod api;
+pub mod api_socket;
 pub mod assembly;
+pub mod backend;
 pub mod backup;
 pub mod clock;
 pub mod config;
@@ -12,12 +13,13 @@ pub mod daemon;
 pub mod disk;
 pub mod dispatch;
 pub mod doctor;
-mod folders;
+pub mod folders;
+pub mod frontend;
 pub mod fuzz;
 pub mod images;
 pub mod leader;
 mod lifecycle;
-mod lost_data;
+pub mod lost_data;
 pub mod membership;
 pub mod network;
 pub mod node;
@@ -29,11 +31,11 @@ mod resolver;
 mod router;
 mod session;
 pub mod setup;
-mod slot_directories;
+pub mod slot_directories;
 mod sockets;
 pub mod standalone;
 pub mod standalone_addresses;
 pub mod standalone_options;
 pub mod volume_mounts;
 pub mod volume_users;
-mod volumes;
+pub mod volumes;

@@ -27,12 +27,12 @@ use tokio_util::sync::CancellationToken;
 
 use crate::agent::node_settings::Offers;
 use crate::agent::resources;
-use crate::api::Translator;
 use crate::assembly::{Parts, assemble};
 use crate::clock::{RandomIds, SystemClock};
 use crate::config::{self, NodeConfig};
 use crate::daemon::{DaemonError, Ended, PID_FILE};
 use crate::disk::{RESERVE_BYTES, reserve};
+use crate::frontend::{Frontend, Serving};
 use crate::images::{self, NodeImages};
 use crate::membership::address::{self, Addresses};
 use crate::membership::keys::KeyRing;
@@ -43,7 +43,7 @@ use crate::recovery::isolation::Isolation;
 use crate::recovery::quarantine::{self, RealHome};
 use crate::recovery::{epoch, recover};
 use crate::remote::upgrader::Upgrader;
-use crate::{api, disk, network, proxy, setup};
+use crate::{api_socket, disk, network, proxy, setup};
 
 /// The directory of the tasks' output.
 const LOGS: &str = "logs";
@@ -61,7 +61,7 @@ pub(crate) async fn live(
     dir: &Path,
     offers: &Offers,
     upgrader: &Arc<dyn Upgrader>,
-    translators: &[Arc<dyn Translator>],
+    frontend: &Arc<dyn Frontend>,
     stop: &CancellationToken,
     read_only: Option<String>,
 ) -> Result<Ended, DaemonError> {
@@ -76,7 +76,7 @@ pub(crate) async fn live(
         end_tasks(&dir).await;
     }
     let tasks = TaskGroup::new();
-    let given = Given { dir: &dir, offers, upgrader, translators, config, identity, read_only };
+    let given = Given { dir: &dir, offers, upgrader, frontend, config, identity, read_only };
     let ended = serve(given, &tasks, stop).await;
     // Stop the background tasks even after a failed start, because the next start needs the port and the tables.
     for task in tasks.shutdown(SHUTDOWN).await {
@@ -117,7 +117,7 @@ struct Given<'a> {
     dir: &'a Path,
     offers: &'a Offers,
     upgrader: &'a Arc<dyn Upgrader>,
-    translators: &'a [Arc<dyn Translator>],
+    frontend: &'a Arc<dyn Frontend>,
     config: NodeConfig,
     identity: Identity,
     read_only: Option<String>,
@@ -132,22 +132,19 @@ async fn serve(
 ) -> Result<Ended, DaemonError> {
     let (dir, read_only) = (given.dir, given.read_only.is_some());
     let mut addresses = Addresses::of(dir, &given.config);
-    let (listen, translators) = (given.config.listen, given.translators);
+    let (listen, frontend) = (given.config.listen, given.frontend);
     let (node, mesh) = start(given, tasks, &mut addresses).await?;
     let pid_file = PidFile::write(dir);
     let core = node.core().clone();
-    let (mut server, is_displaced) = bind(dir, read_only)?;
-    translators.iter().for_each(|translator| server.offer(Arc::clone(translator)));
+    let (serving, is_displaced) = serve_apis(&**frontend, dir, read_only, node, tasks)?;
     if core.fence.is_none() {
         tasks.spawn("disk reserve", reserve::run(core.clone()));
     }
-    let remount = crate::sockets::remount(core.runtimes.clone(), server.paths());
+    let remount = crate::sockets::remount(core.runtimes.clone(), serving.paths);
     tasks
         .spawn("sockets of containers", tasks.token().run_until_cancelled_owned(remount).map(drop));
     let resolver = crate::resolver::follow(core.runtimes.clone());
     tasks.spawn("resolver", tasks.token().run_until_cancelled_owned(resolver).map(drop));
-    let closing = server.closing();
-    tasks.spawn("api", server.run(Arc::new(node), tasks.clone()));
     if let Some(mesh) = mesh.clone() {
         if rustix::process::geteuid().is_root() {
             core.tasks.spawn("networks", network::run(core.clone(), listen));
@@ -184,7 +181,7 @@ async fn serve(
     };
     tracing::info!("stopping");
     // The API still answers during the hand-over, so that most pending changes complete.
-    tokio::join!(closing.close(), hand_over(&core));
+    tokio::join!(serving.close, hand_over(&core));
     if !core.dismissed.is_cancelled() {
         core.consensus.halt().await;
     }
@@ -197,10 +194,17 @@ async fn serve(
 
 /// Binds the API's socket in `dir`, or in memory if no file can be created there. Also returns whether the socket
 /// is in memory.
-fn bind(dir: &Path, read_only: bool) -> Result<(api::Server, bool), DaemonError> {
-    match api::Server::bind(&dir.join(api::SOCKET_NAME)) {
+fn serve_apis(
+    frontend: &dyn Frontend,
+    dir: &Path,
+    read_only: bool,
+    node: Node,
+    tasks: &TaskGroup,
+) -> Result<(Serving, bool), DaemonError> {
+    let node = Arc::new(node);
+    match frontend.serve(&dir.join(api_socket::SOCKET_NAME), node.clone(), tasks) {
         Err(error) if read_only || disk::is_unwritable(&error) => {
-            Ok((api::Server::bind(&api::spare_socket(dir))?, true))
+            Ok((frontend.serve(&api_socket::spare_socket(dir), node, tasks)?, true))
         }
         bound => Ok((bound?, false)),
     }

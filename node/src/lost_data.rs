@@ -23,13 +23,13 @@ const FOLDER_VANISHED: &str = " has vanished from this node";
 
 /// One lost directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Loss<'a> {
+pub struct Loss<'a> {
     /// The key of the data in `View::volume_data`.
-    pub(crate) data: ObjectId,
+    pub data: ObjectId,
     /// The volume or folder.
-    pub(crate) name: StoreName<'a>,
+    pub name: StoreName<'a>,
     /// The node that had the directory.
-    pub(crate) node: NodeId,
+    pub node: NodeId,
 }
 
 /// The reason why a task of `service` waits for the directory of `volume`.
@@ -45,7 +45,7 @@ pub(crate) fn vanished_folder(path: &str, service: &str) -> String {
 }
 
 /// Whether `task` waits for a vanished folder.
-pub(crate) fn awaits_folder(task: &Task) -> bool {
+pub fn awaits_folder(task: &Task) -> bool {
     says(task, FOLDER_VANISHED)
 }
 
@@ -54,14 +54,14 @@ fn says(task: &Task, words: &str) -> bool {
 }
 
 /// The name of the volume whose vanished directory `task` waits for.
-pub(crate) fn awaited_by(task: &Task) -> Option<&str> {
+pub fn awaited_by(task: &Task) -> Option<&str> {
     let texts = [&task.status.error, &task.status.message].into_iter();
     let mut texts = texts.filter(|_| task.holds_node());
     texts.find_map(|text| text.split_once(VANISHED)?.0.rsplit(' ').next())
 }
 
 /// The lost directories that keep `task` of `service` from starting.
-pub(crate) fn of_task<'a>(view: &View, service: &'a Service, task: &'a Task) -> Vec<Loss<'a>> {
+pub fn of_task<'a>(view: &View, service: &'a Service, task: &'a Task) -> Vec<Loss<'a>> {
     if let Some(node) = task.node {
         let volumes = task.template.runtime.program().volumes();
         let awaited = volumes.filter(|mount| awaited_by(task) == Some(mount.name.as_str()));
@@ -82,7 +82,7 @@ pub(crate) fn of_task<'a>(view: &View, service: &'a Service, task: &'a Task) -> 
 
 /// The numbers of the slots of `service` that have no task on a node, or that wait for lost data. Users may copy
 /// their folders to another node. With `slot`, only that slot.
-pub(crate) fn movable_slots(view: &View, service: &Service, slot: Option<u32>) -> BTreeSet<u32> {
+pub fn movable_slots(view: &View, service: &Service, slot: Option<u32>) -> BTreeSet<u32> {
     let replicas = slot_count(service);
     let placed = view.tasks_of(service.id).filter(|task| task.holds_node());
     let placed: BTreeSet<u32> = placed.map(|task| task.slot.number()).collect();
@@ -105,7 +105,7 @@ fn slot_count(service: &Service) -> u32 {
 
 /// The folders of services that have data on `node`, named for messages. A node that runs a version before 0.7.0
 /// records no folders, so the declared folders of its tasks count until it is down.
-pub(crate) fn folders_on(view: &View, node: NodeId) -> BTreeSet<String> {
+pub fn folders_on(view: &View, node: NodeId) -> BTreeSet<String> {
     let is_unrecorded = view.nodes.get(&node).is_some_and(|it| {
         it.description.predates(Format::Eighth) && it.status.reachability != Reachability::Down
     });
@@ -127,7 +127,7 @@ pub(crate) fn folders_on(view: &View, node: NodeId) -> BTreeSet<String> {
 
 /// Why the node `id` is not removed without force: the cluster would forget the node's folders, and their tasks
 /// would start empty. `own` is this node.
-pub(crate) fn forgets_folders(view: &View, own: NodeId, id: NodeId) -> Option<String> {
+pub fn forgets_folders(view: &View, own: NodeId, id: NodeId) -> Option<String> {
     let names = Vec::from_iter(folders_on(view, id));
     let is_kept = matches!(removal(view, own, id, true), Op::AbandonNode { .. });
     (!is_kept && !names.is_empty()).then(|| {
@@ -141,11 +141,7 @@ pub(crate) fn forgets_folders(view: &View, own: NodeId, id: NodeId) -> Option<St
 
 /// The lost directories of `service`, including those of volumes for which no task waits yet. With `slot`, only
 /// the directories of that slot.
-pub(crate) fn of_service<'a>(
-    view: &'a View,
-    service: &'a Service,
-    slot: Option<u32>,
-) -> Vec<Loss<'a>> {
+pub fn of_service<'a>(view: &'a View, service: &'a Service, slot: Option<u32>) -> Vec<Loss<'a>> {
     let mut losses = Vec::new();
     for mount in service.template.runtime.program().volumes() {
         let Some(data) = mount.volume else { continue };
@@ -163,7 +159,7 @@ pub(crate) fn of_service<'a>(
 }
 
 /// The removed nodes that had data of a volume, with the slots that used the data.
-pub(crate) fn removed_holders(
+pub fn removed_holders(
     view: &View,
     volume: ObjectId,
 ) -> impl Iterator<Item = (NodeId, &BTreeSet<u32>)> {
@@ -173,7 +169,7 @@ pub(crate) fn removed_holders(
 
 /// The command with which this node, `own`, removes the node `id`. The command keeps the records of the node's
 /// data, unless a member runs a version that cannot read it.
-pub(crate) fn removal(view: &View, own: NodeId, id: NodeId, force: bool) -> Op {
+pub fn removal(view: &View, own: NodeId, id: NodeId, force: bool) -> Op {
     let has_data = view.volume_data.values().any(|data| data.nodes.contains_key(&id));
     let is_down =
         view.nodes.get(&id).is_some_and(|it| it.status.reachability == Reachability::Down);

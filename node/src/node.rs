@@ -29,10 +29,10 @@ use swarm_network::control::PeerStatus;
 use swarm_state::feed::Gone;
 use tokio::sync::watch;
 
-use crate::api::backend::{
+use crate::backend::{
     Applied, Backend, Consensus, Facts, LogsError, ProposeError, ReadError, TaskLine,
 };
-use crate::api::types::{RecoveryReport, TokenRequest};
+use crate::backend::{RecoveryReport, TokenRequest};
 use crate::core::Core;
 use crate::doctor::peer_clocks;
 use crate::doctor::peer_clocks::PeerClock;

@@ -27,8 +27,8 @@ use swarm_state::mistake::{Mistake, plant, planted};
 use swarm_state::readers::{audience, unreadable};
 use tokio::time::Instant;
 
-pub(crate) use crate::api::backend::PATIENCE;
-use crate::api::backend::{Applied, ProposeError, ReadError};
+pub(crate) use crate::backend::PATIENCE;
+use crate::backend::{Applied, ProposeError, ReadError};
 use crate::core::Core;
 use crate::disk::cleanup::is_cleanup;
 use crate::disk::full_without_leader;

@@ -18,7 +18,7 @@ pub(crate) type SlotDirectories = BTreeMap<u32, String>;
 
 /// The directories of the slots that have data of `volume` on `node`, which may be a removed node. Empty if the
 /// slots of a node share the volume's files.
-pub(crate) fn on(view: &View, volume: ObjectId, node: NodeId) -> SlotDirectories {
+pub fn on(view: &View, volume: ObjectId, node: NodeId) -> SlotDirectories {
     let Some(offset) = offset(view, volume) else { return SlotDirectories::new() };
     let slots = view.volume_data.get(&volume).and_then(|data| data.nodes.get(&node));
     let named = |slot: u32| (slot, slot.saturating_sub(offset).to_string());
@@ -27,7 +27,7 @@ pub(crate) fn on(view: &View, volume: ObjectId, node: NodeId) -> SlotDirectories
 
 /// The directories that an import to `node` restores: those of the removed node `lost`, or only that of `slot`.
 /// Empty if the import concerns the whole volume.
-pub(crate) fn to_import(
+pub fn to_import(
     view: &View,
     volume: ObjectId,
     node: NodeId,
@@ -63,7 +63,7 @@ fn offset(view: &View, volume: ObjectId) -> Option<u32> {
 
 /// Whether `task` has access to files that an import of `directories` replaces. Without directories, the import
 /// replaces all files of the volume.
-pub(crate) fn is_used_by(task: &Task, volume: ObjectId, directories: &SlotDirectories) -> bool {
+pub fn is_used_by(task: &Task, volume: ObjectId, directories: &SlotDirectories) -> bool {
     let uses = |slot: &u32| volume_users::uses_data(task, volume, Some(*slot));
     volumes::has_mounted(task, volume) && (directories.is_empty() || directories.keys().any(uses))
 }

@@ -40,18 +40,14 @@ impl LocalContainers {
     }
 
     /// Sets the signal and the grace period for the next stop of `task`.
-    pub(crate) fn set_stop(&self, task: TaskId, stop: Stop) {
+    pub fn set_stop(&self, task: TaskId, stop: Stop) {
         self.0.board.get().into_iter().for_each(|board| board.set_stop(task, stop));
     }
 
     /// Stops a task of a service without involving the leader, so that the stop counts like any other exit of the
     /// task. Without `how`, the task's own signal and grace period apply. The stop continues if the future is
     /// dropped.
-    pub(crate) async fn stop(
-        &self,
-        task: TaskId,
-        how: Option<(Signal, Duration)>,
-    ) -> Result<(), String> {
+    pub async fn stop(&self, task: TaskId, how: Option<(Signal, Duration)>) -> Result<(), String> {
         let (runtime, (done, stopped)) = (self.runtime()?, tokio::sync::oneshot::channel());
         let stop = match how {
             Some((signal, grace)) => runtime.stop(task, signal, grace),
@@ -63,19 +59,19 @@ impl LocalContainers {
     }
 
     /// Sends a signal to the program of `task`.
-    pub(crate) async fn signal(&self, task: TaskId, signal: Signal) -> Result<(), String> {
+    pub async fn signal(&self, task: TaskId, signal: Signal) -> Result<(), String> {
         self.runtime()?.signal(task, signal).await.map_err(|failure| failure.to_line())
     }
 
     /// Pauses or unpauses `task`. Returns whether the call changed anything.
-    pub(crate) async fn set_paused(&self, task: TaskId, is_paused: bool) -> Result<bool, String> {
+    pub async fn set_paused(&self, task: TaskId, is_paused: bool) -> Result<bool, String> {
         self.runtime()?.set_paused(task, is_paused).await.map_err(|failure| failure.to_line())
     }
 
     /// Pauses `task` for `docker commit`, which saves the container as an image. Returns `false` if the task is
     /// already paused or has just exited. Otherwise [`Self::end_commit`] must be called later, by this daemon or
     /// by the next one.
-    pub(crate) async fn pause_for_commit(&self, task: TaskId) -> Result<bool, String> {
+    pub async fn pause_for_commit(&self, task: TaskId) -> Result<bool, String> {
         if !self.paused(vec![task]).await.is_empty() {
             return Ok(false);
         }
@@ -93,7 +89,7 @@ impl LocalContainers {
     }
 
     /// Unpauses the task that a commit has paused, if there is one.
-    pub(crate) async fn end_commit(&self) {
+    pub async fn end_commit(&self) {
         let files = KeptFiles::of(&self.0.data_dir);
         let Some(task) = self.0.work.run(move || files.committing()).await else { return };
         let Ok(runtime) = self.runtime() else { return };
@@ -115,7 +111,7 @@ impl LocalContainers {
     }
 
     /// The subset of `tasks` that is paused.
-    pub(crate) async fn paused(&self, tasks: Vec<TaskId>) -> BTreeSet<TaskId> {
+    pub async fn paused(&self, tasks: Vec<TaskId>) -> BTreeSet<TaskId> {
         match self.runtime() {
             Ok(runtime) if !tasks.is_empty() => runtime.paused(tasks).await,
             Ok(_) | Err(_) => BTreeSet::new(),
@@ -123,11 +119,7 @@ impl LocalContainers {
     }
 
     /// Gives the running `task` the limits of `template`. Returns `false` if the task has just ended.
-    pub(crate) async fn limit(
-        &self,
-        task: TaskId,
-        template: &TaskTemplate,
-    ) -> Result<bool, String> {
+    pub async fn limit(&self, task: TaskId, template: &TaskTemplate) -> Result<bool, String> {
         let (limits, cpu) = (template.resources.limits, StandaloneOptions::of(template).cpu);
         match self.runtime()?.limit(task, limits, cpu).await {
             Ok(()) => Ok(true),
@@ -137,7 +129,7 @@ impl LocalContainers {
     }
 
     /// The writable layer of a container; `None` if it has never started. Blocks on the disk.
-    pub(crate) fn layer(&self, service: ServiceId) -> Result<Option<WritableLayer>, String> {
+    pub fn layer(&self, service: ServiceId) -> Result<Option<WritableLayer>, String> {
         let layer = KeptFiles::of(&self.0.data_dir).layer(service);
         // Check that the container exists only after opening the layer. Files are deleted only after their
         // container has been removed from the replica, and never while the layer is open. If the container still
@@ -149,13 +141,13 @@ impl LocalContainers {
     }
 
     /// Whether `port` is free on this node.
-    pub(crate) fn is_free(&self, port: HostPort) -> bool {
+    pub fn is_free(&self, port: HostPort) -> bool {
         self.runtime().is_ok_and(|runtime| runtime.can_listen(port))
     }
 
     /// Attaches to the running program of a container. If no program is running, attaches to the next program that
     /// starts. No output that is written after this call is missed.
-    pub(crate) async fn attach(&self, service: ServiceId) -> Result<MessageStream, String> {
+    pub async fn attach(&self, service: ServiceId) -> Result<MessageStream, String> {
         let (core, files) = (self.0.clone(), KeptFiles::of(&self.0.data_dir));
         let attachment = core.work.run(move || files.attach(service)).await;
         let attachment = attachment.map_err(|error| format!("cannot attach: {error}"))?;
@@ -181,7 +173,7 @@ impl LocalContainers {
     }
 
     /// Copies files of a container that does not run, using a temporary task.
-    pub(crate) async fn copy(
+    pub async fn copy(
         &self,
         service: &Service,
         request: ExecRequest,

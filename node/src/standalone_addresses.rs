@@ -46,7 +46,7 @@ pub fn assign(template: &mut TaskTemplate, network: ObjectId, address: Option<Ip
 
 /// Which free address a container gets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Order {
+pub enum Order {
     /// The lowest one, as in Docker. A container that replaces a removed one thus usually gets its address.
     Lowest,
     /// One that depends on the container's id, so that containers that start at the same time rarely compete.
@@ -54,7 +54,7 @@ pub(crate) enum Order {
 }
 
 /// Assigns an address to the container `id` in each network in which the user has chosen none.
-pub(crate) fn assign_all(view: &View, id: ServiceId, template: &mut TaskTemplate, order: Order) {
+pub fn assign_all(view: &View, id: ServiceId, template: &mut TaskTemplate, order: Order) {
     for joined in template.runtime.program().networks.clone() {
         if joined.network != INGRESS_ID && chosen(template, &joined).is_none() {
             assign(template, joined.network, select(view, id, &joined, order));

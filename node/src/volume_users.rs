@@ -56,7 +56,7 @@ pub(crate) fn claim_record<'a>(view: &'a View, volume: &Object) -> Option<&'a Ar
 
 /// The Kubernetes object that claims a volume: a PersistentVolumeClaim or a StatefulSet. A StatefulSet claims the
 /// volume while at least one of its slots has data in the volume.
-pub(crate) fn claimant<'a>(view: &View, volume: &'a Object) -> Option<&'a String> {
+pub fn claimant<'a>(view: &View, volume: &'a Object) -> Option<&'a String> {
     let owner = volume.spec.labels().get(KUBE_OBJECT_LABEL)?;
     let data = view.volume_data.get(&volume.id);
     let has_members = data.is_some_and(|it| it.nodes.values().any(|slots| !slots.is_empty()));

@@ -142,7 +142,7 @@ pub(crate) fn has_mounted(task: &Task, volume: ObjectId) -> bool {
 }
 
 /// Whether `task` mounts the volume and has not ended.
-pub(crate) fn uses(task: &Task, volume: ObjectId) -> bool {
+pub fn uses(task: &Task, volume: ObjectId) -> bool {
     let mut volumes = task.template.runtime.program().volumes();
     task.holds_node() && volumes.any(|mounted| mounted.volume == Some(volume))
 }

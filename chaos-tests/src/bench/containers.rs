@@ -13,7 +13,7 @@ use swarm_model::id::TaskId;
 use swarm_model::runtime::{Program, RuntimeSpec};
 use swarm_model::service::ServiceSpec;
 use swarm_model::update::UpdatePolicy;
-use swarm_node::api::types::Written;
+use swarm_native::types::Written;
 use swarm_node::clock::SystemClock;
 use swarm_runtime::logs::LogStore;
 use swarm_runtime::{Container, Launch, ProcessConfig, ProcessRuntime, TaskRuntime};

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use rustix::process::Signal;
 use swarm_model::task_state::ObservedState;
-use swarm_node::api::types::{TaskEntry, Written};
+use swarm_native::types::{TaskEntry, Written};
 use tokio::time::sleep;
 
 use super::report::{Report, Row};

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use swarm_model::service::{ServiceMode, ServiceSpec};
-use swarm_node::api::types::{ServiceEntry, Written};
+use swarm_native::types::{ServiceEntry, Written};
 use tokio::time::{Instant, sleep};
 
 use super::report::{Report, Row};

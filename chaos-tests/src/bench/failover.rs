@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use futures::future::select_all;
-use swarm_node::api::types::Written;
+use swarm_native::types::Written;
 
 use super::report::{Report, Row};
 use super::samples::Samples;

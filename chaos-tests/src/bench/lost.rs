@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use swarm_model::id::NodeId;
 use swarm_model::task_state::ObservedState;
-use swarm_node::api::types::Written;
+use swarm_native::types::Written;
 use tokio::time::sleep;
 
 use super::containers;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use swarm_model::service::ServiceSpec;
 use swarm_model::update::UpdatePolicy;
-use swarm_node::api::types::{ServiceEntry, Written};
+use swarm_native::types::{ServiceEntry, Written};
 
 use super::create;
 use super::report::{Report, Row};

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use swarm_model::node::Reachability;
+use swarm_native::types::{NodeEntry, TokenAnswer};
 use swarm_net::task::TaskGroup;
-use swarm_node::api::types::{NodeEntry, TokenAnswer};
 
 use super::report::{Report, Row};
 use super::samples::Samples;

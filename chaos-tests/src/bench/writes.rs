@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Result;
-use swarm_node::api::types::Written;
+use swarm_native::types::Written;
 
 use super::etcd::{self, Etcd, EtcdWriter};
 use super::load::{Load, Writer, drive};

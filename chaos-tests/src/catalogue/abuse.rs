@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use swarm_model::task_state::ObservedState;
 use swarm_model::units::{Bytes, MilliCpu};
-use swarm_node::api::types::{TaskEntry, Written};
+use swarm_native::types::{TaskEntry, Written};
 use tokio::time::{Instant, sleep};
 
 use super::stage::PATIENCE;

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::{Map, Value};
-use swarm_node::api::types::Written;
+use swarm_native::types::Written;
 use swarm_node::recovery::quarantine::MARKER_FILE;
 
 use super::{Ask, Requirement, Run, Scenario, Sheet};

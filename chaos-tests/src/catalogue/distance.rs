@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use futures::future::join_all;
-use swarm_node::api::types::{ClusterStatus, NodeEntry, Written};
+use swarm_native::types::{ClusterStatus, NodeEntry, Written};
 use tokio::time::sleep;
 
 use super::stage::PATIENCE;

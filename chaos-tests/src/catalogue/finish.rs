@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use http::Method;
 use swarm_model::config::Config;
-use swarm_node::api::types::ServiceEntry;
+use swarm_native::types::ServiceEntry;
 
 use super::stage::Stage;
 use super::verdict::invalid;

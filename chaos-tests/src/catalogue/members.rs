@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
 use swarm_model::id::NodeId;
 use swarm_model::node::{Reachability, Role};
-use swarm_node::api::types::{NodeEntry, Written};
+use swarm_native::types::{NodeEntry, Written};
 use tokio::time::sleep;
 
 use super::stage::{PATIENCE, STEADY};

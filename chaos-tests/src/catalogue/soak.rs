@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use swarm_node::api::types::Written;
+use swarm_native::types::Written;
 use tokio::time::sleep;
 
 use super::requirements::{self, Requirement};

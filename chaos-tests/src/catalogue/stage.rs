@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use swarm_node::api::types::Written;
+use swarm_native::types::Written;
 use tokio::time::sleep;
 
 use super::finish::CAUGHT_UP;

@@ -11,7 +11,7 @@ use swarm_model::config::Config;
 use swarm_model::id::RequestId;
 use swarm_model::restart::RestartCondition;
 use swarm_model::task_state::ObservedState;
-use swarm_node::api::types::{TaskEntry, Written};
+use swarm_native::types::{TaskEntry, Written};
 use tokio::time::sleep;
 
 use super::stage::{PATIENCE, STEADY};

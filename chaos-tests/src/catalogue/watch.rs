@@ -9,7 +9,7 @@ use http::Method;
 use swarm_model::id::NodeId;
 use swarm_model::meta::{Revision, Term};
 use swarm_model::node::Reachability;
-use swarm_node::api::types::{Info, NodeEntry};
+use swarm_native::types::{Info, NodeEntry};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;

@@ -25,6 +25,7 @@ pub fn targets() -> Vec<Target> {
         swarm_runtime::fuzz::TARGETS,
         swarm_network::fuzz::TARGETS,
         swarm_node::fuzz::TARGETS,
+        swarm_native::fuzz::TARGETS,
         swarm_manifest::fuzz::TARGETS,
         swarm_options::fuzz::TARGETS,
         state_machine::TARGETS,

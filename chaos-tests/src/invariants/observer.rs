@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use http::Method;
 use swarm_model::meta::Revision;
-use swarm_node::api::types::{Info, TaskEntry};
+use swarm_native::types::{Info, TaskEntry};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use swarm_model::task_state::ObservedState;
-use swarm_node::api::types::{ServiceEntry, TaskEntry};
+use swarm_native::types::{ServiceEntry, TaskEntry};
 
 use super::slots::every_program;
 use crate::real::{Cluster, encode, wait_until};

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use http::Method;
 use swarm_model::config::Config;
+use swarm_native::types::Written;
 use swarm_net::task::TaskGroup;
-use swarm_node::api::types::Written;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 

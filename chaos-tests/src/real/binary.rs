@@ -10,16 +10,8 @@ use std::time::SystemTime;
 use anyhow::{Context as _, Result, anyhow, bail};
 
 /// The directories and files from which the binary is built.
-const SOURCES: [&str; 8] = [
-    "state/manifest",
-    "cli/options",
-    "cli/src",
-    "net/src",
-    "node",
-    "raft/src",
-    "state",
-    "Cargo.lock",
-];
+const SOURCES: [&str; 7] =
+    ["cli/options", "cli/src", "net/src", "node", "raft/src", "state", "Cargo.lock"];
 
 /// The path of the binary: `SWARM_BIN`, or the binary in the target directory of this program.
 ///

@@ -13,8 +13,8 @@ use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use swarm_native::types::ErrorBody;
 use swarm_net::task::TaskGroup;
-use swarm_node::api::types::ErrorBody;
 use tokio::net::UnixStream;
 use tokio::time::timeout;
 

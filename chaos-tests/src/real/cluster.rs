@@ -8,8 +8,8 @@ use anyhow::{Context as _, Result, bail};
 use rustix::process::Signal;
 use swarm_model::id::NodeId;
 use swarm_model::node::{Reachability, Role};
+use swarm_native::types::{ClusterStatus, NodeEntry, ServiceEntry, TaskEntry, TokenAnswer};
 use swarm_net::task::TaskGroup;
-use swarm_node::api::types::{ClusterStatus, NodeEntry, ServiceEntry, TaskEntry, TokenAnswer};
 use tempfile::TempDir;
 
 use super::address::Block;

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use rustix::process::Signal;
+use swarm_native::types::Info;
 use swarm_net::task::TaskGroup;
 use swarm_network::control::{Client as Networks, Request};
-use swarm_node::api::types::Info;
 use swarm_runtime::process::DATA_PLANE;
 
 use super::client::Client;

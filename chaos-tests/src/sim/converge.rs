@@ -11,7 +11,7 @@ use swarm_model::service::ServiceMode;
 use swarm_model::slot::Slot;
 use swarm_model::task_state::ObservedState;
 use swarm_model::view::View;
-use swarm_node::api::backend::Backend;
+use swarm_node::backend::Backend;
 use tokio::time::{Instant, sleep};
 
 use super::cluster::Cluster;

@@ -7,7 +7,7 @@ use anyhow::ensure;
 use swarm_model::command::Op;
 use swarm_model::node::{Availability, NodeSpec, Role};
 use swarm_net::sim::Link;
-use swarm_node::api::backend::Backend;
+use swarm_node::backend::Backend;
 use swarm_state::store::disk::{Fault, FaultKind};
 use tokio::time::{Instant, sleep};
 

@@ -6,7 +6,7 @@
 //! what a single copy of the state would have answered.
 
 use anyhow::anyhow;
-use swarm_node::api::backend::Backend;
+use swarm_node::backend::Backend;
 
 use super::cluster::Cluster;
 use super::final_log::FinalLog;

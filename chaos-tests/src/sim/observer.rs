@@ -8,7 +8,7 @@ use std::time::Duration;
 use swarm_model::id::{NodeId, TaskId};
 use swarm_model::meta::Term;
 use swarm_model::view::View;
-use swarm_node::api::backend::Backend;
+use swarm_node::backend::Backend;
 use swarm_raft::Status;
 use swarm_runtime::MockEventKind;
 use tokio_util::sync::CancellationToken;

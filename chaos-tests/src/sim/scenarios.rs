@@ -37,7 +37,7 @@ use swarm_model::command::Op;
 use swarm_model::id::{ServiceId, TaskId};
 use swarm_model::meta::Revision;
 use swarm_model::node::{Reachability, Role};
-use swarm_node::api::backend::Backend;
+use swarm_node::backend::Backend;
 use swarm_raft::DEFAULT_MAX_LEARNERS;
 use swarm_runtime::MockEventKind;
 use tokio::time::sleep;

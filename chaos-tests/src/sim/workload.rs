@@ -17,7 +17,7 @@ use swarm_model::runtime::{Program, RuntimeSpec};
 use swarm_model::service::{ServiceMode, ServiceSpec};
 use swarm_model::task_template::TaskTemplate;
 use swarm_model::update::{FailureAction, UpdatePolicy};
-use swarm_node::api::backend::{Backend, ProposeError};
+use swarm_node::backend::{Backend, ProposeError};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 

@@ -6,7 +6,7 @@ use swarm_chaos::invariants::programs;
 use swarm_chaos::real::site::{Site, can_build};
 use swarm_chaos::real::{ClockLeftovers, Cluster, Swarm, spec, wait_until, wrong_clock};
 use swarm_model::node::{Reachability, Role};
-use swarm_node::api::types::{NodeEntry, Written};
+use swarm_native::types::{NodeEntry, Written};
 
 use crate::support::{LONG, SOON, skip};
 

@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use swarm_chaos::invariants::{no_orphans, programs, removed_services_are_gone};
 use swarm_chaos::real::{Cluster, spec};
-use swarm_node::api::types::Written;
+use swarm_native::types::Written;
 
 use crate::support::SOON;
 

@@ -4,7 +4,7 @@ use std::net::UdpSocket;
 
 use anyhow::{Result, ensure};
 use swarm_chaos::real::{Cluster, Swarm, spec};
-use swarm_node::api::types::Written;
+use swarm_native::types::Written;
 
 use crate::support::{alive, fails};
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use swarm_chaos::real::{Cluster, Swarm, spec};
-use swarm_node::api::types::Written;
+use swarm_native::types::Written;
 
 use crate::support::fails;
 

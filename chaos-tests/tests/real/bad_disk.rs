@@ -10,7 +10,7 @@ use serde_json::Value;
 use swarm_chaos::invariants::programs;
 use swarm_chaos::real::site::{Site, can_build};
 use swarm_chaos::real::{ClientError, Cluster, Swarm, busybox, processes, spec, wait_until};
-use swarm_node::api::types::{ServiceEntry, Written};
+use swarm_native::types::{ServiceEntry, Written};
 
 use crate::images;
 use crate::networks::run;

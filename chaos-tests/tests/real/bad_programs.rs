@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use serde_json::Value;
 use swarm_chaos::real::{Cluster, Output, Swarm, encode, spec, wait_until};
 use swarm_model::task_state::ObservedState;
-use swarm_node::api::types::{TaskEntry, Written};
+use swarm_native::types::{TaskEntry, Written};
 
 use crate::support::{SOON, alive, fails};
 

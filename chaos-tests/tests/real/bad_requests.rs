@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use swarm_chaos::real::{Cluster, Stopwatch, Swarm, spec};
 use swarm_model::placement::Constraint;
 use swarm_model::units::{Bytes, MilliCpu};
-use swarm_node::api::types::{ServiceEntry, TaskEntry, Written};
+use swarm_native::types::{ServiceEntry, TaskEntry, Written};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::support::{SOON, alive, fails, refused};

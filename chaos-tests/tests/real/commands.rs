@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use rustix::process::Signal;
 use swarm_chaos::real::{Block, Swarm, processes, wait_until};
-use swarm_node::api::types::Info;
+use swarm_native::types::Info;
 
 use crate::support::{SOON, fails};
 

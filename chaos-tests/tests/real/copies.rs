@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, ensure};
 use rustix::process::geteuid;
 use swarm_chaos::real::{Cluster, Disk, Swarm, spec, wait_until};
 use swarm_model::task::Task;
-use swarm_node::api::types::Written;
+use swarm_native::types::Written;
 use tokio::io::AsyncWriteExt as _;
 
 use crate::support::{SOON, fails, skip};

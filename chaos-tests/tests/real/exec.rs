@@ -16,7 +16,7 @@ use swarm_chaos::invariants::programs;
 use swarm_chaos::real::{Cluster, Output, Swarm, processes, spec, wait_until};
 use swarm_model::task::Task;
 use swarm_model::task_state::ObservedState;
-use swarm_node::api::types::Written;
+use swarm_native::types::Written;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::Child;
 

@@ -10,7 +10,7 @@ use swarm_model::runtime::Namespace;
 use swarm_model::service::ServiceSpec;
 use swarm_model::task::Task;
 use swarm_model::task_state::{DesiredState, ObservedState};
-use swarm_node::api::types::Written;
+use swarm_native::types::Written;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::process::Child;

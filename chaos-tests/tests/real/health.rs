@@ -12,7 +12,7 @@ use swarm_model::probe::{Check, HealthState, Probe};
 use swarm_model::service::ServiceSpec;
 use swarm_model::task_state::ObservedState;
 use swarm_model::update::{FailureAction, Order, UpdatePolicy};
-use swarm_node::api::types::{TaskEntry, Written};
+use swarm_native::types::{TaskEntry, Written};
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::support::{SOON, create, runs, sees, turns_back};

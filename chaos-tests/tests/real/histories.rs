@@ -8,7 +8,7 @@ use std::path::Path;
 use anyhow::{Result, ensure};
 use serde_json::Value;
 use swarm_chaos::real::{Cluster, Swarm, spec, wait_until};
-use swarm_node::api::types::{Info, Written};
+use swarm_native::types::{Info, Written};
 
 use crate::support::{LONG, copy_dir};
 

@@ -12,7 +12,7 @@ use swarm_model::lifecycle::{Hook, PRE_RUNS};
 use swarm_model::service::ServiceSpec;
 use swarm_model::task_state::ObservedState;
 use swarm_model::update::{FailureAction, UpdatePolicy};
-use swarm_node::api::types::TaskEntry;
+use swarm_native::types::TaskEntry;
 
 use crate::support::{SOON, create, fails, runs, sees, turns_back};
 

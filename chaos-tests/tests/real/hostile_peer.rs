@@ -15,6 +15,7 @@ use rand::{Rng as _, SeedableRng as _};
 use serde_json::Value;
 use swarm_chaos::real::{Cluster, spec, wait_until};
 use swarm_model::id::NodeId;
+use swarm_native::types::Written;
 use swarm_net::ca::Identity;
 use swarm_net::quic::{Mesh, MeshConfig};
 use swarm_net::rpc::{Kind, Lane, Method, Refusal, RefusalCode};
@@ -22,7 +23,6 @@ use swarm_net::task::TaskGroup;
 use swarm_net::transport::{
     CallError, Caller, Handler, Members, Membership, MessageStream, Peer, Transport as _,
 };
-use swarm_node::api::types::Written;
 use swarm_node::clock::SystemClock;
 
 use crate::support::alive;

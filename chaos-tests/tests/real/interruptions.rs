@@ -4,7 +4,7 @@ use anyhow::{Context as _, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use swarm_chaos::real::{Cluster, Output, Swarm, wait_until};
 use swarm_model::node::Availability;
-use swarm_node::api::types::{NodeEntry, ServiceEntry};
+use swarm_native::types::{NodeEntry, ServiceEntry};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
 use tokio::time::timeout;
 

@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 use swarm_chaos::real::{Cluster, Output, Stopwatch, Swarm};
 use swarm_model::node::{Availability, Role};
-use swarm_node::api::types::{NodeEntry, TokenAnswer, TokenRequest};
+use swarm_native::types::{NodeEntry, TokenAnswer, TokenRequest};
 
 use crate::support::fails;
 

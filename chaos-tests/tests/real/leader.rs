@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use swarm_chaos::real::{Cluster, spec, wait_until};
-use swarm_node::api::types::{ServiceEntry, Written};
+use swarm_native::types::{ServiceEntry, Written};
 
 use crate::support::{LONG, Run, SOON};
 

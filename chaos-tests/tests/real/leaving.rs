@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use swarm_chaos::real::{Cluster, Stopwatch, Swarm, spec, wait_until};
 use swarm_model::node::{Availability, Role};
-use swarm_node::api::types::{NodeEntry, Written};
+use swarm_native::types::{NodeEntry, Written};
 
 use crate::support::{LONG, SOON, fails};
 

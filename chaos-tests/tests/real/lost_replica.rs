@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, ensure};
 use swarm_chaos::invariants::programs;
 use swarm_chaos::real::{Cluster, spec, wait_until};
-use swarm_node::api::types::{ClusterStatus, Info, NodeEntry, Written};
+use swarm_native::types::{ClusterStatus, Info, NodeEntry, Written};
 
 use crate::support::{Run, SOON, copy_dir};
 

@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use swarm_chaos::invariants::{at_most_one_task_a_slot, no_orphans, programs};
 use swarm_chaos::real::{Cluster, Partition, can_partition, spec, wait_until};
 use swarm_model::task_state::ObservedState;
-use swarm_node::api::types::Written;
+use swarm_native::types::Written;
 
 use crate::support::{LONG, Run, SOON, skip};
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use http::Method;
 use swarm_chaos::real::{Cluster, Stopwatch, Swarm, busybox, spec, wait_until};
-use swarm_node::api::types::Written;
+use swarm_native::types::Written;
 
 use crate::docker::Docker;
 use crate::images::can_run;

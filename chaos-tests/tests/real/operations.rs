@@ -53,7 +53,7 @@ async fn the_commands_on_the_page_about_operations_work() -> Result<()> {
     let gone = |cluster: &Cluster| cluster.nodes()[0].client();
     let mut client = gone(&cluster);
     wait_until("the worker is down", SOON, async || {
-        let nodes: Vec<swarm_node::api::types::NodeEntry> = client.get("/v1/nodes").await.ok()?;
+        let nodes: Vec<swarm_native::types::NodeEntry> = client.get("/v1/nodes").await.ok()?;
         let worker = nodes.into_iter().find(|node| node.node.spec.role == Role::Worker)?;
         (worker.node.status.reachability == Reachability::Down).then_some(())
     })

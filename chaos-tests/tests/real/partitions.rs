@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use http::Method;
 use swarm_chaos::real::{Cluster, Partition, Stopwatch, can_partition, spec, wait_until};
-use swarm_node::api::types::Written;
+use swarm_native::types::Written;
 
 use crate::support::{Run, SOON, refused, skip};
 

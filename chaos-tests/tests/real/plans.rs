@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, ensure};
 use swarm_chaos::real::{Cluster, Output, Swarm, wait_until};
 use swarm_model::id::NodeId;
 use swarm_model::task_state::DesiredState;
-use swarm_node::api::types::{Forecast, ServiceEntry, StepKind, TaskEntry};
+use swarm_native::types::{Forecast, ServiceEntry, StepKind, TaskEntry};
 
 use crate::support::{LONG, SOON, fails};
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, ensure};
 use swarm_chaos::real::{Cluster, Swarm, busybox, wait_until};
-use swarm_node::api::types::NodeEntry;
+use swarm_native::types::NodeEntry;
 
 use crate::images::can_run;
 use crate::support::{IDLE, SOON, skip};

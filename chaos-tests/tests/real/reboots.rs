@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use swarm_chaos::invariants::programs;
 use swarm_chaos::real::{Cluster, Stopwatch, spec, wait_until};
 use swarm_model::runtime::Signal;
-use swarm_node::api::types::{Info, TaskEntry, Written};
+use swarm_native::types::{Info, TaskEntry, Written};
 
 use crate::support::{LONG, SOON, skip};
 

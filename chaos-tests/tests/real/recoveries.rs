@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result, ensure};
 use swarm_chaos::invariants::programs;
 use swarm_chaos::real::{Cluster, Partition, Swarm, can_partition, spec, wait_until};
 use swarm_model::node::Role;
-use swarm_node::api::types::{Info, NodeEntry, Written};
+use swarm_native::types::{Info, NodeEntry, Written};
 
 use crate::support::{LONG, SOON, fails, skip};
 

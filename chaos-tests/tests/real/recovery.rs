@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 use swarm_chaos::invariants::{Program, programs};
 use swarm_chaos::real::{Cluster, Swarm, spec, wait_until};
 use swarm_model::node::Role;
-use swarm_node::api::types::{Info, NodeEntry, Written};
+use swarm_native::types::{Info, NodeEntry, Written};
 
 use crate::support::{LONG, SOON, fails};
 

@@ -8,7 +8,7 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Map, Value, json};
 use swarm_chaos::real::{Cluster, Swarm, wait_until};
-use swarm_node::api::types::Info;
+use swarm_native::types::Info;
 
 use crate::support::{LONG, SOON};
 

@@ -4,7 +4,7 @@
 use anyhow::{Result, ensure};
 use swarm_chaos::real::{Cluster, Swarm, spec, wait_until};
 use swarm_model::node::Role;
-use swarm_node::api::types::{Info, Written};
+use swarm_native::types::{Info, Written};
 
 use crate::support::{LONG, SOON};
 

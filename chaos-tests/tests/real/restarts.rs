@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use swarm_chaos::invariants::programs;
 use swarm_chaos::real::{Cluster, spec, wait_until};
 use swarm_model::id::TaskId;
-use swarm_node::api::types::Written;
+use swarm_native::types::Written;
 use tokio::time::Instant;
 
 use crate::support::{LONG, Run, SOON};

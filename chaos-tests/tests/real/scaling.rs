@@ -8,7 +8,7 @@ use swarm_chaos::real::{Cluster, Swarm, spec, wait_until};
 use swarm_model::autoscale::Autoscale;
 use swarm_model::service::{ServiceMode, ServiceSpec};
 use swarm_model::units::MilliCpu;
-use swarm_node::api::types::{ServiceEntry, Written};
+use swarm_native::types::{ServiceEntry, Written};
 
 use crate::support::{LONG, SOON, fails};
 

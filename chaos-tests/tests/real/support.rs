@@ -14,7 +14,7 @@ use swarm_chaos::real::{Client, ClientError, Cluster, Output, encode, wait_until
 use swarm_chaos::workload::Workload;
 use swarm_model::service::ServiceSpec;
 use swarm_model::task_state::ObservedState;
-use swarm_node::api::types::{ServiceEntry, TaskEntry, Written};
+use swarm_native::types::{ServiceEntry, TaskEntry, Written};
 
 /// Time for operations that should be immediate, with a margin for a busy machine.
 pub(crate) const SOON: Duration = Duration::from_secs(30);

@@ -2,8 +2,8 @@
 
 use anyhow::{Context as _, Result, ensure};
 use swarm_chaos::real::{Cluster, Swarm, spec, wait_until};
-use swarm_node::api::TopEntry;
-use swarm_node::api::types::Written;
+use swarm_native::TopEntry;
+use swarm_native::types::Written;
 
 use crate::support::{SOON, fails};
 

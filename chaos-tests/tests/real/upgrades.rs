@@ -9,8 +9,8 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 use swarm_chaos::real::{Block, Client, Output, processes, swarm, wait_until};
+use swarm_native::types::Info;
 use swarm_net::task::TaskGroup;
-use swarm_node::api::types::Info;
 use tokio::process::Command;
 use tokio::time::timeout;
 

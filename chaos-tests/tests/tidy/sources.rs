@@ -21,7 +21,7 @@ const OWNED: [(&[&str], &[&str]); 11] = [
     // sled does not detect corruption, so it must not hold the only copy of any data. A benchmark uses sled for
     // comparison.
     (&["sled::"], &["node/images/src/store/index.rs", "state/examples/"]),
-    (&["axum::"], &["node/src/api/", "node/tests/"]),
+    (&["axum::"], &["node/api/native/"]),
     (&["libc::"], &["node/runtime/src/", "node/network/src/"]),
     // Only two test programs may use unsafe code. The fuzzer needs it to replace the system's randomness, and the
     // decoder tests need it for an allocator that measures memory use.

@@ -4,7 +4,7 @@ use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use swarm_node::api::spare_socket;
+use swarm_native::spare_socket;
 use tokio::net::UnixStream;
 
 use crate::exit::Failure;

@@ -29,9 +29,9 @@ use hyper::body::Incoming;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use swarm_model::id::RequestId;
+use swarm_native::json;
+use swarm_native::types::Written;
 use swarm_net::task::TaskGroup;
-use swarm_node::api::json;
-use swarm_node::api::types::Written;
 use tokio::time::{Instant, sleep};
 
 use crate::exit::{Exit, Failure};

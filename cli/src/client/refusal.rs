@@ -1,7 +1,7 @@
 //! Converts error responses of the API to failures of a command.
 
 use http::StatusCode;
-use swarm_node::api::types::ErrorBody;
+use swarm_native::types::ErrorBody;
 
 use crate::exit::{Exit, Failure};
 

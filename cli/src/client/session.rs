@@ -4,7 +4,7 @@ use http::{Method, StatusCode, header};
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use serde::Serialize;
-use swarm_node::api::PROTOCOL;
+use swarm_native::PROTOCOL;
 use swarm_runtime::chunk::{ChunkReader, ChunkWriter};
 use tokio::io::{ReadHalf, WriteHalf};
 

@@ -4,8 +4,8 @@ use bytes::BytesMut;
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use serde::de::DeserializeOwned;
-use swarm_node::api::json;
-use swarm_node::api::types::ErrorBody;
+use swarm_native::json;
+use swarm_native::types::ErrorBody;
 
 use super::refusal;
 use crate::exit::{Exit, Failure};
@@ -105,7 +105,7 @@ mod tests {
         let error = read::<Vec<u32>>(line).expect_err("is an error body");
         assert_eq!(Failure::from(error).exit, Exit::Unreachable);
         let gone = b"{\"Message\":\"events are no longer kept\",\"Code\":\"gone\"}\n";
-        let error = read::<swarm_node::api::types::EventEntry>(gone).expect_err("is an error body");
+        let error = read::<swarm_native::types::EventEntry>(gone).expect_err("is an error body");
         assert!(Failure::from(error).message.contains("no longer kept"));
         let error = read::<Vec<u32>>(b"nonsense").expect_err("is not JSON");
         assert_eq!(Failure::from(error).exit, Exit::Failed);

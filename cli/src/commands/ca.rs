@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use swarm_manifest::duration;
-use swarm_node::api::types::{CaNode, CaStatus};
+use swarm_native::types::{CaNode, CaStatus};
 
 use crate::client::Client;
 use crate::commands::progress_watch::{Late, Watch};

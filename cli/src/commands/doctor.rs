@@ -5,7 +5,7 @@ use std::path::Path;
 
 use clap::Args;
 use serde_json::json;
-use swarm_node::api::types::{ClusterStatus, Info, Risk, RiskKind};
+use swarm_native::types::{ClusterStatus, Info, Risk, RiskKind};
 use swarm_node::config::NodeConfig;
 use swarm_node::doctor::peer_clocks::PeerClock;
 use swarm_node::doctor::{self, Finding, Inputs, Verdict};

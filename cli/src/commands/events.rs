@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use serde_json::Value;
-use swarm_node::api::types::{EventEntry, EventLine};
+use swarm_native::types::{EventEntry, EventLine};
 use swarm_options::{key_value, timestamp};
 use tokio::time::{Instant, sleep};
 

@@ -5,7 +5,7 @@ use std::io;
 
 use bytes::Bytes;
 use clap::Args;
-use swarm_node::api::ExecSpec;
+use swarm_native::ExecSpec;
 use swarm_options::key_value;
 use swarm_runtime::blocking::Blocking;
 use swarm_runtime::chunk::{Chunk, ChunkWriter, DATA_MAX, Ended};

@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use swarm_manifest::duration;
 use swarm_model::cluster::{ClusterSpec, DefaultNetwork, WorkerChanges};
-use swarm_node::api::types::TokenAnswer;
+use swarm_native::types::TokenAnswer;
 use swarm_node::membership::interfaces;
 use swarm_node::setup::{InitOptions, Prepared};
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use swarm_manifest::duration;
 use swarm_model::node::Role;
-use swarm_node::api::types::{TokenAnswer, TokenRequest};
+use swarm_native::types::{TokenAnswer, TokenRequest};
 
 use crate::client::Client;
 use crate::exit::Failure;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use serde_json::Value;
-use swarm_node::api::types::{Info, LeaveRequest};
+use swarm_native::types::{Info, LeaveRequest};
 use swarm_node::setup::directory_lock::LOST_AND_FOUND;
 use tokio::time::{Instant, sleep};
 

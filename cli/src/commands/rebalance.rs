@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use swarm_node::api::types::{Move, Rebalanced};
+use swarm_native::types::{Move, Rebalanced};
 
 use super::guard::Guard;
 use crate::client::Client;

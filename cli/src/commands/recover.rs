@@ -8,7 +8,7 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::{Value, json};
 use swarm_manifest::duration;
-use swarm_node::api::types::{Info, RecoverRequest, RecoveryMember, RecoveryReport};
+use swarm_native::types::{Info, RecoverRequest, RecoveryMember, RecoveryReport};
 use tokio::time::{Instant, sleep};
 
 use crate::args::Global;

@@ -7,8 +7,8 @@ use clap::Args;
 use serde_json::Value;
 use swarm_manifest::duration;
 use swarm_model::units::{Bytes, Timestamp};
-use swarm_node::api::json;
-use swarm_node::api::types::{ClusterStatus, Risk};
+use swarm_native::json;
+use swarm_native::types::{ClusterStatus, Risk};
 
 use crate::client::Client;
 use crate::clock::now;
@@ -147,7 +147,7 @@ fn screen(status: &ClusterStatus, now: Timestamp) -> String {
         // Writing to a `String` cannot fail.
         let _infallible = writeln!(text, "{:<13}{}", format!("{name}:"), one_line(&value));
     }
-    let replica = |replica: &swarm_node::api::types::ReplicaStatus| {
+    let replica = |replica: &swarm_native::types::ReplicaStatus| {
         vec![
             replica.node_id.short(),
             replica.hostname.clone(),

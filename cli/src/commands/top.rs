@@ -6,7 +6,7 @@ use clap::Args;
 use serde::Serialize;
 use swarm_manifest::duration;
 use swarm_model::units::Bytes;
-use swarm_node::api::{TopEntry, TopProcess};
+use swarm_native::{TopEntry, TopProcess};
 
 use crate::client::{Client, encode};
 use crate::commands::{list_query, stale_query};

@@ -8,7 +8,7 @@ use swarm_manifest::duration;
 use swarm_model::cluster::{Cluster, ClusterSpec, DefaultNetwork, WorkerChanges};
 use swarm_model::timing::Timing;
 use swarm_model::unknown_variant::UnknownVariant;
-use swarm_node::api::types::Written;
+use swarm_native::types::Written;
 
 use crate::client::Client;
 use crate::commands::guard::Guard;

@@ -12,10 +12,10 @@ use swarm_model::clock::Clock as _;
 use swarm_model::id::{IdSource as _, NodeId};
 use swarm_model::node::Role;
 use swarm_model::runtime::Signal;
+use swarm_native::Translator;
+use swarm_native::types::RecoveryReport;
 use swarm_net::ca::JoinToken;
 use swarm_node::agent::node_settings::Offers;
-use swarm_node::api::Translator;
-use swarm_node::api::types::RecoveryReport;
 use swarm_node::backup::Backup;
 use swarm_node::backup::restore::{self, RestoreError, RestoreOptions, Restored};
 use swarm_node::clock::{RandomIds, SystemClock};
@@ -216,7 +216,8 @@ pub(crate) async fn run_daemon(data_dir: &Path, offers: &Offers) -> Result<(), F
     let upgrader = Arc::new(RemoteUpgrade { data_dir: data_dir.to_owned() });
     let translators: Vec<Arc<dyn Translator>> =
         vec![Arc::new(Docker::default()), Arc::new(Kubernetes::default())];
-    let mut node = Box::pin(daemon::run(data_dir, offers, upgrader, translators, stop.clone()));
+    let apis = Arc::new(swarm_native::Apis(translators));
+    let mut node = Box::pin(daemon::run(data_dir, offers, upgrader, apis, stop.clone()));
     let ended = tokio::select! {
         never = daemon_log::keep_short(data_dir) => match never {},
         ended = &mut node => Some(ended),

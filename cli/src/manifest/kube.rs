@@ -10,7 +10,7 @@ use swarm_model::kind::{Declaration, ObjectSpec};
 use swarm_model::network::NetworkSpec;
 use swarm_model::secret::SecretSpec;
 use swarm_model::volume::VolumeSpec;
-use swarm_node::api::types::{ApplyRequest, ServiceEntry};
+use swarm_native::types::{ApplyRequest, ServiceEntry};
 
 use crate::client::Client;
 use crate::commands::list_query;

@@ -24,7 +24,7 @@ use swarm_model::object::ObjectSpec;
 use swarm_model::secret::SecretSpec;
 use swarm_model::service::ServiceSpec;
 use swarm_model::volume::VolumeSpec;
-use swarm_node::api::types::ApplyRequest;
+use swarm_native::types::ApplyRequest;
 
 use crate::commands::{object, text_file};
 use crate::exit::Failure;

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 pub(crate) mod cleanup;
 pub(crate) mod pressure;
 pub(crate) mod reserve;
-pub(crate) mod tree;
+pub mod tree;
 
 /// Below this much free space, the disk counts as full.
 pub(crate) const RESERVE_BYTES: u64 = 24 << 20;

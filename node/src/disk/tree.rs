@@ -13,7 +13,7 @@ const DIRECTORY: OFlags = OFlags::RDONLY.union(OFlags::DIRECTORY).union(OFlags::
 
 /// The disk space of everything in the directory `path`, in bytes. Files that cannot be read count as empty.
 /// Blocks on the disk.
-pub(crate) fn bytes_in(path: &Path) -> u64 {
+pub fn bytes_in(path: &Path) -> u64 {
     let Ok(root) = openat(CWD, path, DIRECTORY, Mode::empty()) else { return 0 };
     let Ok(top) = fstat(&root) else { return 0 };
     let (mut open, mut linked) = (Vec::from_iter(Dir::new(root).ok()), BTreeSet::new());
@@ -44,7 +44,7 @@ pub(crate) fn bytes_in(path: &Path) -> u64 {
 }
 
 /// The disk space of each `wanted` entry of the directory `path`, by name. Blocks on the disk.
-pub(crate) fn bytes_of_each(path: &Path, wanted: impl Fn(&str) -> bool) -> BTreeMap<String, u64> {
+pub fn bytes_of_each(path: &Path, wanted: impl Fn(&str) -> bool) -> BTreeMap<String, u64> {
     let entries = std::fs::read_dir(path).into_iter().flatten().flatten();
     let measure = |entry: std::fs::DirEntry| {
         let name = entry.file_name().to_string_lossy().into_owned();

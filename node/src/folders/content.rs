@@ -33,7 +33,7 @@ pub enum Content {
 pub type Contents = BTreeMap<String, Content>;
 
 /// The content of `paths` on this node; `None` if a file system does not answer.
-pub(crate) async fn look(paths: Vec<String>) -> Option<Contents> {
+pub async fn look(paths: Vec<String>) -> Option<Contents> {
     let with_content = |path: String| local_content(Path::new(&path)).map(|it| (path, it));
     let look = move || paths.into_iter().filter_map(with_content).collect();
     timeout(PATIENCE, Blocking::Threads.run(look)).await.ok()

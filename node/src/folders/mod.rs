@@ -4,7 +4,7 @@
 //! system, and whether `swarm` has created it. The record is that of a volume, and the task starts only once it
 //! exists. This module never changes the files in a folder.
 
-pub(crate) mod content;
+pub mod content;
 pub(crate) mod marks;
 
 use std::collections::BTreeSet;

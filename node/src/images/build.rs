@@ -8,7 +8,7 @@ use super::messages::Named;
 impl NodeImages {
     /// The digest of the image `name`, if all its blobs for `platform` are stored. If `is_fresh` is set, images
     /// that came from a registry are ignored.
-    pub(crate) fn stored_base(
+    pub fn stored_base(
         &self,
         name: &Reference,
         platform: &Platform,
@@ -20,7 +20,7 @@ impl NodeImages {
 
     /// Pulls the image `name` for `platform`. The name is resolved to a digest in the same way as the image name
     /// of a service.
-    pub(crate) async fn base(
+    pub async fn base(
         &self,
         name: &Reference,
         platform: &Platform,

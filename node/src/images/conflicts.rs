@@ -12,7 +12,7 @@ use super::{NodeImages, managers, peer};
 impl NodeImages {
     /// A warning if the tag of `image` refers to different loaded images on this node and the managers. `image` is
     /// a name with a digest.
-    pub(crate) async fn conflict(&self, image: &str) -> Option<String> {
+    pub async fn conflict(&self, image: &str) -> Option<String> {
         let image: Reference = image.parse().ok()?;
         let (name, used, cluster) = (image.tagged()?, image.digest()?, self.cluster()?);
         let view = cluster.view();

@@ -20,7 +20,7 @@ pub(crate) type Declared = BTreeMap<String, BTreeSet<String>>;
 
 impl NodeImages {
     /// The directories of `images`, which tasks run on some node. An image is left out if no node answers in time.
-    pub(crate) async fn declared_volumes(&self, images: BTreeSet<String>) -> Declared {
+    pub async fn declared_volumes(&self, images: BTreeSet<String>) -> Declared {
         let cache = || self.0.declared.lock().unwrap_or_else(PoisonError::into_inner);
         let mut known = cache().clone();
         known.retain(|image, _| images.contains(image));

@@ -49,7 +49,7 @@ pub(super) async fn run(core: Arc<Core>, images: NodeImages) {
 }
 
 /// The images of all services, including the images that a rollback could restore.
-pub(crate) fn needed(view: &View) -> BTreeSet<Digest> {
+pub fn needed(view: &View) -> BTreeSet<Digest> {
     let now = view.services.values().flat_map(|service| {
         [&service.spec].into_iter().chain(&service.previous_spec).map(AsRef::as_ref)
     });

@@ -46,7 +46,7 @@ use swarm_model::view::View;
 use swarm_net::late::Late;
 use swarm_net::transport::Transport;
 
-pub(crate) use garbage_collection::needed;
+pub use garbage_collection::needed;
 
 use self::messages::Named;
 use self::suspect_layers::SuspectLayers;
@@ -54,9 +54,9 @@ use self::tasks::RunDirs;
 use crate::clock::SystemClock;
 
 /// The folder for images in a data directory.
-pub(crate) const DIR: &str = "images";
+pub const DIR: &str = "images";
 /// The folder for running builds and their cache mounts.
-pub(crate) const BUILDS: &str = "builds";
+pub const BUILDS: &str = "builds";
 
 /// Access to the other nodes.
 pub(crate) trait Cluster: Send + Sync {
@@ -167,7 +167,7 @@ impl NodeImages {
     }
 
     /// The builds on this node.
-    pub(crate) fn builder(&self) -> &Builder {
+    pub fn builder(&self) -> &Builder {
         &self.0.builder
     }
 
@@ -259,12 +259,12 @@ impl NodeImages {
 }
 
 /// The short form of an image's name, for messages.
-pub(crate) fn familiar(name: &str) -> String {
+pub fn familiar(name: &str) -> String {
     name.parse::<Reference>().map_or_else(|_| name.to_owned(), |name| name.familiar())
 }
 
 /// Explains why an image is available neither from a node nor from the registry.
-pub(crate) fn not_provided(image: &Reference, error: &Error) -> String {
+pub fn not_provided(image: &Reference, error: &Error) -> String {
     match error {
         Error::Unreachable { .. } => format!(
             "no node provides the image {}, and {error}, or load the image with `swarm image load`",

@@ -20,7 +20,7 @@ const PATIENCE: Duration = Duration::from_secs(5);
 
 impl NodeImages {
     /// The names of the images that only this node has, of those that have a tag or that services run.
-    pub(crate) async fn only_here(&self, mut views: watch::Receiver<Arc<View>>) -> Vec<String> {
+    pub async fn only_here(&self, mut views: watch::Receiver<Arc<View>>) -> Vec<String> {
         let Some(cluster) = self.cluster() else { return Vec::new() };
         let (own, store) = (cluster.id(), self.here().clone());
         let tagged = move || -> Vec<(Reference, Digest)> {

@@ -52,7 +52,7 @@ impl NodeImages {
     }
 
     /// The architectures that cannot run the images of `service`.
-    pub(crate) async fn platforms_of(&self, view: &View, service: &Service) -> Platforms {
+    pub async fn platforms_of(&self, view: &View, service: &Service) -> Platforms {
         let mut platforms = Platforms::default();
         if is_mixed(view) {
             let ask = async |image: &String| Some((image.clone(), self.lacks(image).await?));

@@ -15,7 +15,7 @@ const ASKED_MAX: usize = 100;
 
 impl NodeImages {
     /// A hint if an image was loaded as `name` on another node that is a worker.
-    pub(crate) async fn on_worker(&self, name: &Reference) -> Option<String> {
+    pub async fn on_worker(&self, name: &Reference) -> Option<String> {
         let cluster = self.cluster()?;
         let view = cluster.view();
         let worker = |id: NodeId| {

@@ -21,7 +21,7 @@ use swarm_net::frame;
 use swarm_net::rpc::{Method, Refusal, RefusalCode};
 use swarm_state::readers::unreadable;
 
-use crate::api::backend::{Applied, ProposeError};
+use crate::backend::{Applied, ProposeError};
 use crate::core::Core;
 use crate::membership::key_distribution::{hand_out, other_managers};
 use crate::membership::keys::{ManagerKeys, NO_KEY};

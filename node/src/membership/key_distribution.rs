@@ -10,7 +10,7 @@ use swarm_model::id::NodeId;
 use swarm_model::node::Role;
 use swarm_net::rpc::Method;
 
-use crate::api::backend::ProposeError;
+use crate::backend::ProposeError;
 use crate::core::Core;
 
 /// Deadline of a call to another manager.

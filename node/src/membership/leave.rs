@@ -19,7 +19,7 @@ use swarm_net::transport::CallError;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use crate::api::backend::ProposeError;
+use crate::backend::ProposeError;
 use crate::core::Core;
 use crate::membership::departure::{self, Failed, LeaveRequest};
 

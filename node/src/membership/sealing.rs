@@ -24,7 +24,7 @@ use swarm_net::transport::{CallError, Peer};
 use swarm_state::readers::unreadable;
 use tokio::time::Instant;
 
-use crate::api::backend::ProposeError;
+use crate::backend::ProposeError;
 use crate::core::Core;
 use crate::membership::key_distribution::{hand_out, other_managers};
 use crate::membership::keys::ManagerKeys;

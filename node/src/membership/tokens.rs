@@ -18,7 +18,7 @@ use swarm_model::id::{RequestId, TokenId};
 use swarm_model::node::Role;
 use swarm_net::ca::{ClusterSecret, Root};
 
-use crate::api::backend::ProposeError;
+use crate::backend::ProposeError;
 use crate::core::Core;
 use crate::membership::keys::ManagerKeys;
 use crate::propose;

@@ -30,7 +30,7 @@ pub(super) fn of(view: &View) -> Option<Ipv6> {
 }
 
 /// The IPv6 subnet of an object; `None` unless it is a network with IPv6.
-pub(crate) fn subnet(view: &View, id: ObjectId) -> Option<Ipv6Subnet> {
+pub fn subnet(view: &View, id: ObjectId) -> Option<Ipv6Subnet> {
     NetworkSpec::of(&view.objects.get(&id)?.spec).filter(|spec| has_ipv6(spec))?;
     Some(prefix(view)?.subnet(view.subnet(id)?))
 }

@@ -42,12 +42,12 @@ pub use self::frames_port::for_frames;
 use crate::config::NodeConfig;
 use crate::core::Core;
 
-pub(crate) use ipv6::subnet as ipv6_subnet;
+pub use ipv6::subnet as ipv6_subnet;
 pub(crate) use keys::serve;
-pub(crate) use ports::{has_closed_ports, is_internal, of as published_ports};
-pub(crate) use taken_ports::{
-    first as first_taken_port, of as taken_ports_of, publisher, tell as tell_taken_ports,
-};
+pub(crate) use ports::of as published_ports;
+pub use ports::{has_closed_ports, is_internal};
+pub use taken_ports::of as taken_ports_of;
+pub(crate) use taken_ports::{first as first_taken_port, publisher, tell as tell_taken_ports};
 pub(crate) use topology::{addresses, takes_connections, templates_in_use};
 
 /// Time limit for a response from the data plane.

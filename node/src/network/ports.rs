@@ -119,12 +119,12 @@ pub(crate) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Vec<Publ
 
 /// Whether a task publishes none of its ports. As in Docker, internal networks close the ports of a standalone
 /// container, but not those of a service.
-pub(crate) fn has_closed_ports(view: &View, template: &TaskTemplate) -> bool {
+pub fn has_closed_ports(view: &View, template: &TaskTemplate) -> bool {
     template.standalone().is_some() && is_internal(view, template)
 }
 
 /// Whether tasks with this `template` have networks, and all of them are internal.
-pub(crate) fn is_internal(view: &View, template: &TaskTemplate) -> bool {
+pub fn is_internal(view: &View, template: &TaskTemplate) -> bool {
     let networks = &template.runtime.program().networks;
     let spec = |id| view.objects.get(&id).and_then(|object| NetworkSpec::of(&object.spec));
     !networks.is_empty() && networks.iter().all(|it| spec(it.network).is_some_and(|it| it.internal))

@@ -70,10 +70,7 @@ pub(crate) fn tell(core: &Core, ports: &[TakenPort], told: &mut String) {
 }
 
 /// The ports of `service` that are listed in `lines`, each with the program that occupies it.
-pub(crate) fn of<'a>(
-    service: &'a Service,
-    lines: &'a str,
-) -> impl Iterator<Item = (&'a str, &'a str)> {
+pub fn of<'a>(service: &'a Service, lines: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
     let is_own = |port: &str| {
         service.spec.task_template.ports.iter().any(|own| own.host().to_string() == port)
     };

@@ -37,7 +37,8 @@ use crate::core::Core;
 
 pub use handle::Proxy;
 pub(crate) use loopback::task_address;
-pub(crate) use scope::{ROOTLESS_LABEL, is_proxied, is_rootless, obstacle, warnings};
+pub use scope::warnings;
+pub(crate) use scope::{ROOTLESS_LABEL, is_proxied, is_rootless, obstacle};
 pub(crate) use serve::serve;
 pub(crate) use wire::{ASK, MESSAGE};
 

@@ -66,7 +66,7 @@ pub(crate) fn obstacle(template: &TaskTemplate) -> Option<String> {
 }
 
 /// Warnings about an invalid label, and about published ports that nodes without root cannot serve.
-pub(crate) fn warnings(view: &View, spec: &ServiceSpec) -> Vec<String> {
+pub fn warnings(view: &View, spec: &ServiceSpec) -> Vec<String> {
     let mut warnings = Vec::new();
     if labelled(spec).is_none() {
         warnings.push(format!(

@@ -2,7 +2,7 @@
 
 /// What a user should do. `reaches_majority` tells whether gossip reaches a majority of the voters, directly or
 /// through other nodes. Those voters can have a leader that only this node cannot reach.
-pub(crate) fn remedy_without_quorum(reaches_majority: bool) -> &'static str {
+pub fn remedy_without_quorum(reaches_majority: bool) -> &'static str {
     if reaches_majority {
         return "a majority of the voters is running: use another manager, or repair the network between this \
                 node and the leader";

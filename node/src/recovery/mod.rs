@@ -1,6 +1,6 @@
 //! Recovery of a node and its cluster after the loss of a replica, of committed history, or of the majority.
 
-pub(crate) mod advice;
+pub mod advice;
 pub(crate) mod divergence;
 pub mod epoch;
 pub(crate) mod incarnation;

@@ -20,7 +20,7 @@ use swarm_model::view::View;
 use swarm_raft::{Replica, Tables, found};
 use swarm_state::store::{self, Store};
 
-use crate::api::types::{RecoveryMember, RecoveryReport};
+use crate::backend::{RecoveryMember, RecoveryReport};
 use crate::config::{ConfigError, NodeConfig};
 use crate::membership::keys::{KeyError, KeyRing};
 use crate::recovery::request::RecoveryRequest;

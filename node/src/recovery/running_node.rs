@@ -13,8 +13,8 @@ use swarm_model::meta::Revision;
 use swarm_model::units;
 use swarm_net::gossip::{Liveness, StatusKey};
 
-use crate::api::backend::ProposeError;
-use crate::api::types::RecoveryReport;
+use crate::backend::ProposeError;
+use crate::backend::RecoveryReport;
 use crate::backup::{self, Facts};
 use crate::core::Core;
 use crate::membership::authority;

@@ -12,9 +12,9 @@ use swarm_net::frame;
 use swarm_net::rpc::Method;
 use swarm_net::transport::{CallError, MessageStream, Transport};
 
+use super::local_logs::local_logs;
 use crate::agent::output;
-use crate::api::backend::{LogsError, TaskLine};
-use crate::api::local_logs;
+use crate::backend::{LogsError, TaskLine};
 use crate::core::Core;
 use swarm_runtime::logs::LogQuery;
 

@@ -9,6 +9,7 @@ pub mod exec;
 pub mod files;
 pub mod forward;
 pub(crate) mod load;
+pub mod local_logs;
 pub(crate) mod logs;
 pub mod request;
 mod runtime;

@@ -20,7 +20,7 @@ const DEADLINE: Duration = Duration::from_secs(5);
 /// Time between the two measurements for the CPU use.
 const WINDOW: Duration = Duration::from_millis(500);
 /// Maximum number of tasks in one call.
-pub(crate) const TASKS_MAX: usize = 10_000;
+pub const TASKS_MAX: usize = 10_000;
 
 /// Asks `node` for the processes of `tasks`. `node` may be this node.
 pub(crate) async fn ask(

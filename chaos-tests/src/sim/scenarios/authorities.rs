@@ -11,7 +11,7 @@ use swarm_model::node::Role;
 use swarm_net::ca::Root;
 use swarm_net::rpc::Method;
 use swarm_net::transport::Transport;
-use swarm_node::api::backend::Backend as _;
+use swarm_node::backend::Backend as _;
 use tokio::time::{Instant, sleep};
 
 use super::impostors::{PRIZES, call, is_served};

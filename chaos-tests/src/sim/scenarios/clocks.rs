@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use swarm_model::actor::Actor;
 use swarm_model::command::Op;
 use swarm_model::id::RequestId;
-use swarm_node::api::backend::{Applied, Backend};
+use swarm_node::backend::{Applied, Backend};
 use tokio::time::sleep;
 
 use super::super::cluster::Kill;

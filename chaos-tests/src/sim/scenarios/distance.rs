@@ -11,7 +11,7 @@ use swarm_model::id::{ObjectId, RequestId};
 use swarm_model::node::{Reachability, Role};
 use swarm_model::timing::Timing;
 use swarm_net::sim::Link;
-use swarm_node::api::backend::Backend as _;
+use swarm_node::backend::Backend as _;
 use tokio::time::{Instant, sleep};
 
 use super::super::cluster::Kill;

@@ -7,7 +7,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use swarm_model::command::Op;
 use swarm_model::node::Availability;
-use swarm_node::api::backend::Backend;
+use swarm_node::backend::Backend;
 use tokio::time::sleep;
 
 use super::super::converge::wait_until;

@@ -11,7 +11,7 @@ use swarm_model::id::NodeId;
 use swarm_model::node::Role;
 use swarm_net::rpc::{Kind, Method, RefusalCode};
 use swarm_net::transport::{CallError, Transport};
-use swarm_node::api::backend::Backend as _;
+use swarm_node::backend::Backend as _;
 use tokio::time::sleep;
 
 use super::{agree, goes_on, leader_of, others, until_settled};

@@ -15,7 +15,7 @@ use swarm_model::schedule::{CatchUp, Overlap, ScheduleSpec};
 use swarm_model::service::{ServiceMode, ServiceSpec};
 use swarm_model::slot::Slot;
 use swarm_model::task_state::ObservedState;
-use swarm_node::api::backend::Backend;
+use swarm_node::backend::Backend;
 use swarm_runtime::Behaviour;
 use tokio::time::sleep;
 

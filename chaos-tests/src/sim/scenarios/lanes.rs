@@ -7,7 +7,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use swarm_model::node::Reachability;
 use swarm_net::rpc::Lane;
-use swarm_node::api::backend::Backend as _;
+use swarm_node::backend::Backend as _;
 use tokio::time::sleep;
 
 use super::super::run::Run;

@@ -7,7 +7,7 @@ use anyhow::{Context as _, ensure};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use swarm_net::sim::Link;
-use swarm_node::api::backend::Backend as _;
+use swarm_node::backend::Backend as _;
 use tokio::time::sleep;
 
 use super::super::converge::wait_until;

@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 use swarm_model::cluster::ClusterSpec;
 use swarm_model::command::Op;
 use swarm_model::node::Role;
-use swarm_node::api::backend::Backend;
+use swarm_node::backend::Backend;
 use swarm_node::recovery::quarantine::MARKER_FILE;
 use tokio::time::{Instant, sleep};
 

@@ -13,7 +13,7 @@ use swarm_model::id::{ObjectId, ServiceId};
 use swarm_model::network::NetworkSpec;
 use swarm_model::reference::NetworkReference;
 use swarm_model::service::ServiceSpec;
-use swarm_node::api::backend::Backend as _;
+use swarm_node::backend::Backend as _;
 use tokio::time::{Instant, sleep};
 
 use super::{agree, leader_of};

@@ -8,7 +8,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use swarm_model::command::Op;
 use swarm_model::node::Role;
-use swarm_node::api::backend::Backend as _;
+use swarm_node::backend::Backend as _;
 use swarm_node::recovery::epoch;
 use tokio::time::sleep;
 

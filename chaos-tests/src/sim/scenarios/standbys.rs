@@ -12,7 +12,7 @@ use swarm_model::cluster::ClusterSpec;
 use swarm_model::command::Op;
 use swarm_model::id::NodeId;
 use swarm_model::node::{Availability, NodeSpec, Role};
-use swarm_node::api::backend::Backend as _;
+use swarm_node::backend::Backend as _;
 use swarm_raft::membership::REPLACE_AFTER;
 use tokio::time::sleep;
 

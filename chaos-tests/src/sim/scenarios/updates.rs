@@ -17,7 +17,7 @@ use swarm_model::task::Task;
 use swarm_model::task_state::ObservedState;
 use swarm_model::update::{FailureAction, UpdateKind, UpdatePhase, UpdatePolicy};
 use swarm_model::view::View;
-use swarm_node::api::backend::Backend;
+use swarm_node::backend::Backend;
 use swarm_runtime::Behaviour;
 use tokio::time::sleep;
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::Value;
 use swarm_model::meta::Revision;
-use swarm_node::api::json;
-use swarm_node::api::types::{ApplyAnswer, ApplyRequest, ObjectChange, ServiceEntry};
+use swarm_native::json;
+use swarm_native::types::{ApplyAnswer, ApplyRequest, ObjectChange, ServiceEntry};
 use tokio::time::{sleep, timeout};
 
 use super::{older_node, show};

@@ -12,7 +12,7 @@ use clap::Args;
 use swarm_kube::{Request, State};
 use swarm_model::config::Data;
 use swarm_model::name::Name;
-use swarm_node::api::types::ApplyRequest;
+use swarm_native::types::ApplyRequest;
 
 use self::sources::{Content, Sources};
 use super::plan;

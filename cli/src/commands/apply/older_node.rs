@@ -8,7 +8,7 @@ use swarm_model::ingress::INGRESS;
 use swarm_model::labels::KUBE_OBJECT_LABEL;
 use swarm_model::runtime::RuntimeSpec;
 use swarm_model::task_template::TaskTemplate;
-use swarm_node::api::types::ApplyRequest;
+use swarm_native::types::ApplyRequest;
 use swarm_runtime::apparmor::UNCONFINED;
 
 use crate::client::{Client, Query};

@@ -1,6 +1,6 @@
 //! Formats what `apply` did to each object of a file.
 
-use swarm_node::api::types::{AppliedObject, ObjectChange};
+use swarm_native::types::{AppliedObject, ObjectChange};
 
 use crate::commands::service::difference_lines;
 

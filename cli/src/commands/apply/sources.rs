@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use swarm_kube::{Object, is_manifest};
-use swarm_node::api::types::ApplyRequest;
+use swarm_native::types::ApplyRequest;
 
 use crate::commands::text_file;
 use crate::exit::Failure;

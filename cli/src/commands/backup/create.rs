@@ -11,7 +11,7 @@ use clap::Args;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::io::Errno;
 use serde_json::json;
-use swarm_node::api::types::BackupAnswer;
+use swarm_native::types::BackupAnswer;
 use swarm_node::backup::omissions::Omissions;
 use swarm_node::backup::{self, Manifest, envelope};
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use swarm_model::cluster::ClusterSpec;
 use swarm_model::node::Availability;
-use swarm_node::api::types::{Info, NodeEntry};
+use swarm_native::types::{Info, NodeEntry};
 use swarm_node::setup::{InitOptions, JoinOptions};
 use swarm_options::address::DEFAULT_PORT;
 use tempfile::TempDir;

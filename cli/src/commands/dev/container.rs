@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use serde_json::json;
 use swarm_model::service::ServiceSpec;
-use swarm_node::api::json;
-use swarm_node::api::types::ImageName;
+use swarm_native::json;
+use swarm_native::types::ImageName;
 use swarm_runtime::archive;
 use tokio::time::sleep;
 

@@ -13,7 +13,7 @@ use futures::stream::FuturesUnordered;
 use serde_json::Value;
 use swarm_manifest::words::quote;
 use swarm_model::service::{ServiceMode, ServiceSpec};
-use swarm_node::api::types::{ApplyAnswer, ApplyRequest};
+use swarm_native::types::{ApplyAnswer, ApplyRequest};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use self::cluster::DevCluster;
@@ -145,7 +145,7 @@ async fn show(
 ) -> Result<(), Failure> {
     line("Nodes")?;
     line(&cluster.table(client).await?)?;
-    let tasks: Vec<swarm_node::api::types::TaskEntry> = client.get("/v1/tasks", &[]).await?;
+    let tasks: Vec<swarm_native::types::TaskEntry> = client.get("/v1/tasks", &[]).await?;
     line("\nTasks")?;
     let rows = super::tasks::rows(tasks);
     output::list::show(&rows, super::tasks::columns(&rows), &Default::default())?;

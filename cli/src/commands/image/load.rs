@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use swarm_node::api::types::ImageName;
+use swarm_native::types::ImageName;
 
 use super::transfer::archive;
 use crate::client::Client;

@@ -3,7 +3,7 @@
 use clap::Args;
 use serde::Serialize;
 use swarm_model::units::{Bytes, Timestamp};
-use swarm_node::api::types::ImageEntry;
+use swarm_native::types::ImageEntry;
 use swarm_options::key_value;
 
 use crate::client::Client;

@@ -3,7 +3,7 @@
 use clap::Args;
 use serde_json::json;
 use swarm_model::units::Bytes;
-use swarm_node::api::types::ImagesRemoved;
+use swarm_native::types::ImagesRemoved;
 
 use super::removed::{self, DEADLINE};
 use crate::client::Client;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use swarm_node::api::types::ImagesRemoved;
+use swarm_native::types::ImagesRemoved;
 
 use crate::exit::Failure;
 use crate::output::line;

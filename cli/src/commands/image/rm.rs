@@ -1,7 +1,7 @@
 //! `swarm image rm`: removes images.
 
 use clap::Args;
-use swarm_node::api::types::ImagesRemoved;
+use swarm_native::types::ImagesRemoved;
 
 use super::removed;
 use crate::client::Client;

@@ -1,7 +1,7 @@
 //! `swarm image tag`: adds a name to an image.
 
 use clap::Args;
-use swarm_node::api::types::{ImageEntry, TagRequest};
+use swarm_native::types::{ImageEntry, TagRequest};
 
 use crate::client::Client;
 use crate::exit::Failure;

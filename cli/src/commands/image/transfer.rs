@@ -5,7 +5,7 @@ use std::path::Path;
 
 use serde::de::DeserializeOwned;
 use swarm_model::units::Bytes;
-use swarm_node::api::types::{ImageLine, ImageName, ImageRequest};
+use swarm_native::types::{ImageLine, ImageName, ImageRequest};
 
 use crate::client::{Client, Query, Source};
 use crate::exit::{Exit, Failure};

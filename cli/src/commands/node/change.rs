@@ -1,7 +1,7 @@
 //! Changes the settings of a node.
 
 use swarm_model::node::NodeSpec;
-use swarm_node::api::types::{NodeEntry, NodeUpdate, Written};
+use swarm_native::types::{NodeEntry, NodeUpdate, Written};
 
 use crate::client::{Client, encode};
 use crate::commands::guard::Guard;

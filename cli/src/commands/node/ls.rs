@@ -2,7 +2,7 @@
 
 use clap::Args;
 use serde::Serialize;
-use swarm_node::api::types::NodeEntry;
+use swarm_native::types::NodeEntry;
 
 use crate::client::Client;
 use crate::commands::list_query;
@@ -113,7 +113,7 @@ mod tests {
     use swarm_model::fuzz::sample;
     use swarm_model::id::NodeId;
     use swarm_model::node::{Availability, Reachability, Role};
-    use swarm_node::api::types::ManagerStatus;
+    use swarm_native::types::ManagerStatus;
 
     /// A node with the name `n` followed by the id. It is a worker if `status` is `None`.
     fn entry(id: u128, status: Option<ManagerStatus>) -> NodeEntry {

@@ -1,7 +1,7 @@
 //! `swarm node ps`: lists the tasks on nodes.
 
 use clap::Args;
-use swarm_node::api::types::NodeEntry;
+use swarm_native::types::NodeEntry;
 
 use super::path;
 use crate::client::Client;

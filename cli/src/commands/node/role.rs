@@ -2,7 +2,7 @@
 
 use clap::Args;
 use swarm_model::node::Role;
-use swarm_node::api::types::{NodeEntry, NodeUpdate};
+use swarm_native::types::{NodeEntry, NodeUpdate};
 
 use super::{change, path};
 use crate::client::Client;

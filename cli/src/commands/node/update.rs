@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use swarm_manifest::duration;
 use swarm_model::node::{Availability, Role};
-use swarm_node::api::types::NodeUpdate;
+use swarm_native::types::NodeUpdate;
 
 use super::change;
 use crate::client::Client;

@@ -11,9 +11,9 @@ use serde_json::{Value, json};
 use swarm_model::config::{Data, TEMPLATE_DRIVER, TEMPLATE_LABEL};
 use swarm_model::kind::Declaration;
 use swarm_model::outcome::Kind;
+use swarm_native::json;
+use swarm_native::types::{Field, Form};
 use swarm_network::ipv6::LABEL as IPV6_LABEL;
-use swarm_node::api::json;
-use swarm_node::api::types::{Field, Form};
 
 use crate::commands::text_file;
 use crate::exit::Failure;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use serde::Serialize;
 use swarm_model::units::Bytes;
-use swarm_node::api::{PathEntry, PathState};
+use swarm_native::{PathEntry, PathState};
 
 use crate::client::Client;
 use crate::exit::Failure;
@@ -83,7 +83,7 @@ impl NetworkStatus {
 #[cfg(test)]
 mod tests {
     use swarm_model::id::NodeId;
-    use swarm_node::api::PathVia;
+    use swarm_native::PathVia;
 
     use super::*;
 

@@ -6,7 +6,7 @@ use clap::Args;
 use serde_json::json;
 use swarm_model::kind::Declaration;
 use swarm_model::name::Name;
-use swarm_node::api::types::Written;
+use swarm_native::types::Written;
 use swarm_options::key_value;
 
 use super::{Entry, Fields, path};

@@ -10,9 +10,9 @@ mod show;
 use clap::{Args, Subcommand};
 use serde_json::Value;
 use swarm_model::meta::Version;
-use swarm_node::api::json;
-pub(crate) use swarm_node::api::types::Forecast;
-use swarm_node::api::types::{PlanRequest, Planned};
+use swarm_native::json;
+pub(crate) use swarm_native::types::Forecast;
+use swarm_native::types::{PlanRequest, Planned};
 
 pub(crate) use apply::{planned, without_dry_run};
 pub(crate) use show::{judge, text};

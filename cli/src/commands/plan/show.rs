@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use swarm_manifest::duration;
-use swarm_node::api::types::{Forecast, NodeName, RunForecast, ServiceForecast, Step, StepKind};
+use swarm_native::types::{Forecast, NodeName, RunForecast, ServiceForecast, Step, StepKind};
 
 use crate::exit::Failure;
 use crate::output::escape::one_line;

@@ -10,7 +10,7 @@ use swarm_images::Credentials;
 use swarm_model::kind::Kind;
 use swarm_model::name::Name;
 use swarm_model::secret::{REGISTRY_LABEL, SecretSpec};
-use swarm_node::api::types::{RegistryLogin, Written};
+use swarm_native::types::{RegistryLogin, Written};
 
 use super::{host, object_name};
 use crate::client::Client;

@@ -7,7 +7,7 @@ use swarm_model::encoding::Format;
 use swarm_model::kind::Kind;
 use swarm_model::name::Name;
 use swarm_model::secret::REGISTRY_LABEL;
-use swarm_node::api::types::{NodeEntry, Written};
+use swarm_native::types::{NodeEntry, Written};
 
 use super::{host, object_name};
 use crate::client::Client;

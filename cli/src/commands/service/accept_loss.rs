@@ -1,7 +1,7 @@
 //! `swarm service accept-loss`: lets tasks start without their lost data.
 
 use clap::Args;
-use swarm_node::api::types::Written;
+use swarm_native::types::Written;
 
 use super::path;
 use crate::client::Client;

@@ -8,7 +8,7 @@ use swarm_model::restart::RestartCondition;
 use swarm_model::runtime::{Program, RuntimeSpec};
 use swarm_model::service::{ServiceMode, ServiceSpec};
 use swarm_model::task_template::TaskTemplate;
-use swarm_node::api::types::Written;
+use swarm_native::types::Written;
 
 use super::list_options::Lists;
 use super::ps::warn_of_conflicts;

@@ -2,8 +2,8 @@
 
 use clap::Args;
 use serde_json::Value;
-use swarm_node::api::json;
-use swarm_node::api::types::{Difference, SpecDiff};
+use swarm_native::json;
+use swarm_native::types::{Difference, SpecDiff};
 
 use super::path;
 use crate::client::Client;

@@ -1,7 +1,7 @@
 //! `swarm service endpoints`: lists the addresses of a service's ready tasks.
 
 use clap::Args;
-use swarm_node::api::types::EndpointEntry;
+use swarm_native::types::EndpointEntry;
 
 use super::path;
 use crate::client::Client;

@@ -5,8 +5,8 @@ use serde_json::Value;
 use swarm_manifest::{duration, quantity};
 use swarm_model::explanation::{Explanation, NodeVerdict, PreferenceScore, Waiting};
 use swarm_model::placement::Preference;
-use swarm_node::api::json;
-use swarm_node::api::types::ServiceEntry;
+use swarm_native::json;
+use swarm_native::types::ServiceEntry;
 
 use super::path;
 use super::ps::update_line;

@@ -3,7 +3,7 @@
 use clap::Args;
 use serde::Serialize;
 use swarm_model::units::Timestamp;
-use swarm_node::api::types::HistoryEntry;
+use swarm_native::types::HistoryEntry;
 
 use super::path;
 use crate::client::Client;

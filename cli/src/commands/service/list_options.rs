@@ -11,7 +11,7 @@ use swarm_model::placement::{
 use swarm_model::port::{HostPort, Port};
 use swarm_model::resources::DEVICE_PREFIX;
 use swarm_model::service::ServiceSpec;
-use swarm_node::api::types::NodeEntry;
+use swarm_native::types::NodeEntry;
 use swarm_options::{generic, key_value, publish};
 
 use super::container_options::{ContainerLists, RemovedFromContainer};

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use swarm_model::id::TaskId;
 use swarm_model::units::Timestamp;
-use swarm_node::api::types::LogEntry;
+use swarm_native::types::LogEntry;
 
 /// Keeps the last lines of a stream that is sorted by time.
 #[derive(Debug)]

@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
-use swarm_node::api::types::LogEntry;
+use swarm_native::types::LogEntry;
 use swarm_options::timestamp;
 use swarm_runtime::logs::merge_by_time;
 

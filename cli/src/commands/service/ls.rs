@@ -6,7 +6,7 @@ use swarm_manifest::duration;
 use swarm_model::autoscale::Autoscale;
 use swarm_model::port::Port;
 use swarm_model::units::Timestamp;
-use swarm_node::api::types::{RunEntry, ServiceEntry};
+use swarm_native::types::{RunEntry, ServiceEntry};
 use swarm_node::standalone_options::StandaloneOptions;
 
 use crate::client::Client;

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use swarm_model::update::UpdateKind;
-use swarm_node::api::types::{ServiceEntry, Written};
+use swarm_native::types::{ServiceEntry, Written};
 
 use super::{Expect, WaitOptions, path, wait_for_update};
 use crate::args::Global;

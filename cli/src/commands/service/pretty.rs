@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 
 use serde_json::{Value, json};
 use swarm_model::service::ServiceSpec;
-use swarm_node::api::json;
+use swarm_native::json;
 
 /// Fields that repeat the spec or contain an earlier spec.
 const REPEATED: [&str; 3] = ["Template", "TemplateVersion", "PreviousSpec"];

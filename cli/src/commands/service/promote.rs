@@ -1,7 +1,7 @@
 //! `swarm service promote`: continues an update that has changed only its canary so far.
 
 use clap::Args;
-use swarm_node::api::types::Written;
+use swarm_native::types::Written;
 
 use super::{Expect, WaitOptions, path, wait_for_update};
 use crate::args::Global;

@@ -1,7 +1,7 @@
 //! `swarm service ps`: lists the tasks of services.
 
 use clap::Args;
-use swarm_node::api::types::{PortConflict, ServiceEntry};
+use swarm_native::types::{PortConflict, ServiceEntry};
 
 use super::path;
 use super::runs::run_line;

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use swarm_model::service::ServiceMode;
-use swarm_node::api::types::{HistoryEntry, Written};
+use swarm_native::types::{HistoryEntry, Written};
 
 use super::{Expect, WaitOptions, path, wait_for_update};
 use crate::args::Global;

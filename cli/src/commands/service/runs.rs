@@ -4,7 +4,7 @@ use clap::Args;
 use serde::Serialize;
 use swarm_manifest::duration;
 use swarm_model::units::Timestamp;
-use swarm_node::api::types::{RunEntry, ServiceEntry, Written};
+use swarm_native::types::{RunEntry, ServiceEntry, Written};
 
 use super::{Expect, WaitOptions, path, wait_for_update};
 use crate::args::Global;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use clap::Args;
 use swarm_model::service::ServiceSpec;
-use swarm_node::api::types::ServiceEntry;
+use swarm_native::types::ServiceEntry;
 
 use super::update::{set_replicas, write};
 use super::wait::wait_until_running;

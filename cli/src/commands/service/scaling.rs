@@ -2,7 +2,7 @@
 
 use swarm_manifest::duration;
 use swarm_model::service::{ServiceMode, ServiceSpec};
-use swarm_node::api::types::ServiceEntry;
+use swarm_native::types::ServiceEntry;
 
 use crate::clock::{ago, now};
 

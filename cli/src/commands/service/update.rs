@@ -6,7 +6,7 @@ use swarm_manifest::words;
 use swarm_model::cluster::DefaultNetwork;
 use swarm_model::service::{Service, ServiceMode, ServiceSpec};
 use swarm_model::update::{UpdatePhase, UpdateState};
-use swarm_node::api::types::{ServiceEntry, Written};
+use swarm_native::types::{ServiceEntry, Written};
 
 use super::add_suffix::AddSuffix;
 use super::autoscale_options::fits;

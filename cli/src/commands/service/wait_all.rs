@@ -8,7 +8,7 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use swarm_model::meta::Version;
 use swarm_model::update::{PAUSED_BY_USER, UpdatePhase};
-use swarm_node::api::types::ServiceEntry;
+use swarm_native::types::ServiceEntry;
 use tokio::time::Instant;
 
 use super::ps::warn_of_conflicts;

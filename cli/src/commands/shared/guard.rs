@@ -3,7 +3,7 @@
 //! The node compares the revisions. This module only sends the option.
 
 use clap::Args;
-use swarm_node::api::types::Written;
+use swarm_native::types::Written;
 
 /// Options for changes that must not be based on an outdated state.
 #[derive(Debug, Clone, Default, Args)]

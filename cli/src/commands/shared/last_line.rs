@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::join_all;
-use swarm_node::api::types::{LogEntry, TaskEntry};
-use swarm_node::api::{LINES_READ, LastLine};
+use swarm_native::types::{LogEntry, TaskEntry};
+use swarm_native::{LINES_READ, LastLine};
 use tokio::time::timeout;
 
 use crate::client::Client;

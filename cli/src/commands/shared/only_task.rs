@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 use swarm_model::task_state::ObservedState;
-use swarm_node::api::types::TaskEntry;
+use swarm_native::types::TaskEntry;
 
 use crate::client::{Client, Session, encode};
 use crate::exit::{Exit, Failure};

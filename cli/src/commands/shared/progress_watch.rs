@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::de::IgnoredAny;
 use swarm_manifest::duration;
-use swarm_node::api::types::{ProgressEntry, ProgressState};
+use swarm_native::types::{ProgressEntry, ProgressState};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::client::Client;

@@ -8,7 +8,7 @@ use swarm_model::probe::{Health, HealthState};
 use swarm_model::slot::Slot;
 use swarm_model::task_state::ObservedState;
 use swarm_model::units::Timestamp;
-use swarm_node::api::types::{Outlook, TaskEntry};
+use swarm_native::types::{Outlook, TaskEntry};
 
 use super::last_line;
 use super::query::list_query;

@@ -2,7 +2,7 @@
 
 use swarm_model::labels::STACK_LABEL;
 use swarm_model::name::Name;
-use swarm_node::api::types::ServiceEntry;
+use swarm_native::types::ServiceEntry;
 
 use crate::client::Client;
 use crate::commands::list_query;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use clap::Args;
 use serde::Serialize;
 use swarm_model::labels::STACK_LABEL;
-use swarm_node::api::types::ServiceEntry;
+use swarm_native::types::ServiceEntry;
 
 use crate::client::Client;
 use crate::commands::list_query;

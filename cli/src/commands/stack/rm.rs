@@ -2,7 +2,7 @@
 
 use clap::Args;
 use swarm_model::name::Name;
-use swarm_node::api::types::ApplyRequest;
+use swarm_native::types::ApplyRequest;
 
 use super::lookup::{filter, unknown};
 use crate::args::Global;

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use swarm_manifest::compose::{self, Build, External, Host, Request, Warning};
 use swarm_model::name::Name;
-use swarm_node::api::types::ApplyRequest;
+use swarm_native::types::ApplyRequest;
 
 use crate::commands::{shell_variable, text_file};
 use crate::exit::Failure;

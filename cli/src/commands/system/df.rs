@@ -3,7 +3,7 @@
 use clap::Args;
 use serde::Serialize;
 use swarm_model::units::Bytes;
-use swarm_node::api::types::{DiskGroup, DiskItem, DiskUsage, DiskUse};
+use swarm_native::types::{DiskGroup, DiskItem, DiskUsage, DiskUse};
 
 use crate::client::Client;
 use crate::exit::Failure;

@@ -12,7 +12,7 @@ use swarm_manifest::duration;
 use swarm_model::id::{NodeId, RequestId};
 use swarm_model::node::{Reachability, Role};
 use swarm_model::release::Release;
-use swarm_node::api::types::{ClusterStatus, ManagerStatus, NodeEntry};
+use swarm_native::types::{ClusterStatus, ManagerStatus, NodeEntry};
 use swarm_node::clock::RandomIds;
 use swarm_node::remote::request::{UpgradeAsk, UpgradeState};
 use swarm_runtime::chunk::Ended;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use clap::Args;
 use swarm_manifest::duration;
-use swarm_node::api::types::NodeEntry;
+use swarm_native::types::NodeEntry;
 use swarm_node::setup::directory_lock::DAEMON_LOG;
 use tokio::time::{Instant, sleep};
 

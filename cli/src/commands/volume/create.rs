@@ -5,7 +5,7 @@ use swarm_model::file_system::FileSystem;
 use swarm_model::kind::Named as _;
 use swarm_model::name::Name;
 use swarm_model::volume::VolumeSpec;
-use swarm_node::api::types::Written;
+use swarm_native::types::Written;
 use swarm_options::key_value;
 
 use crate::client::Client;

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use swarm_node::api::types::{VolumeCopy, VolumeTransfer};
+use swarm_native::types::{VolumeCopy, VolumeTransfer};
 use swarm_runtime::chunk::{Chunk, Ended};
 use tokio::io::AsyncWriteExt as _;
 

@@ -6,7 +6,7 @@ use clap::Args;
 use swarm_model::kind::Kind;
 use swarm_model::name::Name;
 use swarm_model::volume::VolumeSpec;
-use swarm_node::api::types::{VolumeCopy, VolumeTransfer, Written};
+use swarm_native::types::{VolumeCopy, VolumeTransfer, Written};
 use swarm_runtime::chunk::Ended;
 
 use super::copy;

@@ -6,7 +6,7 @@ use clap::Args;
 use serde::{Deserialize, Serialize};
 use swarm_model::id::ObjectId;
 use swarm_model::volume::{LOCAL, VolumeSpec};
-use swarm_node::api::types::VolumeStatus;
+use swarm_native::types::VolumeStatus;
 
 use crate::client::Client;
 use crate::commands::list_query;

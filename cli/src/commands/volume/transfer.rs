@@ -1,7 +1,7 @@
 //! Copies the files of a volume through the API.
 
 use swarm_model::kind::Kind;
-use swarm_node::api::types::VolumeCopy;
+use swarm_native::types::VolumeCopy;
 
 use crate::client::{Client, Session};
 use crate::commands::object;

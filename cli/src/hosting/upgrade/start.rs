@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use swarm_model::id::RequestId;
-use swarm_node::api::types::{ClusterStatus, Info};
+use swarm_native::types::{ClusterStatus, Info};
 
 use super::daemon::spelling;
 use super::probe::{program, version};

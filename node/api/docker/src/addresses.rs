@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use swarm_model::task_template::TaskTemplate;
-use swarm_node::api::types::ContainerEntry;
+use swarm_native::types::ContainerEntry;
 
 use super::error::Error;
 use super::networks;

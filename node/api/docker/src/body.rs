@@ -6,7 +6,7 @@ use http_body_util::BodyExt as _;
 use serde::de::DeserializeOwned;
 use serde_ignored::Path;
 use serde_json::Value;
-use swarm_node::api::Body;
+use swarm_native::Body;
 use tokio::time::timeout;
 
 use super::error::Error;

@@ -12,8 +12,8 @@ use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use swarm_model::clock::Clock as _;
-use swarm_node::api::BodyError;
-use swarm_node::api::types::{BuildEvent, BuildOptions, ErrorBody, ImagesRemoved};
+use swarm_native::BodyError;
+use swarm_native::types::{BuildEvent, BuildOptions, ErrorBody, ImagesRemoved};
 use swarm_node::clock::SystemClock;
 use tokio::time::timeout;
 

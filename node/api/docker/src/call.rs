@@ -8,7 +8,7 @@ use hyper::body::Incoming;
 use hyper::upgrade::OnUpgrade;
 use serde::de::DeserializeOwned;
 use swarm_model::percent::decode;
-use swarm_node::api::{Body, BodyError, Native};
+use swarm_native::{Body, BodyError, Native};
 
 use super::body::{self, Parsed};
 use super::error::Error;

@@ -6,7 +6,7 @@
 
 use http::header::USER_AGENT;
 use serde_json::json;
-use swarm_node::api::types::ImageName;
+use swarm_native::types::ImageName;
 
 use super::call::Call;
 use super::error::Error;

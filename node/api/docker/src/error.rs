@@ -1,8 +1,8 @@
 //! Errors, with the status codes and messages of Docker's API.
 
 use http::StatusCode;
-use swarm_node::api::Refusal;
-use swarm_node::api::types::ErrorBody;
+use swarm_native::Refusal;
+use swarm_native::types::ErrorBody;
 
 /// A failed request.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use futures::{FutureExt as _, StreamExt as _};
 use http::StatusCode;
 use serde::Deserialize;
 use serde_json::json;
-use swarm_node::api::ExecSpec;
+use swarm_native::ExecSpec;
 use swarm_runtime::chunk::Size;
 use tokio::sync::watch;
 

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use swarm_images::Reference;
 use swarm_model::clock::Clock as _;
 use swarm_model::service::Service;
-use swarm_node::api::types::{ImageDetails, ImageEntry, ImageStep, ImagesRemoved, TagRequest};
+use swarm_native::types::{ImageDetails, ImageEntry, ImageStep, ImagesRemoved, TagRequest};
 use swarm_node::clock::SystemClock;
 
 use super::call::Call;

@@ -2,7 +2,7 @@
 //! the native API call these containers services or tasks.
 
 use swarm_model::service::Service;
-use swarm_node::api::types::{ContainerEntry, ServiceEntry};
+use swarm_native::types::{ContainerEntry, ServiceEntry};
 
 use super::error::Error;
 use super::node::Node;

@@ -51,7 +51,7 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use http::{Request, Response};
 use hyper::body::Incoming;
-use swarm_node::api::{Body, Native, Translator};
+use swarm_native::{Body, Native, Translator};
 
 /// The name of the socket in a data directory.
 pub const SOCKET_NAME: &str = "docker.sock";

@@ -4,7 +4,7 @@ use bytes::{Bytes, BytesMut};
 use futures::stream::unfold;
 use futures::{Stream, StreamExt as _};
 use http_body_util::BodyExt as _;
-use swarm_node::api::{Body, BodyError};
+use swarm_native::{Body, BodyError};
 
 /// Calls `translate` for each line of `body`, and with `None` at the end. Returns the output of `translate` as a
 /// stream.
@@ -39,6 +39,6 @@ pub(crate) fn translated(
 
 /// The message of an error line.
 pub(crate) fn failure(line: &[u8]) -> String {
-    let error = serde_json::from_slice::<swarm_node::api::types::ErrorBody>(line);
+    let error = serde_json::from_slice::<swarm_native::types::ErrorBody>(line);
     error.map_or_else(|error| error.to_string(), |error| error.message)
 }

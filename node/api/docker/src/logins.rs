@@ -10,7 +10,7 @@ use serde::de::IgnoredAny;
 use serde_json::json;
 use swarm_images::Reference;
 use swarm_model::secret::REGISTRY_LABEL;
-use swarm_node::api::types::RegistryLogin;
+use swarm_native::types::RegistryLogin;
 
 use super::call::Call;
 use super::error::Error;

@@ -5,8 +5,8 @@ use futures::Stream;
 use http::Method;
 use swarm_model::id::ServiceId;
 use swarm_model::units::Timestamp;
-use swarm_node::api::types::{ErrorBody, LogEntry};
-use swarm_node::api::{Body, BodyError};
+use swarm_native::types::{ErrorBody, LogEntry};
+use swarm_native::{Body, BodyError};
 
 use super::call::Call;
 use super::error::Error;

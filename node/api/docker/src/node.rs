@@ -6,9 +6,9 @@ use http_body_util::{BodyExt as _, Full};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use swarm_model::percent::encode;
-use swarm_node::api::json;
-use swarm_node::api::types::ErrorBody;
-use swarm_node::api::{Body, Native, Reading};
+use swarm_native::json;
+use swarm_native::types::ErrorBody;
+use swarm_native::{Body, Native, Reading};
 
 use super::error::Error;
 

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use swarm_model::id::NodeId;
 use swarm_model::node::{Availability, Reachability, Role};
-use swarm_node::api::types::{CaStatus, ManagerStatus, NodeEntry, NodeUpdate, Written};
+use swarm_native::types::{CaStatus, ManagerStatus, NodeEntry, NodeUpdate, Written};
 
 use super::call::Call;
 use super::error::Error;

@@ -10,7 +10,7 @@ use swarm_model::config::{TEMPLATE_DRIVER, TEMPLATE_LABEL};
 use swarm_model::meta::Meta;
 use swarm_model::secret::REGISTRY_LABEL;
 use swarm_model::subnet::Subnet;
-use swarm_node::api::types::{ApplyAnswer, NetworkAddresses, ObjectChange, Written};
+use swarm_native::types::{ApplyAnswer, NetworkAddresses, ObjectChange, Written};
 
 use super::call::Call;
 use super::cluster::record;

@@ -10,7 +10,7 @@ use hyper::body::Frame;
 use serde::Serialize;
 use serde_json::json;
 use serde_json::value::{RawValue, to_raw_value};
-use swarm_node::api::{Body, BodyError};
+use swarm_native::{Body, BodyError};
 
 use super::error::Error;
 

@@ -13,7 +13,7 @@ use serde::Serialize;
 use swarm_model::id::TaskId;
 use swarm_model::task_state::DesiredState;
 use swarm_model::view::View;
-use swarm_node::api::types::ManagerStatus;
+use swarm_native::types::ManagerStatus;
 
 use super::call::Call;
 use super::error::Error;

@@ -4,7 +4,7 @@ use futures::FutureExt as _;
 use futures::future::{BoxFuture, ready};
 use http::Request;
 use hyper::body::Incoming;
-use swarm_node::api::Native;
+use swarm_native::Native;
 
 use super::call::Call;
 use super::cluster::{self, record};

@@ -8,7 +8,7 @@ use swarm_model::id::{ObjectId, ServiceId};
 use swarm_model::service;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
-use swarm_node::api::types::{ServiceEntry, UpdateStatus, Written};
+use swarm_native::types::{ServiceEntry, UpdateStatus, Written};
 
 use super::attachments::{VirtualIp, virtual_ips};
 use super::call::Call;

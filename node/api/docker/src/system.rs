@@ -3,7 +3,7 @@
 use http::{HeaderName, HeaderValue, StatusCode};
 use serde_json::{Value, json};
 use swarm_model::node::{Node, Role};
-use swarm_node::api::types::{ContainerEntry, ContainerState, ImageEntry, Info, NodeEntry};
+use swarm_native::types::{ContainerEntry, ContainerState, ImageEntry, Info, NodeEntry};
 use swarm_runtime::cgroup::Features;
 
 use super::call::Call;

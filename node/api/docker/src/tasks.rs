@@ -14,7 +14,7 @@ use swarm_model::task_state::{DesiredState, ObservedState};
 use swarm_model::task_template::TaskTemplate;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
-use swarm_node::api::types::TaskEntry;
+use swarm_native::types::TaskEntry;
 
 use super::attachments::{Attachment, Attachments};
 use super::call::Call;

@@ -9,7 +9,7 @@ use http::{HeaderMap, Method, StatusCode};
 use http_body_util::BodyExt as _;
 use serde_json::{Value, json};
 use swarm_images::Reference;
-use swarm_node::api::types::{ImageEntry, ImageLine, ImageName};
+use swarm_native::types::{ImageEntry, ImageLine, ImageName};
 use tokio::sync::watch;
 
 use super::call::Call;

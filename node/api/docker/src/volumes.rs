@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use swarm_model::file_system::FileSystem;
 use swarm_model::service::Service;
 use swarm_model::volume::LOCAL;
-use swarm_node::api::types::{Info, Written};
+use swarm_native::types::{Info, Written};
 
 use super::body::is_set;
 use super::call::Call;

@@ -6,7 +6,7 @@
 use http::{Method, StatusCode};
 use serde_json::Value;
 use swarm_model::service::{ServiceMode, ServiceSpec};
-use swarm_node::api::types::{ServiceEntry, Written};
+use swarm_native::types::{ServiceEntry, Written};
 
 use crate::call::Call;
 use crate::node::{bytes, parse};

@@ -57,8 +57,8 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use http::{Request, Response};
 use hyper::body::Incoming;
-use swarm_node::api::backend::Facts;
-use swarm_node::api::{Body, Native, Translator};
+use swarm_native::{Body, Native, Translator};
+use swarm_node::backend::Facts;
 use tokio::sync::Semaphore;
 
 pub use listener::{Access, PORT_PATH};

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 use swarm_model::clock::Clock as _;
 use swarm_model::node::Reachability;
-use swarm_node::api::TopEntry;
+use swarm_native::TopEntry;
 use swarm_node::clock::SystemClock;
 
 use crate::call::Call;

@@ -8,8 +8,8 @@ use futures::Stream;
 use http::{Method, Request, StatusCode};
 use http_body_util::{BodyExt as _, Full};
 use serde::de::DeserializeOwned;
-use swarm_node::api::types::ErrorBody;
-use swarm_node::api::{Body, Native, Reading, json};
+use swarm_native::types::ErrorBody;
+use swarm_native::{Body, Native, Reading, json};
 
 use crate::reply::{Error, Reply};
 

@@ -6,7 +6,7 @@ use http::{Method, StatusCode};
 use serde_json::Value;
 use swarm_control::taints::LABEL_PREFIX;
 use swarm_model::node::Availability;
-use swarm_node::api::types::NodeUpdate;
+use swarm_native::types::NodeUpdate;
 
 use crate::call::Call;
 use crate::reply::{self, Error, Reply};

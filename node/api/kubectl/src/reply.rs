@@ -6,7 +6,7 @@ use http::{HeaderValue, Response, StatusCode, header};
 use http_body_util::{BodyExt as _, Full, StreamBody};
 use hyper::body::Frame;
 use serde_json::{Value, json};
-use swarm_node::api::Body;
+use swarm_native::Body;
 
 /// The size of the pieces of a long response. A connection buffers several pieces for a slow client.
 pub(crate) const PIECE_BYTES: usize = 8 * 1024;

@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use swarm_model::cluster::{ClusterSpec, WorkerChanges};
 use swarm_model::node::Role;
-use swarm_node::api::types::Info;
+use swarm_native::types::Info;
 
 use crate::body_fields::Sent;
 use crate::call::Call;

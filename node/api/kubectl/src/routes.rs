@@ -6,7 +6,7 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use http::{Method, Request, StatusCode};
 use hyper::body::Incoming;
-use swarm_node::api::Native;
+use swarm_native::Native;
 use tokio::sync::Semaphore;
 
 use crate::call::Call;

@@ -6,7 +6,7 @@ use base64::engine::general_purpose::STANDARD;
 use http::StatusCode;
 use serde_json::Value;
 use swarm_kube::{HIDDEN, secret_key};
-use swarm_node::api::backend::ProposeError;
+use swarm_node::backend::ProposeError;
 
 use crate::node::Node;
 use crate::reply::Error;

@@ -18,8 +18,8 @@ use swarm_model::service::Service;
 use swarm_model::task::Task;
 use swarm_model::task_state::DesiredState;
 use swarm_model::view::View;
-use swarm_node::api::Reading;
-use swarm_node::api::types::{NodeEntry, ServiceEntry, TaskEntry};
+use swarm_native::Reading;
+use swarm_native::types::{NodeEntry, ServiceEntry, TaskEntry};
 
 use crate::cache::Shared;
 use crate::node::Node;

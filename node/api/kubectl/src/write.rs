@@ -9,7 +9,7 @@ use swarm_control::declare::STILL_USED;
 use swarm_kube::{Changes, Finding, Object, Recorded, Request};
 use swarm_model::config::ConfigSpec;
 use swarm_model::kind::Declaration as _;
-use swarm_node::api::types::{ApplyAnswer, ApplyRequest};
+use swarm_native::types::{ApplyAnswer, ApplyRequest};
 
 use crate::call::Call;
 use crate::edit::{self, Edit, Existing, Verb};

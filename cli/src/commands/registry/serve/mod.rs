@@ -17,7 +17,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use swarm_images::Digest;
-use swarm_node::api::types::ImageEntry;
+use swarm_native::types::ImageEntry;
 use tokio::net::{TcpListener, TcpStream};
 
 use self::routes::Registry;

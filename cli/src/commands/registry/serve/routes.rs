@@ -6,7 +6,7 @@ use http_body_util::{BodyExt as _, Either, Limited};
 use hyper::body::Incoming;
 use serde_json::Value;
 use swarm_images::{Digest, Reference};
-use swarm_node::api::types::{ImageBlob, ImageEntry};
+use swarm_native::types::{ImageBlob, ImageEntry};
 
 use super::reply::{Refusal, Reply, reply};
 use super::request::{Target, digest, has_password};

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use http::StatusCode;
 use serde_json::{Value, json};
 use swarm_model::cluster::{Cluster, ClusterSpec};
-use swarm_node::api::types::{CaStatus, Info, NodeUpdate, TokenAnswer, Written};
+use swarm_native::types::{CaStatus, Info, NodeUpdate, TokenAnswer, Written};
 
 use super::leave::{clear, require_one_node};
 use super::record::{Phase, Record, Stored, not_a_manager};

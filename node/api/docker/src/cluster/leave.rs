@@ -8,7 +8,7 @@ use std::time::Duration;
 use swarm_model::cluster::{Cluster, ClusterSpec};
 use swarm_model::id::ServiceId;
 use swarm_model::node::Availability;
-use swarm_node::api::types::{
+use swarm_native::types::{
     Info, NodeEntry, NodeUpdate, ServiceEntry, TaskEntry, TokenAnswer, Written,
 };
 use tokio::time::{Instant, sleep};

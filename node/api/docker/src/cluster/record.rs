@@ -11,7 +11,7 @@ use swarm_model::meta::Meta;
 use swarm_model::object::ObjectSpec;
 use swarm_model::secret::REGISTRY_LABEL;
 use swarm_model::view::View;
-use swarm_node::api::types::{Info, ServiceEntry, Written};
+use swarm_native::types::{Info, ServiceEntry, Written};
 
 use super::pool::Pool;
 use crate::error::Error;

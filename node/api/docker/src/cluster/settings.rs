@@ -8,7 +8,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use swarm_model::cluster::{Cluster, ClusterSpec};
 use swarm_model::node::Availability;
-use swarm_node::api::types::CaStatus;
+use swarm_native::types::CaStatus;
 use swarm_node::network::for_frames;
 
 use super::pool::Pool;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use swarm_node::api::types::{ContainerEntry, ImageStep};
+use swarm_native::types::{ContainerEntry, ImageStep};
 
 use super::summary;
 use crate::filters::Filters;

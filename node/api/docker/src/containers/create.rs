@@ -8,7 +8,7 @@ use swarm_model::mount::{Mount, MountSource, VolumeSource};
 use swarm_model::name::Name;
 use swarm_model::runtime::{NetworkReference, RuntimeSpec};
 use swarm_model::task_template::TaskTemplate;
-use swarm_node::api::types::{ContainerRequest, Written};
+use swarm_native::types::{ContainerRequest, Written};
 use swarm_node::standalone_options::MAC_ADDRESS;
 use swarm_runtime::Borrowed;
 

@@ -9,7 +9,7 @@ use swarm_model::restart::RestartCondition;
 use swarm_model::standalone::Input;
 use swarm_model::template::plain;
 use swarm_model::units::Timestamp;
-use swarm_node::api::types::{ContainerEntry, ContainerState};
+use swarm_native::types::{ContainerEntry, ContainerState};
 use swarm_node::standalone_options::StandaloneOptions;
 
 use super::ignored::DRIVER_OPTIONS;

@@ -10,7 +10,7 @@ use swarm_images::ImageConfig;
 use swarm_model::runtime::RuntimeSpec;
 use swarm_model::task_template::TaskTemplate;
 use swarm_model::template::literal;
-use swarm_node::api::types::ContainerEntry;
+use swarm_native::types::ContainerEntry;
 
 use crate::images;
 use crate::node::Node;

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
-use swarm_node::api::types::{ChangeKind, CommitRequest, ContainerEntry, FileChange, ImageName};
+use swarm_native::types::{ChangeKind, CommitRequest, ContainerEntry, FileChange, ImageName};
 
 use super::{details, find, missing, route};
 use crate::body::{self, is_set};

@@ -5,7 +5,7 @@ use http::{Method, StatusCode};
 use serde_json::json;
 use swarm_model::runtime::Signal;
 use swarm_model::task_state::ObservedState;
-use swarm_node::api::types::{ContainerEnd, ContainerEntry};
+use swarm_native::types::{ContainerEnd, ContainerEntry};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::template::grace_ms;

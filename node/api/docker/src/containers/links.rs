@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use swarm_model::name::Name;
 use swarm_model::runtime::NetworkReference;
 use swarm_model::template::plain;
-use swarm_node::api::types::ContainerEntry;
+use swarm_native::types::ContainerEntry;
 use swarm_node::standalone_options::Link;
 
 use super::find;

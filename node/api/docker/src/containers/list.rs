@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use serde_json::{Value, json};
 use swarm_model::clock::Clock as _;
 use swarm_model::port::Port;
-use swarm_node::api::types::{ContainerEntry, ContainerState};
+use swarm_native::types::{ContainerEntry, ContainerState};
 use swarm_node::clock::SystemClock;
 
 use super::{ancestors, details, find, inherited, layer, route, running, summary};

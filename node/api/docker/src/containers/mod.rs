@@ -31,7 +31,7 @@ pub(crate) mod update;
 pub(crate) mod usage;
 
 use swarm_model::id::TaskId;
-use swarm_node::api::types::{ContainerEntry, ContainerState, ImageDetails};
+use swarm_native::types::{ContainerEntry, ContainerState, ImageDetails};
 
 use super::error::Error;
 use super::node::{Node, path};

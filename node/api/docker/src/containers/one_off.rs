@@ -4,7 +4,7 @@
 //! project's networks. Other stopped containers do block it, because they would later start without their network.
 
 use swarm_model::id::ObjectId;
-use swarm_node::api::types::{ContainerEntry, ServiceEntry};
+use swarm_native::types::{ContainerEntry, ServiceEntry};
 
 use super::update;
 use crate::call::Call;

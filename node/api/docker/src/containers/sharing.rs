@@ -3,7 +3,7 @@
 use swarm_model::container::ContainerSpec;
 use swarm_model::mount::{Mount, MountSource};
 use swarm_model::template::literal;
-use swarm_node::api::types::NodeEntry;
+use swarm_native::types::NodeEntry;
 use swarm_node::standalone_options::StandaloneOptions;
 use swarm_runtime::{Borrowed, Owner, Sharing};
 

@@ -4,7 +4,7 @@ use futures::{StreamExt as _, future, stream};
 use http::StatusCode;
 use http_body_util::BodyExt as _;
 use serde_json::Value;
-use swarm_node::api::types::ContainerEntry;
+use swarm_native::types::ContainerEntry;
 use swarm_node::standalone_options::StandaloneOptions;
 use swarm_runtime::chunk::{Chunk, Size};
 use tokio::sync::watch;

@@ -12,7 +12,7 @@ use swarm_model::port::Port;
 use swarm_model::probe::HealthState;
 use swarm_model::template::plain;
 use swarm_model::units::Timestamp;
-use swarm_node::api::types::{ContainerEntry, ContainerState};
+use swarm_native::types::{ContainerEntry, ContainerState};
 use swarm_node::standalone_addresses;
 use swarm_node::standalone_options::StandaloneOptions;
 

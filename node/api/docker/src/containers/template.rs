@@ -12,7 +12,7 @@ use swarm_model::runtime::{Program, RuntimeSpec, Signal};
 use swarm_model::standalone::{Input, StandaloneSpec};
 use swarm_model::task_template::{STOP_GRACE_MAX_MS, TaskTemplate};
 use swarm_model::template::literal;
-use swarm_node::api::types::ImageDetails;
+use swarm_native::types::ImageDetails;
 use swarm_node::standalone_options::StandaloneOptions;
 
 use super::request::Request;

@@ -4,7 +4,7 @@
 use serde_json::{Value, json};
 use swarm_model::runtime::RuntimeSpec;
 use swarm_model::task_template::TaskTemplate;
-use swarm_node::api::types::{ContainerEntry, ContainerState, ImageDetails};
+use swarm_native::types::{ContainerEntry, ContainerState, ImageDetails};
 
 use super::request::Request;
 use super::{details, ignored, layer, links, list, membership, one_off, template};

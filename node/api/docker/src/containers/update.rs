@@ -13,7 +13,7 @@ use swarm_model::restart::RestartPolicy;
 use swarm_model::runtime::{NetworkReference, RuntimeSpec};
 use swarm_model::service::ServiceSpec;
 use swarm_model::task_template::TaskTemplate;
-use swarm_node::api::types::{ServiceEntry, Written};
+use swarm_native::types::{ServiceEntry, Written};
 use swarm_node::standalone_addresses;
 use swarm_node::standalone_options::StandaloneOptions;
 

@@ -7,8 +7,8 @@ use futures::stream;
 use serde_json::{Value, json};
 use swarm_model::clock::Clock as _;
 use swarm_model::units::Timestamp;
-use swarm_node::api::types::{ContainerEntry, NodeEntry};
-use swarm_node::api::{TopEntry, TopProcess};
+use swarm_native::types::{ContainerEntry, NodeEntry};
+use swarm_native::{TopEntry, TopProcess};
 use swarm_node::clock::SystemClock;
 
 use super::{find, running};

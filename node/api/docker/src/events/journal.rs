@@ -10,7 +10,7 @@ use swarm_model::clock::Clock as _;
 use swarm_model::meta::Revision;
 use swarm_model::runtime::Signal;
 use swarm_model::units::Timestamp;
-use swarm_node::api::types::{ContainerEntry, ContainerState};
+use swarm_native::types::{ContainerEntry, ContainerState};
 use swarm_node::clock::SystemClock;
 use tokio::sync::watch;
 

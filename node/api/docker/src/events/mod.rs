@@ -8,7 +8,7 @@ pub(crate) mod journal;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
-use swarm_node::api::types::EventEntry;
+use swarm_native::types::EventEntry;
 
 pub(crate) use self::feed::stream;
 use super::filters::Filters;

@@ -12,7 +12,7 @@ use swarm_model::ingress::INGRESS;
 use swarm_model::kind::Kind;
 use swarm_model::name::Name;
 use swarm_model::subnet::Subnet;
-use swarm_node::api::types::{NodeEntry, Written};
+use swarm_native::types::{NodeEntry, Written};
 
 use super::name;
 use super::settings::{BRIDGE, Declared, LABEL};

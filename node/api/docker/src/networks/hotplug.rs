@@ -2,7 +2,7 @@
 
 use swarm_model::runtime::NetworkReference;
 use swarm_model::service::ServiceSpec;
-use swarm_node::api::types::ContainerEntry;
+use swarm_native::types::ContainerEntry;
 
 use crate::error::Error;
 

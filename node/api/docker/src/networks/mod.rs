@@ -14,7 +14,7 @@ use swarm_manifest::docker::IPV6_LABEL;
 use swarm_model::id::ObjectId;
 use swarm_model::ingress::INGRESS;
 use swarm_model::service::Service;
-use swarm_node::api::types::{ContainerEntry, ServiceEntry, Written};
+use swarm_native::types::{ContainerEntry, ServiceEntry, Written};
 use swarm_node::standalone_options::MAC_ADDRESS;
 use tokio::time::{Instant, sleep};
 

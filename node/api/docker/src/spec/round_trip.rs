@@ -17,7 +17,7 @@ use swarm_model::labels::LABEL_MAX;
 use swarm_model::runtime::RuntimeSpec;
 use swarm_model::service;
 use swarm_model::update::{Order, UpdatePolicy};
-use swarm_node::api::CHOSEN_PORTS;
+use swarm_native::CHOSEN_PORTS;
 
 use super::container;
 use super::stored::{self, MAPS};

@@ -17,7 +17,7 @@ use swarm_model::clock::Clock as _;
 use swarm_model::id::TaskId;
 use swarm_model::task_state::ObservedState;
 use swarm_model::units::Timestamp;
-use swarm_node::api::types::{LogEntry, TaskEntry};
+use swarm_native::types::{LogEntry, TaskEntry};
 use swarm_node::clock::SystemClock;
 use tokio::time::sleep;
 

@@ -5,7 +5,7 @@ use swarm_control::taints::LABEL_PREFIX;
 use swarm_model::meta::Meta;
 use swarm_model::node::{Availability, Reachability, Role};
 use swarm_model::units::Timestamp;
-use swarm_node::api::types::NodeEntry;
+use swarm_native::types::NodeEntry;
 
 use crate::snapshot::Snapshot;
 use crate::taints;

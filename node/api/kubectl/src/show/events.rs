@@ -8,7 +8,7 @@ use swarm_model::node::Reachability;
 use swarm_model::task::Task;
 use swarm_model::task_state::{DesiredState, ObservedState};
 use swarm_model::units::Timestamp;
-use swarm_node::api::types::{NodeEntry, Outlook, TaskEntry};
+use swarm_native::types::{NodeEntry, Outlook, TaskEntry};
 
 use super::draft::Draft;
 use super::jobs;

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use swarm_kube::pod_name;
 use swarm_model::task_state::{DesiredState, ObservedState};
 use swarm_model::template::{Context, expand, stored};
-use swarm_node::api::types::TaskEntry;
+use swarm_native::types::TaskEntry;
 
 use super::cluster::metadata;
 use super::draft::Draft;

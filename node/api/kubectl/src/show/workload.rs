@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use swarm_control::holds::is_overdue;
 use swarm_control::taints::admits;
 use swarm_model::task::Task;
-use swarm_node::api::types::ServiceEntry;
+use swarm_native::types::ServiceEntry;
 
 use super::cluster::condition;
 use super::jobs;

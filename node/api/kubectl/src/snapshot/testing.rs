@@ -15,7 +15,7 @@ use swarm_model::slot::Slot;
 use swarm_model::task::{Task, TaskStatus};
 use swarm_model::task_state::{DesiredState, ObservedState};
 use swarm_model::view::View;
-use swarm_node::api::types::{Outlook, ServiceCounts, ServiceEntry, TaskEntry};
+use swarm_native::types::{Outlook, ServiceCounts, ServiceEntry, TaskEntry};
 
 use super::{Contents, Record, Snapshot};
 

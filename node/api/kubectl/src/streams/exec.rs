@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures::future::pending;
 use futures::{FutureExt as _, StreamExt as _};
 use swarm_model::id::TaskId;
-use swarm_node::api::ExecSpec;
+use swarm_native::ExecSpec;
 use swarm_runtime::chunk::{Chunk, Ended, Size};
 use tokio::time::timeout;
 

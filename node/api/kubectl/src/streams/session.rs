@@ -7,8 +7,8 @@ use http_body_util::{BodyExt as _, Full};
 use hyper::client::conn::http1::handshake;
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
-use swarm_node::api::PROTOCOL;
-use swarm_node::api::types::ErrorBody;
+use swarm_native::PROTOCOL;
+use swarm_native::types::ErrorBody;
 use swarm_runtime::chunk::{ChunkReader, ChunkWriter};
 use tokio::io::{ReadHalf, WriteHalf, split};
 

@@ -1,0 +1,476 @@
+//! `/v1/apply`: creates, changes and removes objects until they match a declaration, with a single command.
+//!
+//! `swarm_control::declare` finds the differences. This module does the work that needs the node: it resolves
+//! images, encrypts secrets, and proposes the command.
+
+use axum::extract::State;
+use axum::response::Response;
+use http::StatusCode;
+use serde_json::Value;
+
+use swarm_control::declare::{Declared, Set, Step, Steps, declare};
+use swarm_model::actor::Actor;
+use swarm_model::command::{Command, Op};
+use swarm_model::config::Data;
+use swarm_model::edit::{EDITS_MAX, Edit};
+use swarm_model::id::{ObjectId, RequestId};
+use swarm_model::kind::{Kind, Named as _};
+use swarm_model::labels::STACK_LABEL;
+use swarm_model::meta::{Revision, Version};
+use swarm_model::name::Name;
+use swarm_model::object::{NEWEST, ObjectSpec};
+use swarm_model::outcome::Rejection;
+use swarm_model::secret::SecretSpec;
+use swarm_model::service::ServiceSpec;
+use swarm_model::spec_error::SpecError;
+use swarm_model::view::View;
+use swarm_state::codec::{COMMAND_BYTES_MAX, CodecError, encode_command};
+use swarm_state::readers::all_read;
+
+use super::answer;
+use super::consistency::Read;
+use super::errors::ApiError;
+use super::guards::IfRevision;
+use super::request::{GUARD, Json, Params, Write};
+use super::state::Api;
+use super::types::{AppliedObject, ApplyAnswer, ApplyRequest, ErrorBody, ObjectChange};
+use super::updates::differences;
+use super::{
+    admission, existing_folders, image_pins, new_subnets, node_ids, plan, services, warnings,
+};
+use swarm_node::backend::ProposeError;
+use swarm_node::clock::RandomIds;
+
+/// Size limit of a request. A request may be larger than a command, because the command omits unchanged objects.
+const BODY_MAX: usize = 16 << 20;
+/// How many times the change is recomputed if other users change the same objects at the same time.
+const TRIES: usize = 5;
+/// The label in which Docker Compose records the project of an object.
+const COMPOSE_LABEL: &str = "com.docker.compose.project";
+
+/// The warning for IPv4-only ports that an older member could not read.
+const NEEDS_UPGRADE: &str = "in a network with IPv6, ports on 0.0.0.0 are open over IPv6, too: \
+    upgrade all nodes, and deploy again";
+
+/// A validated request. Its services have been converted to the form in which the cluster stores them.
+struct Complete {
+    declared: Declared,
+    /// The secrets, not encrypted yet. How a secret is encrypted depends on whether it already exists.
+    secrets: Vec<SecretSpec>,
+    /// Warnings about settings that could not be stored as declared.
+    fallbacks: Vec<String>,
+}
+
+/// Creates missing objects and updates the objects that differ, in one atomic change. Repeating the request
+/// changes nothing.
+///
+/// New objects belong to `set`. With `prune`, objects of the set that are no longer declared are removed, except
+/// volumes.
+#[utoipa::path(post, path = "/v1/apply", tag = "services", request_body = ApplyRequest,
+    params(("set" = Option<String>, Query, description = "name of the set that new objects belong to"),
+        ("stack" = Option<String>, Query,
+            description = "name of the Compose stack that new objects belong to; an alternative to set"),
+        ("prune" = Option<bool>, Query, description = "remove the objects of the set that are not declared"),
+        ("pull" = Option<bool>, Query, description = "resolve the tags of images again"),
+        ("dry-run" = Option<bool>, Query, description = "change nothing, and return a plan"),
+        IfRevision),
+    responses((status = 200, body = ApplyAnswer, description = "the result for each object"),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(super) async fn apply(
+    State(api): State<Api>,
+    params: Params,
+    write: Write,
+    read: Read,
+    Json(request): Json<ApplyRequest, BODY_MAX>,
+) -> Result<Response, ApiError> {
+    let params = params.allow(&["set", "stack", "prune", "pull", "dry-run", GUARD])?;
+    let is_asked = |key| Ok::<_, ApiError>(params.switch(key)?.unwrap_or(false));
+    let name = |key: &str| {
+        let name: Option<Result<Name, _>> = params.text(key).map(str::parse);
+        name.transpose().map_err(|error| ApiError::invalid(format!("{key}: {error}")))
+    };
+    let set = match (name("set")?, name("stack")?) {
+        (Some(_), Some(_)) => {
+            return Err(ApiError::invalid("the parameters set and stack cannot be combined"));
+        }
+        (set, stack) => set.map(Set::Named).or(stack.map(Set::Stack)),
+    };
+    let prune = is_asked("prune")?;
+    if prune && set.is_none() {
+        return Err(ApiError::invalid(
+            "prune needs a set of objects: name it with the parameter set or stack",
+        ));
+    }
+    if let Some(Set::Stack(stack)) = &set {
+        check_compose_networks(&read.view, stack, &request)?;
+    }
+    let mut complete =
+        complete(&api, &read.view, &write.caller, request, is_asked("pull")?).await?;
+    (complete.declared.set, complete.declared.prune) = (set, prune);
+    if is_asked("dry-run")? {
+        let declared = complete.sealed(&api, &read.view, false).await?;
+        let steps = declare(&read.view, &declared, &mut RandomIds)?;
+        check_size(&api, &write, &steps, complete.new_secret_bytes(&read.view))?;
+        let mut records = existing_folders::Records::default();
+        if let Some(op) = op(&steps) {
+            records =
+                Box::pin(existing_folders::records(&api, &write.caller, &read.view, &op)).await;
+            records.ops.push(op);
+        }
+        let mut forecast =
+            read.found(plan::forecast_of(&api, &write.caller, &read.view, records.ops).await)?;
+        let mut answer = describe(&read.view, &steps, read.view.revision, None)?;
+        answer.warnings.append(&mut records.warnings);
+        answer.warnings.append(&mut forecast.warnings);
+        answer.plan = Some(forecast);
+        answer.warnings.extend(complete.fallbacks);
+        return Ok(read.answer(&answer));
+    }
+    let write = write.after_registry(&api);
+    let mut answer = make(&api, &write, &read, &complete).await?;
+    answer.warnings.extend(complete.fallbacks);
+    Ok(answer::json(StatusCode::OK, &answer))
+}
+
+/// Refuses a stack that would take over a network of a Docker Compose project. The containers of both would write
+/// to the same volumes. A volume alone may be taken over, because users move their data to a stack that way.
+fn check_compose_networks(
+    view: &View,
+    stack: &Name,
+    request: &ApplyRequest,
+) -> Result<(), ApiError> {
+    for network in &request.networks {
+        let Some(there) = view.object_named(Kind::Network, &network.name) else { continue };
+        let labels = there.spec.labels();
+        let is_own = labels.get(STACK_LABEL).is_some_and(|owner| owner == stack.as_str());
+        if !is_own && let Some(project) = labels.get(COMPOSE_LABEL) {
+            return Err(ApiError::conflict(format!(
+                "network {} belongs to the Docker Compose project {project}; nothing was changed: run \
+                 `docker compose down` first, or choose another name for the stack or the network",
+                network.name
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Computes the change and proposes it. Repeats both steps if another user has changed the objects meanwhile.
+async fn make(
+    api: &Api,
+    write: &Write,
+    read: &Read,
+    complete: &Complete,
+) -> Result<ApplyAnswer, ApiError> {
+    let (mut view, mut request) = (read.view.clone(), write.request);
+    let mut of_folders = Vec::new();
+    for left in (0..TRIES).rev() {
+        let declared = complete.sealed(api, &view, true).await?;
+        let steps = declare(&view, &declared, &mut RandomIds)?;
+        let Some(op) = op(&steps) else {
+            if read.stale {
+                let message = format!("no quorum: {}; nothing was changed", api.standing());
+                return Err(ApiError::no_quorum(message));
+            }
+            return describe(&view, &steps, view.revision, None);
+        };
+        admission::check(&*api.backend, &op).await?;
+        of_folders.extend(Box::pin(existing_folders::record(api, write, &view, &op)).await?);
+        match api.try_propose(write, request, op.clone()).await {
+            Ok(applied) => {
+                let version = Version::from(applied.revision);
+                let mut answer = describe(&view, &steps, applied.revision, Some(version))?;
+                let after = api.view_at(applied.revision).await;
+                answer.warnings.append(&mut of_folders);
+                answer.warnings.extend(of_networks(api, &after, &steps).await);
+                let views = [&*view, &*after];
+                answer.warnings.extend(warnings::of_op(api, &write.caller, views, &op).await);
+                return Ok(answer);
+            }
+            Err(ProposeError::Rejected(refused))
+                if left > 0 && write.if_revision.is_none() && is_outdated(&refused) =>
+            {
+                let lost = |_stale| ApiError::no_quorum(format!("no quorum: {}", api.standing()));
+                api.barrier().await.map_err(lost)?;
+                view = api.backend.view();
+                // The cluster remembers that it refused the old request id, so another attempt needs a new id.
+                request = RequestId::from_raw(api.backend.draw_id());
+            }
+            Err(ProposeError::TooLarge { size, limit }) => return Err(too_large(size, limit)),
+            Err(error) => return Err(api.refused(error)),
+        }
+    }
+    Err(ApiError::conflict(
+        "other users keep changing these objects; nothing was changed: try again",
+    ))
+}
+
+/// Refuses a dry run whose command would be too large. `omitted` is the size of the new secrets, whose content is
+/// missing from `steps` in a dry run.
+fn check_size(api: &Api, write: &Write, steps: &Steps, omitted: usize) -> Result<(), ApiError> {
+    let Some(op) = op(steps) else { return Ok(()) };
+    let command = Command {
+        request: Some(write.request),
+        at: api.backend.now(),
+        actor: write.caller.clone(),
+        op,
+        if_revision: write.if_revision,
+    };
+    let size = match encode_command(&command) {
+        Ok(bytes) => bytes.len() + omitted,
+        Err(CodecError::TooLarge { bytes, .. }) => bytes + omitted,
+        Err(error) => return Err(ApiError::internal(error.to_string())),
+    };
+    if size > COMMAND_BYTES_MAX { Err(too_large(size, COMMAND_BYTES_MAX)) } else { Ok(()) }
+}
+
+fn too_large(size: usize, limit: usize) -> ApiError {
+    ApiError::too_large(format!(
+        "the changes total {size} bytes, which is over the limit of {limit} bytes for one command; nothing was \
+         changed: declare the largest configs and secrets in separate files"
+    ))
+}
+
+/// Whether the change has to be computed again, because an object has changed or a secret has to be encrypted
+/// again.
+fn is_outdated(refused: &Rejection) -> bool {
+    matches!(
+        refused,
+        Rejection::VersionConflict { .. }
+            | Rejection::NameTaken { .. }
+            | Rejection::NotFound { .. }
+            | Rejection::InUse { .. }
+            | Rejection::KeyReplaced
+    )
+}
+
+/// The command that makes all changes; `None` if there are no changes.
+fn op(steps: &Steps) -> Option<Op> {
+    let edits: Vec<Edit> = steps.steps.iter().filter_map(|step| step.edit.clone()).collect();
+    (!edits.is_empty()).then_some(Op::EditAll { edits })
+}
+
+impl Complete {
+    /// The total size of the secrets that do not exist yet. A dry run omits their content.
+    fn new_secret_bytes(&self, view: &View) -> usize {
+        let is_new = |secret: &&SecretSpec| view.object_named(Kind::Secret, &secret.name).is_none();
+        self.secrets.iter().filter(is_new).map(|secret| secret.data.as_slice().len()).sum()
+    }
+
+    /// The declaration with encrypted secrets. If the content of a secret is unchanged, the leader returns the
+    /// stored encrypted form, so that a comparison finds no difference. `is_stored` is false in a dry run. The
+    /// content of new secrets is then omitted instead of encrypted.
+    ///
+    /// # Errors
+    /// When no leader is available to encrypt the secrets, or users of this node may not store secrets.
+    async fn sealed(&self, api: &Api, view: &View, is_stored: bool) -> Result<Declared, ApiError> {
+        let mut declared = self.declared.clone();
+        for secret in &self.secrets {
+            let there = view.object_named(Kind::Secret, &secret.name).map(|object| object.id);
+            let id = there.unwrap_or_else(|| ObjectId::from_raw(api.backend.draw_id()));
+            if there.is_none() {
+                declared.sealed.insert(secret.name.clone(), id);
+            }
+            let data = if is_stored || there.is_some() {
+                let sealed = api.backend.seal(id, secret.data.clone()).await;
+                sealed.map_err(|error| api.refused(error))?
+            } else {
+                Data::default()
+            };
+            super::kube_secrets::check_immutable(view, &secret.name, &data)
+                .map_err(ApiError::invalid)?;
+            declared.objects.push(SecretSpec { data, ..secret.clone() }.into());
+        }
+        Ok(declared)
+    }
+}
+
+/// Checks the content of a secret, which is not encrypted yet.
+fn check_content(secret: &SecretSpec) -> Result<(), ApiError> {
+    let checked = match secret.data.is_empty() {
+        true => Err(SpecError::new("Data", "a secret cannot be empty")),
+        false => secret.validate_content().and_then(|()| secret.validate()),
+    };
+    checked.map_err(|error| ApiError::invalid(format!("secret {}: {error}", secret.name)))
+}
+
+/// Converts the declared objects to their stored form, except for secrets.
+async fn complete(
+    api: &Api,
+    view: &View,
+    caller: &Actor,
+    request: ApplyRequest,
+    pull: bool,
+) -> Result<Complete, ApiError> {
+    let secrets = request.secrets;
+    let configs = request.configs.into_iter().map(ObjectSpec::from);
+    let networks = request.networks.into_iter().map(ObjectSpec::from);
+    let volumes = request.volumes.into_iter().map(ObjectSpec::from);
+    let balancers = request.balancers.into_iter().map(ObjectSpec::from);
+    let objects: Vec<_> = configs.chain(volumes).chain(networks).chain(balancers).collect();
+    let removed = request.removed.iter().map(|text| reference(text)).collect::<Result<_, _>>()?;
+    let count = objects.len() + secrets.len() + request.services.len();
+    if count > EDITS_MAX {
+        let message = format!(
+            "{count} objects are declared, over the limit of {EDITS_MAX} in one request: split them into several \
+             files, and give each file its own set or stack"
+        );
+        return Err(ApiError::invalid(message));
+    }
+    let mut names: Vec<_> = objects.iter().map(|spec| (spec.kind(), spec.name())).collect();
+    names.extend(secrets.iter().map(|spec| (Kind::Secret, &spec.name)));
+    names.extend(request.services.iter().map(|spec| (Kind::Service, &spec.name)));
+    names.sort();
+    if let Some(pair) = names.windows(2).find(|pair| pair[0] == pair[1]) {
+        let (kind, name) = pair[0];
+        return Err(ApiError::invalid(format!("{kind} {name} is declared twice")));
+    }
+    for spec in &objects {
+        spec.validate().map_err(|error| {
+            ApiError::invalid(format!("{} {}: {error}", spec.kind(), spec.name()))
+        })?;
+    }
+    secrets.iter().try_for_each(check_content)?;
+    let mut services = Vec::with_capacity(request.services.len());
+    let mut fallbacks = Vec::new();
+    let mut specs = request.services;
+    super::ingress_ports::number_all(view, &mut specs)?;
+    for spec in specs {
+        let name = spec.name.clone();
+        let about = |error: ApiError| {
+            let message = format!("service {name}: {}", error.message);
+            ApiError { message, ..error }
+        };
+        let (spec, warnings) = service(api, view, caller, spec, pull).await.map_err(about)?;
+        services.push(spec);
+        fallbacks.extend(warnings.iter().map(|warning| format!("service {name}: {warning}")));
+    }
+    let declared = Declared { objects, services, removed, ..Declared::default() };
+    Ok(Complete { declared, secrets, fallbacks })
+}
+
+/// The kind and the name in a text like `config/web.conf`.
+fn reference(text: &str) -> Result<(Kind, Name), ApiError> {
+    let read = text.split_once('/').and_then(|(kind, name)| {
+        let mut kinds = Kind::NAMED.iter().chain(&[Kind::Service]);
+        Some((*kinds.find(|it| it.to_string() == kind)?, name.parse().ok()?))
+    });
+    read.ok_or_else(|| {
+        ApiError::invalid(format!("Removed: {text:?} is not KIND/NAME, like config/web.conf"))
+    })
+}
+
+/// Converts a declared service to its stored form, but does not fill in the ids of its configs and secrets. With
+/// `pull`, the tags of its images are resolved again. Also returns the warnings of that lookup.
+async fn service(
+    api: &Api,
+    view: &View,
+    caller: &Actor,
+    spec: ServiceSpec,
+    pull: bool,
+) -> Result<(ServiceSpec, Vec<String>), ApiError> {
+    let there = view.service_named(&spec.name);
+    let mut spec = services::declared(view, spec, there.map(|there| &**there))?;
+    if let Some(there) = there.filter(|_| !pull) {
+        image_pins::keep_pins(&mut spec, &there.spec);
+    }
+    let before = there.map(|there| &**there);
+    let kept = before.map(|it| super::required_sources::keep(view, &mut spec, it));
+    let (mut spec, mut warnings) = image_pins::pin(api, caller, spec, before).await?;
+    warnings.extend(kept.into_iter().flatten());
+    if !spec.ipv4_only_ports.is_empty() && !all_read(view, api.backend.node_id(), &spec) {
+        spec.ipv4_only_ports.clear();
+        warnings.push(NEEDS_UPGRADE.to_owned());
+    }
+    let name = there.map(|there| there.spec.name.as_str());
+    Ok((node_ids::completed(view, api.backend.node_id(), spec, name)?, warnings))
+}
+
+/// Describes the effect of `steps` on the objects of `view`. Changed objects get `version`.
+fn describe(
+    view: &View,
+    steps: &Steps,
+    revision: Revision,
+    version: Option<Version>,
+) -> Result<ApplyAnswer, ApiError> {
+    let describe = |step: &Step| {
+        let mut found = Vec::new();
+        let (change, version) = match &step.edit {
+            Some(Edit::CreateObject { .. } | Edit::CreateService { .. }) => {
+                (ObjectChange::Created, version)
+            }
+            Some(Edit::UpdateObject { .. }) => (ObjectChange::Updated, version),
+            Some(Edit::UpdateService { id, spec, .. }) => {
+                if let Some(service) = view.services.get(id) {
+                    found = differences(&service.spec, &with_versions(view, steps, spec, version))?;
+                    let values = found.iter_mut().filter_map(|difference| difference.to.as_mut());
+                    values.for_each(name_new_versions);
+                }
+                (ObjectChange::Updated, version)
+            }
+            Some(Edit::RemoveObject { .. } | Edit::RemoveService { .. }) => {
+                (ObjectChange::Removed, None)
+            }
+            None if step.is_ending => (ObjectChange::Ending, current_version(view, step)),
+            None => (ObjectChange::Unchanged, current_version(view, step)),
+        };
+        let (kind, name) = (step.kind.to_string(), step.name.to_string());
+        Ok(AppliedObject { kind, name, id: step.id.clone(), version, change, differences: found })
+    };
+    let objects = steps.steps.iter().map(describe).collect::<Result<_, ApiError>>()?;
+    Ok(ApplyAnswer { revision, objects, warnings: steps.notes.clone(), plan: None })
+}
+
+/// The spec with the versions that its configs and secrets have after the change. Changed configs and secrets get
+/// `version`, or [`NEWEST`] if the version is not known yet.
+fn with_versions(
+    view: &View,
+    steps: &Steps,
+    spec: &ServiceSpec,
+    version: Option<Version>,
+) -> ServiceSpec {
+    let changed = |id| {
+        steps.steps.iter().any(|step| match &step.edit {
+            Some(Edit::CreateObject { id: it, .. } | Edit::UpdateObject { id: it, .. }) => {
+                *it == id
+            }
+            _ => false,
+        })
+    };
+    let mut spec = spec.clone();
+    let versions = spec.task_template.runtime.program_mut().versions_mut();
+    for (id, used) in versions.filter(|(_id, used)| **used == Some(NEWEST)) {
+        let kept = view.objects.get(&id).filter(|_| !changed(id));
+        *used = kept.map(|object| object.meta.version).or(version).or(Some(NEWEST));
+    }
+    spec
+}
+
+/// Replaces version numbers that do not exist yet with the word `new`.
+fn name_new_versions(value: &mut Value) {
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(name_new_versions),
+        Value::Object(fields) => {
+            if let Some(version) = fields.get_mut("Version").filter(|it| **it == NEWEST.0) {
+                *version = "new".into();
+            }
+        }
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
+    }
+}
+
+/// The version of an unchanged object.
+fn current_version(view: &View, step: &Step) -> Option<Version> {
+    let service = view.service_named(&step.name).filter(|_| step.kind == Kind::Service);
+    let object = || view.object_named(step.kind, &step.name).map(|object| object.meta.version);
+    service.map(|service| service.meta.version).or_else(object)
+}
+
+/// The warnings about the networks that `steps` have created, given the `view` after the change.
+async fn of_networks(api: &Api, view: &View, steps: &Steps) -> Vec<String> {
+    let created = |step: &Step| match step.edit {
+        Some(Edit::CreateObject { id, .. }) => Some(id),
+        _ => None,
+    };
+    let created: Vec<ObjectId> = steps.steps.iter().filter_map(created).collect();
+    new_subnets::warnings(&*api.backend, view, &created).await
+}

@@ -1,0 +1,143 @@
+//! The routes that read the writable layer of a standalone container. They list the container's changes, report
+//! the size of the changes, export all files as an archive, and create a new image. The container may be running.
+
+use axum::response::Response;
+use http::{HeaderValue, StatusCode, header};
+use swarm_build::{Commit, ContainerFiles, Error};
+use swarm_images::{Images, Reference};
+use swarm_runtime::blocking::Blocking;
+use tokio::sync::oneshot;
+
+use super::target::Target;
+use crate::answer;
+use crate::archives::written;
+use crate::disk_usage;
+use crate::errors::ApiError;
+use crate::image_names::{self, images};
+use crate::request::{Json, Params};
+use crate::types::{CommitRequest, ErrorBody, FileChange, ImageName};
+
+fn failed(error: Error) -> ApiError {
+    match error {
+        Error::Invalid(why) => ApiError::invalid(why),
+        Error::Failed(_) | Error::Cancelled => ApiError::internal(error.to_string()),
+    }
+}
+
+/// Returns a blocking function that opens the files of a container and passes them to its argument `work`. `verb`
+/// names the operation in the error for a container that is not standalone.
+fn with_files<T, W>(
+    target: &Target,
+    verb: &str,
+) -> Result<impl FnOnce(W) -> Result<T, Error> + use<T, W>, ApiError>
+where
+    W: FnOnce(&ContainerFiles, &Images) -> Result<T, Error>,
+{
+    target.found.check_standalone(verb)?;
+    let (local, images) = (target.local()?, images(&target.api)?);
+    let service = target.found.service.clone();
+    Ok(move |work: W| {
+        let (images, runtime) = (images.here(), &service.template.runtime);
+        let name = runtime.container().map_or("", |container| &container.image);
+        let image = images.image(images.find(&name.parse()?)?)?;
+        let layer = local.layer(service.id).map_err(Error::Failed)?;
+        let mounts = runtime.program().mounts.iter().map(|it| it.target.clone()).collect();
+        work(&ContainerFiles { image, layer: layer.as_ref().map(|it| it.path()), mounts }, images)
+    })
+}
+
+/// Lists the files of a standalone container that differ from its image.
+#[utoipa::path(get, path = "/v1/containers/{ref}/changes", tag = "containers",
+    params(("ref" = String, Path, description = "id, name, or unique prefix of the id")),
+    responses((status = 200, description = "the changes; a directory is listed before its entries",
+            body = [FileChange]),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(crate) async fn changes(params: Params, target: Target) -> Result<Response, ApiError> {
+    params.allow(&[])?;
+    let open = with_files(&target, "compare the files of")?;
+    let list = move || open(|files: &ContainerFiles, _: &Images| files.changes());
+    let changes = Blocking::Threads.run(list).await.map_err(failed)?.into_iter();
+    let changes = changes.map(|(path, kind)| FileChange { path: path.display().to_string(), kind });
+    Ok(answer::json(StatusCode::OK, &changes.collect::<Vec<_>>()))
+}
+
+/// Adds up the sizes of the files that a container has added or modified.
+#[utoipa::path(get, path = "/v1/containers/{ref}/size", tag = "containers",
+    params(("ref" = String, Path, description = "id, name, or unique prefix of the id")),
+    responses((status = 200, description = "bytes", body = u64),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(crate) async fn size(params: Params, target: Target) -> Result<Response, ApiError> {
+    params.allow(&[])?;
+    if let Some(task) = target.found.of_service().map(|task| task.id) {
+        let dir = target.api.backend.facts().data_dir;
+        let measure = move || disk_usage::of_layer(&dir, task);
+        return Ok(answer::json(StatusCode::OK, &Blocking::Threads.run(measure).await));
+    }
+    let open = with_files(&target, "measure the files of")?;
+    let measure = move || open(|files: &ContainerFiles, _: &Images| files.size());
+    Ok(answer::json(StatusCode::OK, &Blocking::Threads.run(measure).await.map_err(failed)?))
+}
+
+/// Returns all files of a standalone container as an archive. The files of mounts are not included.
+#[utoipa::path(get, path = "/v1/containers/{ref}/export", tag = "containers",
+    params(("ref" = String, Path, description = "id, name, or unique prefix of the id")),
+    responses((status = 200, description = "the archive", body = Vec<u8>, content_type = "application/x-tar"),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(crate) async fn export(params: Params, target: Target) -> Result<Response, ApiError> {
+    params.allow(&[])?;
+    let open = with_files(&target, "export")?;
+    let archive = written(&target.api.tasks, move |mut to| {
+        open(move |files: &ContainerFiles, _: &Images| files.export(&mut to))
+    });
+    let mut response = Response::new(archive.await.map_err(failed)?);
+    let kind = HeaderValue::from_static("application/x-tar");
+    response.headers_mut().insert(header::CONTENT_TYPE, kind);
+    Ok(response)
+}
+
+/// Creates an image from the files of a standalone container. The files of mounts are not included.
+#[utoipa::path(post, path = "/v1/containers/{ref}/commit", tag = "containers", request_body = CommitRequest,
+    params(("ref" = String, Path, description = "id, name, or unique prefix of the id")),
+    responses((status = 201, description = "the image", body = ImageName),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(crate) async fn commit(
+    params: Params,
+    target: Target,
+    Json(request): Json<Box<CommitRequest>>,
+) -> Result<Response, ApiError> {
+    params.allow(&[])?;
+    let CommitRequest { name, config, changes, author, comment, pause } = *request;
+    let name =
+        name.map(|name| name.parse::<Reference>().map_err(image_names::failed)).transpose()?;
+    if name.as_ref().is_some_and(|name| name.digest().is_some()) {
+        return Err(ApiError::invalid("the name of a new image cannot contain a digest"));
+    }
+    let config = config.map(serde_json::from_value).transpose();
+    let config = config.map_err(|error| ApiError::invalid(format!("Config: {error}")))?;
+    let (shown, now) = (name.as_ref().map(Reference::familiar), target.api.backend.now());
+    let commit = Box::new(Commit { name, config, changes, author, comment, now });
+    let open = with_files(&target, "commit")?;
+    let store =
+        move || open(|files: &ContainerFiles, images: &Images| files.commit(images, *commit));
+    let (local, task) = (target.local()?, target.running().ok().filter(|_task| pause));
+    let (done, stored) = oneshot::channel();
+    let commits = target.api.commits.clone();
+    // Run the commit in its own task, so that the container is unpaused even if the client disconnects.
+    target.api.tasks.spawn("container commit", async move {
+        let result = async {
+            let Some(task) = task else { return Blocking::Threads.run(store).await };
+            // Run one commit at a time, so that an earlier commit cannot unpause the container during this commit.
+            let _turn = commits.acquire().await.expect("the semaphore is never closed");
+            let was_running = local.pause_for_commit(task).await.map_err(Error::Failed)?;
+            let stored = Blocking::Threads.run(store).await;
+            if was_running {
+                local.end_commit().await;
+            }
+            stored
+        };
+        drop(done.send(result.await));
+    });
+    let digest = stored.await.map_err(|_panic| ApiError::internal("the commit has crashed"))?;
+    let id = digest.map_err(failed)?.to_string();
+    Ok(answer::json(StatusCode::CREATED, &ImageName { name: shown, id, warning: None }))
+}

@@ -1,0 +1,81 @@
+//! Finds the container that is named in a request's path, and follows the container's changes.
+
+use std::sync::Arc;
+
+use axum::extract::{FromRequestParts, Path};
+use http::request::Parts;
+use swarm_model::event::{Event, Subject};
+use swarm_model::id::{NodeId, TaskId};
+use swarm_model::view::View;
+
+use super::find::{self, Container};
+use crate::consistency::Read;
+use crate::errors::ApiError;
+use crate::state::Api;
+use crate::types::ContainerState;
+use swarm_node::standalone::LocalContainers;
+
+/// A container, as it was in `view`.
+#[derive(Debug)]
+pub(crate) struct Target {
+    pub(super) api: Api,
+    pub(super) node: NodeId,
+    pub(super) view: Arc<View>,
+    pub(super) found: Container,
+    /// Whether the container was removed since the request began. If so, `found` holds its last known state.
+    pub(super) is_gone: bool,
+}
+
+impl FromRequestParts<Api> for Target {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, api: &Api) -> Result<Self, ApiError> {
+        let path = Path::<String>::from_request_parts(parts, api).await;
+        let Path(reference) = path.map_err(|error| ApiError::invalid(error.to_string()))?;
+        let read = Read::from_request_parts(parts, api).await?;
+        let node = api.backend.node_id();
+        let found = read.found(find::one(&read.view, node, &reference))?;
+        Ok(Self { api: api.clone(), node, view: read.view, found, is_gone: false })
+    }
+}
+
+impl Target {
+    pub(super) fn state(&self) -> ContainerState {
+        if self.is_gone { ContainerState::Exited } else { self.found.state(&self.view) }
+    }
+
+    /// The containers of this node.
+    pub(super) fn local(&self) -> Result<LocalContainers, ApiError> {
+        self.api
+            .backend
+            .containers()
+            .ok_or_else(|| ApiError::unavailable("this node runs no tasks"))
+    }
+
+    /// The task whose program is running.
+    pub(super) fn running(&self) -> Result<TaskId, ApiError> {
+        let stopped =
+            || ApiError::conflict(format!("container {} is not running", self.found.name()));
+        self.found.running().map(|task| task.id).ok_or_else(stopped)
+    }
+
+    /// Waits for a newer view. Returns the events of the container's tasks since the previous view. Callers need
+    /// the events because a container may have exited and been removed between two views.
+    pub(super) async fn advance(&mut self) -> Result<Vec<Arc<Event>>, ApiError> {
+        let (mut views, before) = (self.api.backend.views(), self.view.revision);
+        let newer = views.wait_for(|view| view.revision > before).await.map(|view| view.clone());
+        self.view = newer.map_err(|_closed| ApiError::unavailable("the daemon is stopping"))?;
+        match self.found.again(&self.view, self.node) {
+            Some(found) => self.found = found,
+            None => self.is_gone = true,
+        }
+        // If the node's event history no longer has the events, callers rely on the view alone.
+        let mut events = self.api.backend.events(Some(before)).unwrap_or_default();
+        events.retain(|event| {
+            let own = self.found.service.id;
+            let is_own = matches!(event.subject, Subject::Task { service, .. } if service == own);
+            is_own && event.revision <= self.view.revision
+        });
+        Ok(events)
+    }
+}

@@ -1,0 +1,283 @@
+//! Starts the first slot of a new service on the node where its declared folder already has files.
+//!
+//! The folder's record is committed before the service, so the scheduler never sees the service without it. The
+//! data of an earlier service take precedence over other files, then nodes that take tasks, then this node.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::iter::once;
+
+use futures::FutureExt;
+use futures::future::{OptionFuture, join, join_all};
+use swarm_control::node_names::NodeNames;
+use swarm_control::taints;
+use swarm_model::actor::Actor;
+use swarm_model::anchor::{folders, stores};
+use swarm_model::cluster::WorkerChanges;
+use swarm_model::command::{Command, Op};
+use swarm_model::edit::Edit;
+use swarm_model::encoding::Format;
+use swarm_model::id::{NodeId, RequestId, ServiceId};
+use swarm_model::meta::{Revision, Term};
+use swarm_model::node::{Node, Role};
+use swarm_model::service::{Service, ServiceMode, ServiceSpec};
+use swarm_model::slot::Slot;
+use swarm_model::view::View;
+use swarm_state::machine::Machine;
+
+use super::errors::ApiError;
+use super::recovery::privileged;
+use super::request::Write;
+use super::state::Api;
+use swarm_node::folders::content::{Content, look};
+
+/// What a change needs because of existing folders.
+#[derive(Debug, Default)]
+pub(super) struct Records {
+    /// The commands that record the nodes of the folders.
+    pub(super) ops: Vec<Op>,
+    /// A warning for each folder that has files on several nodes, or on one that is silent or takes no tasks.
+    pub(super) warnings: Vec<String>,
+}
+
+/// The nodes that have content in a folder.
+#[derive(Debug)]
+pub(super) struct Holders {
+    /// The strongest claim.
+    content: Content,
+    /// The stronger claims come first. Among equal claims, nodes that take tasks do, and then this node.
+    pub(super) nodes: Vec<NodeId>,
+}
+
+/// What the nodes have in some folders.
+#[derive(Debug, Default)]
+pub(super) struct Survey {
+    /// The folders that have content on a node, by path.
+    pub(super) held: BTreeMap<String, Holders>,
+    /// The nodes that were to be asked, and gave no answer.
+    pub(super) silent: Vec<NodeId>,
+}
+
+/// Commits the [`records`] for `op` and those of its [new volumes](super::project_volumes). Returns the warnings.
+///
+/// # Errors
+/// When a record cannot be committed. The caller must not propose `op` then.
+pub(super) async fn record(
+    api: &Api,
+    write: &Write,
+    view: &View,
+    op: &Op,
+) -> Result<Vec<String>, ApiError> {
+    let Records { ops, warnings } = records(api, &write.caller, view, op).await;
+    let (node, mut ops) = (api.backend.node_id(), ops);
+    for (volume, name) in super::project_volumes::find(api, &write.caller, view, &ops, op).await {
+        // A recorded volume without a directory counts as lost.
+        if api.backend.begin_volume(volume, name).await {
+            ops.push(Op::ReportVolume { node, volume, has_data: true });
+        }
+    }
+    for record in ops {
+        let request = RequestId::from_raw(api.backend.draw_id());
+        api.try_propose(write, request, record).await.map_err(|error| api.refused(error))?;
+    }
+    Ok(warnings)
+}
+
+/// The records for the folders of the services that `op` creates. Returns none if the cluster would refuse `op`,
+/// because a record cannot be taken back.
+pub(super) async fn records(api: &Api, caller: &Actor, view: &View, op: &Op) -> Records {
+    let mut records = Records::default();
+    let Some(own) = view.nodes.get(&api.backend.node_id()) else { return records };
+    let workers = view.cluster.as_ref().map(|cluster| cluster.spec.worker_changes);
+    let may_change = own.spec.role == Role::Manager || workers == Some(WorkerChanges::Allow);
+    // An older leader ignores the record, which would then name the wrong node.
+    let has_older = view.nodes.values().any(|it| it.description.predates(Format::Eighth));
+    if view.nodes.len() < 2 || !may_change || has_older {
+        return records;
+    }
+    let created = created(op);
+    let paths = created.iter().flat_map(|(_, spec)| declared(spec)).map(str::to_owned).collect();
+    let Survey { held, silent } = survey(api, caller, paths).await;
+    let doubts = created.iter().filter_map(|(_, spec)| unasked(view, spec, &held, &silent));
+    records.warnings.extend(doubts);
+    if held.is_empty() {
+        return records;
+    }
+    let Some(machine) = trial(api, caller, view, [op]) else { return records };
+    let (after, mut chosen) = (machine.view(), BTreeMap::new());
+    let mut services: Vec<_> =
+        created.iter().filter_map(|(id, _)| after.services.get(id)).collect();
+    // A service with data chooses first, so that the services that share one of its folders follow it.
+    services.sort_by_key(|it| Reverse(strongest(&held, it).map(|(_, holders)| holders.content)));
+    for service in services {
+        let Some((path, holders)) = strongest(&held, service) else { continue };
+        let shared = declared(&service.spec).find_map(|it| chosen.get(it).copied());
+        let mut nodes = shared.iter().chain(&holders.nodes).filter_map(|id| after.nodes.get(id));
+        let Some(node) = nodes.find(|node| may_start_on(after, service, node)) else { continue };
+        chosen.extend(declared(&service.spec).map(|it| (it, node.id)));
+        let filled = folders(&service.spec, &service.template)
+            .filter(|it| held.get(it.path).is_some_and(|it| it.nodes.contains(&node.id)));
+        let new = filled.map(|it| it.store(&service.spec, 1)).filter(|it| it.node(after).is_none());
+        let count = records.ops.len();
+        records.ops.extend(new.map(|it| Op::ReportVolume {
+            node: node.id,
+            volume: it.id,
+            has_data: true,
+        }));
+        if records.ops.len() > count {
+            let has_rivals = holders.nodes.len() > 1;
+            let rivals = has_rivals.then(|| several(after, service, path, &holders.nodes, node.id));
+            let idle = (!node.takes_tasks()).then(|| waits(after, service, path, node.id));
+            records.warnings.extend(rivals.into_iter().chain(idle));
+        }
+    }
+    records
+}
+
+/// The state after `ops`; `None` if the cluster would refuse one of them.
+pub(super) fn trial<'o>(
+    api: &Api,
+    caller: &Actor,
+    view: &View,
+    ops: impl IntoIterator<Item = &'o Op>,
+) -> Option<Machine> {
+    let mut machine = Machine::trial(view.clone());
+    for op in ops.into_iter().cloned() {
+        let (at, actor) = (api.backend.now(), caller.clone());
+        let command = Command { request: None, at, actor, op, if_revision: None };
+        machine.apply(Revision(machine.view().revision.0 + 1), Term::default(), &command).0.ok()?;
+    }
+    Some(machine)
+}
+
+/// The folder that decides the node of `service`: the first with the strongest claim.
+fn strongest<'h>(
+    held: &'h BTreeMap<String, Holders>,
+    service: &Service,
+) -> Option<(&'h String, &'h Holders)> {
+    let own = declared(&service.spec).filter_map(|path| held.get_key_value(path));
+    own.min_by_key(|(_, holders)| Reverse(holders.content))
+}
+
+fn several(view: &View, service: &Service, path: &str, nodes: &[NodeId], chosen: NodeId) -> String {
+    let names = NodeNames::of(view);
+    let all: Vec<String> = nodes.iter().map(|id| names.get(*id).to_string()).collect();
+    format!(
+        "service {name}: folder {path} has files on {}, and the service starts on {}: to use another copy, scale \
+         it to 0, and run `swarm service accept-loss --node NODE {name}`",
+        all.join(", "),
+        names.get(chosen),
+        name = service.spec.name
+    )
+}
+
+fn waits(view: &View, service: &Service, path: &str, node: NodeId) -> String {
+    format!(
+        "service {name}: folder {path} has files on {}, which takes no tasks, so the service waits: to start it \
+         elsewhere, copy the folder, and run `swarm service accept-loss --node NODE {name}`",
+        NodeNames::of(view).get(node),
+        name = service.spec.name
+    )
+}
+
+/// A warning if a folder of the new service `spec` has no known data, and may have some on the `silent` nodes.
+fn unasked(
+    view: &View,
+    spec: &ServiceSpec,
+    held: &BTreeMap<String, Holders>,
+    silent: &[NodeId],
+) -> Option<String> {
+    let rules = &spec.task_template.placement.constraints;
+    let is_allowed = |node: &Node| rules.iter().all(|rule| rule.allows(node));
+    let names = NodeNames::of(view);
+    let silent = silent.iter().filter(|id| view.nodes.get(*id).is_some_and(|it| is_allowed(it)));
+    let silent: Vec<String> = silent.map(|id| names.get(*id).to_string()).collect();
+    let folder = folders(spec, &spec.task_template).find(|it| {
+        it.is_declared
+            && it.store(spec, 1).node(view).is_none()
+            && held.get(it.path).is_none_or(|it| it.content < Content::Data)
+    })?;
+    (!silent.is_empty()).then(|| {
+        format!(
+            "service {name}: {} did not answer, and may have data in folder {}: to use such data when the node \
+             is back, scale the service to 0, and run `swarm service accept-loss --node NODE {name}`",
+            silent.join(", "),
+            folder.path,
+            name = spec.name
+        )
+    })
+}
+
+/// Finds the nodes on whose local file systems `paths` have content. Daemons read with their own rights, so an
+/// unprivileged caller finds none, and a worker asks no other node.
+pub(super) async fn survey(api: &Api, caller: &Actor, paths: Vec<String>) -> Survey {
+    let mut survey = Survey::default();
+    if paths.is_empty() || privileged(caller, "read the node's files").is_err() {
+        return survey;
+    }
+    let (own, view, heard) = (api.backend.node_id(), api.backend.view(), api.backend.heard());
+    let is_manager = view.nodes.get(&own).is_some_and(|it| it.spec.role == Role::Manager);
+    let others: Vec<NodeId> =
+        view.nodes.keys().copied().filter(|it| is_manager && *it != own).collect();
+    let asked = others.iter().map(|node| {
+        let answer = heard.contains(node).then(|| api.backend.folder_content(*node, paths.clone()));
+        OptionFuture::from(answer).map(Option::flatten)
+    });
+    let (here, elsewhere) = join(look(paths.clone()), join_all(asked)).await;
+    let mut claims = Vec::new();
+    for (node, contents) in once((own, here)).chain(others.into_iter().zip(elsewhere)) {
+        survey.silent.extend(contents.is_none().then_some(node));
+        let found = contents.into_iter().flatten().filter(|(path, _)| paths.contains(path));
+        claims.extend(found.map(|(path, content)| (content, path, node)));
+    }
+    let takes_tasks = |node: &NodeId| view.nodes.get(node).is_some_and(|it| it.takes_tasks());
+    claims.sort_by_key(|(content, _, node)| Reverse((*content, takes_tasks(node))));
+    for (content, path, node) in claims {
+        survey.held.entry(path).or_insert(Holders { content, nodes: Vec::new() }).nodes.push(node);
+    }
+    survey
+}
+
+/// Whether the service has exactly one replica.
+pub(super) fn is_single(spec: &ServiceSpec) -> bool {
+    matches!(spec.mode, ServiceMode::Replicated { replicas: 1 })
+}
+
+/// The replicated services that `op` creates.
+pub(super) fn created(op: &Op) -> Vec<(ServiceId, &ServiceSpec)> {
+    let has_slots = |spec: &ServiceSpec| matches!(spec.mode, ServiceMode::Replicated { .. });
+    match op {
+        Op::CreateService { id, spec } if has_slots(spec) => vec![(*id, &**spec)],
+        Op::EditAll { edits } => {
+            let created = edits.iter().filter_map(|edit| match edit {
+                Edit::CreateService { id, spec } if has_slots(spec) => Some((*id, &**spec)),
+                _ => None,
+            });
+            created.collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
+fn declared(spec: &ServiceSpec) -> impl Iterator<Item = &str> {
+    folders(spec, &spec.task_template).filter(|it| it.is_declared).map(|it| it.path)
+}
+
+/// Whether `node` suits `service` and the services that share its folders, and none of them has data elsewhere.
+fn may_start_on(view: &View, service: &Service, node: &Node) -> bool {
+    let own: Vec<&str> = declared(&service.spec).collect();
+    let mut users =
+        view.services.values().filter(|it| declared(&it.spec).any(|path| own.contains(&path)));
+    users.all(|user| suits(view, user, node))
+}
+
+/// Whether the first slot of `user` can run on `node`, and has neither a task nor data elsewhere.
+pub(super) fn suits(view: &View, user: &Service, node: &Node) -> bool {
+    let mut stores = stores(&user.spec, &user.template, Slot::Replica(1));
+    user.template.placement.constraints.iter().all(|rule| rule.allows(node))
+        && taints::admits(user, node)
+        && view
+            .tasks_in(user.id, Slot::Replica(1))
+            .all(|it| !it.holds_node() || it.node == Some(node.id))
+        && stores.all(|store| store.node(view).is_none_or(|home| home == node.id))
+}

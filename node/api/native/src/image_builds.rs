@@ -1,0 +1,103 @@
+//! `/v1/images/build`: builds an image on the node that serves the request.
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::response::Response;
+use futures::future::BoxFuture;
+use futures::{FutureExt as _, StreamExt as _, stream};
+use swarm_build::{Caller, Error, Event, Supply};
+use swarm_images::{Digest, Platform, Reference};
+use swarm_runtime::blocking::Blocking;
+use tokio::runtime::Handle;
+use tokio::sync::{mpsc, oneshot};
+
+use super::answer;
+use super::archives::BodyReader;
+use super::errors::ApiError;
+use super::image_names::images;
+use super::registry_access;
+use super::request::{Params, Write};
+use super::state::Api;
+use super::types::ErrorBody;
+use swarm_node::images::{NodeImages, not_provided};
+
+/// Maximum number of progress lines that are queued for a client. While the queue is full, the build waits.
+const LINES: usize = 256;
+
+/// Builds an image from a Dockerfile. The build ends when the client disconnects.
+#[utoipa::path(post, path = "/v1/images/build", tag = "images",
+    request_body(content = Vec<u8>, content_type = "application/octet-stream",
+        description = "one line of JSON with the options (Tags, File, Text, Target, Args, Labels, Platform, \
+            NoCache, Pull, NoNetwork, Hosts, Secrets, Contexts, CacheFrom, OnlyCacheFrom, Squash), then the \
+            context as a plain or compressed tar archive"),
+    responses((status = 200, description = "progress; the last line is the image, or an error",
+            body = Event, content_type = "application/x-ndjson"),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(super) async fn build(
+    State(api): State<Api>,
+    params: Params,
+    write: Write,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let mut body = BodyReader::new(body, &api.tasks);
+    params.allow(&[])?;
+    // A build runs programs and uses registry logins, so it needs the same permission as a service change.
+    let what = "build images on a worker: run the command on a manager";
+    registry_access::check(&api, &write.caller, what)?;
+    let images = images(&api)?;
+    images.builder().recover().await;
+    let own = images.clone();
+    let received =
+        Blocking::Threads.run(move || own.builder().receive(&mut body)).await.map_err(failed)?;
+    let ((events, progress), (end, ended)) = (mpsc::channel(LINES), oneshot::channel());
+    let cancel = api.ending.child_token();
+    // The response owns this guard, so the build is cancelled when the client disconnects.
+    let guard = cancel.clone().drop_guard();
+    let supply = Box::new(Bases(images.clone()));
+    let caller = Caller { supply, events, cancel, handle: Handle::current() };
+    let build = move || drop(end.send(images.builder().build(received, &caller)));
+    api.tasks.spawn("image build", Blocking::Threads.run(build));
+    let progress =
+        stream::unfold(progress, |mut from| async { Some((Ok(from.recv().await?), from)) });
+    let last = async move {
+        let _until_the_end = guard;
+        let built = ended.await.map_err(|_panic| ApiError::internal("the build has crashed"))?;
+        built.map(|digest| Event::Done(digest.to_string())).map_err(failed)
+    };
+    Ok(answer::lines(progress.chain(stream::once(last)), &api.ending))
+}
+
+fn failed(error: Error) -> ApiError {
+    let invalid = ApiError::invalid(error.to_string());
+    match error {
+        Error::Invalid(_) => invalid,
+        Error::Failed(_) => ApiError {
+            status: http::StatusCode::UNPROCESSABLE_ENTITY,
+            code: "build_failed",
+            ..invalid
+        },
+        Error::Cancelled => ApiError::unavailable("the daemon is stopping: build the image again"),
+    }
+}
+
+/// Supplies the base images of a build: from this node, from other nodes, or from registries.
+#[derive(Debug)]
+struct Bases(NodeImages);
+
+impl Supply for Bases {
+    fn image<'a>(
+        &'a self,
+        name: &'a Reference,
+        platform: &'a Platform,
+        is_fresh: bool,
+    ) -> BoxFuture<'a, Result<Digest, String>> {
+        async move {
+            if let Some(digest) = self.0.stored_base(name, platform, is_fresh) {
+                return Ok(digest);
+            }
+            let how = self.0.pull(name).await;
+            self.0.base(name, platform, &how).await.map_err(|error| not_provided(name, &error))
+        }
+        .boxed()
+    }
+}

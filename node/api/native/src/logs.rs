@@ -1,0 +1,199 @@
+//! `/v1/services/{ref}/logs` and `/v1/tasks/{ref}/logs`: output of tasks, merged from all nodes.
+//!
+//! Each node has its own stream (see [`super::node_log_stream`]). Clients in follow mode also get the lines of
+//! tasks that start later.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::{Path, State};
+use axum::response::Response;
+use futures::StreamExt;
+use futures::stream::{self, BoxStream, SelectAll};
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use swarm_model::id::{NodeId, ServiceId, TaskId};
+use swarm_model::units::Timestamp;
+use swarm_model::view::View;
+
+use swarm_runtime::logs::{LogQuery, merge_by_time};
+
+use super::answer;
+use super::consistency::Read;
+use super::errors::ApiError;
+use super::node_log_stream::NodeLogStream;
+use super::request::Params;
+use super::resolve;
+use super::state::Api;
+use super::types::{ErrorBody, LogEntry};
+use swarm_node::backend::Backend;
+
+/// How long a silent node may delay the lines of the other nodes.
+const WINDOW: Duration = Duration::from_millis(300);
+/// How long a line may take to reach the client. When following, new lines are read every 100 ms and then merged.
+const ON_ITS_WAY: Duration = Duration::from_millis(500);
+
+/// The lines that a request asks for.
+pub(super) fn query(params: &Params, now: Timestamp) -> Result<LogQuery, ApiError> {
+    params.allow(&["follow", "since", "stale", "tail", "until"])?;
+    let until = params.time("until")?;
+    let follow = params.switch("follow")?.unwrap_or(false);
+    Ok(LogQuery {
+        since: params.time("since")?,
+        until,
+        tail: params.tail()?,
+        follow: follow && until.is_none_or(|until| until > now),
+    })
+}
+
+/// In follow mode, ends `lines` at the time `until`.
+pub(super) fn in_time(
+    lines: BoxStream<'static, LogEntry>,
+    query: LogQuery,
+    now: Timestamp,
+) -> BoxStream<'static, LogEntry> {
+    match query.until.filter(|_| query.follow) {
+        Some(until) => lines.take_until(sleep(until.since(now) + ON_ITS_WAY)).boxed(),
+        None => lines,
+    }
+}
+
+/// Streams the output of a service's tasks, including earlier tasks.
+#[utoipa::path(get, path = "/v1/services/{ref}/logs", tag = "logs",
+    params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
+        ("follow" = Option<bool>, Query,
+            description = "continue until `until`, including tasks that start later"),
+        ("since" = Option<String>, Query, description = "a time"),
+        ("until" = Option<String>, Query, description = "a time"),
+        ("tail" = Option<String>, Query, description = "number of last lines of each task, or `all`"),
+        ("stale" = Option<bool>, Query)),
+    responses((status = 200, description = "one entry per line, plus one for each unreadable node",
+            body = LogEntry, content_type = "application/x-ndjson"),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(super) async fn of_service(
+    State(api): State<Api>,
+    Path(reference): Path<String>,
+    params: Params,
+    read: Read,
+) -> Result<Response, ApiError> {
+    let now = api.backend.now();
+    let query = query(&params, now)?;
+    let service = read.found(resolve::service(&read.view, &reference))?.id;
+    let placed = read.view.tasks_of(service).filter_map(|task| Some((task.id, task.node?)));
+    let placed: Vec<_> = placed.collect();
+    let known: BTreeSet<TaskId> = placed.iter().map(|(task, _)| *task).collect();
+    let merged = merged(&api.backend, placed, query);
+    let lines = if query.follow {
+        let newer = Newer {
+            backend: api.backend.clone(),
+            views: api.backend.views(),
+            service,
+            known,
+            query: LogQuery { tail: None, ..query },
+        };
+        newer.follow(merged)
+    } else {
+        merged
+    };
+    Ok(read.mark(answer::lines(in_time(lines, query, now).map(Ok), &api.ending)))
+}
+
+/// Streams the output of one task.
+#[utoipa::path(get, path = "/v1/tasks/{ref}/logs", tag = "logs",
+    params(("ref" = String, Path,
+            description = "id, unique prefix of the id, or name like web.1"),
+        ("follow" = Option<bool>, Query, description = "continue until `until`, or until the task has ended"),
+        ("since" = Option<String>, Query, description = "a time"),
+        ("until" = Option<String>, Query, description = "a time"),
+        ("tail" = Option<String>, Query, description = "number of last lines, or `all`"),
+        ("stale" = Option<bool>, Query)),
+    responses((status = 200, description = "one entry per line", body = LogEntry,
+            content_type = "application/x-ndjson"),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(super) async fn of_task(
+    State(api): State<Api>,
+    Path(reference): Path<String>,
+    params: Params,
+    read: Read,
+) -> Result<Response, ApiError> {
+    let now = api.backend.now();
+    let query = query(&params, now)?;
+    let task = read.found(resolve::task(&read.view, &reference))?;
+    let placed = task.node.map(|node| (task.id, node)).into_iter().collect();
+    let lines = merged(&api.backend, placed, query);
+    Ok(read.mark(answer::lines(in_time(lines, query, now).map(Ok), &api.ending)))
+}
+
+/// Merges the log lines of the tasks in `placed` in chronological order.
+fn merged(
+    backend: &Arc<dyn Backend>,
+    placed: Vec<(TaskId, NodeId)>,
+    query: LogQuery,
+) -> BoxStream<'static, LogEntry> {
+    let mut by_node: BTreeMap<NodeId, Vec<TaskId>> = BTreeMap::new();
+    for (task, node) in placed {
+        by_node.entry(node).or_default().push(task);
+    }
+    let lane = |(node, tasks)| NodeLogStream::new(backend.clone(), node, tasks, query).entries();
+    merge_by_time(by_node.into_iter().map(lane).collect(), WINDOW, |entry: &LogEntry| entry.at)
+}
+
+/// Detects the tasks of a service that get assigned to a node after the stream has begun.
+struct Newer {
+    backend: Arc<dyn Backend>,
+    views: watch::Receiver<Arc<View>>,
+    service: ServiceId,
+    known: BTreeSet<TaskId>,
+    query: LogQuery,
+}
+
+impl Newer {
+    /// Merges the lines of all later tasks into `first`. The stream ends when the service has been removed and all
+    /// its logs have ended.
+    fn follow(self, first: BoxStream<'static, LogEntry>) -> BoxStream<'static, LogEntry> {
+        let mut lanes = SelectAll::new();
+        lanes.push(first);
+        let state = (self, lanes, true);
+        stream::unfold(state, |(mut newer, mut lanes, mut lives)| async move {
+            loop {
+                tokio::select! {
+                    biased;
+                    entry = lanes.next(), if !lanes.is_empty() => {
+                        if let Some(entry) = entry {
+                            return Some((entry, (newer, lanes, lives)));
+                        }
+                    }
+                    more = newer.next(), if lives => match more {
+                        Some(more) => lanes.push(more),
+                        None => lives = false,
+                    },
+                    else => return None,
+                }
+            }
+        })
+        .boxed()
+    }
+
+    /// The lines of the next new tasks; `None` when the service is removed or the daemon ends.
+    ///
+    /// # Cancel safety
+    /// Safe: no task is skipped.
+    async fn next(&mut self) -> Option<BoxStream<'static, LogEntry>> {
+        loop {
+            let view = self.views.borrow_and_update().clone();
+            let placed = view.tasks_of(self.service).filter_map(|it| Some((it.id, it.node?)));
+            let fresh: Vec<_> = placed.filter(|(task, _)| !self.known.contains(task)).collect();
+            if !fresh.is_empty() {
+                self.known.extend(fresh.iter().map(|(task, _)| *task));
+                return Some(merged(&self.backend, fresh, self.query));
+            }
+            if !view.services.contains_key(&self.service) {
+                return None;
+            }
+            drop(view);
+            self.views.changed().await.ok()?;
+        }
+    }
+}

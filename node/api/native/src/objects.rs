@@ -1,0 +1,349 @@
+//! `/v1/configs` and similar routes: named objects that services use.
+//!
+//! The handlers are the same for all kinds. The handlers' descriptions are written for configs, and the OpenAPI
+//! document adapts the descriptions to the other kinds.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use axum::extract::{Path, State};
+use axum::response::Response;
+use axum::routing::{delete, get, post};
+use http::StatusCode;
+use serde::Serialize;
+
+use swarm_model::command::Op;
+use swarm_model::config::{Config, ConfigSpec, Data};
+use swarm_model::encoding::Format;
+use swarm_model::id::ObjectId;
+use swarm_model::kind::{Kind, SpecVisitor};
+use swarm_model::meta::{Meta, Revision, Version};
+use swarm_model::node::Node;
+use swarm_model::object::{Declaration, NEWEST, Object, ObjectSpec};
+use swarm_model::outcome::Rejection;
+use swarm_model::secret::SecretSpec;
+use swarm_model::service::ServiceSpec;
+use swarm_model::spec_error::SpecError;
+use swarm_model::task_template::OnChange;
+use swarm_model::view::View;
+
+use super::admission;
+use super::answer;
+use super::change::Change;
+use super::consistency::Read;
+use super::errors::ApiError;
+use super::filters::Filters;
+use super::guards::{IfRevision, IfVersion};
+use super::kube_secrets;
+use super::new_subnets;
+use super::request::{GUARD, Json, Params, Write};
+use super::resolve;
+use super::route::Route;
+use super::state::Api;
+use super::types::{ErrorBody, NetworkAddresses, VolumeStatus, Written};
+use super::volumes;
+use super::write_response;
+use swarm_node::backend::{Applied, ProposeError};
+
+/// Filters of the lists; `name` and `id` match prefixes, and `names` matches whole names.
+const FILTERS: &[&str] = &["id", "label", "name", "names"];
+
+/// How many times a secret is encrypted again because the key for secrets was replaced during the request.
+const SEALINGS: u32 = 5;
+
+/// The stored form of `spec` for the object with this id. The leader encrypts the content of a secret. An update
+/// without content keeps the previous content.
+async fn stored(api: &Api, id: ObjectId, spec: ObjectSpec) -> Result<ObjectSpec, ApiError> {
+    let ObjectSpec::Secret(secret) = spec else { return Ok(spec) };
+    let invalid = |error| ApiError::from(Rejection::Invalid { kind: Kind::Secret, error });
+    secret.validate_content().map_err(invalid)?;
+    let view = api.backend.view();
+    let before = view.objects.get(&id).and_then(|object| SecretSpec::of(&object.spec));
+    let data = match before {
+        _new if !secret.data.is_empty() => {
+            let sealed = api.backend.seal(id, secret.data).await;
+            sealed.map_err(|error| api.refused(error))?
+        }
+        Some(before) => {
+            kube_secrets::check_labels(before, &secret).map_err(invalid)?;
+            before.data.clone()
+        }
+        None => return Err(invalid(SpecError::new("Data", "a secret cannot be empty"))),
+    };
+    Ok(SecretSpec { data, ..secret }.into())
+}
+
+/// The spec as users see it: secrets have no content.
+fn shown<S: Declaration>(spec: &ObjectSpec) -> Option<Cow<'_, S>> {
+    let ObjectSpec::Secret(secret) = spec else { return S::of(spec).map(Cow::Borrowed) };
+    let secret = ObjectSpec::from(SecretSpec { data: Data::default(), ..secret.clone() });
+    S::of(&secret).cloned().map(Cow::Owned)
+}
+
+/// Creates the routes of a kind.
+struct Routes;
+
+impl SpecVisitor for Routes {
+    type Output = [Route; 5];
+
+    fn visit<S: Declaration>(self) -> [Route; 5] {
+        routes::<S>()
+    }
+}
+
+/// The routes of all kinds.
+pub(super) fn all_routes() -> impl Iterator<Item = Route> {
+    Kind::NAMED.iter().filter_map(|kind| kind.visit(Routes)).flatten()
+}
+
+/// The routes of a kind.
+fn routes<S: Declaration>() -> [Route; 5] {
+    let route = |method, path: &str, handler| Route {
+        method,
+        path: format!("/v1/{}s{path}", S::KIND),
+        handler,
+    };
+    [
+        route("get", "", get(list::<S>)),
+        route("post", "/create", post(create::<S>)),
+        route("get", "/{ref}", get(inspect::<S>)),
+        route("post", "/{ref}/update", post(update::<S>)),
+        route("delete", "/{ref}", delete(remove::<S>)),
+    ]
+}
+
+/// An object in the API's format.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Entry<'a, S: Clone> {
+    #[serde(rename = "ID")]
+    id: ObjectId,
+    meta: Meta,
+    spec: Cow<'a, S>,
+    /// Only for volumes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    status: Option<VolumeStatus>,
+    /// Only for networks with IPv6.
+    #[serde(rename = "IPv6Subnet", skip_serializing_if = "Option::is_none")]
+    ipv6_subnet: Option<String>,
+    /// Only for networks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    addresses: Option<NetworkAddresses>,
+}
+
+fn entry<'a, S: Declaration>(view: &View, object: &'a Object) -> Option<Entry<'a, S>> {
+    let status = (S::KIND == Kind::Volume).then(|| volumes::status(view, object));
+    let ipv6_subnet = swarm_node::network::ipv6_subnet(view, object.id).map(|it| it.to_string());
+    let (id, meta, addresses) = (object.id, object.meta, NetworkAddresses::of(view, object.id));
+    shown(&object.spec).map(|spec| Entry { id, meta, spec, status, ipv6_subnet, addresses })
+}
+
+/// Lists configs.
+#[utoipa::path(get, path = "/v1/configs", tag = "configs",
+    params(("filters" = Option<String>, Query, description = "keys: id, label, name, names"),
+        ("stale" = Option<bool>, Query)),
+    responses((status = 200, description = "by name", body = [Config]),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(super) async fn list<S: Declaration>(read: Read, params: Params) -> Result<Response, ApiError> {
+    let filters = params.allow(&["filters", "stale"])?.text("filters");
+    let filters = Filters::parse(filters, FILTERS)?;
+    let by_name = read.view.object_names.iter().filter(|((kind, _), _)| *kind == S::KIND);
+    let objects = by_name.filter_map(|(_, id)| read.view.objects.get(id)).map(AsRef::as_ref);
+    // The list also has the removed volumes whose data are still being deleted.
+    let removed = read.view.volume_data.values().filter_map(|data| data.removed.as_ref());
+    let objects = objects.chain(removed.filter(|object| object.spec.kind() == S::KIND));
+    let wanted = objects.filter(|object| {
+        let name = object.spec.name().as_str();
+        filters.prefix("id", &object.id.to_string())
+            && filters.prefix("name", name)
+            && filters.any("names", |value| value == name)
+            && filters.labels("label", &[object.spec.labels()])
+    });
+    let found: Vec<Entry<'_, S>> = wanted.filter_map(|object| entry(&read.view, object)).collect();
+    Ok(read.answer(&found))
+}
+
+/// Shows one config.
+#[utoipa::path(get, path = "/v1/configs/{ref}", tag = "configs",
+    params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
+        ("stale" = Option<bool>, Query)),
+    responses((status = 200, description = "the config", body = Config),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(super) async fn inspect<S: Declaration>(
+    read: Read,
+    params: Params,
+    Path(reference): Path<String>,
+) -> Result<Response, ApiError> {
+    params.allow(&["stale"])?;
+    let found = read.found(resolve::object(&read.view, S::KIND, &reference))?;
+    let found =
+        entry::<S>(&read.view, found).ok_or_else(|| ApiError::not_found(S::KIND, &reference));
+    Ok(read.answer(&found?))
+}
+
+fn validate<S: Declaration>(spec: &S) -> Result<(), ApiError> {
+    let invalid = |error| ApiError::from(Rejection::Invalid { kind: S::KIND, error });
+    spec.validate().map_err(invalid)
+}
+
+/// Proposes to store `spec`. A secret is encrypted again if the key for secrets was replaced meanwhile.
+async fn store<S: Declaration>(
+    api: &Api,
+    write: &Write,
+    id: ObjectId,
+    spec: S,
+    op: impl Fn(ObjectSpec) -> Op,
+) -> Result<Applied, ApiError> {
+    let mut attempts = 0..SEALINGS;
+    loop {
+        let stored = stored(api, id, spec.clone().into()).await?;
+        let change = op(stored);
+        admission::check(&*api.backend, &change).await?;
+        match api.try_propose(write, write.request, change).await {
+            Err(ProposeError::Rejected(Rejection::KeyReplaced)) if attempts.next().is_some() => {}
+            applied => return applied.map_err(|error| api.refused(error)),
+        }
+    }
+}
+
+/// Stores a config.
+#[utoipa::path(post, path = "/v1/configs/create", tag = "configs", request_body = ConfigSpec,
+    params(IfRevision),
+    responses((status = 201, description = "stored", body = Written),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(super) async fn create<S: Declaration>(
+    State(api): State<Api>,
+    params: Params,
+    write: Write,
+    Json(spec): Json<S>,
+) -> Result<Response, ApiError> {
+    params.allow(&[GUARD])?;
+    validate(&spec)?;
+    let id = ObjectId::from_raw(api.backend.draw_id());
+    let applied = store(&api, &write, id, spec, |spec| Op::create_object(id, spec)).await?;
+    let mut done = write_response::of(&applied, id);
+    if S::KIND == Kind::Network {
+        let view = api.view_at(applied.revision).await;
+        let created: Vec<ObjectId> = done.id.parse::<ObjectId>().into_iter().collect();
+        done.warnings = new_subnets::warnings(&*api.backend, &view, &created).await;
+    }
+    Ok(answer::json(StatusCode::CREATED, &done))
+}
+
+/// Stores a new version of a config.
+#[utoipa::path(post, path = "/v1/configs/{ref}/update", tag = "configs", request_body = ConfigSpec,
+    params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
+        IfVersion, IfRevision),
+    responses((status = 200, description = "stored", body = Written),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(super) async fn update<S: Declaration>(
+    State(api): State<Api>,
+    change: Change,
+    params: Params,
+    Json(spec): Json<S>,
+) -> Result<Response, ApiError> {
+    let version = params.allow(&["version", GUARD])?.version()?;
+    validate(&spec)?;
+    let id = change.find(S::KIND).await?;
+    let op = |spec| Op::update_object(id, version, spec);
+    let applied = store(&api, change.write(), id, spec, op).await?;
+    let mut done = write_response::of(&applied, id);
+    let view = api.view_at(Revision(done.version.0)).await;
+    done.warnings.extend(done.id.parse().ok().and_then(|id| left_behind(&view, id)));
+    if done.version == Version::from(applied.revision) {
+        done.warnings.extend(followers(&view, id));
+    }
+    Ok(answer::json(StatusCode::OK, &done))
+}
+
+/// Marks configs and secrets in `spec` so that the cluster fills in their newest version. Normally only those
+/// without a version are marked, such as the ones that `spec` adds. A forced update also marks the others, unless
+/// they have been removed. A service can use a removed config after a rollback. The service keeps the chosen
+/// versions until its next update. `of` names the service that is being updated.
+pub(super) fn ask_for_newest(view: &View, of: Option<&str>, mut spec: ServiceSpec) -> ServiceSpec {
+    let reads = |node: &Arc<Node>| Format::of_program(&node.description.version);
+    if view.nodes.values().any(|node| reads(node) < Format::Fourth) {
+        return spec;
+    }
+    let before = of.and_then(|of| resolve::service(view, of).ok());
+    let force = spec.task_template.force_update;
+    let is_forced = before.is_some_and(|it| it.spec.task_template.force_update != force);
+    for (id, version) in spec.task_template.runtime.program_mut().versions_mut() {
+        if version.is_none() || is_forced && view.objects.contains_key(&id) {
+            *version = Some(NEWEST);
+        }
+    }
+    spec
+}
+
+/// A warning if services keep using an earlier version of the object. The warning explains how to give those
+/// services the new version.
+fn left_behind(view: &View, id: ObjectId) -> Option<String> {
+    let object = view.objects.get(&id)?;
+    let services = view.service_names.iter().filter_map(|(name, id)| {
+        let service = view.services.get(id)?;
+        let mut uses = service.template.runtime.program().uses().filter(|it| it.id == object.id);
+        let is_older = uses.any(|it| it.version.is_some_and(|used| used != object.meta.version));
+        is_older.then(|| (name.to_string(), service.template.on_change))
+    });
+    let (names, reactions): (Vec<String>, Vec<OnChange>) = services.unzip();
+    let (kind, all) = (object.spec.kind(), names.join(", "));
+    let (who, one, each) = match names.as_slice() {
+        [] => return None,
+        [one] => (format!("service {all} keeps"), one.as_str(), "it"),
+        [_, ..] => (format!("services {all} keep"), "NAME", "each of them"),
+    };
+    let advice = if reactions.contains(&OnChange::Restart) {
+        format!(
+            "With `--on-change restart`, this usually means that the update was rolled back: see `swarm service \
+             ps {one}`"
+        )
+    } else {
+        "Services with `--on-change restart` get new versions automatically".to_owned()
+    };
+    Some(format!(
+        "{who} the earlier version of this {kind}: `swarm service update --force {one}` gives {each} the new \
+         version. {advice}"
+    ))
+}
+
+/// A warning for each service that reacts to the new version of a config or secret. The request does not wait for
+/// the reaction, so the warning says where to see the result.
+fn followers(view: &View, id: ObjectId) -> Vec<String> {
+    let Some(object) = view.objects.get(&id) else { return Vec::new() };
+    let (kind, newest) = (object.spec.kind(), Some(object.meta.version));
+    if !matches!(kind, Kind::Config | Kind::Secret) {
+        return Vec::new();
+    }
+    let warnings = view.service_names.iter().filter_map(|(name, service)| {
+        let template = &view.services.get(service)?.template;
+        let used = template.runtime.program().uses().find(|it| it.id == id)?.version;
+        match template.on_change {
+            OnChange::Restart if used == newest => Some(format!(
+                "service {name} is being updated to the new version of this {kind}: `swarm service ps {name}` \
+                 shows whether the update succeeds"
+            )),
+            OnChange::Signal => Some(format!(
+                "service {name} gets changed content of this {kind} with a signal: `swarm service ps {name}` \
+                 shows whether its tasks keep running. To undo the change, store the earlier content again"
+            )),
+            OnChange::Restart | OnChange::None => None,
+        }
+    });
+    warnings.collect()
+}
+
+/// Deletes a config that no service uses.
+#[utoipa::path(delete, path = "/v1/configs/{ref}", tag = "configs",
+    params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
+        IfRevision),
+    responses((status = 200, description = "deleted", body = Written),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(super) async fn remove<S: Declaration>(
+    change: Change,
+    params: Params,
+) -> Result<Response, ApiError> {
+    params.allow(&[GUARD])?;
+    let done = change.object(S::KIND, |id| Op::remove_object(S::KIND, id)).await?;
+    Ok(answer::json(StatusCode::OK, &done))
+}

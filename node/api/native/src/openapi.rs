@@ -1,0 +1,211 @@
+//! `/v1/openapi.json`: the machine-readable description of the API, generated from the handlers.
+
+use std::sync::OnceLock;
+
+use axum::response::Response;
+use serde_json::{Map, Value};
+use swarm_model::kind::Kind;
+use utoipa::OpenApi;
+
+use super::answer;
+use super::errors::ApiError;
+use super::request::Params;
+use super::{
+    apply, ca, cluster, containers, endpoints, events, exec, explain, files, forward,
+    image_transfers, images, info, logs, nodes, objects, paths, plan, progress, rebalance,
+    recovery, registries, runs, services, tasks, tokens, top, updates, upgrade, volumes,
+};
+
+#[derive(Debug, OpenApi)]
+#[openapi(
+    info(title = "swarm", description = "REST API of a swarm node, on its local Unix socket"),
+    paths(
+        info::ping,
+        info::version,
+        info::info,
+        info::status,
+        info::clocks,
+        paths::list,
+        super::disk_usage::show,
+        document,
+        cluster::inspect,
+        cluster::update,
+        cluster::leave,
+        recovery::report,
+        recovery::recover,
+        recovery::backup,
+        ca::inspect,
+        ca::rotate,
+        tokens::standing,
+        tokens::rotate,
+        tokens::create,
+        nodes::list,
+        nodes::inspect,
+        nodes::update,
+        nodes::remove,
+        services::list,
+        services::create,
+        services::inspect,
+        services::update,
+        services::remove,
+        updates::rollback,
+        updates::pause,
+        updates::promote,
+        super::accepted_loss::accept,
+        updates::history,
+        updates::diff,
+        endpoints::list,
+        progress::of_service,
+        progress::of_ca,
+        progress::of_node,
+        runs::list,
+        runs::start,
+        runs::stop,
+        explain::explain,
+        apply::apply,
+        plan::plan,
+        rebalance::rebalance,
+        logs::of_service,
+        logs::of_task,
+        exec::exec,
+        exec::attach_to_task,
+        files::copy,
+        forward::to_service,
+        forward::to_task,
+        top::of_all,
+        top::of_service,
+        top::of_task,
+        containers::list,
+        containers::create,
+        containers::inspect,
+        containers::lifecycle::remove,
+        containers::lifecycle::start,
+        containers::lifecycle::stop,
+        containers::lifecycle::signal,
+        containers::lifecycle::wait,
+        containers::access::output,
+        containers::access::attach,
+        containers::access::files,
+        containers::cgroups::pause,
+        containers::cgroups::unpause,
+        containers::cgroups::limit,
+        containers::layer::changes,
+        containers::layer::size,
+        containers::layer::export,
+        containers::layer::commit,
+        tasks::list,
+        tasks::inspect,
+        super::replace::replace,
+        super::task_removal::remove,
+        objects::list,
+        objects::create,
+        objects::inspect,
+        objects::update,
+        objects::remove,
+        volumes::copy,
+        super::volume_deletion::delete_data,
+        super::volume_deletion::remove_local,
+        upgrade::upgrade,
+        images::list,
+        images::remove,
+        images::inspect,
+        images::history,
+        images::prune_cache,
+        images::tag,
+        images::prune,
+        registries::check,
+        super::image_pins::look_up,
+        image_transfers::pull,
+        image_transfers::push,
+        image_transfers::load,
+        super::image_blobs::read,
+        super::image_blobs::write,
+        super::image_builds::build,
+        image_transfers::import,
+        image_transfers::save,
+        events::stream,
+    )
+)]
+struct Document;
+
+/// The complete document.
+///
+/// # Errors
+/// When the document cannot be converted to or from JSON.
+fn whole() -> serde_json::Result<Value> {
+    let mut document = Document::openapi();
+    let schemas = Kind::NAMED.iter().flat_map(|kind| kind.schemas());
+    document.components.get_or_insert_default().schemas.extend(schemas);
+    let mut document = serde_json::to_value(document)?;
+    for (part, is_like) in [
+        ("/paths", (|name| name.starts_with("/v1/configs")) as fn(&str) -> bool),
+        ("/components/schemas", |name| name == "Config"),
+    ] {
+        let Some(Value::Object(entries)) = document.pointer_mut(part) else { continue };
+        let like = entries.iter().filter(|(name, _)| is_like(name));
+        let like: Map<String, Value> = like.map(|(name, it)| (name.clone(), it.clone())).collect();
+        // Configs, secrets and the other kinds in `Kind::NAMED` share their handlers. The handlers are documented
+        // for configs only, so copy the descriptions and adapt them to each of the other kinds.
+        for kind in Kind::NAMED.iter().filter(|kind| **kind != Kind::Config) {
+            let (word, schema) = (kind.to_string(), format!("{kind:?}"));
+            let copy =
+                serde_json::to_string(&like)?.replace("config", &word).replace("Config", &schema);
+            entries.extend(serde_json::from_str::<Map<String, Value>>(&copy)?);
+        }
+    }
+    Ok(document)
+}
+
+/// Describes the API.
+#[utoipa::path(get, path = "/v1/openapi.json", tag = "info",
+    responses((status = 200, description = "this document", body = utoipa::openapi::Object)))]
+pub(super) async fn document(params: Params) -> Result<Response, ApiError> {
+    static WRITTEN: OnceLock<String> = OnceLock::new();
+    params.allow(&[])?;
+    if WRITTEN.get().is_none() {
+        let document = whole().map(|document| document.to_string());
+        let document = document.map_err(|error| ApiError::internal(error.to_string()))?;
+        // Another request may have stored the same document already.
+        let _same = WRITTEN.set(document);
+    }
+    WRITTEN.get().map(|document| answer::written_json(document)).ok_or_else(|| {
+        ApiError::internal("the OpenAPI document is missing, although it was just stored")
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+
+    use crate::routes;
+
+    #[test]
+    fn every_route_is_described_and_every_description_has_a_route() {
+        let document = whole().expect("is json");
+        let paths = document["paths"].as_object().expect("has paths");
+        let described: BTreeSet<(String, String)> = paths
+            .iter()
+            .flat_map(|(path, item)| {
+                let methods = item.as_object().expect("is an object").keys();
+                methods.map(move |method| (path.clone(), method.clone()))
+            })
+            .collect();
+        let routed: BTreeSet<(String, String)> = routes::all()
+            .iter()
+            .map(|route| (route.path.clone(), route.method.to_owned()))
+            .collect();
+        assert_eq!(described, routed);
+    }
+
+    #[test]
+    fn every_referenced_schema_exists() {
+        let document = whole().expect("is json");
+        let text = document.to_string();
+        let schemas = document["components"]["schemas"].as_object().expect("has schemas");
+        for named in text.split("#/components/schemas/").skip(1) {
+            let name = named.split('"').next().expect("a split has at least one part");
+            assert!(schemas.contains_key(name), "{name} is missing");
+        }
+    }
+}

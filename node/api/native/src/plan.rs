@@ -1,0 +1,153 @@
+//! `/v1/plan`: simulates changes with the scheduler on a copy of the state.
+//!
+//! Nothing is changed. Any node can serve the request, and the result is as current as any other read.
+
+use std::time::Duration;
+
+use axum::extract::State;
+use axum::response::Response;
+use tokio::time::Instant;
+
+use swarm_control::forecast::{World, forecast};
+use swarm_model::actor::Actor;
+use swarm_model::command::{Command, Op};
+use swarm_model::event::Event;
+use swarm_model::id::ServiceId;
+use swarm_model::meta::{Revision, Term};
+use swarm_model::outcome::Outcome;
+use swarm_model::units::Timestamp;
+use swarm_model::view::View;
+use swarm_state::machine::Machine;
+
+use super::admission;
+use super::consistency::Read;
+use super::errors::ApiError;
+use super::node_ids;
+use super::nodes;
+use super::objects::ask_for_newest;
+use super::request::{Json, Params, Write};
+use super::resolve;
+use super::services::declared;
+use super::state::Api;
+use super::types::{ErrorBody, Forecast, PlanRequest, Planned};
+use super::warnings;
+use swarm_node::clock::RandomIds;
+
+/// Maximum number of changes in one request.
+const CHANGES_MAX: usize = 100;
+/// Time limit for a forecast. After that, the results so far are returned.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// A copy of the state for trying changes.
+struct Trial {
+    machine: Machine,
+    until: Instant,
+}
+
+impl World for Trial {
+    fn view(&self) -> &View {
+        self.machine.view()
+    }
+
+    fn apply(&mut self, at: Timestamp, op: Op) -> (Outcome, Vec<Event>) {
+        let next = Revision(self.view().revision.0 + 1);
+        let actor = Actor::default();
+        let command = Command { request: None, at, actor, op, if_revision: None };
+        self.machine.apply(next, Term::default(), &command)
+    }
+
+    fn enough(&self) -> bool {
+        Instant::now() >= self.until
+    }
+}
+
+/// Shows which tasks would start, move, stop and wait if these changes were made now and nothing else happened.
+/// The revision in the response can be passed as `if-revision`.
+#[utoipa::path(post, path = "/v1/plan", tag = "services", request_body = PlanRequest,
+    params(("stale" = Option<bool>, Query)),
+    responses((status = 200, body = Forecast, description = "the effects of the changes"),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(super) async fn plan(
+    State(api): State<Api>,
+    params: Params,
+    read: Read,
+    write: Write,
+    Json(request): Json<PlanRequest>,
+) -> Result<Response, ApiError> {
+    params.allow(&["stale"])?;
+    let count = request.changes.len();
+    if count == 0 || count > CHANGES_MAX {
+        let message = format!("Changes: a plan needs 1 to {CHANGES_MAX} changes, not {count}");
+        return Err(ApiError::invalid(message));
+    }
+    let ops: Result<Vec<Op>, _> =
+        request.changes.into_iter().map(|change| op(&api, &read.view, change)).collect();
+    let ops = read.found(ops)?;
+    let made = read.found(forecast_of(&api, &write.caller, &read.view, ops).await)?;
+    Ok(read.answer(&made))
+}
+
+/// Forecasts the effects of applying `ops` to `view` now, and the warnings that `caller` would get.
+///
+/// # Errors
+/// When `ops` would be refused, or the wait for other forecasts takes too long. A node computes one forecast at a
+/// time.
+pub(super) async fn forecast_of(
+    api: &Api,
+    caller: &Actor,
+    view: &View,
+    ops: Vec<Op>,
+) -> Result<Forecast, ApiError> {
+    for op in &ops {
+        admission::check(&*api.backend, op).await?;
+    }
+    let (before, planned, now) = (view.clone(), ops.clone(), api.backend.now());
+    let make = move || {
+        let until = Instant::now() + PATIENCE;
+        let trial = || Trial { machine: Machine::trial(before.clone()), until };
+        // The warnings are about the state right after the change, before any task has moved.
+        let mut changed = trial();
+        for op in &planned {
+            let _checked_by_the_forecast = changed.apply(now, op.clone());
+        }
+        let made = forecast(&mut trial(), planned, now, &mut RandomIds);
+        made.map(|made| (made, changed.view().clone()))
+    };
+    let (mut made, after) = api.planning.alone(make).await?.map_err(ApiError::from)?;
+    for op in &ops {
+        made.warnings.extend(warnings::of_op(api, caller, [view, &after], op).await);
+    }
+    Ok(made)
+}
+
+/// The command for the change.
+fn op(api: &Api, view: &View, change: Planned) -> Result<Op, ApiError> {
+    let service = |reference: &str| resolve::service(view, reference).map(|service| service.id);
+    let this = api.backend.node_id();
+    Ok(match change {
+        Planned::CreateService { spec } => {
+            let spec = node_ids::completed(view, this, declared(view, *spec, None)?, None)?;
+            let spec = node_ids::with_objects(view, spec)?;
+            let spec = Box::new(ask_for_newest(view, None, spec));
+            Op::CreateService { id: ServiceId::from_raw(api.backend.draw_id()), spec }
+        }
+        Planned::UpdateService { service: reference, version, spec } => {
+            let before = resolve::service(view, &reference)?;
+            let spec = declared(view, *spec, Some(&**before))?;
+            let spec = node_ids::completed(view, this, spec, Some(&reference))?;
+            let spec = node_ids::with_objects(view, spec)?;
+            let mut spec = Box::new(ask_for_newest(view, Some(&reference), spec));
+            swarm_control::keep_order(view, &before.spec, &mut spec);
+            Op::UpdateService { id: service(&reference)?, version, spec, steered: true }
+        }
+        Planned::RollbackService { service: reference, to } => {
+            Op::RollbackService { id: service(&reference)?, version: None, to }
+        }
+        Planned::RemoveService { service: reference } => {
+            Op::RemoveService { id: service(&reference)? }
+        }
+        Planned::UpdateNode { node, update } => {
+            let node = resolve::node(view, &node, this)?;
+            nodes::op(node, &update, api.backend.now(), None)?.0
+        }
+    })
+}

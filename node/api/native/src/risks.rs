@@ -1,0 +1,110 @@
+//! Finds what the cluster has lost, and what it would lose with one node or one task.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use swarm_control::node_names::NodeNames;
+use swarm_control::{loss_remedy, task_name};
+use swarm_model::companion;
+use swarm_model::image_copies::loaded_images;
+use swarm_model::node::Reachability;
+use swarm_model::service::Service;
+use swarm_model::task_state::ObservedState;
+use swarm_model::view::View;
+
+use super::state::Api;
+use super::types::{Risk, RiskKind};
+use super::warnings::data::at_risk;
+use swarm_node::images::familiar;
+use swarm_node::lost_data;
+
+/// All risks, the losses first.
+pub(super) async fn all(api: &Api, view: &View) -> Vec<Risk> {
+    let mut risks = [lost(view), images(view), unkept(api, view).await].concat();
+    for message in super::warnings::firewall::of_cluster(api, view).await {
+        risks.push(Risk {
+            kind: RiskKind::ClosedFirewall,
+            subject: "firewall".to_owned(),
+            message,
+        });
+    }
+    risks.sort_by_key(|risk| !risk.kind.is_loss());
+    risks
+}
+
+fn lost(view: &View) -> Vec<Risk> {
+    let mut risks = Vec::new();
+    for task in view.tasks.values().filter(|task| task.is_active()) {
+        let Some(service) = view.services.get(&task.service) else { continue };
+        for loss in lost_data::of_task(view, service, task) {
+            let (subject, remedy) =
+                (task_name(view, task), loss_remedy(loss.name, service.spec.name.as_str()));
+            let message = format!("{subject} waits for the lost data of {}: {remedy}", loss.name);
+            risks.push(Risk { kind: RiskKind::LostData, subject, message });
+        }
+    }
+    risks
+}
+
+fn images(view: &View) -> Vec<Risk> {
+    let names = NodeNames::of(view);
+    let at_risk = loaded_images(view).into_iter().filter_map(|image| {
+        let holders = image.holders.iter().filter_map(|id| view.nodes.get(id));
+        let up: Vec<_> =
+            holders.filter(|it| it.status.reachability != Reachability::Down).collect();
+        let (kind, place, remedy) = match (&up[..], image.holders.first()) {
+            ([], None) => (RiskKind::LostImage, "on no node".to_owned(), "load it again"),
+            ([], Some(_down)) => {
+                let place = "only on nodes that are down".to_owned();
+                (RiskKind::LostImage, place, "start one of them, or load it again")
+            }
+            // A cluster of one node has everything on one node.
+            ([only], _) if view.nodes.len() > 1 => {
+                let remedy = "if no other node can copy it, keep an archive of `swarm image save`";
+                (RiskKind::SingleImage, format!("only on {}", names.get(only.id)), remedy)
+            }
+            _ => return None,
+        };
+        let subject = familiar(image.name);
+        let message = format!("image {subject} is in no registry, and {place}: {remedy}");
+        Some(Risk { kind, subject, message })
+    });
+    at_risk.collect()
+}
+
+async fn unkept(api: &Api, view: &View) -> Vec<Risk> {
+    let runs = |service: &Service| {
+        view.tasks_of(service.id).any(|task| task.status.state == ObservedState::Running)
+    };
+    let services = view.service_names.values().filter_map(|id| view.services.get(id));
+    let services: Vec<_> =
+        services.filter(|it| it.template.standalone().is_none() && runs(it)).collect();
+    let used =
+        services.iter().flat_map(|it| roots(it)).map(|(image, _root)| image.clone()).collect();
+    let declared = match api.backend.images() {
+        Some(images) => images.declared_volumes(used).await,
+        None => BTreeMap::new(),
+    };
+    let mut risks = Vec::new();
+    for service in services {
+        let mut volumes = BTreeSet::new();
+        for (image, root) in roots(service) {
+            let paths = declared.get(image).into_iter().flatten();
+            volumes.extend(paths.map(|path| format!("{root}/{}", path.trim_start_matches('/'))));
+        }
+        let subject = service.spec.name.to_string();
+        risks.extend(at_risk(&service.spec, &volumes).into_iter().map(|text| Risk {
+            kind: RiskKind::UnkeptData,
+            subject: subject.clone(),
+            message: format!("service {subject}: {text}"),
+        }));
+    }
+    risks
+}
+
+/// The images of the containers of a service, each with the prefix of its paths among the mount targets.
+fn roots(service: &Service) -> Vec<(&String, String)> {
+    let Some(container) = service.template.runtime.container() else { return Vec::new() };
+    let others =
+        container.companions.iter().map(|it| (&it.image, companion::directory(it.name.as_str())));
+    others.chain([(&container.image, String::new())]).collect()
+}

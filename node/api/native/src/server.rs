@@ -1,0 +1,214 @@
+//! Serves the node's APIs on Unix sockets: connections, limits, and the credentials of clients.
+//!
+//! Each connection has its own task. Requests to the native API go to `routes`. Each other API, such as Docker's,
+//! has its own socket and a `Translator`, which translates its requests into native ones.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use futures::future::join_all;
+use http::Request;
+use hyper::body::Incoming;
+use tokio::net::{UnixListener, UnixStream};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::sleep;
+
+use swarm_model::actor::Actor;
+use swarm_net::task::TaskGroup;
+use swarm_node::frontend::{Frontend, Serving};
+
+use super::connection;
+use super::replica::Replica;
+use super::routes;
+use super::shutdown::Shutdown;
+use super::state::Api;
+use super::translator::{Native, Translator};
+use swarm_node::api_socket::{self as socket, BindError};
+use swarm_node::backend::Backend;
+
+/// Maximum number of connections; further clients wait in the listen backlog.
+const CONNECTIONS_MAX: u32 = 1024;
+/// Pause after a failed `accept`, for example when the system has no free file descriptors.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+
+/// The API's server: bound, but not serving yet.
+#[derive(Debug)]
+pub struct Server {
+    /// The socket of the native API, followed by the sockets of the other APIs.
+    sockets: Vec<Socket>,
+    closing: Shutdown,
+}
+
+/// A bound socket.
+#[derive(Debug)]
+struct Socket {
+    listener: UnixListener,
+    path: PathBuf,
+    /// The API on this socket; `None` for the native one.
+    translator: Option<Arc<dyn Translator>>,
+}
+
+impl Server {
+    /// Listens on the socket file at `path` (mode 0660). Blocks briefly; needs a tokio runtime.
+    ///
+    /// # Errors
+    /// When another daemon listens on `path`, a file that is not a socket exists at `path`, or a system call
+    /// fails.
+    pub fn bind(path: &Path) -> Result<Self, BindError> {
+        let native =
+            Socket { listener: socket::bind(path)?, path: path.to_owned(), translator: None };
+        Ok(Self { sockets: vec![native], closing: Shutdown::default() })
+    }
+
+    /// Also serves another API, on a socket in the same directory. If that socket cannot be created, the failure
+    /// is logged, and the node works without that API.
+    pub fn offer(&mut self, translator: Arc<dyn Translator>) {
+        let native = self.sockets.first().map(|socket| &socket.path);
+        let path = native.map(|path| path.with_file_name(translator.socket_name()));
+        let Some(path) = path else { return };
+        match socket::bind(&path) {
+            Ok(listener) => {
+                self.sockets.push(Socket { listener, path, translator: Some(translator) });
+            }
+            Err(error) => {
+                tracing::warn!(
+                    error = &error as &dyn std::error::Error,
+                    "cannot serve an additional API"
+                );
+            }
+        }
+    }
+
+    /// The paths of the server's sockets.
+    pub fn paths(&self) -> Vec<PathBuf> {
+        self.sockets.iter().map(|socket| socket.path.clone()).collect()
+    }
+
+    /// A handle for closing this server while it runs.
+    pub fn closing(&self) -> Shutdown {
+        self.closing.clone()
+    }
+
+    /// Serves until the server is closed or `tasks` is shut down. Then the socket files are removed and streams
+    /// end. If a pending request cannot be completed in time, its client is told to retry.
+    pub async fn run(self, backend: Arc<dyn Backend>, tasks: TaskGroup) {
+        let Self { sockets, closing } = self;
+        let facts = backend.facts();
+        let node = facts.node_id;
+        let api = Api::new(backend.clone(), tasks.clone(), closing.begun().clone());
+        let samples = api.disk_writes.clone().run(backend.clone());
+        tasks.spawn("disk writes", tasks.token().run_until_cancelled_owned(samples).map(drop));
+        let (replica, router) = (Replica::new(api.clone()), routes::router(api));
+        let native = |caller| {
+            Native::new(
+                router.clone(),
+                backend.clone(),
+                replica.clone(),
+                caller,
+                closing.clone(),
+                tasks.clone(),
+            )
+        };
+        for translator in sockets.iter().filter_map(|socket| socket.translator.as_ref()) {
+            let caller = Actor { node, uid: Some(rustix::process::geteuid().as_raw()) };
+            let native = native(caller);
+            let work = translator.run(native.clone(), facts.clone());
+            native.spawn(
+                "another api",
+                closing.begun().clone().run_until_cancelled_owned(work).map(drop),
+            );
+        }
+        let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX as usize));
+        let take = |socket: &Socket, stream: UnixStream, slot| match stream.peer_cred() {
+            Ok(peer) => {
+                let caller = Actor { node, uid: Some(peer.uid()) };
+                let native = native(caller);
+                let translator = socket.translator.clone();
+                tasks.spawn(
+                    "api connection",
+                    serve(stream, native, translator, closing.clone(), slot),
+                );
+            }
+            Err(error) => tracing::warn!(%error, "cannot identify an API client"),
+        };
+        let accept = async |socket: &Socket| {
+            while let Ok(slot) = slots.clone().acquire_owned().await {
+                match socket.listener.accept().await {
+                    Ok((stream, _unnamed)) => take(socket, stream, slot),
+                    Err(error) => {
+                        tracing::warn!(%error, "cannot accept an API connection");
+                        sleep(ACCEPT_PAUSE).await;
+                    }
+                }
+            }
+        };
+        let group = tasks.token();
+        tokio::select! {
+            () = closing.begun().cancelled() => {}
+            () = group.cancelled() => closing.begun().cancel(),
+            _ended = join_all(sockets.iter().map(accept)) => {}
+        }
+        // The files are removed first, so that no new client waits in the queue of a closed server.
+        sockets.iter().for_each(remove_file);
+        for socket in &sockets {
+            while let Ok(slot) = slots.clone().try_acquire_owned()
+                && let Some(Ok((stream, _unnamed))) = socket.listener.accept().now_or_never()
+            {
+                take(socket, stream, slot);
+            }
+        }
+        drop(sockets);
+        let _all = slots.acquire_many(CONNECTIONS_MAX).await;
+        closing.finish();
+    }
+}
+
+fn remove_file(socket: &Socket) {
+    if let Err(error) = std::fs::remove_file(&socket.path) {
+        tracing::debug!(%error, "cannot remove the file of an API socket");
+    }
+}
+
+/// Serves one connection. `slot` counts towards [`CONNECTIONS_MAX`].
+async fn serve(
+    stream: UnixStream,
+    native: Native,
+    translator: Option<Arc<dyn Translator>>,
+    closing: Shutdown,
+    slot: OwnedSemaphorePermit,
+) {
+    let answer = |request: Request<Incoming>| {
+        let (native, translator) = (native.clone(), translator.clone());
+        async move {
+            match translator {
+                None => native.route(request.map(axum::body::Body::new)).await,
+                Some(translator) => {
+                    translator.answer(native, request).await.map(axum::body::Body::new)
+                }
+            }
+        }
+    };
+    connection::serve(stream, &closing, answer).await;
+    drop(slot);
+}
+
+/// The native API, and the APIs that are translated into it.
+#[derive(Debug)]
+pub struct Apis(pub Vec<Arc<dyn Translator>>);
+
+impl Frontend for Apis {
+    fn serve(
+        &self,
+        path: &Path,
+        backend: Arc<dyn Backend>,
+        tasks: &TaskGroup,
+    ) -> Result<Serving, BindError> {
+        let mut server = Server::bind(path)?;
+        self.0.iter().for_each(|translator| server.offer(Arc::clone(translator)));
+        let (paths, closing) = (server.paths(), server.closing());
+        tasks.spawn("api", server.run(backend, tasks.clone()));
+        Ok(Serving { paths, close: async move { closing.close().await }.boxed() })
+    }
+}

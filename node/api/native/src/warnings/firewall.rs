@@ -1,0 +1,79 @@
+//! Warnings about firewalls that are in the way of published ports. A manager asks all nodes that may get the
+//! traffic, and a worker only itself.
+
+use futures::future::join_all;
+use swarm_control::node_names::NodeNames;
+use swarm_model::encoding::Format;
+use swarm_model::node::{Node, Role};
+use swarm_model::port::Port;
+use swarm_model::task_template::TaskTemplate;
+use swarm_model::view::View;
+
+use crate::state::Api;
+use swarm_node::backend::Traffic;
+
+/// The number of warnings that are shown in full.
+const SHOWN_MAX: usize = 5;
+
+/// The warnings about the ports that `template` publishes, and `before` did not.
+pub(super) async fn warnings(
+    api: &Api,
+    view: &View,
+    before: Option<&TaskTemplate>,
+    template: &TaskTemplate,
+) -> Vec<String> {
+    let mut new: Vec<Port> = template.ports.clone();
+    new.retain(|port| before.is_none_or(|before| !before.ports.contains(port)));
+    if new.is_empty() {
+        return Vec::new();
+    }
+    let is_everywhere = new.iter().any(Port::is_ingress);
+    let traffic = if template.runtime.program().networks.is_empty() {
+        Traffic::Host(new)
+    } else {
+        Traffic::Networks
+    };
+    let rules = &template.placement.constraints;
+    ask(api, view, &traffic, |node| is_everywhere || rules.iter().all(|it| it.allows(node))).await
+}
+
+/// The warnings about the traffic of networks, if a service publishes a port in one.
+pub(crate) async fn of_cluster(api: &Api, view: &View) -> Vec<String> {
+    let mut templates = view.services.values().filter(|it| !it.removing).map(|it| &it.template);
+    if !templates.any(|it| !it.ports.is_empty() && !it.runtime.program().networks.is_empty()) {
+        return Vec::new();
+    }
+    ask(api, view, &Traffic::Networks, |_node| true).await
+}
+
+async fn ask(
+    api: &Api,
+    view: &View,
+    traffic: &Traffic,
+    is_concerned: impl Fn(&Node) -> bool,
+) -> Vec<String> {
+    let (own, heard, names) = (api.backend.node_id(), api.backend.heard(), NodeNames::of(view));
+    let is_manager = view.nodes.get(&own).is_some_and(|it| it.spec.role == Role::Manager);
+    let mut asked = Vec::new();
+    for node in view.nodes.values().filter(|it| is_concerned(it)) {
+        let can_answer = heard.contains(&node.id) && !node.description.predates(Format::Eighth);
+        if node.id == own || is_manager && can_answer {
+            let place = if node.id == own {
+                "this node".to_owned()
+            } else {
+                names.get(node.id).to_string()
+            };
+            let found = api.backend.firewall_obstacles(node.id, traffic.clone());
+            asked.push(async move {
+                Vec::from_iter(found.await.iter().map(|it| format!("on {place}, {it}")))
+            });
+        }
+    }
+    let mut warnings = join_all(asked).await.concat();
+    if warnings.len() > SHOWN_MAX {
+        let more = warnings.split_off(SHOWN_MAX).len();
+        warnings
+            .push(format!("{more} more firewalls are in the way: run `swarm doctor` on each node"));
+    }
+    warnings
+}

@@ -1,0 +1,33 @@
+//! The server of a node's APIs, as the daemon sees it. The crate `swarm-native` implements it.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use swarm_net::task::TaskGroup;
+
+use crate::api_socket::BindError;
+use crate::backend::Backend;
+
+/// Serves the APIs, once for each start of the node.
+pub trait Frontend: Send + Sync {
+    /// Binds the native API's socket at `path` and the other sockets beside it, and serves them in `tasks`.
+    ///
+    /// # Errors
+    /// The native socket cannot be bound. Nothing is served then.
+    fn serve(
+        &self,
+        path: &Path,
+        backend: Arc<dyn Backend>,
+        tasks: &TaskGroup,
+    ) -> Result<Serving, BindError>;
+}
+
+/// APIs that are being served.
+#[expect(missing_debug_implementations, reason = "holds a future")]
+pub struct Serving {
+    /// The sockets.
+    pub paths: Vec<PathBuf>,
+    /// Closes the sockets when it is awaited, and waits for the last answers.
+    pub close: BoxFuture<'static, ()>,
+}
