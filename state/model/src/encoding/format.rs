@@ -21,11 +21,14 @@ pub enum Format {
     Seventh,
     /// Version byte: 8 in commands, 9 in snapshots, 8 in messages.
     Eighth,
+    /// Since 0.8.0: namespaces, resources and accounts.
+    Ninth,
 }
 
 /// The formats from the third onwards, newest first. Each format is paired with the first release that can read
 /// it.
-const SINCE: [(Release, Format); 6] = [
+const SINCE: [(Release, Format); 7] = [
+    (Release(0, 8), Format::Ninth),
     (Release(0, 7), Format::Eighth),
     (Release(0, 6), Format::Seventh),
     (Release(0, 5), Format::Sixth),
@@ -36,7 +39,7 @@ const SINCE: [(Release, Format); 6] = [
 
 impl Format {
     /// All formats, oldest first.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::First,
         Self::Second,
         Self::Third,
@@ -45,9 +48,10 @@ impl Format {
         Self::Sixth,
         Self::Seventh,
         Self::Eighth,
+        Self::Ninth,
     ];
     /// The newest format, which can express every value.
-    pub const NEWEST: Self = Self::Eighth;
+    pub const NEWEST: Self = Self::Ninth;
 
     /// The version byte of this format. `first` is the version byte of the first format.
     pub const fn version(self, first: u8) -> u8 {
@@ -83,7 +87,8 @@ mod tests {
         assert_eq!(Format::of_program("0.4.2"), Format::Fifth);
         assert_eq!(Format::of_program("0.5.2"), Format::Sixth);
         assert_eq!(Format::of_program("0.6.0"), Format::Seventh);
-        for new in ["0.7.0", "0.10.0-rc.1", "1.0.0", env!("CARGO_PKG_VERSION")] {
+        assert_eq!(Format::of_program("0.7.0"), Format::Eighth);
+        for new in ["0.8.0", "0.10.0-rc.1", "1.0.0", env!("CARGO_PKG_VERSION")] {
             assert_eq!(Format::of_program(new), Format::NEWEST, "{new}");
         }
     }

@@ -97,7 +97,8 @@ impl<'de> Reader<'de> {
             | Format::Fifth
             | Format::Sixth
             | Format::Seventh
-            | Format::Eighth => {
+            | Format::Eighth
+            | Format::Ninth => {
                 let outer = self.named;
                 self.named |= is_declaration(owner.0);
                 if self.named {

@@ -84,7 +84,8 @@ impl Writer {
             | Format::Fifth
             | Format::Sixth
             | Format::Seventh
-            | Format::Eighth => {
+            | Format::Eighth
+            | Format::Ninth => {
                 self.named |= is_declaration(owner.0);
                 if self.named {
                     Layout::Named
