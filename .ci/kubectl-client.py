@@ -1,4 +1,4 @@
-"""A part of .ci/kubectl-verbs: the Python client. Its models refuse an answer that lacks a required field."""
+"""A part of chaos-tests/tests/real/kubectl/verbs.rs: the Python client. Its models refuse an answer that lacks a required field."""
 
 import signal
 import socket

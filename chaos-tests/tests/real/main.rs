@@ -51,6 +51,7 @@ mod interrupted_images;
 mod interruptions;
 mod islands;
 mod joining;
+mod kubectl;
 mod kubernetes;
 mod late_starts;
 mod leader;

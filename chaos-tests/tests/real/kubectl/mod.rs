@@ -1,0 +1,24 @@
+//! The Kubernetes API with the real kubectl and helm: how objects are stored, translated and shown.
+//!
+//! Related checks share a node, because starting one costs CPU time. `.ci/kubectl-streams` checks the details of
+//! `exec`, `attach` and `port-forward`.
+
+mod access;
+mod api;
+mod bad_input;
+mod claims;
+mod events;
+mod helm;
+mod jobs;
+mod lifecycle;
+mod lists;
+mod manifests;
+mod native;
+mod node;
+mod pods;
+mod readiness;
+mod revisions;
+mod rollouts;
+mod shell;
+mod verbs;
+mod writes;

@@ -1,0 +1,151 @@
+//! The fixture: a manager named `one` with the images `app:1` and `app:2`, in a network without a way out.
+
+use std::ops::Deref;
+use std::path::Path;
+use std::process::Command;
+use std::sync::LazyLock;
+
+use anyhow::Result;
+use serde_json::Value;
+use swarm_chaos::real::site::{Site, can_build};
+use swarm_chaos::real::{Cluster, busybox};
+
+use super::shell::Shell;
+use crate::images::can_run;
+use crate::support::skip;
+
+/// A node and a shell on its machine. The data directory is `n0` in the shell's home directory.
+pub(super) struct Node {
+    // Dropped before the network namespace.
+    cluster: Cluster,
+    shell: Shell,
+    _site: Site,
+}
+
+/// The minor version of kubectl. Some builds ask a server even with `--client`, so this call has no network.
+fn kubectl_minor() -> Option<u32> {
+    let arguments = ["--net", "kubectl", "version", "--client", "-o", "json"];
+    let output = Command::new("unshare").args(arguments).env("KUBECONFIG", "/dev/null").output();
+    let version: Value = serde_json::from_slice(&output.ok()?.stdout).ok()?;
+    version["clientVersion"]["minor"].as_str()?.trim_end_matches('+').parse().ok()
+}
+
+fn is_installed(tool: &str) -> bool {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    std::env::split_paths(&path).any(|dir| dir.join(tool).is_file())
+}
+
+/// Runs a test on a new node whose port for kubectl is closed. Skips the test if kubectl or a tool is missing.
+pub(super) fn with_closed_node(
+    tools: &[&str],
+    test: impl FnOnce(&mut Node) -> Result<()>,
+) -> Result<()> {
+    static MINOR: LazyLock<Option<u32>> = LazyLock::new(kubectl_minor);
+    if !can_run() || !can_build() || !Path::new("/dev/net/tun").exists() {
+        return skip("pods need root, namespaces, /dev/net/tun and /bin/busybox");
+    }
+    if MINOR.is_none_or(|minor| minor < 30) {
+        return skip("the test needs kubectl 1.30 or later");
+    }
+    if let Some(tool) = tools.iter().find(|tool| !is_installed(tool)) {
+        return skip(&format!("the test needs {tool}"));
+    }
+    test(&mut Node::start()?)
+}
+
+/// The same as [`with_closed_node`], but kubectl can use the node.
+pub(super) fn with_node(tools: &[&str], test: fn(&mut Node) -> Result<()>) -> Result<()> {
+    with_closed_node(tools, |node| {
+        node.run("umask 077; swarm kubeconfig >.kube/config")?;
+        test(node)
+    })
+}
+
+impl Node {
+    fn start() -> Result<Self> {
+        let (site, cluster) = (Site::build(1)?, Cluster::empty()?);
+        let shell = Shell::new(cluster.scratch(), &site.network("0"))?;
+        let mut node = Self { cluster, shell, _site: site };
+        node.start_daemon("init --foreground --name one --advertise-addr 127.0.0.1:2377")?;
+        // The program `app` prints its variable WORD, and serves it on port 8080.
+        let app = "echo $WORD | busybox tee /index.html; exec busybox httpd -f -p 8080 -h /";
+        busybox(node.cluster.scratch(), "app", app)?;
+        node.run("for name in tar stty wget; do ln -s busybox app/bin/$name; done")?;
+        node.run("tar -C app -cf app.tar .")?;
+        node.soon_says("swarm node ls", "Ready")?;
+        node.run("swarm image import app.tar app:1; swarm image tag app:1 app:2")?;
+        Ok(node)
+    }
+
+    fn start_daemon(&mut self, arguments: &str) -> Result<()> {
+        let daemon = self.cluster.add_place()?;
+        daemon.wrap(self.shell.wrapper());
+        daemon.spawn(&arguments.split(' ').collect::<Vec<_>>())?;
+        self.shell.block_on(daemon.serving())
+    }
+
+    /// Adds the worker `two` on the same machine, with the data directory `n1`.
+    pub(super) fn add_worker(&mut self) -> Result<()> {
+        let token = self.run("swarm join-token --quiet worker")?;
+        let own = "--name two --advertise-addr 127.0.0.1:2378 --listen-addr 127.0.0.1:2378";
+        self.start_daemon(&format!("join --foreground {own} --token {token} 127.0.0.1:2377"))?;
+        self.soon_says("swarm --data-dir n1 node ls", "two .*Ready")
+    }
+
+    /// Ends the manager's daemon with SIGTERM.
+    pub(super) fn stop(&mut self) -> Result<()> {
+        self.shell.block_on(self.cluster.node(0).stop()).map(drop)
+    }
+
+    /// Starts the manager's daemon again.
+    pub(super) fn restart(&mut self) -> Result<()> {
+        self.cluster.node(0).restart()?;
+        self.shell.block_on(self.cluster.node(0).serving())
+    }
+
+    /// Builds an image whose default command serves "I am NAME" on port 80.
+    pub(super) fn stand_in(&self, name: &str) -> Result<()> {
+        self.run(&format!(r#"source "$SCRIPTS/examples.sh"; stand_in {name}"#)).map(drop)
+    }
+
+    /// Applies a manifest with kubectl, and requires the pattern in the output.
+    pub(super) fn apply(&self, manifest: &str, pattern: &str) -> Result<()> {
+        self.write("applied.yaml", manifest)?;
+        self.says("kubectl apply -f applied.yaml", pattern)
+    }
+
+    /// Patches an object with kubectl.
+    pub(super) fn patch(&self, object: &str, patch: &str) -> Result<()> {
+        self.says(&format!("kubectl patch {object} -p '{patch}'"), " patched$")
+    }
+
+    /// Deletes objects with kubectl, which waits until they are gone.
+    pub(super) fn delete(&self, objects: &str) -> Result<()> {
+        self.says(&format!("kubectl delete --timeout 60s {objects}"), "deleted")
+    }
+
+    /// Waits for a condition with kubectl.
+    pub(super) fn wait_for(&self, condition: &str, objects: &str) -> Result<()> {
+        let line = format!("kubectl wait --timeout 60s --for condition={condition} {objects}");
+        self.says(&line, "condition met")
+    }
+
+    /// Waits for the end of a rollout with kubectl.
+    pub(super) fn rolled_out(&self, workload: &str) -> Result<()> {
+        let line = format!("kubectl rollout status --timeout 60s {workload}");
+        self.says(&line, "successfully rolled out|complete")
+    }
+
+    /// Waits until `swarm` lists no object of a kind.
+    pub(super) fn has_no_native(&self, noun: &str) -> Result<()> {
+        self.soon_says(&format!("swarm {noun} ls --quiet | xargs"), "^$")
+    }
+}
+
+impl Deref for Node {
+    type Target = Shell;
+
+    fn deref(&self) -> &Shell {
+        &self.shell
+    }
+}
