@@ -220,7 +220,7 @@ impl Core {
 
     /// Creates a command that the cluster issues itself, not on behalf of a user.
     pub fn own_command(&self, op: Op) -> Command {
-        let actor = Actor { node: self.id, uid: None };
+        let actor = Actor { node: self.id, uid: None, user: None };
         Command { request: None, at: self.clock.now(), actor, op, if_revision: None }
     }
 

@@ -37,7 +37,7 @@ pub const TARGETS: &[Target] = &[
         || vec![frame_of(&(ROOT_PEM.to_owned(), [7u8; 32]))],
     ),
     Target::new("node.leave", message::<LeaveRequest>, || {
-        let actor = Actor { node: NODE, uid: Some(0) };
+        let actor = Actor { node: NODE, uid: Some(0), user: None };
         vec![frame_of(&LeaveRequest { actor, request: RequestId::from_raw(7) })]
     }),
     Target::new("node.session-hello", message::<Hello>, || {

@@ -265,7 +265,7 @@ impl Backend for Node {
             let (keys, mut cluster) = (self.manager_keys()?, self.cluster()?);
             let secrets = TokenSecrets::of(&keys, &cluster).map_err(unavailable)?;
             if tokens::standing(&cluster, &secrets, role).is_empty() {
-                let own = Actor { node: self.core.id, uid: None };
+                let own = Actor { node: self.core.id, uid: None, user: None };
                 tokens::draw(&self.core, &own, role, cluster.tokens.of(role)).await?;
                 cluster = self.cluster()?;
             }

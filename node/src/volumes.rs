@@ -221,7 +221,8 @@ pub(crate) async fn propose_own(
     op: Op,
     if_revision: Option<Revision>,
 ) -> Result<(), String> {
-    let (actor, request) = (Actor { node: core.id, uid: None }, RequestId::from_raw(core.draw()));
+    let (actor, request) =
+        (Actor { node: core.id, uid: None, user: None }, RequestId::from_raw(core.draw()));
     let proposed =
         propose::propose_if(core, if_revision, actor, request, op, core.stretch(propose::PATIENCE))
             .await;

@@ -146,7 +146,7 @@ mod tests {
         Command {
             request: Some(RequestId::from_raw(7)),
             at: Timestamp::from_millis(1000),
-            actor: Actor { node: NodeId::from_raw(3), uid: Some(0) },
+            actor: Actor { node: NodeId::from_raw(3), uid: Some(0), user: None },
             op: Op::RemoveService { id: ServiceId::from_raw(9) },
             if_revision: None,
         }

@@ -326,7 +326,7 @@ async fn propose_within(world: &World, chance: &mut Chance, op: Op, patience: Du
             sleep(Duration::from_millis(100)).await;
             continue;
         };
-        let caller = Actor { node: up.node.core().id, uid: Some(0) };
+        let caller = Actor { node: up.node.core().id, uid: Some(0), user: None };
         let proposed = up.node.propose(caller, request, op.clone());
         match timeout(ATTEMPT.min(patience), up.ended.run_until_cancelled(proposed)).await {
             Ok(Some(Ok(applied))) => return Settled::Applied(applied.revision, applied.done),

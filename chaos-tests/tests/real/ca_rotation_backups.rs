@@ -41,7 +41,7 @@ fn begin_replacement(file: &Path, has: Keys) -> Result<()> {
         tokens: Vec::new(),
     }));
     let at = Position { index: made.manifest.index + 1, term: made.manifest.term.0 };
-    let actor = Actor { node: made.manifest.node_id, uid: None };
+    let actor = Actor { node: made.manifest.node_id, uid: None, user: None };
     let command = Command { request: None, at: now, actor, op, if_revision: None };
     machine.apply(Revision(at.index), made.manifest.term, &command).0?;
     let next: Vec<Root> = (has == Keys::Both).then_some(new).into_iter().collect();

@@ -1,6 +1,7 @@
 //! Decides which changes are accepted while the disk is full: those that stop or remove something, and the nodes'
 //! own reports. The tables write them into space of their own (`state/src/store/disk/reserve.rs`).
 
+use swarm_model::access::AccessEdit;
 use swarm_model::command::Op;
 use swarm_model::edit::Edit;
 use swarm_model::id::ServiceId;
@@ -21,6 +22,13 @@ pub(crate) fn is_cleanup(view: &View, op: &Op) -> bool {
         // Clients store their own records with a removal, so other edits may accompany it.
         let frees = |edit: &Edit| match edit {
             Edit::RemoveService { .. } | Edit::RemoveObject { .. } => true,
+            // A full disk must not prevent a revocation.
+            Edit::Access(edit) => matches!(
+                **edit,
+                AccessEdit::RemoveAccount(_)
+                    | AccessEdit::RemoveCredential(_)
+                    | AccessEdit::RemoveGrant(_)
+            ),
             Edit::UpdateService { id, spec, .. } => stops_tasks(view, *id, spec),
             // A client marks a volume first, and removes it when its users are gone.
             Edit::UpdateObject { spec, .. } => spec.kind() == Kind::Volume,

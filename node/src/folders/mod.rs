@@ -76,7 +76,7 @@ async fn record(core: &Core, view: &View, task: TaskId) -> bool {
     for volume in unrecorded(view, task, core.work).await.unwrap_or_default() {
         let op = Op::ReportVolume { node: core.id, volume, has_data: true };
         let (actor, request) =
-            (Actor { node: core.id, uid: None }, RequestId::from_raw(core.draw()));
+            (Actor { node: core.id, uid: None, user: None }, RequestId::from_raw(core.draw()));
         // A report that a cut has delayed is refused: the slot may have moved, and the task has not started here.
         let seen = Some(view.revision);
         let proposed = propose::propose_if(core, seen, actor, request, op, propose::PATIENCE);

@@ -179,7 +179,8 @@ pub(crate) async fn report(core: &Core) -> Result<(), String> {
     if record.certificate.ca == ca || !is_present {
         return Ok(());
     }
-    let (own, request) = (Actor { node: core.id, uid: None }, RequestId::from_raw(core.draw()));
+    let (own, request) =
+        (Actor { node: core.id, uid: None, user: None }, RequestId::from_raw(core.draw()));
     let op = Op::ReportCertificate { id: core.id, ca };
     propose::propose(core, own, request, op).await.map(drop).map_err(|error| error.to_string())
 }

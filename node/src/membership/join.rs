@@ -245,7 +245,7 @@ fn request_of(certificate_request: &[u8]) -> RequestId {
 
 /// Adds the member; returns its id.
 async fn add(core: &Core, request: RequestId, node: NewNode) -> Result<NodeId, Refusal> {
-    let actor = Actor { node: core.id, uid: None };
+    let actor = Actor { node: core.id, uid: None, user: None };
     let command = core.command_of(actor, request, Op::AddNode(node));
     match core.consensus.propose(&command).await {
         Ok(applied) => match applied.outcome {

@@ -77,7 +77,8 @@ async fn leave_now(core: &Core, actor: Actor, force: bool) -> Result<(), Propose
         && core.consensus.status_now().is_leader()
     {
         // The leader that began the departure is gone, so this node has to undo the departure itself.
-        departure::undo(core, core.id, &Actor { node: core.id, uid: None }, before).await;
+        departure::undo(core, core.id, &Actor { node: core.id, uid: None, user: None }, before)
+            .await;
     }
     match parted {
         Ok(()) => Ok(()),
@@ -200,7 +201,8 @@ async fn step_down(core: &Core) -> Result<(), Failed> {
     let Some(before) = departure::spec_of(core, core.id) else { return Ok(()) };
     let parted = departure::give_up_vote(core, core.id).await;
     if parted.is_err() {
-        departure::undo(core, core.id, &Actor { node: core.id, uid: None }, &before).await;
+        departure::undo(core, core.id, &Actor { node: core.id, uid: None, user: None }, &before)
+            .await;
     }
     parted
 }

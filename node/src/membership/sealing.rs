@@ -221,6 +221,7 @@ pub(crate) fn name_key(core: &Core, mut op: Op) -> Op {
             Edit::RemoveObject { .. }
             | Edit::CreateService { .. }
             | Edit::UpdateService { .. }
+            | Edit::Access(_)
             | Edit::RemoveService { .. } => any,
         }),
         _ => false,

@@ -2,6 +2,7 @@
 
 use swarm_model::cluster::WorkerChanges;
 use swarm_model::command::Op;
+use swarm_model::edit::Edit;
 use swarm_model::node::Role;
 use swarm_model::plan::Change;
 use swarm_model::task_state::DesiredState;
@@ -34,6 +35,9 @@ fn askers(op: &Op) -> Askers {
             ) =>
         {
             Askers::Members
+        }
+        Op::EditAll { edits } if edits.iter().any(|it| matches!(it, Edit::Access(_))) => {
+            Askers::Managers
         }
         Op::CreateService { .. }
         | Op::UpdateService { .. }
@@ -118,7 +122,7 @@ pub(super) fn check(core: &Core, from: Peer, op: &Op) -> Result<(), Refusal> {
             core.addr()
         ),
         Askers::Managers | Askers::Nobody => {
-            "nodes and tokens are managed from manager nodes: run the command on one of them".into()
+            "accounts, nodes and tokens are managed from manager nodes: run the command on one of them".into()
         }
     };
     Err(Refusal::new(RefusalCode::NotAllowed, message))

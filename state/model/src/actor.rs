@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::id::NodeId;
+use crate::id::{CredentialId, NodeId};
 
 /// The origin of a change: a user on a node, or the cluster itself.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -13,16 +13,38 @@ use crate::id::NodeId;
 pub struct Actor {
     /// The node that received or made the request.
     pub node: NodeId,
-    /// The id of the user on that node; `None` if the cluster itself made the change.
+    /// The id of the user on that node; `None` if an account or the cluster itself made the change.
     #[serde(rename = "UID")]
     pub uid: Option<u32>,
+    /// The account that made the change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user: Option<Box<User>>,
+}
+
+/// An account that has presented a credential.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = ActingUser))]
+#[serde(rename_all = "PascalCase")]
+pub struct User {
+    /// The account's name, such as `user:alice`.
+    pub name: String,
+    /// The credential.
+    pub credential: CredentialId,
+}
+
+impl Actor {
+    /// Whether the cluster itself made the change.
+    pub fn is_cluster(&self) -> bool {
+        self.uid.is_none() && self.user.is_none()
+    }
 }
 
 impl fmt::Display for Actor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.uid {
-            Some(uid) => write!(f, "uid {uid} on {}", self.node.short()),
-            None => f.write_str("the cluster"),
+        match (&self.user, self.uid) {
+            (Some(user), _) => write!(f, "{} on {}", user.name, self.node.short()),
+            (None, Some(uid)) => write!(f, "uid {uid} on {}", self.node.short()),
+            (None, None) => f.write_str("the cluster"),
         }
     }
 }

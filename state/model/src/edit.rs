@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::access::AccessEdit;
 use crate::id::{ObjectId, SealingKeyId, ServiceId};
 use crate::kind::Kind;
 use crate::meta::Version;
@@ -77,18 +78,21 @@ pub enum Edit {
         /// The version on which the change is based.
         version: Version,
     },
+    /// Changes an account, a credential, a role or a grant.
+    Access(Box<AccessEdit>),
 }
 
 impl Edit {
     /// The raw id of the edited object or service.
-    pub fn subject(&self) -> u128 {
+    pub fn subject(&self) -> Option<u128> {
         match self {
+            Self::Access(_) => None,
             Self::CreateObject { id, .. }
             | Self::UpdateObject { id, .. }
-            | Self::RemoveObject { id, .. } => id.raw(),
+            | Self::RemoveObject { id, .. } => Some(id.raw()),
             Self::CreateService { id, .. }
             | Self::UpdateService { id, .. }
-            | Self::RemoveService { id, .. } => id.raw(),
+            | Self::RemoveService { id, .. } => Some(id.raw()),
         }
     }
 }

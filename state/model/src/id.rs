@@ -132,6 +132,12 @@ ids! {
     TokenId;
     /// The key with which managers seal secrets. The id reveals nothing about the key.
     SealingKeyId;
+    /// A user or a service account.
+    AccountId;
+    /// A token, key or invitation of an account.
+    CredentialId;
+    /// A grant of a role.
+    GrantId;
     /// One process of a node: each restart generates a new incarnation.
     Incarnation;
 }

@@ -5,6 +5,7 @@
 //! serde's flattened fields or internally tagged enums. Fields may be skipped only in declarations, which are the
 //! types that users write, such as `ServiceSpec`.
 
+pub mod access;
 pub mod actor;
 pub mod address;
 pub mod anchor;
@@ -42,6 +43,7 @@ pub mod meta;
 mod missing_files;
 pub mod mount;
 pub mod name;
+pub mod namespace;
 pub mod new_node;
 pub mod node;
 pub mod node_index;

@@ -244,4 +244,10 @@ pub enum Rejection {
         /// The name of the other service.
         service: String,
     },
+    /// A change of accounts, credentials, roles or grants does not fit the existing ones.
+    #[error("{reason}")]
+    Access {
+        /// What exists already, or no longer.
+        reason: String,
+    },
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
 
+use crate::access::Access;
 use crate::address::Holder;
 use crate::cluster::Cluster;
 use crate::history::History;
@@ -50,6 +51,8 @@ pub struct View {
     pub cluster: Option<Arc<Cluster>>,
     /// By id.
     pub nodes: Nodes,
+    /// Accounts, credentials, roles and grants.
+    pub access: Arc<Access>,
     /// By id.
     pub services: OrdMap<ServiceId, Arc<Service>>,
     /// By id.

@@ -23,7 +23,8 @@ impl Change<'_> {
             None => {
                 let renewed = edits.iter().filter_map(|edit| match edit {
                     Edit::UpdateObject { id, .. } => Some(*id),
-                    Edit::CreateObject { .. }
+                    Edit::Access(_)
+                    | Edit::CreateObject { .. }
                     | Edit::RemoveObject { .. }
                     | Edit::CreateService { .. }
                     | Edit::UpdateService { .. }
@@ -42,6 +43,7 @@ impl Change<'_> {
 
     fn edit(&mut self, edit: &Edit) -> Outcome {
         match edit {
+            Edit::Access(edit) => self.edit_access(edit),
             Edit::CreateObject { id, spec, key } => {
                 self.check_key(*key, *id, spec)?;
                 self.create_object(*id, spec).map_err(|refused| of(spec.name(), refused))
@@ -92,8 +94,8 @@ fn check(edits: &[Edit]) -> Result<(), Rejection> {
         let count = edits.len();
         return invalid(format!("{count} changes are more than the {EDITS_MAX} allowed at once"));
     }
-    let subjects: BTreeSet<u128> = edits.iter().map(Edit::subject).collect();
-    if subjects.len() < edits.len() {
+    let subjects: BTreeSet<u128> = edits.iter().filter_map(Edit::subject).collect();
+    if subjects.len() < edits.iter().filter_map(Edit::subject).count() {
         return invalid("two changes are about the same object".to_owned());
     }
     Ok(())

@@ -5,6 +5,7 @@
 //! the view, such as the reason for a skipped run, are part of the state. Members of all versions must therefore
 //! write the same texts.
 
+mod access;
 mod authority;
 mod autoscale;
 mod balancer;
@@ -201,7 +202,7 @@ impl Change<'_> {
 
     /// Emits an event. If a user asked for the change, the event names that user.
     fn emit(&mut self, subject: Subject, action: Action, name: &str, more: &[(&str, String)]) {
-        let by = self.actor.uid.map(|_uid| ("by".to_owned(), self.actor.to_string()));
+        let by = (!self.actor.is_cluster()).then(|| ("by".to_owned(), self.actor.to_string()));
         self.events.push(Event {
             revision: self.at,
             at: self.now,

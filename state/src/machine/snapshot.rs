@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use swarm_model::access::AccessEdit;
 use swarm_model::address::Holder;
 use swarm_model::cluster::Cluster;
 use swarm_model::config::{Config, ConfigSpec};
@@ -75,6 +76,8 @@ struct Stored {
     addresses: Vec<((ObjectId, Holder), Ipv4Addr)>,
     #[serde(default)]
     image_copies: Arc<ImageCopies>,
+    #[serde(default)]
+    access: Vec<AccessEdit>,
 }
 
 /// Converts `object` to a config; `None` for other kinds of objects.
@@ -178,6 +181,7 @@ impl Machine {
             lineage: view.lineage.clone(),
             addresses: view.addresses.iter().map(|(key, address)| (*key, *address)).collect(),
             image_copies: view.image_copies.clone(),
+            access: view.access.edits(),
         };
         // Choose the oldest format that knows all fields in use. `encode_snapshot` would find that format too, but
         // only after a costly failed attempt in each older format.
@@ -216,6 +220,7 @@ impl Machine {
             intent: stored.intent,
             lineage: stored.lineage,
             image_copies: stored.image_copies,
+            access: Arc::new(stored.access.into_iter().collect()),
             former_objects: stored.former_objects.into_iter().collect(),
             volume_data: stored.volume_data.into_iter().collect(),
             runs: stored.runs.into_iter().map(|run| ((run.service, run.number), run)).collect(),

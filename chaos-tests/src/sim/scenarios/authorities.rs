@@ -49,7 +49,7 @@ pub(super) fn replaced_while_leaders_die(run: &mut Run) -> BoxFuture<'_, anyhow:
 
         let (request, moment) = (RequestId::from_raw(run.chance.wide()), run.chance.millis(0, 40));
         let leader = run.cluster.node(leader_of(run)?)?;
-        let caller = Actor { node: leader.core().id, uid: Some(0) };
+        let caller = Actor { node: leader.core().id, uid: Some(0), user: None };
         tokio::select! {
             biased;
             _begun = leader.replace_ca(caller, request) => {}
@@ -121,7 +121,7 @@ pub(super) fn replaced_during_a_partition(run: &mut Run) -> BoxFuture<'_, anyhow
         run.cluster.partition(&minority, &majority)?;
         run.cluster.world.count("fault: partition");
         let cut_off = run.cluster.node(old)?;
-        let caller = Actor { node: cut_off.core().id, uid: Some(0) };
+        let caller = Actor { node: cut_off.core().id, uid: Some(0), user: None };
         let refused = cut_off.replace_ca(caller, RequestId::from_raw(run.chance.wide())).await;
         ensure!(refused.is_err(), "a minority replaced the CA: {refused:?}");
         drop(cut_off);
@@ -204,7 +204,7 @@ async fn begin(run: &mut Run, wanted: u64) -> anyhow::Result<()> {
         }
         if let Ok(leading) = leader_of(run) {
             let node = run.cluster.node(leading)?;
-            let caller = Actor { node: node.core().id, uid: Some(0) };
+            let caller = Actor { node: node.core().id, uid: Some(0), user: None };
             let request = RequestId::from_raw(run.chance.wide());
             last = node.replace_ca(caller, request).await.err();
         }

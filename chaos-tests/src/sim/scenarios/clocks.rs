@@ -149,6 +149,6 @@ pub(super) fn retried(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
 /// Sends the request to the leader.
 async fn ask(run: &Run, request: RequestId, op: Op) -> anyhow::Result<Applied> {
     let node = run.cluster.node(leader_of(run)?)?;
-    let caller = Actor { node: node.core().id, uid: Some(0) };
+    let caller = Actor { node: node.core().id, uid: Some(0), user: None };
     Ok(node.propose(caller, request, op).await?)
 }

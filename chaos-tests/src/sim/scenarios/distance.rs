@@ -30,7 +30,7 @@ const SATELLITE: Link = Link {
 async fn write_once(run: &mut Run, number: u32) -> anyhow::Result<()> {
     let (node, id) = (run.cluster.node(number)?, ObjectId::from_raw(run.chance.wide()));
     let op = Op::CreateConfig { id, spec: config_spec(&format!("far-{id}"), 0) };
-    let caller = Actor { node: node.node_id(), uid: Some(0) };
+    let caller = Actor { node: node.node_id(), uid: Some(0), user: None };
     let written = node.propose(caller, RequestId::from_raw(run.chance.wide()), op).await;
     written.with_context(|| format!("a write through n{number}"))?;
     node.read_barrier().await.with_context(|| format!("a read through n{number}")).map(drop)

@@ -154,7 +154,7 @@ async fn three_of_seven_die(run: &mut Run) -> anyhow::Result<()> {
 async fn leave(run: &mut Run, number: u32) -> anyhow::Result<()> {
     let node = run.cluster.node(number)?;
     let id = node.core().id;
-    let left = node.leave(Actor { node: id, uid: Some(0) }, false).await;
+    let left = node.leave(Actor { node: id, uid: Some(0), user: None }, false).await;
     left.with_context(|| format!("n{number} could not leave"))?;
     run.cluster.world.count("fault: member left");
     run.cluster.bury(number).await.map(drop)

@@ -121,7 +121,7 @@ pub(super) fn places_change_hands(run: &mut Run) -> BoxFuture<'_, anyhow::Result
         let leaving = worker_with_a_place(run)?;
         let node = run.cluster.node(leaving)?;
         let id = node.core().id;
-        let left = node.leave(Actor { node: id, uid: Some(0) }, false).await;
+        let left = node.leave(Actor { node: id, uid: Some(0), user: None }, false).await;
         left.with_context(|| format!("n{leaving} leaves"))?;
         run.cluster.bury(leaving).await?;
         until_settled(run, 30).await?;

@@ -82,7 +82,7 @@ fn shown_update(update: &UpdateStatus, changed_at: Timestamp) -> Option<Value> {
 /// rollback.
 fn has_left_failed_update(history: &History) -> bool {
     let [.., undone, newest] = history.records() else { return false };
-    let is_automatic = newest.by.as_ref().is_some_and(|actor| actor.uid.is_none());
+    let is_automatic = newest.by.as_ref().is_some_and(|actor| actor.is_cluster());
     matches!(newest.cause, Cause::RolledBack { .. }) && (is_automatic || !undone.proven)
 }
 

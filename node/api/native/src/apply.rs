@@ -411,7 +411,7 @@ fn describe(
                 (ObjectChange::Removed, None)
             }
             None if step.is_ending => (ObjectChange::Ending, current_version(view, step)),
-            None => (ObjectChange::Unchanged, current_version(view, step)),
+            Some(Edit::Access(_)) | None => (ObjectChange::Unchanged, current_version(view, step)),
         };
         let (kind, name) = (step.kind.to_string(), step.name.to_string());
         Ok(AppliedObject { kind, name, id: step.id.clone(), version, change, differences: found })

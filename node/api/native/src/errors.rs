@@ -132,6 +132,7 @@ impl From<Rejection> for ApiError {
             | Rejection::NoUpdate { .. }
             | Rejection::NotAJob { .. }
             | Rejection::RunActive { .. }
+            | Rejection::Access { .. }
             | Rejection::AlreadyInitialised => (StatusCode::CONFLICT, "conflict"),
             Rejection::KeyReplaced => (StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
             Rejection::TokenExpired => (StatusCode::FORBIDDEN, "forbidden"),

@@ -112,7 +112,7 @@ impl Server {
             )
         };
         for translator in sockets.iter().filter_map(|socket| socket.translator.as_ref()) {
-            let caller = Actor { node, uid: Some(rustix::process::geteuid().as_raw()) };
+            let caller = Actor { node, uid: Some(rustix::process::geteuid().as_raw()), user: None };
             let native = native(caller);
             let work = translator.run(native.clone(), facts.clone());
             native.spawn(
@@ -123,7 +123,7 @@ impl Server {
         let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX as usize));
         let take = |socket: &Socket, stream: UnixStream, slot| match stream.peer_cred() {
             Ok(peer) => {
-                let caller = Actor { node, uid: Some(peer.uid()) };
+                let caller = Actor { node, uid: Some(peer.uid()), user: None };
                 let native = native(caller);
                 let translator = socket.translator.clone();
                 tasks.spawn(

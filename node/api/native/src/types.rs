@@ -2,6 +2,7 @@
 //!
 //! Requests and responses that are model objects (specs, configs) have no type here.
 
+mod access;
 mod apply;
 mod ca;
 mod containers;
@@ -33,6 +34,7 @@ use swarm_model::task::Task;
 use swarm_model::timing::Timing;
 use swarm_model::units::Timestamp;
 
+pub use access::*;
 pub use apply::{AppliedObject, ApplyAnswer, ApplyRequest, ObjectChange};
 pub use ca::{CaNode, CaStatus};
 pub use containers::{

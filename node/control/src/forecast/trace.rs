@@ -83,7 +83,8 @@ impl Trace {
                     Edit::CreateService { id, .. }
                     | Edit::UpdateService { id, .. }
                     | Edit::RemoveService { id, .. } => Some(*id),
-                    Edit::CreateObject { .. }
+                    Edit::Access(_)
+                    | Edit::CreateObject { .. }
                     | Edit::UpdateObject { .. }
                     | Edit::RemoveObject { .. } => None,
                 }));

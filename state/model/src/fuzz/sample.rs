@@ -461,7 +461,7 @@ pub fn command(op: Op) -> Command {
     Command {
         request: Some(RequestId::from_raw(11)),
         at: Timestamp::from_millis(1_769_860_800_123),
-        actor: Actor { node: NODE, uid: Some(0) },
+        actor: Actor { node: NODE, uid: Some(0), user: None },
         op,
         if_revision: None,
     }

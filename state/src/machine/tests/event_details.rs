@@ -13,7 +13,7 @@ fn event_names_the_user_who_asked_for_the_change() {
     log.events.clear();
     log.apply(create(1, "web")).expect("a new name");
     let node = NodeId::from_raw(1);
-    log.actor = Actor { node, uid: Some(1000) };
+    log.actor = Actor { node, uid: Some(1000), user: None };
     log.apply(create(2, "api")).expect("a new name");
     let person = format!("uid 1000 on {}", node.short());
     assert_eq!(said(&log, "by"), [None, Some(person)]);

@@ -81,7 +81,7 @@ fn history_begins_with_the_creation_even_if_the_service_was_scaled() {
     let scale = Op::ApplyPlan { term: TERM, base: Revision(2), changes: vec![scale] };
     let runs = [Op::StopRun { id: WEB, run: None }, Op::StartRun { id: WEB }];
     for (mut spec, moves) in [(scaled, vec![scale]), (job, runs.into())] {
-        let creator = Actor { node: NodeId::from_raw(1), uid: Some(7) };
+        let creator = Actor { node: NodeId::from_raw(1), uid: Some(7), user: None };
         let mut log = Log::with_cluster();
         log.actor = creator.clone();
         log.apply(Op::CreateService { id: WEB, spec: spec.clone() }).expect("new");
