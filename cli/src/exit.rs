@@ -53,7 +53,9 @@ impl Exit {
             "invalid" => Self::Usage,
             "not_found" => Self::NotFound,
             "ambiguous" => Self::Ambiguous,
-            "name_taken" | "version_conflict" | "in_use" | "conflict" => Self::Conflict,
+            "name_taken" | "version_conflict" | "in_use" | "conflict" | "outdated" => {
+                Self::Conflict
+            }
             "revision_conflict" => Self::Outdated,
             "no_quorum" | "unavailable" | "unknown_outcome" => Self::Unreachable,
             _ => Self::Failed,

@@ -442,7 +442,12 @@ async fn found_cluster(core: &Arc<Core>, bootstrap: &Bootstrap) -> Result<(), As
         ca_certificate: core.identity.borrow().ca_der().to_vec(),
         node: NewNode {
             id: core.id,
-            spec: NodeSpec { role: Role::Manager, availability, labels },
+            spec: NodeSpec {
+                role: Role::Manager,
+                availability,
+                labels,
+                taints: Default::default(),
+            },
             description: core.description.clone(),
             addr: core.addr().to_string(),
             token: None,

@@ -38,7 +38,7 @@ pub(crate) fn vanished(volume: &str, service: &str) -> String {
 }
 
 /// The reason why a task of `service` waits for the folder at `path`.
-pub(crate) fn vanished_folder(path: &str, service: &str) -> String {
+pub fn vanished_folder(path: &str, service: &str) -> String {
     format!(
         "folder {path}{FOLDER_VANISHED}; bring it back, or start empty with `swarm service accept-loss {service}`"
     )

@@ -5,7 +5,6 @@
 use std::collections::BTreeMap;
 
 use swarm_model::id::{NodeId, ObjectId};
-use swarm_model::labels::KUBE_OBJECT_LABEL;
 use swarm_model::task::Task;
 use swarm_model::template::stored;
 use swarm_model::view::View;
@@ -54,8 +53,8 @@ fn offset(view: &View, volume: ObjectId) -> Option<u32> {
         !tops.is_empty() && tops.iter().all(|top| *top == Some(template.as_str()))
     };
     // The claims of a StatefulSet outlive its service, and other pods may mount one of them.
-    let owner = view.objects.get(&volume).and_then(|it| it.spec.labels().get(KUBE_OBJECT_LABEL));
-    if owner.is_some_and(|it| it.starts_with("StatefulSet/")) || all_mount("{{.Task.Index}}") {
+    let has_ordinals = view.objects.get(&volume).is_some_and(|it| it.spec.owner().has_ordinals());
+    if has_ordinals || all_mount("{{.Task.Index}}") {
         return Some(1);
     }
     all_mount("{{.Task.Slot}}").then_some(0)

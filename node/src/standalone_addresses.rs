@@ -169,6 +169,9 @@ mod tests {
             driver: String::new(),
             subnet: "172.30.0.0/28".parse().ok(),
             internal: false,
+            ipv6: false,
+            namespace: Default::default(),
+            owner: Default::default(),
         };
         let (mut view, meta) = (View::default(), Meta::new(Revision(1), Timestamp::default()));
         view.put_object(Object { id: NETWORK, meta, spec: spec.into() });

@@ -2,24 +2,21 @@
 
 use std::sync::Arc;
 
+use swarm_model::edit::Edit;
 use swarm_model::id::ObjectId;
 use swarm_model::kind::Kind;
-use swarm_model::labels::KUBE_OBJECT_LABEL;
 use swarm_model::mount::VolumeSource;
+use swarm_model::object::Declaration as _;
 use swarm_model::object::Object;
+use swarm_model::resource::ResourceKey;
 use swarm_model::service::Service;
 use swarm_model::slot::Slot;
 use swarm_model::task::Task;
 use swarm_model::template::stored;
 use swarm_model::view::View;
+use swarm_model::volume::VolumeSpec;
 
 use crate::volumes;
-
-/// Marks a volume whose claim was deleted. The leader removes the volume when its last user is gone. The value is
-/// the time of the deletion.
-pub const RELEASED_LABEL: &str = "kubernetes.io/released";
-/// Marks a volume that outlives its claim. Such a volume is never pruned.
-pub const RETAIN_LABEL: &str = "kubernetes.io/retain";
 
 /// The services that mount a volume, excluding services that are being removed.
 pub fn services(view: &View, volume: ObjectId) -> impl Iterator<Item = &Arc<Service>> {
@@ -45,23 +42,25 @@ pub fn uses_data(task: &Task, volume: ObjectId, slot: Option<u32>) -> bool {
     volumes::uses(task, volume) && !(is_other && mounts.all(is_own_directory))
 }
 
-/// The config that stores the PersistentVolumeClaim from which `volume` was made, if the claim still exists.
-pub(crate) fn claim_record<'a>(view: &'a View, volume: &Object) -> Option<&'a Arc<Object>> {
-    let owner = volume.spec.labels().get(KUBE_OBJECT_LABEL);
-    let owner = owner.filter(|it| it.starts_with("PersistentVolumeClaim/"))?;
-    view.objects.values().find(|it| {
-        it.spec.kind() == Kind::Config && it.spec.labels().get(KUBE_OBJECT_LABEL) == Some(owner)
-    })
+/// The edit that removes the claim from which `volume` was made, if the claim still exists.
+pub(crate) fn claim_removal(view: &View, volume: &Object) -> Option<Edit> {
+    let key = volume.spec.owner().claim()?;
+    if view.resources.get(key).is_some() {
+        return Some(Edit::RemoveResource { key: key.clone() });
+    }
+    // Until the migration, a config holds the claim.
+    let config = view.objects_owned_by(key).find(|it| it.spec.kind() == Kind::Config)?;
+    Some(Edit::RemoveObject { kind: Kind::Config, id: config.id, version: config.meta.version })
 }
 
 /// The Kubernetes object that claims a volume: a PersistentVolumeClaim or a StatefulSet. A StatefulSet claims the
 /// volume while at least one of its slots has data in the volume.
-pub fn claimant<'a>(view: &View, volume: &'a Object) -> Option<&'a String> {
-    let owner = volume.spec.labels().get(KUBE_OBJECT_LABEL)?;
+pub fn claimant<'a>(view: &View, volume: &'a Object) -> Option<&'a ResourceKey> {
+    let spec = VolumeSpec::of(&volume.spec)?;
     let data = view.volume_data.get(&volume.id);
     let has_members = data.is_some_and(|it| it.nodes.values().any(|slots| !slots.is_empty()));
-    let is_claimed = owner.starts_with("StatefulSet/") && has_members
-        || volume.spec.labels().contains_key(RETAIN_LABEL)
-        || claim_record(view, volume).is_some();
-    is_claimed.then_some(owner)
+    let is_claimed = spec.owner.has_ordinals() && has_members
+        || spec.retained.is_some()
+        || claim_removal(view, volume).is_some();
+    spec.owner.resource.as_deref().filter(|_| is_claimed)
 }

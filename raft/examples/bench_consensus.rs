@@ -149,11 +149,11 @@ fn start(number: u128, root: &Root, dir: &Path) -> Node {
 /// Updates one of a few configs, so that the state stays small.
 fn command(request: u64) -> Command {
     let slot = request % 64;
-    let spec = ConfigSpec {
-        name: format!("config-{slot}").parse().expect("a valid name"),
-        labels: BTreeMap::new(),
-        data: vec![7; 256].into(),
-    };
+    let spec = ConfigSpec::new(
+        format!("config-{slot}").parse().expect("a valid name"),
+        BTreeMap::new(),
+        vec![7; 256].into(),
+    );
     let id = ObjectId::from_raw(u128::from(slot));
     let op = if request < 64 {
         Op::CreateConfig { id, spec }

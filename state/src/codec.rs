@@ -508,8 +508,8 @@ mod tests {
         assert_eq!(
             (bytes(&plain), bytes(&big)),
             (
-                [97, 144, 138, 138, 138, 138, 138, 138],
-                [411, 411, 1327, 1327, 1327, 1327, 1327, 1327]
+                [97, 144, 138, 138, 138, 138, 138, 138, 139],
+                [411, 411, 1327, 1327, 1327, 1327, 1327, 1327, 1328]
             )
         );
     }
@@ -519,8 +519,8 @@ mod tests {
         let good = encode_command(&small()).expect("small");
         assert!(matches!(decode_command(&[]), Err(CodecError::Empty)));
         assert!(matches!(
-            decode_command(&[9, 1]),
-            Err(CodecError::UnknownFormat { found: 9, known: 8 })
+            decode_command(&[10, 1]),
+            Err(CodecError::UnknownFormat { found: 10, known: 9 })
         ));
         assert!(matches!(decode_command(&good[..5]), Err(CodecError::Malformed(_))));
         let long = [good, vec![0]].concat();

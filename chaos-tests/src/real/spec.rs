@@ -17,7 +17,7 @@ pub const STAYS: [&str; 2] = ["/bin/sleep", "86400"];
 /// # Errors
 /// When the name is invalid.
 pub fn config(name: &str, data: &[u8]) -> Result<ConfigSpec> {
-    Ok(ConfigSpec { name: name.parse()?, labels: BTreeMap::new(), data: data.to_vec().into() })
+    Ok(ConfigSpec::new(name.parse()?, BTreeMap::new(), data.to_vec().into()))
 }
 
 /// A service with `replicas` processes.

@@ -114,11 +114,11 @@ pub fn service_spec(name: &str, replicas: u32, value: u64, program: u64) -> Serv
 }
 
 pub(super) fn config_spec(name: &str, value: u64) -> ConfigSpec {
-    ConfigSpec {
-        name: name.parse().expect("generated names are valid"),
-        labels: BTreeMap::from([(VALUE.to_owned(), value.to_string())]),
-        data: vec![7; 64].into(),
-    }
+    ConfigSpec::new(
+        name.parse().expect("generated names are valid"),
+        BTreeMap::from([(VALUE.to_owned(), value.to_string())]),
+        vec![7; 64].into(),
+    )
 }
 
 impl Client {

@@ -1,23 +1,16 @@
-//! Reads Kubernetes manifests from files and directories, and translates them into changes of the cluster.
+//! Reads Kubernetes manifests from files and directories. The node translates them.
 
 use std::path::{Path, PathBuf};
 
-use serde::de::{DeserializeOwned, IgnoredAny};
-use swarm_kube::{Finding, OWNER_LABEL, Object, Request, State};
-use swarm_model::balancer::BalancerSpec;
-use swarm_model::config::ConfigSpec;
-use swarm_model::kind::{Declaration, ObjectSpec};
-use swarm_model::network::NetworkSpec;
-use swarm_model::secret::SecretSpec;
-use swarm_model::volume::VolumeSpec;
-use swarm_native::types::{ApplyRequest, ServiceEntry};
+use swarm_kube::{Object, Request};
+use swarm_model::view::View;
+use swarm_native::types::ApplyRequest;
+use swarm_native::types::ManifestRequest;
 
 use crate::client::Client;
-use crate::commands::list_query;
-use crate::commands::object::Entry;
 use crate::commands::text_file;
 use crate::exit::Failure;
-use crate::output::{self, list::filters_json};
+use crate::output::{self};
 
 /// In a directory, only files with these extensions are read.
 const EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
@@ -80,48 +73,28 @@ pub(crate) fn objects(
     Ok(objects)
 }
 
-/// Fetches the cluster state that the translation needs.
-///
-/// # Errors
-/// When no node responds.
-pub(crate) async fn state(client: &Client) -> Result<State, Failure> {
-    let own = filters_json(&[("label".to_owned(), OWNER_LABEL.to_owned())]);
-    let (mut objects, all) = (Vec::new(), None);
-    objects.extend(list::<ConfigSpec>(client, own.as_deref()).await?);
-    objects.extend(list::<SecretSpec>(client, all).await?);
-    objects.extend(list::<VolumeSpec>(client, all).await?);
-    objects.extend(list::<NetworkSpec>(client, all).await?);
-    objects.extend(list::<BalancerSpec>(client, all).await?);
-    let services: Vec<ServiceEntry> = client.get("/v1/services", &[]).await?;
-    let services = services.into_iter().map(|it| it.service).filter(|it| !it.removing);
-    let nodes: Vec<IgnoredAny> = client.get("/v1/nodes", &[]).await?;
-    Ok(State {
-        objects,
-        services: services.map(|it| (*it.spec).clone()).collect(),
-        nodes: nodes.len(),
-    })
-}
-
-async fn list<S>(client: &Client, filters: Option<&str>) -> Result<Vec<ObjectSpec>, Failure>
-where
-    S: Declaration + DeserializeOwned + Into<ObjectSpec>,
-{
-    let path = format!("/v1/{}s", S::KIND);
-    let entries: Vec<Entry<S>> = client.get(&path, &list_query(filters, false)).await?;
-    Ok(entries.into_iter().map(|entry| entry.spec.into()).collect())
-}
-
-/// Translates a Kubernetes request into a request for the native API, and prints the warnings.
-///
-/// # Errors
-/// The mistakes in the objects, with their lines.
-pub(crate) fn translate(request: &Request, state: &State) -> Result<ApplyRequest, Failure> {
-    let changes = swarm_kube::translate(request, state).map_err(|mistakes| refused(&mistakes))?;
+/// What the objects would become in an empty cluster.
+pub(crate) fn preview(objects: Vec<Object>) -> Result<ApplyRequest, Failure> {
+    let changes =
+        swarm_kube::translate(&Request { objects, ..Request::default() }, &View::default())
+            .map_err(|mistakes| refused(&mistakes))?;
     changes.warnings.iter().for_each(|warning| output::warning(&warning.to_string()));
-    Ok(ApplyRequest::new(changes.objects, changes.services, &changes.removed))
+    Ok(ApplyRequest::new(changes.objects, changes.services))
 }
 
-fn refused(mistakes: &[Finding]) -> Failure {
+/// Sends manifests to the node.
+pub(crate) async fn post(
+    client: &Client,
+    query: &[(&str, &str)],
+    request: &ManifestRequest,
+) -> Result<serde_json::Value, Failure> {
+    client.post("/v1/manifests", query, request).await.map_err(|failure| match failure.exit {
+crate::exit::Exit::Usage => refused(&failure.message.lines().collect::<Vec<_>>()),
+_ if failure.message.contains("there is no POST /v1/manifests") => Failure::failed("the node runs an older version, which cannot translate manifests: upgrade it, or use kubectl"),
+_ => failure })
+}
+
+fn refused(mistakes: &[impl ToString]) -> Failure {
     let mut lines = mistakes.iter().take(MISTAKES_MAX).map(ToString::to_string);
     let mut failure = Failure::usage(lines.next().unwrap_or_default());
     failure.others.extend(lines);

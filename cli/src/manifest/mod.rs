@@ -262,7 +262,7 @@ impl ConfigEntry {
                 return Err(format!("config {name} needs one of File, Content and Data (base64)"));
             }
         };
-        Ok(ConfigSpec { name, labels, data })
+        Ok(ConfigSpec::new(name, labels, data))
     }
 }
 
@@ -283,6 +283,6 @@ impl SecretEntry {
         let data = object::read::<SecretSpec>(&folder.join(&file).to_string_lossy());
         let hint = typos::of_path(&file);
         let data = data.map_err(|failure| format!("secret {name}: {failure}{hint}"))?;
-        Ok(SecretSpec { name, labels, data: data.into() })
+        Ok(SecretSpec::new(name, labels, data.into()))
     }
 }

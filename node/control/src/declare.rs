@@ -13,13 +13,15 @@ use swarm_model::edit::Edit;
 use swarm_model::id::{IdSource, ObjectId, ServiceId};
 use swarm_model::ingress::{INGRESS, INGRESS_ID};
 use swarm_model::kind::Kind;
-use swarm_model::labels::{KUBE_OBJECT_LABEL, STACK_LABEL};
 use swarm_model::meta::Version;
 use swarm_model::mount::MountSource;
 use swarm_model::name::Name;
+use swarm_model::namespace::Home;
 use swarm_model::object::{Declaration as _, NEWEST, Object, ObjectSpec, Use};
 use swarm_model::outcome::Rejection;
+use swarm_model::owner::Owner;
 use swarm_model::reference::Reference;
+use swarm_model::released_labels::SET_LABEL;
 use swarm_model::runtime::Program;
 use swarm_model::service::{Service, ServiceMode, ServiceSpec};
 use swarm_model::spec_error::SpecError;
@@ -28,32 +30,11 @@ use swarm_model::view::View;
 
 use crate::declare_order::{after_port_owners, in_order};
 use crate::list_order::keep_order;
+pub use crate::set::Set;
+use crate::set::keep_set;
 
 /// The fixed part of the note about an object that stays because a service uses it.
 pub const STILL_USED: &str = "is not removed: service";
-
-/// The labels that record which set created an object: one for `swarm apply --set`, and one for stacks.
-const SET_LABELS: [&str; 2] = ["swarm.set", STACK_LABEL];
-
-/// Objects that users declare together.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Set {
-    /// A set that is named with `swarm apply --set`.
-    Named(Name),
-    /// A stack, which is declared by Compose files.
-    Stack(Name),
-}
-
-impl Set {
-    /// The key and the value of the label that marks the set's objects.
-    fn label(&self) -> (&'static str, &str) {
-        let [named, stack] = SET_LABELS;
-        match self {
-            Self::Named(name) => (named, name.as_str()),
-            Self::Stack(name) => (stack, name.as_str()),
-        }
-    }
-}
 
 /// The declared objects.
 #[derive(Debug, Clone, Default)]
@@ -72,6 +53,8 @@ pub struct Declared {
     pub prune: bool,
     /// Objects that are removed if they exist, regardless of their set. Volumes are never removed.
     pub removed: BTreeSet<(Kind, Name)>,
+    /// Like `removed`, by id.
+    pub removed_ids: BTreeSet<u128>,
 }
 
 /// The step for one object.
@@ -123,7 +106,7 @@ pub fn declare(
     for spec in after_port_owners(view, in_order(view, &declared.services)) {
         planner.service(spec.clone())?;
     }
-    if declared.prune || !declared.removed.is_empty() {
+    if declared.prune || !declared.removed.is_empty() || !declared.removed_ids.is_empty() {
         planner.prune(declared);
         planner.done.steps.sort_by_key(|step| !frees_a_declared_port(view, declared, step));
     }
@@ -168,10 +151,10 @@ impl Planner<'_> {
     }
 
     /// Adds a note if a declared object stays outside of the named set. `labels` are the object's new labels.
-    fn note_outsider(&mut self, kind: Kind, name: &Name, labels: &BTreeMap<String, String>) {
-        let Some(set @ Set::Named(_)) = self.set else { return };
-        if kind != Kind::Volume && !has(labels, set) {
-            let (label, set) = set.label();
+    fn note_outsider(&mut self, kind: Kind, name: &Name, owner: &Owner) {
+        let Some(own @ Set::Named(set)) = self.set else { return };
+        if kind != Kind::Volume && !own.has(owner) {
+            let label = SET_LABEL;
             self.done.notes.push(format!(
                 "{kind} {name} was created outside of the set {set}, so --prune will not remove it: to add it to \
                  the set, give it the label {label}={set}"
@@ -181,11 +164,15 @@ impl Planner<'_> {
 
     fn object(&mut self, mut spec: ObjectSpec) -> Result<(), Rejection> {
         let (kind, name) = (spec.kind(), spec.name().clone());
-        let there = self.view.object_named(kind, &name);
-        let before = there.map(|object| object.spec.labels());
-        keep_set(spec.labels_mut(), before, self.set)
+        let there = self.view.object_declared_as(&spec);
+        if let Some(old) = there.map(|object| &object.spec) {
+            spec.namespace_mut().clone_from(old.namespace());
+            spec.owner_mut().keep_resource(old.owner(), old.namespace());
+        }
+        let before = there.map(|object| object.spec.owner());
+        keep_set(spec.owner_mut(), before, self.set)
             .map_err(|reason| invalid(kind, &name, "Labels", reason))?;
-        self.note_outsider(kind, &name, spec.labels());
+        self.note_outsider(kind, &name, spec.owner());
         if let (ObjectSpec::Network(new), Some(ObjectSpec::Network(old))) =
             (&mut spec, there.map(|object| &object.spec))
         {
@@ -214,49 +201,28 @@ impl Planner<'_> {
 
     fn service(&mut self, mut spec: ServiceSpec) -> Result<(), Rejection> {
         let name = spec.name.clone();
-        let there = self.view.service_named(&name);
+        let there = self.view.service_declared_as(&spec);
+        if let Some(old) = there.map(|service| &service.spec) {
+            spec.namespace.clone_from(&old.namespace);
+            spec.owner.keep_resource(&old.owner, &old.namespace);
+        }
         let refuse = |field: &str, reason| invalid(Kind::Service, &name, field, reason);
-        let before = there.map(|service| &service.spec.labels);
-        keep_set(&mut spec.labels, before, self.set).map_err(|reason| refuse("Labels", reason))?;
+        let before = there.map(|service| &service.spec.owner);
+        keep_set(&mut spec.owner, before, self.set).map_err(|reason| refuse("Labels", reason))?;
         if let (Some(_), Some(set @ Set::Stack(stack))) = (there, self.set)
-            && !has(&spec.labels, set)
+            && !set.has(&spec.owner)
         {
             let reason = format!("it already exists outside of the stack {stack}: remove it first");
             return Err(refuse("Name", reason));
         }
-        self.note_outsider(Kind::Service, &name, &spec.labels);
+        self.note_outsider(Kind::Service, &name, &spec.owner);
         let old = there.map(|service| service.spec.task_template.runtime.program());
         let old: BTreeMap<_, _> =
             old.into_iter().flat_map(Program::uses).map(|it| (it.id, it.version)).collect();
         let named = spec.task_template.runtime.program().uses();
         let named = named.filter(|it| old.get(&it.id) == Some(&it.version));
         let pinned: BTreeSet<_> = named.map(|it| it.id).collect();
-        for reference in spec.task_template.runtime.program_mut().references_mut() {
-            let list = list_of(reference.kind);
-            self.resolve(reference, &old).map_err(|reason| refuse(list, reason))?;
-        }
-        for network in &mut spec.task_template.runtime.program_mut().networks {
-            let found = self.named(Kind::Network, &network.name);
-            let known = self.view.objects.get(&network.network).map(|object| object.id);
-            // The cluster creates the network for ingress ports.
-            let created = (network.name == INGRESS).then_some(INGRESS_ID);
-            network.network = found.or(known).or(created).ok_or_else(|| {
-                let reason = format!("network {} neither exists nor is declared", network.name);
-                refuse("Networks", reason)
-            })?;
-        }
-        for mount in &mut spec.task_template.runtime.program_mut().mounts {
-            if let MountSource::Volume(volume) = &mut mount.source
-                && let Ok(name) = volume.name.parse()
-            {
-                // If the volume does not exist yet, its id is filled in when the service is created.
-                let there = self.view.object_named(Kind::Volume, &name);
-                volume.volume = there.map(|object| object.id);
-                if let Some(ObjectSpec::Volume(known)) = there.map(|object| &object.spec) {
-                    volume.file_system = volume.file_system.take().or(known.file_system.clone());
-                }
-            }
-        }
+        self.resolve_all(&mut spec, &old)?;
         if spec.task_template.on_change == OnChange::Signal {
             // With `OnChange::Signal`, the service always uses the newest versions of its configs and secrets.
             let program = spec.task_template.runtime.program_mut();
@@ -282,16 +248,56 @@ impl Planner<'_> {
         Ok(())
     }
 
+    /// Sets the ids of all objects that `spec` names.
+    fn resolve_all(
+        &self,
+        spec: &mut ServiceSpec,
+        old: &BTreeMap<ObjectId, Option<Version>>,
+    ) -> Result<(), Rejection> {
+        let refuse = |field: &str, reason| invalid(Kind::Service, &spec.name, field, reason);
+        let home = spec.owner.home(&spec.namespace);
+        for reference in spec.task_template.runtime.program_mut().references_mut() {
+            let list = list_of(reference.kind);
+            self.resolve(home, reference, old).map_err(|reason| refuse(list, reason))?;
+        }
+        for network in &mut spec.task_template.runtime.program_mut().networks {
+            let found = self.named(home, Kind::Network, &network.name);
+            let known = self.view.objects.get(&network.network).map(|object| object.id);
+            // The cluster creates the network for ingress ports.
+            let created = (network.name == INGRESS).then_some(INGRESS_ID);
+            network.network = found.or(known).or(created).ok_or_else(|| {
+                let reason = format!("network {} neither exists nor is declared", network.name);
+                refuse("Networks", reason)
+            })?;
+        }
+        for mount in &mut spec.task_template.runtime.program_mut().mounts {
+            if let MountSource::Volume(volume) = &mut mount.source
+                && !volume.name.is_empty()
+            {
+                // If the volume does not exist yet, its id is filled in when the service is created.
+                let there = self
+                    .named(home, Kind::Volume, &volume.name)
+                    .and_then(|id| self.view.objects.get(&id));
+                volume.volume = there.map(|object| object.id);
+                if let Some(ObjectSpec::Volume(known)) = there.map(|object| &object.spec) {
+                    volume.file_system = volume.file_system.take().or(known.file_system.clone());
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Finds the config or secret that a service names, and chooses its version. The service keeps its current
     /// version if that version's content is up to date. Otherwise the service gets the newest version. `old` holds
     /// the versions that the service used before.
     fn resolve(
         &self,
+        home: Home<'_>,
         reference: Reference<'_>,
         old: &BTreeMap<ObjectId, Option<Version>>,
     ) -> Result<(), String> {
         let kind = reference.kind;
-        let named = self.named(kind, reference.name);
+        let named = self.named(home, kind, reference.name);
         let known = self.view.objects.get(reference.id).filter(|object| object.spec.kind() == kind);
         let id = named.or(known.map(|object| object.id)).ok_or_else(|| {
             let (name, list) = (reference.name, list_of(kind));
@@ -311,10 +317,9 @@ impl Planner<'_> {
 
     /// The id of the object with this kind and name. The object may exist already, or be created by this
     /// declaration.
-    fn named(&self, kind: Kind, name: &str) -> Option<ObjectId> {
-        let name: Name = name.parse().ok()?;
-        let there = self.view.object_named(kind, &name).map(|object| object.id);
-        there.or_else(|| self.created.get(&(kind, name)).copied())
+    fn named(&self, home: Home<'_>, kind: Kind, name: &str) -> Option<ObjectId> {
+        let created = self.created.get(&(kind, name.parse().ok()?)).copied();
+        created.or_else(|| self.view.object_from(home, kind, name).map(|object| object.id))
     }
 
     /// Whether `version` of an object has the object's current content; `None` is the newest version.
@@ -325,29 +330,20 @@ impl Planner<'_> {
     }
 
     fn prune(&mut self, declared: &Declared) {
-        let goes = |kind: Kind, name: &Name, labels: &BTreeMap<String, String>| {
-            let is_in_set = declared.set.as_ref().is_some_and(|set| has(labels, set));
-            declared.prune && is_in_set || declared.removed.contains(&(kind, name.clone()))
-        };
-        let is_left = |service: &&Arc<Service>| {
-            !service.removing
-                && goes(Kind::Service, &service.spec.name, &service.spec.labels)
-                && declared.services.iter().all(|spec| spec.name != service.spec.name)
-        };
-        let ended: Vec<_> = self.view.services.values().filter(is_left).cloned().collect();
+        let (ended, mut objects) = left_over(self.view, declared);
         for service in &ended {
             let (id, version) = (service.id, service.meta.version);
             let edit = Some(Edit::RemoveService { id, version });
             self.step(Kind::Service, &service.spec.name, id.to_string(), edit);
         }
-        let mut objects: Vec<_> = self.view.objects.values().cloned().collect();
+
         // Balancers are removed before their networks.
         objects.sort_by_key(|object| object.spec.kind() != Kind::Balancer);
         for object in objects {
             let (kind, name) = (object.spec.kind(), object.spec.name().clone());
             let is_declared =
                 declared.objects.iter().any(|spec| spec.kind() == kind && *spec.name() == name);
-            if kind == Kind::Volume || is_declared || !goes(kind, &name, object.spec.labels()) {
+            if kind == Kind::Volume || is_declared {
                 continue;
             }
             if let Some(user) = self.user(object.id, &ended) {
@@ -415,43 +411,6 @@ fn invalid(kind: Kind, name: &Name, field: &str, reason: String) -> Rejection {
     Rejection::Invalid { kind, error: SpecError::new(&format!("{name}: {field}"), reason) }
 }
 
-/// Whether an object with these labels belongs to `set`.
-fn has(labels: &BTreeMap<String, String>, set: &Set) -> bool {
-    let (label, name) = set.label();
-    labels.get(label).is_some_and(|owner| owner == name)
-}
-
-/// Labels an object with its set. An existing object stays in the set that created it (or in no set), regardless
-/// of the declaration. `before` has the labels of the existing object, if there is one.
-///
-/// # Errors
-/// When the object belongs to another set.
-fn keep_set(
-    labels: &mut BTreeMap<String, String>,
-    before: Option<&BTreeMap<String, String>>,
-    set: Option<&Set>,
-) -> Result<(), String> {
-    let given = set.map(|set| set.label()).map(|(label, name)| (label, name.to_owned()));
-    let owner = match before {
-        Some(before) => {
-            let labels = SET_LABELS.into_iter();
-            labels.filter_map(|label| Some((label, before.get(label)?.clone()))).next()
-        }
-        None => given.clone(),
-    };
-    if let (Some((label, name)), Some(given)) = (&owner, &given)
-        && (*label, name) != (given.0, &given.1)
-    {
-        let kind = if *label == SET_LABELS[0] { "set" } else { "stack" };
-        return Err(format!(
-            "it belongs to the {kind} {name}: declare it there, or change its label {label}"
-        ));
-    }
-    SET_LABELS.into_iter().for_each(|label| drop(labels.remove(label)));
-    labels.extend(owner.map(|(label, name)| (label.to_owned(), name)));
-    Ok(())
-}
-
 /// Keeps the template of a job if only the versions of its configs and secrets differ, because a new template
 /// runs the job again. `changed` has the objects whose new content is part of the job's declaration.
 fn keep_run(service: &Service, spec: &mut ServiceSpec, changed: &BTreeSet<ObjectId>) {
@@ -477,7 +436,7 @@ fn keep_progress(service: &Service, spec: &mut ServiceSpec) {
     if let (Some(bounds), Some(_), ServiceMode::Replicated { replicas }) =
         (&spec.autoscale, &service.spec.autoscale, service.spec.mode)
         && matches!(spec.mode, ServiceMode::Replicated { .. })
-        && !spec.labels.contains_key(KUBE_OBJECT_LABEL)
+        && spec.owner.resource.is_none()
     {
         spec.mode = ServiceMode::Replicated { replicas: bounds.nearest(replicas) };
     }
@@ -486,6 +445,27 @@ fn keep_progress(service: &Service, spec: &mut ServiceSpec) {
 /// Whether two declarations of an object are equal except for their labels.
 fn is_same_content(one: &ObjectSpec, other: &ObjectSpec) -> bool {
     let mut one = one.clone();
-    one.labels_mut().clone_from(other.labels());
+    one.set_labels(other.all_labels().into_owned());
+    one.namespace_mut().clone_from(other.namespace());
     one == *other
+}
+
+/// The services and objects that `declared` removes by name, by id, or because they are in its set.
+fn left_over(view: &View, declared: &Declared) -> (Vec<Arc<Service>>, Vec<Arc<Object>>) {
+    let mut ids = declared.removed_ids.clone();
+    for (kind, name) in &declared.removed {
+        ids.extend(
+            view.service_named(name).filter(|_| *kind == Kind::Service).map(|it| it.id.raw()),
+        );
+        ids.extend(view.object_named(*kind, name).map(|it| it.id.raw()));
+    }
+    if let Some(set) = declared.set.as_ref().filter(|_| declared.prune) {
+        ids.extend(set.members(view));
+    }
+    let is_left = |it: &&Arc<Service>| {
+        !it.removing && declared.services.iter().all(|spec| spec.name != it.spec.name)
+    };
+    let services = ids.iter().filter_map(|id| view.services.get(&ServiceId::from_raw(*id)));
+    let objects = ids.iter().filter_map(|id| view.objects.get(&ObjectId::from_raw(*id)));
+    (services.filter(is_left).cloned().collect(), objects.cloned().collect())
 }

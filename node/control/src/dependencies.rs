@@ -8,6 +8,7 @@ use std::rc::Rc;
 
 use swarm_model::job::RunPhase;
 use swarm_model::name::Name;
+use swarm_model::namespace::Home;
 use swarm_model::service::Service;
 use swarm_model::task::Task;
 use swarm_model::units::Timestamp;
@@ -20,14 +21,15 @@ type State = Result<Timestamp, String>;
 
 /// For each of `services`, whether its dependencies allow new tasks to start. Each dependency is examined once.
 pub(crate) fn gates<'s>(view: &View, services: impl Iterator<Item = &'s Service>) -> Gates {
-    let mut known: BTreeMap<(&Name, bool), State> = BTreeMap::new();
+    let mut known: BTreeMap<(Home<'_>, &Name, bool), State> = BTreeMap::new();
     let mut gates = Gates::new();
     for service in services.filter(|service| !service.spec.depends_on.is_empty()) {
-        let exact = service.is_rolling();
+        let (home, exact) = (service.spec.home(), service.is_rolling());
         let mut since = Timestamp::default();
         let mut missing = Vec::new();
         for name in &service.spec.depends_on {
-            match known.entry((name, exact)).or_insert_with(|| state(view, name, exact)) {
+            match known.entry((home, name, exact)).or_insert_with(|| state(view, home, name, exact))
+            {
                 Ok(at) => since = since.max(*at),
                 Err(why) => missing.push(format!("waits for service {name}: {why}")),
             }
@@ -57,8 +59,8 @@ pub(crate) fn why_shut(view: &View, service: &Service) -> Option<Rc<str>> {
 /// The time since which the named service has been up, or the reason why the service is not up. If the service is
 /// not a job, this is the time since which one of its ready tasks has been running. `exact` selects the task with
 /// the earliest time; without `exact`, the search stops at the first ready task.
-fn state(view: &View, name: &Name, exact: bool) -> State {
-    let Some(service) = view.service_named(name) else {
+fn state(view: &View, home: Home<'_>, name: &Name, exact: bool) -> State {
+    let Some(service) = view.service_from(home, name) else {
         return Err(format!("{name} does not exist"));
     };
     if service.spec.mode.is_job() {

@@ -5,6 +5,7 @@
 use swarm_model::id::NodeId;
 use swarm_model::node::{Availability, Node};
 use swarm_model::service::Service;
+use swarm_model::taint::Effect;
 use swarm_model::task::{Eviction, REBALANCED_WITHIN, Task};
 use swarm_model::task_state::DesiredState;
 use swarm_model::task_template::TaskTemplate;
@@ -13,7 +14,7 @@ use swarm_model::update::UpdateState;
 
 use crate::anchoring::{self, is_at_home};
 use crate::round_context::{Host, RoundContext, is_current};
-use crate::taints::{self, Effect};
+use crate::taints;
 
 /// The relation of an active task to its node and its service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -37,6 +37,7 @@ mod round_input;
 pub mod schedule;
 mod scheduler;
 mod scope;
+mod set;
 pub mod subnets;
 mod summary;
 pub mod taints;

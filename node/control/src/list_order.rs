@@ -5,7 +5,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_model::id::{ObjectId, ServiceId};
-use swarm_model::labels::STACK_LABEL;
 use swarm_model::runtime::{NetworkReference, Program, RuntimeSpec};
 use swarm_model::service::ServiceSpec;
 use swarm_model::view::View;
@@ -13,7 +12,7 @@ use swarm_model::view::View;
 /// Gives each list of `spec` the order that it has in `before`, if the list has the same items and their order has
 /// no meaning. Only stacks are affected: in other specs, the order of ports chooses the variable `PORT`.
 pub fn keep_order(view: &View, before: &ServiceSpec, spec: &mut ServiceSpec) {
-    if !spec.labels.contains_key(STACK_LABEL) {
+    if spec.owner.stack.is_none() {
         return;
     }
     keep(&before.depends_on, &mut spec.depends_on);
@@ -122,7 +121,7 @@ mod tests {
         };
         let name = name.parse().expect("a name");
         let mut spec = ServiceSpec::new(name, ServiceMode::Global {}, template);
-        spec.labels.insert(STACK_LABEL.to_owned(), "shop".to_owned());
+        spec.owner.stack = Some("shop".to_owned());
         spec
     }
 

@@ -229,7 +229,12 @@ impl Cluster {
         };
         let node = NewNode {
             id,
-            spec: NodeSpec { role, availability: Availability::Active, labels },
+            spec: NodeSpec {
+                role,
+                availability: Availability::Active,
+                labels,
+                taints: Default::default(),
+            },
             description: description.clone(),
             addr: format!("127.0.0.{number}:2377"),
             token: None,

@@ -11,9 +11,6 @@ use serde::{Deserialize, Serialize};
 use swarm_model::id::{ClusterId, ObjectId};
 use swarm_model::subnet::Subnet;
 
-/// A network has IPv6 if this label has the value `true`.
-pub const LABEL: &str = "swarm.ipv6";
-
 /// The networks that have IPv6.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ipv6 {

@@ -12,9 +12,9 @@ use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::lifecycle::{Hook, Sidecar};
 use swarm_model::mount::{Mount, MountSource};
 use swarm_model::port::Protocol;
-use swarm_model::probe::{Check, Probe, START_PERIOD_MIN_LABEL};
+use swarm_model::probe::{Check, Probe};
 use swarm_model::runtime::SecretReference;
-use swarm_model::standalone::{Input, STDIN_LABEL};
+use swarm_model::standalone::Input;
 use swarm_model::task_template::TaskTemplate;
 use swarm_model::template::{self, Context};
 
@@ -223,14 +223,10 @@ pub(super) fn launch(record: &Record, here: &Here<'_>) -> Result<Launch, templat
     })
 }
 
-/// The standard input of a task, as set by a label of the task's container.
+/// The standard input of a task that is not a standalone container.
 fn input(template: &TaskTemplate) -> Input {
     let container = template.runtime.container().filter(|it| it.standalone.is_none());
-    match container.and_then(|it| it.labels.get(STDIN_LABEL)).map(String::as_str) {
-        Some("open") => Input::Open,
-        Some("once") => Input::Once,
-        Some(_) | None => Input::Closed,
-    }
+    container.map(|it| it.input).unwrap_or_default()
 }
 
 /// Builds the runtime's container settings for a task of `service`, with expanded templates.
@@ -336,10 +332,9 @@ pub(super) fn secrets(assignment: &Assignment) -> Vec<SecretFile> {
     references.map(file).collect()
 }
 
-/// The minimum start period of the health probe, as set by a label of the task's container.
+/// The minimum start period of the health probe.
 fn start_period_min(template: &TaskTemplate) -> Option<Duration> {
-    let millis = template.runtime.container()?.labels.get(START_PERIOD_MIN_LABEL)?;
-    millis.parse().ok().map(Duration::from_millis)
+    template.runtime.container()?.start_period_min_ms.map(Duration::from_millis)
 }
 
 /// The probes of the task.

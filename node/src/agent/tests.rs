@@ -397,7 +397,7 @@ async fn a_task_waits_for_its_config_and_does_not_delay_others() {
     let waits = daemon.until(1, PREPARING).await.expect("a status");
     assert!(waits.error.contains("config has not reached"), "{}", waits.error);
     let (name, data) = ("conf".parse().expect("valid"), Default::default());
-    let spec = swarm_model::config::ConfigSpec { name, labels: BTreeMap::new(), data };
+    let spec = swarm_model::config::ConfigSpec::new(name, BTreeMap::new(), data);
     let meta =
         swarm_model::meta::Meta { version: swarm_model::meta::Version(1), ..Default::default() };
     let object = swarm_model::object::Object { id: config, meta, spec: spec.into() };

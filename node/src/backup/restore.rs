@@ -148,6 +148,7 @@ fn begin(
         role: Role::Manager,
         availability: options.availability,
         labels: BTreeMap::new(),
+        taints: Default::default(),
     };
     let recovery = Recovery {
         epoch: before.founded(node_id, u64::try_from(draw >> 64).unwrap_or_default()),

@@ -23,6 +23,7 @@ fn sample() -> (Machine, ManagerKeys) {
                 role: Role::Manager,
                 availability: Availability::Active,
                 labels: BTreeMap::new(),
+                taints: Default::default(),
             },
             description: Default::default(),
             addr: "127.0.0.1:2377".to_owned(),

@@ -21,7 +21,9 @@ pub(crate) fn is_cleanup(view: &View, op: &Op) -> bool {
     if let Op::EditAll { edits } = op {
         // Clients store their own records with a removal, so other edits may accompany it.
         let frees = |edit: &Edit| match edit {
-            Edit::RemoveService { .. } | Edit::RemoveObject { .. } => true,
+            Edit::RemoveService { .. }
+            | Edit::RemoveObject { .. }
+            | Edit::RemoveResource { .. } => true,
             // A full disk must not prevent a revocation.
             Edit::Access(edit) => matches!(
                 **edit,
@@ -32,7 +34,10 @@ pub(crate) fn is_cleanup(view: &View, op: &Op) -> bool {
             Edit::UpdateService { id, spec, .. } => stops_tasks(view, *id, spec),
             // A client marks a volume first, and removes it when its users are gone.
             Edit::UpdateObject { spec, .. } => spec.kind() == Kind::Volume,
-            Edit::CreateObject { .. } | Edit::CreateService { .. } => false,
+            Edit::CreateObject { .. }
+            | Edit::CreateService { .. }
+            | Edit::PutResource { .. }
+            | Edit::Require { .. } => false,
         };
         let creates = |edit: &Edit| matches!(edit, Edit::CreateService { .. });
         return edits.iter().any(frees) && !edits.iter().any(creates);
@@ -48,6 +53,8 @@ pub(crate) fn is_cleanup(view: &View, op: &Op) -> bool {
             | Op::PauseUpdate { paused: true, .. }
             // The plan of a user removes or replaces one task.
             | Op::ApplyPlan { .. }
+            // The removal of a resource waits for the migration.
+            | Op::Migrate { .. }
             | Op::ReportImages { .. }
             | Op::ReportVolume { .. }
             | Op::ForgetVolumeData { .. }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use swarm_model::address::Holder;
 use swarm_model::assignment::{Assignment, AssignmentMessage, Generation, SecretContent};
 use swarm_model::id::{NodeId, ObjectId, TaskId};
+use swarm_model::labels::Labelled as _;
 use swarm_model::meta::{Term, Version};
 use swarm_model::task::Task;
 use swarm_model::view::View;
@@ -142,11 +143,15 @@ fn assignment(view: &View, node: NodeId, task: &Task) -> Option<Assignment> {
         task: task.id,
         service: task.service,
         service_name: service.map(|s| s.spec.name.to_string()).unwrap_or_default(),
-        service_labels: service.map(|s| s.spec.labels.clone()).unwrap_or_default(),
+        service_labels: service.map(|s| s.spec.all_labels().into_owned()).unwrap_or_default(),
         slot: task.slot,
         template: task.template.clone(),
         desired: task.desired,
-        node_labels: view.nodes.get(&node).map(|n| n.spec.labels.clone()).unwrap_or_default(),
+        node_labels: view
+            .nodes
+            .get(&node)
+            .map(|n| n.spec.all_labels().into_owned())
+            .unwrap_or_default(),
         configs,
         addresses: {
             let networks = task.template.runtime.program().networks.iter().map(|it| it.network);

@@ -76,7 +76,7 @@ mod tests {
     fn secret(id: u128, version: u64) -> Object {
         let name = format!("s{id}").parse().expect("valid");
         let data = format!("sealed {version}").into_bytes().into();
-        let spec = SecretSpec { name, labels: Default::default(), data };
+        let spec = SecretSpec::new(name, Default::default(), data);
         let meta = Meta { version: Version(version), ..Meta::default() };
         Object { id: ObjectId::from_raw(id), meta, spec: spec.into() }
     }

@@ -359,7 +359,7 @@ mod tests {
         let mut new = old.clone();
         assert!(!concerns(&new, &old));
         let (name, labels) = ("app".parse().expect("valid"), Default::default());
-        let spec = swarm_model::config::ConfigSpec { name, labels, data: Data::default() };
+        let spec = swarm_model::config::ConfigSpec::new(name, labels, Data::default());
         let (id, meta) = (ObjectId::from_raw(1), Default::default());
         new.put_object(swarm_model::object::Object { id, meta, spec: spec.into() });
         assert!(concerns(&new, &old));

@@ -12,7 +12,7 @@ use swarm_model::config::Data;
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::node::Role;
 use swarm_model::object::Declaration as _;
-use swarm_model::secret::{REGISTRY_LABEL, SecretSpec};
+use swarm_model::secret::SecretSpec;
 use swarm_model::view::View;
 use swarm_net::frame;
 use swarm_net::rpc::{Method, Refusal, RefusalCode};
@@ -55,7 +55,7 @@ fn stored(view: &View, registry: &str) -> Option<(ObjectId, Data)> {
     view.cluster.as_ref()?.sealing_key?;
     view.objects.values().find_map(|object| {
         let secret = SecretSpec::of(&object.spec)?;
-        let is_it = secret.labels.get(REGISTRY_LABEL).is_some_and(|label| label == registry);
+        let is_it = secret.registry.as_deref() == Some(registry);
         is_it.then(|| (object.id, secret.data.clone()))
     })
 }

@@ -7,12 +7,13 @@ use std::time::Duration;
 use swarm_model::command::Op;
 use swarm_model::edit::Edit;
 use swarm_model::kind::Kind;
-use swarm_model::labels::KUBE_OBJECT_LABEL;
+use swarm_model::object::Declaration as _;
 use swarm_model::object::Object;
 use swarm_model::view::View;
+use swarm_model::volume::VolumeSpec;
 
 use crate::core::Core;
-use crate::volume_users::{self, RELEASED_LABEL};
+use crate::volume_users::{self};
 use crate::{lost_data, volumes};
 
 /// Pause after a removal that failed.
@@ -52,21 +53,17 @@ fn next_report(view: &View) -> Option<Op> {
 /// there is no such volume. The command carries the objects' versions, so it fails if the claim is applied again
 /// in the meantime.
 fn next_removal(view: &View) -> Option<Op> {
-    let is_claim = |owner: &String| {
-        owner.starts_with("PersistentVolumeClaim/") || owner.starts_with("StatefulSet/")
+    let is_released = |it: &VolumeSpec| {
+        it.released_at.is_some() && (it.owner.claim().is_some() || it.owner.has_ordinals())
     };
     let is_due = |volume: &Object| {
-        volume.spec.labels().contains_key(RELEASED_LABEL)
-            && volume.spec.labels().get(KUBE_OBJECT_LABEL).is_some_and(is_claim)
+        VolumeSpec::of(&volume.spec).is_some_and(is_released)
             && volume_users::services(view, volume.id).next().is_none()
             && !view.tasks.values().any(|task| volumes::uses(task, volume.id))
     };
     let volume = view.objects_of(Kind::Volume).find(|it| is_due(it))?;
-    let objects = volume_users::claim_record(view, volume).into_iter().chain([volume]);
-    let edits = objects.map(|it| Edit::RemoveObject {
-        kind: it.spec.kind(),
-        id: it.id,
-        version: it.meta.version,
-    });
+    let own =
+        Edit::RemoveObject { kind: Kind::Volume, id: volume.id, version: volume.meta.version };
+    let edits = volume_users::claim_removal(view, volume).into_iter().chain([own]);
     Some(Op::EditAll { edits: edits.collect() })
 }

@@ -113,7 +113,12 @@ pub async fn serve(core: Arc<Core>, from: SocketAddr, body: Bytes) -> Result<Byt
         addr.set_ip(from.ip());
     }
     let validity = Duration::from_millis(cluster.spec.cert_expiry_ms);
-    let spec = NodeSpec { role, availability: request.availability, labels: request.labels };
+    let spec = NodeSpec {
+        role,
+        availability: request.availability,
+        labels: request.labels,
+        taints: Default::default(),
+    };
     let (description, addr_text) = (request.description, addr.to_string());
     let id = NodeId::from_raw(core.draw());
     let key = requested_key(&request.certificate_request)

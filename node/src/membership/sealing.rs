@@ -219,6 +219,9 @@ pub(crate) fn name_key(core: &Core, mut op: Op) -> Op {
                 name(spec, key, named) || any
             }
             Edit::RemoveObject { .. }
+            | Edit::PutResource { .. }
+            | Edit::RemoveResource { .. }
+            | Edit::Require { .. }
             | Edit::CreateService { .. }
             | Edit::UpdateService { .. }
             | Edit::Access(_)

@@ -19,8 +19,8 @@ use super::hostname;
 pub(super) fn add(topology: &mut Topology, view: &View, is_ready: &dyn Fn(&Task) -> bool) {
     let mut names: BTreeMap<ObjectId, Vec<Service>> = BTreeMap::new();
     for (id, spec) in view.balancers() {
-        let network = view.networks().find(|(_, it)| it.name.as_str() == spec.network);
-        let Some((network, _)) = network else { continue };
+        let network = view.network_of(spec);
+        let Some(network) = network else { continue };
         let members = members(view, network, spec, is_ready);
         // If no task is ready, all tasks are used, because one of them may still answer.
         let has_ready = members.iter().any(|(_, task)| task.is_ready);

@@ -1,5 +1,6 @@
 //! The host names that services give their tasks, as other nodes see them. Pure.
 
+use swarm_model::labels::Labelled as _;
 use swarm_model::task::Task;
 use swarm_model::template::{Context, expand};
 use swarm_model::view::View;
@@ -13,7 +14,7 @@ pub(super) fn of(view: &View, task: &Task) -> Option<String> {
         service_labels: service.labels.clone(),
         node_id: node.id.to_string(),
         node_hostname: node.description.hostname.clone(),
-        node_labels: node.spec.labels.clone(),
+        node_labels: node.spec.all_labels().into_owned(),
         ..Context::of(task.service, service.name.as_str(), task.id, task.slot)
     };
     expand(text, &context).ok()

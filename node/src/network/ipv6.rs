@@ -7,12 +7,12 @@ use swarm_model::ingress::INGRESS;
 use swarm_model::network::NetworkSpec;
 use swarm_model::object::Declaration as _;
 use swarm_model::view::View;
-use swarm_network::ipv6::{Ipv6, Ipv6Subnet, LABEL, Prefix};
+use swarm_network::ipv6::{Ipv6, Ipv6Subnet, Prefix};
 
 /// Whether a network has IPv6. The network for published ports never has IPv6, because its containers cannot reach
 /// each other.
 fn has_ipv6(spec: &NetworkSpec) -> bool {
-    spec.labels.get(LABEL).is_some_and(|value| value == "true") && spec.name.as_str() != INGRESS
+    spec.ipv6 && spec.name.as_str() != INGRESS
 }
 
 fn prefix(view: &View) -> Option<Prefix> {

@@ -9,7 +9,6 @@ use swarm_model::address::Holder;
 use swarm_model::endpoint::EndpointMode;
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::ingress::INGRESS;
-use swarm_model::labels::KUBE_OBJECT_LABEL;
 use swarm_model::service::Service;
 use swarm_model::task::Task;
 use swarm_model::task_template::TaskTemplate;
@@ -143,8 +142,7 @@ fn services(
         let mut entries: BTreeMap<ObjectId, topology::Service> = BTreeMap::new();
         for template in templates_in_use(view, service) {
             for joined in &template.runtime.program().networks {
-                let has_pods = joined.name == POD_NETWORK
-                    && service.spec.labels.contains_key(KUBE_OBJECT_LABEL);
+                let has_pods = joined.name == POD_NETWORK && service.spec.owner.resource.is_some();
                 let new = || {
                     let native = entry(view, joined.network, service, own, heard);
                     if has_pods { for_pods(native) } else { native }
@@ -219,6 +217,7 @@ fn entry(
 mod tests {
     use swarm_model::meta::{Meta, Version};
     use swarm_model::reference::NetworkReference;
+    use swarm_model::released_labels::RESOURCE_LABEL;
     use swarm_model::service::{ServiceMode, ServiceSpec};
     use swarm_model::task_state::ObservedState;
 
@@ -285,11 +284,11 @@ mod tests {
         let name = |label: &str, network: &str| {
             let mut new = template(SHOP, "db");
             network.clone_into(&mut new.runtime.program_mut().networks[0].name);
-            let labels = BTreeMap::from([(label.to_owned(), String::new())]);
+            let labels = BTreeMap::from([(label.to_owned(), "Pod/default/api".to_owned())]);
             labelled_in_shop(labels, new, ObservedState::Running).remove(0).name
         };
-        assert_eq!(name(KUBE_OBJECT_LABEL, POD_NETWORK), "api.pod");
-        assert_eq!(name(KUBE_OBJECT_LABEL, "shop"), "api");
+        assert_eq!(name(RESOURCE_LABEL, POD_NETWORK), "api.pod");
+        assert_eq!(name(RESOURCE_LABEL, "shop"), "api");
         assert_eq!(name("team", POD_NETWORK), "api");
     }
 

@@ -7,7 +7,6 @@ use swarm_model::command::Op;
 use swarm_model::edit::Edit;
 use swarm_model::failover::FailoverSpec;
 use swarm_model::id::NodeId;
-use swarm_model::labels::KUBE_OBJECT_LABEL;
 use swarm_model::runtime::RuntimeSpec;
 use swarm_model::service::ServiceSpec;
 use swarm_model::view::View;
@@ -18,7 +17,7 @@ use swarm_state::readers::all_read;
 pub(super) fn adapt(view: &View, own: NodeId, mut op: Op) -> Op {
     let adapt = |spec: &mut ServiceSpec| {
         if !spec.failover.is_default() && !all_read(view, own, &*spec) {
-            let is_asked = !spec.labels.contains_key(KUBE_OBJECT_LABEL);
+            let is_asked = spec.owner.resource.is_none();
             let after_ms = spec.failover.after_ms.filter(|_| is_asked);
             spec.failover = FailoverSpec { after_ms, ..FailoverSpec::default() };
         }

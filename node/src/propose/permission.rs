@@ -55,6 +55,7 @@ fn askers(op: &Op) -> Askers {
         | Op::UpdateObject { .. }
         | Op::RemoveObject { .. }
         | Op::SettleLoss { .. }
+        | Op::Migrate { .. }
         | Op::EditAll { .. } => Askers::Members,
         Op::UpdateNode { .. }
         | Op::UpdateCluster { .. }
@@ -146,7 +147,8 @@ mod tests {
     }
 
     fn update(id: u128, role: Role, availability: Availability) -> Op {
-        let spec = NodeSpec { role, availability, labels: BTreeMap::new() };
+        let spec =
+            NodeSpec { role, availability, labels: BTreeMap::new(), taints: Default::default() };
         Op::UpdateNode { id: NodeId::from_raw(id), version: None, spec, drain_deadline: None }
     }
 
@@ -161,7 +163,7 @@ mod tests {
         check(&Op::PromoteUpdate { id: service }, true, true);
         check(&Op::RemoveConfig { id: config }, true, true);
         let data = Vec::new().into();
-        let spec = ConfigSpec { name: "a".parse().expect("valid"), labels: BTreeMap::new(), data };
+        let spec = ConfigSpec::new("a".parse().expect("valid"), BTreeMap::new(), data);
         check(&Op::CreateConfig { id: config, spec }, true, true);
     }
 
@@ -204,6 +206,7 @@ mod tests {
                 role: Role::Manager,
                 availability: Availability::Active,
                 labels: BTreeMap::new(),
+                taints: Default::default(),
             },
             description: NodeDescription::default(),
             addr: String::new(),

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use swarm_model::node::Node;
 use swarm_model::port::Protocol;
+use swarm_model::released_labels::PORTS_LABEL;
 use swarm_model::service::{Service, ServiceSpec};
 use swarm_model::task::Task;
 use swarm_model::task_template::TaskTemplate;
@@ -14,8 +15,6 @@ use swarm_model::view::View;
 
 pub(crate) use swarm_model::node::ROOTLESS_LABEL;
 
-/// The service label that declares TCP ports without publishing them, like `9000,9001`.
-pub(super) const PORTS_LABEL: &str = "swarm.ports";
 /// Maximum number of ports in [`PORTS_LABEL`].
 const LABEL_PORTS_MAX: usize = 64;
 /// Opening a port below this one usually needs root.
@@ -34,9 +33,8 @@ pub(crate) fn is_proxied(view: &View, task: &Task) -> bool {
 
 /// The ports in [`PORTS_LABEL`]; `None` if the label is invalid.
 fn labelled(spec: &ServiceSpec) -> Option<BTreeSet<u16>> {
-    let Some(text) = spec.labels.get(PORTS_LABEL) else { return Some(BTreeSet::new()) };
-    let port = |word: &str| word.trim().parse::<u16>().ok().filter(|port| *port > 0);
-    let ports: BTreeSet<u16> = text.split(',').map(port).collect::<Option<_>>()?;
+    let Some(list) = &spec.proxy_ports else { return Some(BTreeSet::new()) };
+    let ports = list.numbers()?;
     (ports.len() <= LABEL_PORTS_MAX).then_some(ports)
 }
 

@@ -12,6 +12,7 @@ use swarm_model::meta::{Meta, Version};
 use swarm_model::node::Role;
 use swarm_model::port::{Port, Protocol, PublishMode};
 use swarm_model::reference::NetworkReference;
+use swarm_model::released_labels::PORTS_LABEL;
 use swarm_model::service::{Service, ServiceMode, ServiceSpec};
 use swarm_model::task::Task;
 use swarm_model::task_state::{DesiredState, ObservedState};
@@ -22,7 +23,7 @@ use super::endpoints::Endpoints;
 use super::permission::{self, Denial};
 use super::plan::{self, Plan};
 use super::route::{Route, Target};
-use super::scope::{self, PORTS_LABEL, ROOTLESS_LABEL};
+use super::scope::{self, ROOTLESS_LABEL};
 use super::wire::{Ask, Message};
 use super::{loopback, stand_ins};
 use crate::dispatch::assignments::testing;
@@ -47,7 +48,9 @@ fn spec(name: &str, network: ObjectId, label: Option<&str>, ports: &[Port]) -> S
     }];
     template.ports = ports.to_vec();
     let mut spec = ServiceSpec::new(name.parse().unwrap(), ServiceMode::Global {}, template);
-    spec.labels.extend(label.map(|ports| (PORTS_LABEL.to_owned(), ports.to_owned())));
+    spec.edit_labels(|all| {
+        all.extend(label.map(|ports| (PORTS_LABEL.to_owned(), ports.to_owned())))
+    });
     spec
 }
 

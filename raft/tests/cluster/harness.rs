@@ -119,11 +119,11 @@ pub(crate) fn command(number: u128) -> Command {
 
 /// As [`command`], with `size` bytes of data.
 pub(crate) fn config(number: u128, size: usize) -> Command {
-    let spec = ConfigSpec {
-        name: format!("config-{number}").parse().expect("a valid name"),
-        labels: BTreeMap::new(),
-        data: vec![7; size].into(),
-    };
+    let spec = ConfigSpec::new(
+        format!("config-{number}").parse().expect("a valid name"),
+        BTreeMap::new(),
+        vec![7; size].into(),
+    );
     Command {
         request: Some(RequestId::from_raw(number)),
         at: Timestamp::from_millis(1),

@@ -50,6 +50,12 @@ impl View {
         self.objects_of(Kind::Network).filter_map(|it| Some((it.id, NetworkSpec::of(&it.spec)?)))
     }
 
+    /// The network of a balancer.
+    pub fn network_of(&self, balancer: &BalancerSpec) -> Option<ObjectId> {
+        let home = balancer.owner.home(&balancer.namespace);
+        self.object_from(home, Kind::Network, &balancer.network).map(|it| it.id)
+    }
+
     /// All balancers with their ids.
     pub fn balancers(&self) -> impl Iterator<Item = (ObjectId, &BalancerSpec)> {
         self.objects_of(Kind::Balancer).filter_map(|it| Some((it.id, BalancerSpec::of(&it.spec)?)))

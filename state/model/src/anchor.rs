@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use crate::fnv;
 use crate::id::{NodeId, ObjectId};
-use crate::labels::{KUBE_OBJECT_LABEL, STACK_LABEL};
 use crate::mount::{BindSource, Mount, MountSource};
 use crate::restart::Reschedule;
 use crate::service::{Service, ServiceMode, ServiceSpec};
@@ -257,15 +256,14 @@ fn is_system(path: &str) -> bool {
 impl ServiceSpec {
     /// Whether the slots have an identity: see `FailoverSpec::identity`.
     pub fn has_identity(&self) -> bool {
-        let object = self.labels.get(KUBE_OBJECT_LABEL);
-        self.failover.identity || object.is_some_and(|it| it.starts_with("StatefulSet/"))
+        self.failover.identity || self.owner.has_ordinals()
     }
 
     fn declares_folder(&self, mount: &Mount, bind: &BindSource) -> bool {
         match &self.failover.folders {
             Some(targets) => targets.contains(&mount.target),
             // Compose's short syntax sets `create`. Whether the source was relative is no longer known.
-            None => bind.create && self.labels.contains_key(STACK_LABEL) && !is_system(&bind.path),
+            None => bind.create && self.owner.stack.is_some() && !is_system(&bind.path),
         }
     }
 }
@@ -306,7 +304,7 @@ mod tests {
             assert_eq!(loose_binds(spec), loose);
         };
         check(&spec, &[("/srv/data", false)], &["/srv/data", "/srv/given"]);
-        spec.labels.insert(STACK_LABEL.to_owned(), "shop".to_owned());
+        spec.owner.stack = Some("shop".to_owned());
         check(&spec, &[("/srv/data", true)], &["/srv/given"]);
         spec.failover.folders = Some(vec!["/at/srv/given".to_owned(), "/at/srv/read".to_owned()]);
         check(&spec, &[("/srv/data", false), ("/srv/given", true)], &["/srv/data"]);

@@ -20,6 +20,7 @@ use crate::node::{NodeDescription, NodeSpec, Reachability, Role};
 use crate::object::ObjectSpec;
 use crate::plan::Change;
 use crate::public_key::PublicKey;
+use crate::resource::ResourceSpec;
 use crate::service::ServiceSpec;
 use crate::task::TaskStatus;
 use crate::units::Timestamp;
@@ -361,6 +362,14 @@ pub enum Op {
         node: NodeId,
         /// The digests. They replace the node's earlier report.
         digests: Vec<String>,
+    },
+    /// Turns the configs in which releases before 0.8.0 kept resources into resources, and moves the objects that
+    /// were made from a resource into its namespace. Ids, names and versions stay, so no task is replaced.
+    Migrate {
+        /// The id of each config, and the resource without its body.
+        resources: Vec<(ObjectId, ResourceSpec)>,
+        /// Whether further commands follow, because one cannot hold all resources.
+        has_more: bool,
     },
 }
 

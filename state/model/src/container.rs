@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::companion::{self, CompanionSpec};
 use crate::image_name::validate_image;
+use crate::labels::Labelled as _;
 use crate::labels::{validate_labels, weight};
 use crate::lifecycle::validate_command;
 use crate::mount::validate_mounts;
@@ -16,7 +17,9 @@ use crate::probe::ProbeTiming;
 use crate::runtime::Program;
 pub use crate::seccomp::Seccomp;
 use crate::spec_error::SpecError;
+use crate::standalone::Input;
 use crate::standalone::StandaloneSpec;
+use crate::taint::Tolerations;
 use crate::units::Bytes;
 
 /// The address at which a container in a cluster network reaches its own node. The address is the same on all
@@ -33,6 +36,7 @@ const GATEWAY: &str = "host-gateway";
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase", default)]
+#[serde(remote = "Self")]
 pub struct ContainerSpec {
     /// Name of the image. The cluster adds the digest, so that all nodes run the same bytes.
     pub image: String,
@@ -88,6 +92,15 @@ pub struct ContainerSpec {
     /// How much of a task's output its node keeps; three files of 10 MiB when unset.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub log: Option<LogRotation>,
+    /// The taints that do not keep the task off a node.
+    #[serde(skip)]
+    pub tolerations: Option<Tolerations>,
+    /// Failed health probes do not count for this long, even after a success.
+    #[serde(skip)]
+    pub start_period_min_ms: Option<u64>,
+    /// The standard input, unless the container is standalone.
+    #[serde(skip)]
+    pub input: Input,
 }
 
 /// The files in which a node keeps the output of a task.
@@ -202,7 +215,7 @@ impl ContainerSpec {
             + profile
             + self.apparmor_profile.as_ref().map_or(0, String::len)
             + self.ulimits.len() * 32
-            + weight(&self.labels)
+            + weight(&self.all_labels())
             + self.standalone.as_ref().map_or(0, |it| weight(&it.annotations))
             + self.companions.iter().map(CompanionSpec::weight).sum::<usize>()
             + counted.chain(dns.map(String::len)).sum::<usize>()
@@ -226,7 +239,7 @@ impl ContainerSpec {
         if let Some(entrypoint) = self.entrypoint.as_ref().filter(|words| !words.is_empty()) {
             validate_command("TaskTemplate.Runtime.Container.Entrypoint", entrypoint)?;
         }
-        validate_labels("TaskTemplate.Runtime.Container.Labels", &self.labels)?;
+        validate_labels("TaskTemplate.Runtime.Container.Labels", &self.all_labels())?;
         if let Some(timing) = self.health_timing {
             timing.validate("TaskTemplate.Runtime.Container.HealthTiming")?;
         }

@@ -7,6 +7,7 @@ use crate::id::{ObjectId, SealingKeyId, ServiceId};
 use crate::kind::Kind;
 use crate::meta::Version;
 use crate::object::ObjectSpec;
+use crate::resource::{ResourceKey, ResourceSpec};
 use crate::service::ServiceSpec;
 
 /// Maximum number of changes in one command.
@@ -80,6 +81,41 @@ pub enum Edit {
     },
     /// Changes an account, a credential, a role or a grant.
     Access(Box<AccessEdit>),
+    /// Creates or replaces a resource.
+    PutResource {
+        /// The id that the resource gets if it is new.
+        id: ObjectId,
+        /// Its content.
+        spec: Box<ResourceSpec>,
+    },
+    /// Removes a resource and its parts, if it exists.
+    RemoveResource {
+        /// The resource.
+        key: ResourceKey,
+    },
+    /// Changes nothing, but refuses all edits if they were computed from objects that have changed.
+    Require {
+        /// Each search that was made, with its [digest](crate::view::View::digest).
+        premises: Vec<(Query, u64)>,
+    },
+}
+
+/// A search for objects.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Query {
+    /// One resource.
+    Resource(ResourceKey),
+    /// The resources that have a link.
+    Link(String),
+    /// The resources of a kind.
+    Kind {
+        /// The kind.
+        kind: String,
+        /// The namespace; `None` for all.
+        namespace: Option<String>,
+    },
+    /// The services and named objects that were made from a resource.
+    Owned(ResourceKey),
 }
 
 impl Edit {
@@ -87,6 +123,7 @@ impl Edit {
     pub fn subject(&self) -> Option<u128> {
         match self {
             Self::Access(_) => None,
+            Self::PutResource { .. } | Self::RemoveResource { .. } | Self::Require { .. } => None,
             Self::CreateObject { id, .. }
             | Self::UpdateObject { id, .. }
             | Self::RemoveObject { id, .. } => Some(id.raw()),

@@ -73,6 +73,13 @@ impl SpecRecord {
 pub struct History(Vec<SpecRecord>);
 
 impl History {
+    /// Moves all specs into `namespace`.
+    pub fn move_to(&mut self, namespace: &crate::namespace::Namespace) {
+        for record in &mut self.0 {
+            Arc::make_mut(&mut record.spec).namespace = namespace.clone();
+        }
+    }
+
     /// All records, oldest first.
     pub fn records(&self) -> &[SpecRecord] {
         &self.0

@@ -26,6 +26,9 @@ pub fn network() -> NetworkSpec {
         driver: String::new(),
         subnet: None,
         internal: false,
+        ipv6: false,
+        namespace: Default::default(),
+        owner: Default::default(),
     }
 }
 

@@ -1,13 +1,10 @@
 //! Labels: key-value pairs for people and filters.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use crate::spec_error::SpecError;
 
-/// Docker's label with the name of the stack that an object belongs to.
-pub const STACK_LABEL: &str = "com.docker.stack.namespace";
-/// The label that names the Kubernetes object of a service, like `StatefulSet/default/db`.
-pub const KUBE_OBJECT_LABEL: &str = "kubernetes.io/object";
 /// The longest label key or value, in bytes.
 pub const LABEL_MAX: usize = 4096;
 /// Maximum number of labels on one object.
@@ -47,4 +44,24 @@ pub fn validate_labels(field: &str, labels: &BTreeMap<String, String>) -> Result
         }
     }
     Ok(())
+}
+
+/// Values by key.
+pub type Labels = BTreeMap<String, String>;
+
+/// A spec with fields that clients read and write as labels: see [`crate::released_labels`].
+pub trait Labelled {
+    /// The labels as clients see them.
+    fn all_labels(&self) -> Cow<'_, Labels>;
+
+    /// Replaces the labels and the fields that they stand for.
+    fn set_labels(&mut self, all: Labels);
+
+    /// Changes the labels as clients see them.
+    fn edit_labels<T>(&mut self, edit: impl FnOnce(&mut Labels) -> T) -> T {
+        let mut all = self.all_labels().into_owned();
+        let result = edit(&mut all);
+        self.set_labels(all);
+        result
+    }
 }

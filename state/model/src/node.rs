@@ -14,6 +14,7 @@ use crate::meta::Meta;
 use crate::public_key::PublicKey;
 use crate::resources::Resources;
 use crate::spec_error::{SpecError, at_most};
+use crate::taint::Taints;
 use crate::units::Timestamp;
 use crate::unknown_variant::UnknownVariant;
 
@@ -121,6 +122,7 @@ impl fmt::Display for Reachability {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
+#[serde(remote = "Self")]
 pub struct NodeSpec {
     /// Worker or manager.
     pub role: Role,
@@ -130,6 +132,9 @@ pub struct NodeSpec {
     /// Labels for placement.
     #[serde(default)]
     pub labels: BTreeMap<String, String>,
+    /// What keeps tasks off the node.
+    #[serde(skip)]
+    pub taints: Taints,
 }
 
 /// The description that a node sends of itself when it starts.

@@ -250,4 +250,7 @@ pub enum Rejection {
         /// What exists already, or no longer.
         reason: String,
     },
+    /// The change was computed from objects that have changed since. Nothing changed; compute it again.
+    #[error("objects that the change depends on were changed meanwhile: try again")]
+    Outdated,
 }

@@ -54,7 +54,7 @@ impl NodeAttribute {
             }
             Self::Os => Some(node.description.os.as_str().into()),
             Self::Arch => Some(node.description.arch.as_str().into()),
-            Self::Label(key) => node.spec.labels.get(key).map(|value| value.as_str().into()),
+            Self::Label(key) => node.spec.label(key).map(Into::into),
             Self::EngineLabel(key) => {
                 node.description.labels.get(key).map(|value| value.as_str().into())
             }

@@ -171,6 +171,17 @@ impl fmt::Display for Port {
     }
 }
 
+/// Port numbers as a user wrote them, like `9000,9001`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PortList(pub String);
+
+impl PortList {
+    /// The numbers; `None` if an item is not a port.
+    pub fn numbers(&self) -> Option<std::collections::BTreeSet<u16>> {
+        self.0.split(',').map(|it| it.trim().parse().ok().filter(|port| *port > 0)).collect()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

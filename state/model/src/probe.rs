@@ -17,9 +17,6 @@ pub const PROBE_RETRIES_MAX: u32 = 10_000;
 pub const PROBE_PATH_MAX: usize = 1024;
 /// The longest output of a probe that is kept, in bytes.
 pub const PROBE_TEXT_MAX: usize = 256;
-/// A container label with a number of milliseconds. A successful health probe normally ends the start period. With
-/// this label, the start period lasts at least this long.
-pub const START_PERIOD_MIN_LABEL: &str = "swarm.health.start-period-min-ms";
 
 /// The check of a probe.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -11,11 +11,16 @@ use crate::endpoint::EndpointSpec;
 use crate::failover::FailoverSpec;
 use crate::id::ServiceId;
 use crate::job::JobPolicy;
+use crate::labels::Labelled as _;
 use crate::labels::{validate_labels, weight};
 use crate::meta::{Meta, Version};
 use crate::name::Name;
+use crate::namespace::Home;
+use crate::namespace::Namespace;
+use crate::owner::Owner;
 use crate::placement::Preference;
 use crate::port::Port;
+use crate::port::PortList;
 use crate::restart::{RestartCondition, RestartPolicy};
 use crate::schedule::{ScheduleSpec, ScheduleState};
 use crate::share::Share;
@@ -93,6 +98,7 @@ impl Default for Priority {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
+#[serde(remote = "Self")]
 pub struct ServiceSpec {
     /// Unique among services.
     pub name: Name,
@@ -137,9 +143,28 @@ pub struct ServiceSpec {
     /// The published ports that stay closed on the nodes' IPv6 addresses, even in a network with IPv6.
     #[serde(default, rename = "IPv4OnlyPorts", skip_serializing_if = "Vec::is_empty")]
     pub ipv4_only_ports: Vec<Port>,
+    /// The namespace. It cannot change.
+    #[serde(default, skip_serializing_if = "Namespace::is_default")]
+    pub namespace: Namespace,
+    /// Who manages it.
+    #[serde(skip)]
+    pub owner: Owner,
+    /// Further TCP ports that nodes without root forward.
+    #[serde(skip)]
+    pub proxy_ports: Option<PortList>,
 }
 
 impl ServiceSpec {
+    /// Where the names in the spec are looked up.
+    pub fn home(&self) -> Home<'_> {
+        self.owner.home(&self.namespace)
+    }
+
+    /// See [`Home::is_global`].
+    pub fn is_global(&self) -> bool {
+        self.home().is_global
+    }
+
     /// A service with default settings.
     pub fn new(name: Name, mode: ServiceMode, task_template: TaskTemplate) -> Self {
         Self {
@@ -158,6 +183,9 @@ impl ServiceSpec {
             endpoint: EndpointSpec::default(),
             failover: FailoverSpec::default(),
             ipv4_only_ports: Vec::new(),
+            namespace: Default::default(),
+            owner: Default::default(),
+            proxy_ports: None,
         }
     }
 
@@ -193,7 +221,7 @@ impl ServiceSpec {
         self.update.validate("UpdateConfig")?;
         self.rollback.validate_rollback("RollbackConfig")?;
         self.min_available.map_or(Ok(()), |share| share.validate("MinAvailable"))?;
-        validate_labels("Labels", &self.labels)?;
+        validate_labels("Labels", &self.all_labels())?;
         let bytes = self.weight();
         if bytes > SPEC_BYTES_MAX {
             let reason =
@@ -308,7 +336,7 @@ impl ServiceSpec {
         let dependencies = self.depends_on.iter().map(|name| name.as_str().len() + 1);
         let folders = self.failover.folders.iter().flatten().map(|target| target.len() + 1);
         let lists = dependencies.chain(folders).sum::<usize>();
-        weight(&self.labels) + self.task_template.weight() + lists
+        weight(&self.all_labels()) + self.task_template.weight() + lists
     }
 }
 

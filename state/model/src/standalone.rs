@@ -49,10 +49,6 @@ pub struct StandaloneSpec {
     pub local_volumes: bool,
 }
 
-/// The label of a container whose standard input stays open for attached clients. The label's value is `open` or
-/// `once`.
-pub const STDIN_LABEL: &str = "swarm.stdin";
-
 /// The standard input of a program.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]

@@ -16,10 +16,12 @@ use crate::kind::Kind;
 use crate::lineage::Lineage;
 use crate::meta::{Revision, Version};
 use crate::name::Name;
+use crate::namespace::Namespace;
 use crate::node::Reachability;
 use crate::nodes::Nodes;
 use crate::object::{Object, ObjectSpec, Use};
 use crate::port::Port;
+use crate::resource::ResourceKey;
 use crate::resources::Resources;
 use crate::service::Service;
 use crate::slot::Slot;
@@ -85,11 +87,19 @@ pub struct View {
     /// have several holders.
     pub taken: OrdSet<(ObjectId, Ipv4Addr, Holder)>,
     /// Index: services by name, excluding services that are being removed.
-    pub service_names: OrdMap<Name, ServiceId>,
+    pub service_names: OrdMap<(Name, Namespace), ServiceId>,
     /// Index: for each service name, the services that depend on it, excluding services that are being removed.
     pub dependents: OrdSet<(Name, ServiceId)>,
     /// Index: objects by kind and name.
-    pub object_names: OrdMap<(Kind, Name), ObjectId>,
+    pub object_names: OrdMap<(Kind, Name, Namespace), ObjectId>,
+    /// The resources.
+    pub resources: crate::resource::Resources,
+    /// Whether [`Op::Migrate`](crate::command::Op::Migrate) has completed. Until then, configs hold the resources.
+    pub is_migrated: bool,
+    /// Index: the services that are not being removed, by the resource that they were made from.
+    pub service_owners: OrdSet<(Option<Box<ResourceKey>>, ServiceId)>,
+    /// Index: the named objects that were made from a resource.
+    pub object_owners: OrdSet<(Box<ResourceKey>, ObjectId)>,
     /// Index: tasks of a service by slot.
     pub service_tasks: OrdSet<(ServiceId, Slot, TaskId)>,
     /// Index: the tasks that may still have a process on a node (see [`Task::holds_node`]).
@@ -236,11 +246,6 @@ impl View {
             .filter_map(|(_, task)| self.tasks.get(task))
     }
 
-    /// The service of that name.
-    pub fn service_named(&self, name: &Name) -> Option<&Arc<Service>> {
-        self.service_names.get(name).and_then(|id| self.services.get(id))
-    }
-
     /// The services that depend on the service `name`, whether or not that service exists.
     pub fn dependents_of(&self, name: &Name) -> impl Iterator<Item = &Arc<Service>> {
         self.dependents
@@ -249,16 +254,11 @@ impl View {
             .filter_map(|(_, id)| self.services.get(id))
     }
 
-    /// The object of that kind and name.
-    pub fn object_named(&self, kind: Kind, name: &Name) -> Option<&Arc<Object>> {
-        self.object_names.get(&(kind, name.clone())).and_then(|id| self.objects.get(id))
-    }
-
     /// The objects of one kind, by id. The time does not depend on the number of other objects, so code that runs
     /// for each revision uses this instead of a scan of `objects`.
     pub fn objects_of(&self, kind: Kind) -> impl Iterator<Item = &Arc<Object>> {
-        let from_kind = self.object_names.range((kind, Name::before_all())..);
-        let of_kind = from_kind.take_while(|((other, _), _)| *other == kind);
+        let from_kind = self.object_names.range((kind, Name::before_all(), Namespace::default())..);
+        let of_kind = from_kind.take_while(|((other, ..), _)| *other == kind);
         let mut ids: Vec<ObjectId> = of_kind.map(|(_, id)| *id).collect();
         ids.sort_unstable();
         ids.into_iter().filter_map(|id| self.objects.get(&id))
@@ -349,14 +349,12 @@ impl View {
     pub fn put_service(&mut self, service: Service) {
         if let Some(before) = self.services.get(&service.id).cloned() {
             self.free_dependencies(&before);
-            if before.spec.name != service.spec.name {
-                self.free_name(&before);
-            }
+            self.free_name(&before);
         }
-        if service.removing {
-            self.free_name(&service);
-        } else {
-            self.service_names.insert(service.spec.name.clone(), service.id);
+        if !service.removing {
+            let spec = &service.spec;
+            self.service_names.insert((spec.name.clone(), spec.namespace.clone()), service.id);
+            self.service_owners.insert((spec.owner.resource.clone(), service.id));
             for name in &service.spec.depends_on {
                 self.dependents.insert((name.clone(), service.id));
             }
@@ -376,9 +374,11 @@ impl View {
     }
 
     fn free_name(&mut self, service: &Service) {
-        if self.service_names.get(&service.spec.name) == Some(&service.id) {
-            self.service_names.remove(&service.spec.name);
+        let name = (service.spec.name.clone(), service.spec.namespace.clone());
+        if self.service_names.get(&name) == Some(&service.id) {
+            self.service_names.remove(&name);
         }
+        self.service_owners.remove(&(service.spec.owner.resource.clone(), service.id));
     }
 
     fn free_dependencies(&mut self, service: &Service) {
@@ -389,15 +389,22 @@ impl View {
 
     /// Stores an object and updates the indexes. An object's name never changes.
     pub fn put_object(&mut self, object: Object) {
-        let name = (object.spec.kind(), object.spec.name().clone());
-        self.object_names.insert(name, object.id);
+        self.remove_object(object.id);
+        let spec = &object.spec;
+        self.object_names
+            .insert((spec.kind(), spec.name().clone(), spec.namespace().clone()), object.id);
+        self.object_owners.extend(spec.owner().resource.clone().map(|it| (it, object.id)));
         self.objects.insert(object.id, Arc::new(object));
     }
 
     /// Removes an object and updates the indexes.
     pub fn remove_object(&mut self, id: ObjectId) -> Option<Arc<Object>> {
         let object = self.objects.remove(&id)?;
-        self.object_names.remove(&(object.spec.kind(), object.spec.name().clone()));
+        let spec = &object.spec;
+        self.object_names.remove(&(spec.kind(), spec.name().clone(), spec.namespace().clone()));
+        if let Some(owner) = spec.owner().resource.clone() {
+            self.object_owners.remove(&(owner, id));
+        }
         Some(object)
     }
 }

@@ -4,6 +4,7 @@ use swarm_model::address::Holder;
 use swarm_model::balancer::BalancerSpec;
 use swarm_model::id::ObjectId;
 use swarm_model::kind::Kind;
+use swarm_model::object::Object;
 use swarm_model::object::{Declaration as _, ObjectSpec};
 use swarm_model::outcome::Rejection;
 use swarm_model::port::Port;
@@ -19,10 +20,10 @@ impl Change<'_> {
         spec: &ObjectSpec,
     ) -> Result<(), Rejection> {
         let Some(spec) = BalancerSpec::of(spec) else { return Ok(()) };
-        let network = self.view.networks().find(|(_, it)| it.name.as_str() == spec.network);
+        let network = self.view.network_of(spec);
         let missing =
             || Rejection::NotFound { kind: Kind::Network, reference: spec.network.clone() };
-        let (network, _) = network.ok_or_else(missing)?;
+        let network = network.ok_or_else(missing)?;
         let ports: Vec<Port> = spec.published().collect();
         self.check_ports_of_services(None, &ports)?;
         self.check_ports_of_balancers(Some(id), Kind::Balancer, &ports)?;
@@ -56,10 +57,12 @@ impl Change<'_> {
     }
 
     /// The balancers in the network `spec`, as they are named in messages. Empty if `spec` is not a network.
-    pub(super) fn balancers_in(&self, spec: &ObjectSpec) -> Vec<String> {
-        let is_in =
-            |it: &BalancerSpec| spec.kind() == Kind::Network && it.network == spec.name().as_str();
-        let inside = self.view.balancers().filter(|(_, it)| is_in(it));
+    pub(super) fn balancers_in(&self, object: &Object) -> Vec<String> {
+        if object.spec.kind() != Kind::Network {
+            return Vec::new();
+        }
+        let inside =
+            self.view.balancers().filter(|(_, it)| self.view.network_of(it) == Some(object.id));
         inside.map(|(_, it)| format!("balancer {}", it.name)).collect()
     }
 }

@@ -26,7 +26,9 @@ impl Change<'_> {
                     return Err(cycle(&spec.name, &waiting.name, &by_way_of));
                 }
                 if by_way_of.insert(name, &waiting.name).is_none() {
-                    next.extend(self.view.service_named(name).map(|service| &*service.spec));
+                    next.extend(
+                        self.view.service_from(waiting.home(), name).map(|service| &*service.spec),
+                    );
                 }
             }
         }

@@ -28,7 +28,10 @@ impl Change<'_> {
                     | Edit::RemoveObject { .. }
                     | Edit::CreateService { .. }
                     | Edit::UpdateService { .. }
-                    | Edit::RemoveService { .. } => None,
+                    | Edit::RemoveService { .. }
+                    | Edit::PutResource { .. }
+                    | Edit::RemoveResource { .. }
+                    | Edit::Require { .. } => None,
                 });
                 self.update_users(&renewed.collect());
                 DONE
@@ -57,6 +60,9 @@ impl Change<'_> {
                 self.check_version(*kind, *id, *version)?;
                 self.remove_object(*kind, *id)
             }
+            Edit::PutResource { id, spec } => Ok(self.put_resource(*id, spec)),
+            Edit::RemoveResource { key } => Ok(self.remove_resource(key)),
+            Edit::Require { premises } => self.require(premises),
             Edit::CreateService { id, spec } => {
                 self.create_service(*id, spec).map_err(|refused| of(&spec.name, refused))
             }
@@ -90,12 +96,12 @@ fn check(edits: &[Edit]) -> Result<(), Rejection> {
         let error = SpecError::new("Edits", reason);
         Err(Rejection::Invalid { kind: Kind::Cluster, error })
     };
-    if edits.len() > EDITS_MAX {
-        let count = edits.len();
+    let count = edits.iter().filter(|it| !matches!(it, Edit::Require { .. })).count();
+    if count > EDITS_MAX {
         return invalid(format!("{count} changes are more than the {EDITS_MAX} allowed at once"));
     }
-    let subjects: BTreeSet<u128> = edits.iter().filter_map(Edit::subject).collect();
-    if subjects.len() < edits.iter().filter_map(Edit::subject).count() {
+    let mut subjects = BTreeSet::new();
+    if !edits.iter().filter_map(Edit::subject).all(|it| subjects.insert(it)) {
         return invalid("two changes are about the same object".to_owned());
     }
     Ok(())

@@ -74,6 +74,7 @@ impl Change<'_> {
                 changes.iter().any(|change| self.shows_intent_of_plan(change))
             }
             Op::RotateToken { .. }
+            | Op::Migrate { .. }
             | Op::CreateToken { .. }
             | Op::SetSealingKey { .. }
             | Op::PinKey { .. }
@@ -137,6 +138,7 @@ fn newest(view: &View) -> Revision {
     let nodes = view.nodes.values().map(|node| node.meta.version);
     let objects = view.objects.values().map(|object| object.meta.version);
     let cluster = view.cluster.iter().map(|cluster| cluster.meta.version);
-    let newest = services.chain(nodes).chain(objects).chain(cluster).max();
+    let resources = view.resources.all().values().map(|it| it.meta.version);
+    let newest = services.chain(resources).chain(nodes).chain(objects).chain(cluster).max();
     newest.map_or(Revision(0), |version| Revision(version.0))
 }

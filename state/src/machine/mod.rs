@@ -23,6 +23,7 @@ mod object;
 mod reconnect;
 mod recover;
 mod requests;
+mod resource;
 mod run;
 mod run_limit;
 mod service;
@@ -152,7 +153,7 @@ impl Change<'_> {
             Op::UpdateService { id, version, spec, steered } => {
                 self.update_service(*id, *version, spec, *steered)
             }
-            Op::RemoveService { id } => self.remove_service(*id),
+            Op::RemoveService { id } => self.remove_service_and_resource(*id),
             Op::CreateConfig { id, spec } => self.create_object(*id, &spec.clone().into()),
             Op::UpdateConfig { id, version, spec } => {
                 self.update_object(*id, *version, &spec.clone().into())
@@ -166,7 +167,7 @@ impl Change<'_> {
                 self.check_key(*key, *id, spec)?;
                 self.update_object(*id, *version, spec)
             }
-            Op::RemoveObject { kind, id } => self.remove_object(*kind, *id),
+            Op::RemoveObject { kind, id } => self.remove_object_and_resource(*kind, *id),
             Op::SetSealingKey { id, holders } => self.set_sealing_key(*id, holders),
             Op::ReportVolume { node, volume, has_data } => {
                 self.report_volume(*node, *volume, *has_data)
@@ -180,6 +181,7 @@ impl Change<'_> {
                 DONE
             }
             Op::PinKey { id, key } => self.pin_key(*id, *key),
+            Op::Migrate { resources, has_more } => Ok(self.migrate(resources, *has_more)),
             Op::EditAll { edits } => self.edit_all(edits),
             Op::ReportStatus { node, reports } => self.report_status(*node, reports),
             Op::ApplyPlan { term: given, base, changes } => {

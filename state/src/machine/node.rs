@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use swarm_model::event::{Action, Subject};
 use swarm_model::id::{Incarnation, NodeId};
+use swarm_model::labels::Labelled as _;
 use swarm_model::labels::validate_labels;
 use swarm_model::meta::Version;
 use swarm_model::new_node::NewNode;
@@ -50,7 +51,7 @@ impl Change<'_> {
             return Err(Rejection::NameTaken { kind: Kind::Node, name });
         }
         check(&new.description, &new.addr)?;
-        validate_labels("Labels", &new.spec.labels).map_err(invalid)?;
+        validate_labels("Labels", &new.spec.all_labels()).map_err(invalid)?;
         if let Some(token) = new.token {
             self.use_token(token)?;
         }
@@ -88,14 +89,14 @@ impl Change<'_> {
 
     pub(super) fn put_node(&mut self, node: Node, action: Action) -> Done {
         let before = self.view.nodes.get(&node.id);
-        let labels = before.map(|node| &node.spec.labels);
+        let labels = before.map(|node| node.spec.all_labels());
         let engine_labels = before.map(|node| &node.description.labels);
         let attributes = [
             ("role", node.spec.role.to_string()),
             ("availability", node.spec.availability.to_string()),
             ("state", node.status.reachability.to_string()),
             ("message", node.status.message.clone()),
-            ("labels", relabelled(labels, &node.spec.labels)),
+            ("labels", relabelled(labels.as_deref(), &node.spec.all_labels())),
             ("engine_labels", relabelled(engine_labels, &node.description.labels)),
         ];
         self.emit(Subject::Node(node.id), action, &node.description.hostname, &attributes);
@@ -126,7 +127,7 @@ impl Change<'_> {
             let name = node.description.hostname;
             return Err(Rejection::VersionConflict { kind: Kind::Node, name, have, given });
         }
-        validate_labels("Labels", &spec.labels).map_err(invalid)?;
+        validate_labels("Labels", &spec.all_labels()).map_err(invalid)?;
         let demoted = node.spec.role == Role::Manager && spec.role == Role::Worker;
         if demoted && self.is_last_manager(id) {
             return Err(Rejection::LastManager { node: id });

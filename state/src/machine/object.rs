@@ -22,7 +22,7 @@ impl Change<'_> {
         let kind = spec.kind();
         spec.validate().map_err(|error| Rejection::Invalid { kind, error })?;
         let known = self.view.objects.contains_key(&id);
-        if known || self.view.object_named(kind, spec.name()).is_some() {
+        if known || self.view.object_in(spec.namespace(), kind, spec.name()).is_some() {
             return Err(Rejection::NameTaken { kind, name: spec.name().to_string() });
         }
         self.lay_out(id, spec)?;
@@ -71,6 +71,10 @@ impl Change<'_> {
             let name = object.spec.name().to_string();
             return Err(Rejection::VersionConflict { kind, name, have, given });
         }
+        let spec = &mut spec.clone();
+        spec.namespace_mut().clone_from(object.spec.namespace());
+        spec.owner_mut().keep_resource(object.spec.owner(), object.spec.namespace());
+        let spec = &*spec;
         if object.spec.name() != spec.name() {
             return Err(invalid(SpecError::new(
                 "Name",
@@ -108,7 +112,14 @@ impl Change<'_> {
                 && template.on_change == OnChange::Restart
                 && uses.any(|it| it.version.is_some_and(|version| version != newest))
         };
-        let users: Vec<_> = self.view.services.values().filter(wants).cloned().collect();
+        let users: Vec<_> = self
+            .view
+            .services
+            .values()
+            .take_while(|_| !ids.is_empty())
+            .filter(wants)
+            .cloned()
+            .collect();
         for user in users {
             let mut service = Service::clone(&user);
             let mut spec = ServiceSpec::clone(&service.spec);
@@ -129,7 +140,7 @@ impl Change<'_> {
             .filter(|service| service.template.runtime.program().uses().any(|it| it.id == id))
             .map(|service| format!("service {}", service.spec.name))
             .collect();
-        users.extend(self.balancers_in(&object.spec));
+        users.extend(self.balancers_in(&object));
         if matches!(kind, Kind::Volume | Kind::Network) && users.is_empty() {
             users = self.tasks_using(id);
         }
@@ -175,6 +186,7 @@ impl Change<'_> {
             | Kind::Service
             | Kind::Task
             | Kind::Token
+            | Kind::Resource
             | Kind::Balancer => "Configs",
         };
         Err(SpecError::new(&format!("TaskTemplate.Runtime.{program}.{list}"), reason))

@@ -93,7 +93,12 @@ mod tests {
     fn node(id: u128, role: Role) -> NewNode {
         NewNode {
             id: NodeId::from_raw(id),
-            spec: NodeSpec { role, availability: Availability::Active, labels: BTreeMap::new() },
+            spec: NodeSpec {
+                role,
+                availability: Availability::Active,
+                labels: BTreeMap::new(),
+                taints: Default::default(),
+            },
             description: Default::default(),
             addr: format!("127.0.0.{id}:2377"),
             token: None,

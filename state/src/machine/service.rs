@@ -78,7 +78,7 @@ impl Change<'_> {
         self.settle_versions(&mut spec);
         self.check_spec(id, &spec)?;
         let known = self.view.services.contains_key(&id);
-        if known || self.view.service_names.contains_key(&spec.name) {
+        if known || self.view.service_in(&spec.namespace, &spec.name).is_some() {
             let name = spec.name.to_string();
             return Err(Rejection::NameTaken { kind: Kind::Service, name });
         }
@@ -175,7 +175,8 @@ impl Change<'_> {
                 "the mode of a service cannot change: remove the service, then create it again";
             return Err(invalid(SpecError::new("Mode", reason)));
         }
-        let mut spec = spec.clone();
+        let mut spec = ServiceSpec { namespace: service.spec.namespace.clone(), ..spec.clone() };
+        spec.owner.keep_resource(&service.spec.owner, &spec.namespace);
         self.settle_versions(&mut spec);
         self.check_spec(id, &spec)?;
         self.declare_ingress(&spec.task_template)?;

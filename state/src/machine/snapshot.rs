@@ -19,6 +19,7 @@ use swarm_model::lineage::Lineage;
 use swarm_model::meta::{Meta, Revision, Version};
 use swarm_model::node::Node;
 use swarm_model::object::{Declaration as _, Object, ObjectSpec};
+use swarm_model::resource::Resource;
 use swarm_model::restart::RestartRecord;
 use swarm_model::service::Service;
 use swarm_model::slot::Slot;
@@ -78,6 +79,10 @@ struct Stored {
     image_copies: Arc<ImageCopies>,
     #[serde(default)]
     access: Vec<AccessEdit>,
+    #[serde(default)]
+    resources: Vec<Arc<Resource>>,
+    #[serde(default)]
+    is_migrated: bool,
 }
 
 /// Converts `object` to a config; `None` for other kinds of objects.
@@ -182,12 +187,16 @@ impl Machine {
             addresses: view.addresses.iter().map(|(key, address)| (*key, *address)).collect(),
             image_copies: view.image_copies.clone(),
             access: view.access.edits(),
+            resources: view.resources.all().values().cloned().collect(),
+            is_migrated: view.is_migrated,
         };
         // Choose the oldest format that knows all fields in use. `encode_snapshot` would find that format too, but
         // only after a costly failed attempt in each older format.
         let is_first = stored.histories.is_empty() && stored.runs.is_empty();
         let has_objects = !stored.objects.is_empty() || !stored.former_objects.is_empty();
-        let oldest = if !stored.addresses.is_empty() {
+        let oldest = if stored.is_migrated {
+            Format::Ninth
+        } else if !stored.addresses.is_empty() {
             Format::Sixth
         } else if !stored.lineage.is_empty() {
             Format::Fifth
@@ -218,6 +227,7 @@ impl Machine {
             removed_nodes: stored.removed_nodes.into_iter().collect(),
             histories: stored.histories.into_iter().collect(),
             intent: stored.intent,
+            is_migrated: stored.is_migrated,
             lineage: stored.lineage,
             image_copies: stored.image_copies,
             access: Arc::new(stored.access.into_iter().collect()),
@@ -237,6 +247,7 @@ impl Machine {
         for Config { id, meta, spec } in stored.configs {
             view.put_object(Object { id, meta, spec: spec.into() });
         }
+        stored.resources.into_iter().for_each(|it| view.resources.put(it));
         for object in stored.objects {
             view.put_object(Arc::unwrap_or_clone(object));
         }

@@ -96,7 +96,12 @@ impl Log {
 fn new_node(id: u128, role: Role) -> NewNode {
     NewNode {
         id: NodeId::from_raw(id),
-        spec: NodeSpec { role, availability: Availability::Active, labels: BTreeMap::new() },
+        spec: NodeSpec {
+            role,
+            availability: Availability::Active,
+            labels: BTreeMap::new(),
+            taints: Default::default(),
+        },
         description: NodeDescription { hostname: format!("n{id}"), ..Default::default() },
         addr: format!("127.0.0.{id}:2377"),
         token: None,
@@ -341,11 +346,8 @@ fn reports_about_an_earlier_incarnation_are_ignored() {
 fn a_config_in_use_stays() {
     let mut log = Log::with_cluster();
     let id = ObjectId::from_raw(3);
-    let config = ConfigSpec {
-        name: "motd".parse().expect("valid"),
-        labels: BTreeMap::new(),
-        data: b"hello".to_vec().into(),
-    };
+    let config =
+        ConfigSpec::new("motd".parse().expect("valid"), BTreeMap::new(), b"hello".to_vec().into());
     let mut user = spec("web", 1);
     let process = user.task_template.runtime.program_mut();
     process.configs.push(swarm_model::runtime::ConfigReference {

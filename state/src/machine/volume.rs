@@ -29,15 +29,21 @@ impl Change<'_> {
     /// Sets the ids of the volumes that `spec` mounts by name, and declares the volumes that do not exist. Call it
     /// after all checks: a refused command must not declare volumes.
     pub(super) fn declare_volumes(&mut self, service: ServiceId, spec: &mut ServiceSpec) {
+        let home = spec.owner.home(&spec.namespace);
         for mount in &mut spec.task_template.runtime.program_mut().mounts {
             let MountSource::Volume(volume) = &mut mount.source else { continue };
             let Ok(name) = volume.name.parse() else { continue };
-            let named = self.view.object_named(Kind::Volume, &name).map(|object| object.id);
+            let named =
+                self.view.object_from(home, Kind::Volume, &volume.name).map(|object| object.id);
             let id = volume.volume.or(named).unwrap_or_else(|| {
                 let id = self.derive_id(service, &volume.name);
                 let file_system = volume.file_system.clone();
-                let spec =
+                let mut spec =
                     VolumeSpec { file_system, ..VolumeSpec::new(name, volume.labels.clone()) };
+                // A client that sees the service without naming a namespace must see the volume, too.
+                if !home.is_global || spec.owner.resource.is_some() {
+                    spec.namespace = home.namespace.clone();
+                }
                 let object = Object { id, meta: self.new_meta(), spec: spec.into() };
                 let _declared = self.put_object(object, Action::Create);
                 id
@@ -52,8 +58,7 @@ impl Change<'_> {
     pub(super) fn check_file_systems(&self, spec: &ServiceSpec) -> Result<(), SpecError> {
         let mounts = spec.task_template.runtime.program().volumes();
         for mount in mounts.filter(|it| it.file_system.is_some()) {
-            let named =
-                mount.name.parse().ok().and_then(|it| self.view.object_named(Kind::Volume, &it));
+            let named = self.view.object_from(spec.home(), Kind::Volume, &mount.name);
             let Some(known) = named.and_then(|it| VolumeSpec::of(&it.spec)) else { continue };
             if known.file_system != mount.file_system {
                 return Err(other_file_system("Mounts", known));

@@ -107,7 +107,12 @@ async fn settle_in(
     zones: &mut Zones,
 ) -> anyhow::Result<()> {
     let labels = BTreeMap::from([("zone".to_owned(), zone.to_owned())]);
-    let spec = NodeSpec { role: Role::Manager, availability: Availability::Active, labels };
+    let spec = NodeSpec {
+        role: Role::Manager,
+        availability: Availability::Active,
+        labels,
+        taints: Default::default(),
+    };
     let id = run.cluster.id(number)?;
     agree(run, Op::UpdateNode { id, version: None, spec, drain_deadline: None }).await?;
     zones.insert(number, zone);

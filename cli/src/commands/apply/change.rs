@@ -5,7 +5,9 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::Value;
 use swarm_model::meta::Revision;
+use swarm_model::service::ServiceSpec;
 use swarm_native::json;
+use swarm_native::types::ManifestRequest;
 use swarm_native::types::{ApplyAnswer, ApplyRequest, ObjectChange, ServiceEntry};
 use tokio::time::{sleep, timeout};
 
@@ -42,7 +44,7 @@ pub(crate) struct ChangeOptions {
 /// Declared objects, and how they are applied.
 #[derive(Debug)]
 pub(crate) struct Change<'a> {
-    pub(crate) request: &'a ApplyRequest,
+    pub(crate) request: Declaration<'a>,
     /// The parameters of `/v1/apply`.
     pub(crate) query: &'a [(&'a str, &'a str)],
     pub(crate) guard: &'a Guard,
@@ -52,6 +54,44 @@ pub(crate) struct Change<'a> {
     pub(crate) again: fn(Revision) -> String,
 }
 
+/// What is sent to the node.
+#[derive(Debug)]
+pub(crate) enum Declaration<'a> {
+    Native(&'a ApplyRequest),
+    Manifests(&'a ManifestRequest),
+}
+
+impl Declaration<'_> {
+    async fn post(&self, client: &Client, query: &[(&str, &str)]) -> Result<Value, Failure> {
+        match self {
+            Self::Native(request) => older_node::post(client, query, request).await,
+            Self::Manifests(request) => crate::manifest::kube::post(client, query, request).await,
+        }
+    }
+
+    /// The declared services. Only the node knows those of manifests.
+    async fn services(
+        &self,
+        client: &Client,
+        answer: &ApplyAnswer,
+    ) -> Result<Vec<ServiceSpec>, Failure> {
+        if let Self::Native(request) = self {
+            return Ok(request.services.clone());
+        }
+        let mut specs = Vec::new();
+        for object in answer
+            .objects
+            .iter()
+            .filter(|it| it.kind == "service" && it.change != ObjectChange::Removed)
+        {
+            let entry: ServiceEntry =
+                client.get(&format!("/v1/services/{}", object.id), &[]).await?;
+            specs.push(ServiceSpec::clone(&entry.service.spec));
+        }
+        Ok(specs)
+    }
+}
+
 impl Change<'_> {
     /// Makes the change and waits until the services run. If the query asks for a plan, only shows the plan.
     ///
@@ -59,7 +99,7 @@ impl Change<'_> {
     /// When the node refuses, or the timeout expires.
     pub(crate) async fn make(&self, client: &Client, global: &Global) -> Result<(), Failure> {
         let query = self.guard.query(self.query);
-        let object = older_node::post(client, &query, self.request).await?;
+        let object = self.request.post(client, &query).await?;
         let answer = understood(object.clone())?;
         answer.warnings.iter().for_each(|warning| output::warning(warning));
         if let Some(forecast) = &answer.plan {
@@ -102,7 +142,7 @@ impl Change<'_> {
             while !state.is_empty() {
                 progress.show(&format!("{state}: waiting for the tasks to stop"));
                 sleep(PAUSE).await;
-                let next = understood(older_node::post(client, &query, self.request).await?)?;
+                let next = understood(self.request.post(client, &query).await?)?;
                 for warning in next.warnings.iter().filter(|it| !answer.warnings.contains(it)) {
                     output::warning(warning);
                 }
@@ -154,7 +194,7 @@ impl Change<'_> {
         answer: &ApplyAnswer,
     ) -> Result<Vec<Awaited>, Failure> {
         let mut awaited = Vec::new();
-        for spec in &self.request.services {
+        for spec in &self.request.services(client, answer).await? {
             let mut objects = answer.objects.iter().filter(|object| object.kind == "service");
             let Some(object) = objects.find(|object| object.name == spec.name.as_str()) else {
                 continue;

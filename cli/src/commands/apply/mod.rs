@@ -9,10 +9,8 @@ mod show;
 mod sources;
 
 use clap::Args;
-use swarm_kube::{Request, State};
 use swarm_model::config::Data;
 use swarm_model::name::Name;
-use swarm_native::types::ApplyRequest;
 
 use self::sources::{Content, Sources};
 use super::plan;
@@ -22,7 +20,7 @@ use crate::manifest::kube;
 use crate::output::format::Format;
 use crate::output::inspect;
 
-pub(crate) use change::{Change, ChangeOptions};
+pub(crate) use change::{Change, ChangeOptions, Declaration};
 
 /// Create and change the objects that a file declares
 ///
@@ -80,25 +78,35 @@ impl Apply {
     /// # Errors
     /// When the file is invalid (with the line), the node refuses, or the timeout expires.
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
-        let content = self.sources.read()?;
+        let mut content = self.sources.read()?;
         if self.print {
-            let mut request = self.request(content, &State::default())?;
+            let mut request = match content {
+                Content::Native(request) => *request,
+                Content::Kubernetes(objects, _) => kube::preview(objects)?,
+            };
             request.secrets.iter_mut().for_each(|secret| secret.data = Data::default());
             return inspect::one(&serde_json::json!(request), &Format::Json);
         }
         let client = global.client()?;
-        let state = match content {
-            Content::Native(_) => State::default(),
-            Content::Kubernetes(_) => Box::pin(kube::state(&client)).await?,
+        let request = match &mut content {
+            Content::Native(_) if self.delete => {
+                return Err(Failure::usage(
+                    "--delete needs Kubernetes manifests: remove other objects with --set and --prune",
+                ));
+            }
+            Content::Native(request) => Declaration::Native(request),
+            Content::Kubernetes(_, request) => {
+                request.delete = self.delete;
+                Declaration::Manifests(request)
+            }
         };
-        let request = self.request(content, &state)?;
         let switches =
             [("prune", self.prune), ("pull", self.pull), ("dry-run", self.change.dry_run)];
         let switches = switches.into_iter().filter(|(_, is_set)| *is_set);
         let set = self.set.iter().map(|set| ("set", set.as_str()));
         let query: Vec<_> = switches.map(|(name, _)| (name, "true")).chain(set).collect();
         let change = Change {
-            request: &request,
+            request,
             query: &query,
             guard: &self.change.guard,
             format: &self.change.format,
@@ -106,19 +114,6 @@ impl Apply {
             again: plan::without_dry_run,
         };
         change.make(&client, global).await
-    }
-
-    fn request(&self, content: Content, state: &State) -> Result<ApplyRequest, Failure> {
-        match content {
-            Content::Native(_) if self.delete => Err(Failure::usage(
-                "--delete needs Kubernetes manifests: remove other objects with --set and --prune",
-            )),
-            Content::Native(request) => Ok(*request),
-            Content::Kubernetes(objects) => {
-                let (delete, set, prune) = (self.delete, self.set.clone(), self.prune);
-                kube::translate(&Request { objects, delete, set, prune, may_wait: false }, state)
-            }
-        }
     }
 }
 

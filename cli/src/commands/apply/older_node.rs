@@ -5,7 +5,6 @@
 use serde_json::Value;
 use swarm_model::failover::FailoverSpec;
 use swarm_model::ingress::INGRESS;
-use swarm_model::labels::KUBE_OBJECT_LABEL;
 use swarm_model::runtime::RuntimeSpec;
 use swarm_model::task_template::TaskTemplate;
 use swarm_native::types::ApplyRequest;
@@ -61,7 +60,7 @@ fn needs_isolation(template: &TaskTemplate) -> bool {
 fn without_derived(request: &ApplyRequest) -> ApplyRequest {
     let mut request = request.clone();
     for spec in &mut request.services {
-        let is_asked = !spec.labels.contains_key(KUBE_OBJECT_LABEL);
+        let is_asked = spec.owner.resource.is_none();
         let after_ms = spec.failover.after_ms.filter(|_| is_asked);
         spec.failover = FailoverSpec { after_ms, ..FailoverSpec::default() };
         spec.ipv4_only_ports.clear();

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use swarm_kube::{Object, is_manifest};
-use swarm_native::types::ApplyRequest;
+use swarm_native::types::{ApplyRequest, ManifestFile, ManifestRequest};
 
 use crate::commands::text_file;
 use crate::exit::Failure;
@@ -31,7 +31,7 @@ pub(super) struct Sources {
 #[derive(Debug)]
 pub(super) enum Content {
     Native(Box<ApplyRequest>),
-    Kubernetes(Vec<Object>),
+    Kubernetes(Vec<Object>, ManifestRequest),
 }
 
 impl Sources {
@@ -51,7 +51,18 @@ impl Sources {
             [(path, text)] if !is_manifest(text) && self.namespace.is_none() => {
                 Ok(Content::Native(Box::new(manifest::of_text(path, text)?)))
             }
-            _ => kube::objects(&texts, self.namespace.as_deref()).map(Content::Kubernetes),
+            _ => {
+                let objects = kube::objects(&texts, self.namespace.as_deref())?;
+                let files = texts
+                    .into_iter()
+                    .map(|(path, text)| ManifestFile { name: text_file::name(&path), text });
+                let request = ManifestRequest {
+                    files: files.collect(),
+                    namespace: self.namespace.clone(),
+                    delete: false,
+                };
+                Ok(Content::Kubernetes(objects, request))
+            }
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Changes the settings of a node.
 
+use swarm_model::labels::Labelled as _;
 use swarm_model::node::NodeSpec;
 use swarm_native::types::{NodeEntry, NodeUpdate, Written};
 
@@ -44,13 +45,13 @@ pub(super) async fn change(
 
 /// Whether `update` changes `spec`. A drain with a deadline always counts as a change.
 fn would_change(spec: &NodeSpec, update: &NodeUpdate) -> bool {
-    let mut labels = spec.labels.clone();
+    let mut labels = spec.all_labels().into_owned();
     labels.retain(|key, _| !update.labels_remove.contains(key));
     labels.extend(update.labels_add.clone());
     update.role.is_some_and(|role| role != spec.role)
         || update.availability.is_some_and(|availability| availability != spec.availability)
         || update.drain_deadline_ms.is_some()
-        || labels != spec.labels
+        || labels != *spec.all_labels()
 }
 
 #[cfg(test)]
@@ -61,10 +62,15 @@ mod tests {
     #[test]
     fn an_update_to_the_present_settings_changes_nothing() {
         let labels = [("a".to_owned(), "1".to_owned())].into();
-        let spec = NodeSpec { role: Role::Manager, availability: Availability::Active, labels };
+        let spec = NodeSpec {
+            role: Role::Manager,
+            availability: Availability::Active,
+            labels,
+            taints: Default::default(),
+        };
         let same = NodeUpdate {
             role: Some(Role::Manager),
-            labels_add: spec.labels.clone(),
+            labels_add: spec.all_labels().into_owned(),
             labels_remove: vec!["no".to_owned()],
             ..NodeUpdate::default()
         };

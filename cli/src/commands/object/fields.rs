@@ -8,12 +8,13 @@ use std::io::Read as _;
 use clap::builder::{BoolValueParser, StringValueParser, TypedValueParser as _};
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, Error, FromArgMatches};
 use serde_json::{Value, json};
-use swarm_model::config::{Data, TEMPLATE_DRIVER, TEMPLATE_LABEL};
+use swarm_model::config::{Data, TEMPLATE_DRIVER};
 use swarm_model::kind::Declaration;
 use swarm_model::outcome::Kind;
+use swarm_model::released_labels::IPV6_LABEL;
+use swarm_model::released_labels::TEMPLATE_LABEL;
 use swarm_native::json;
 use swarm_native::types::{Field, Form};
-use swarm_network::ipv6::LABEL as IPV6_LABEL;
 
 use crate::commands::text_file;
 use crate::exit::Failure;
@@ -223,7 +224,7 @@ mod tests {
             let matches = command.clone().try_get_matches_from(words).expect("is valid");
             let fields = Fields::from_arg_matches(&matches).expect("the fields parse");
             let spec: NetworkSpec = fields.apply(json!({"Name": "x"})).expect("is valid");
-            spec.labels.get(swarm_manifest::docker::IPV6_LABEL).cloned()
+            spec.all_labels().get(IPV6_LABEL).cloned()
         };
         assert_eq!(label(&["create", "--ipv6"]).as_deref(), Some("true"));
         assert_eq!(label(&["create"]), None);

@@ -136,7 +136,7 @@ async fn list<S: Declaration>(client: &Client, options: ListOptions) -> Result<(
         name: object.spec.name().to_string(),
         created_at: object.meta.created_at,
         updated_at: object.meta.updated_at,
-        labels: object.spec.labels().clone(),
+        labels: object.spec.all_labels().into_owned(),
         bytes: content_size(object.spec.into()),
     };
     let rows: Vec<_> = objects.into_iter().map(row).collect();

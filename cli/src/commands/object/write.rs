@@ -73,7 +73,7 @@ impl Update {
         }
         let found: Entry<S> = client.get(&path(S::KIND, &reference), &[]).await?;
         let Entry { id, meta, spec } = found;
-        let mut labels = spec.labels().clone();
+        let mut labels = spec.all_labels().into_owned();
         changes.apply(&mut labels).iter().for_each(|warning| output::warning(warning));
         let mut spec = json!(spec);
         spec["Labels"] = json!(labels);

@@ -9,7 +9,8 @@ use serde_json::{Value, json};
 use swarm_images::Credentials;
 use swarm_model::kind::Kind;
 use swarm_model::name::Name;
-use swarm_model::secret::{REGISTRY_LABEL, SecretSpec};
+use swarm_model::released_labels::REGISTRY_LABEL;
+use swarm_model::secret::SecretSpec;
 use swarm_native::types::{RegistryLogin, Written};
 
 use super::{host, object_name};
@@ -67,7 +68,7 @@ impl Login {
         let data = json!({"auths": {registry: entry(&login)}}).to_string().into_bytes().into();
         let labels = [(REGISTRY_LABEL.to_owned(), registry.to_owned())].into();
         let path = object::path(Kind::Secret, name.as_str());
-        let spec = SecretSpec { name, labels, data };
+        let spec = SecretSpec::new(name, labels, data);
         let known = client.get::<Entry<SecretSpec>>(&path, &[]).await;
         let target = match known {
             Ok(_former) => format!("{path}/update"),

@@ -6,7 +6,7 @@ use swarm_model::config::ConfigSpec;
 use swarm_model::encoding::Format;
 use swarm_model::kind::Kind;
 use swarm_model::name::Name;
-use swarm_model::secret::REGISTRY_LABEL;
+use swarm_model::released_labels::REGISTRY_LABEL;
 use swarm_native::types::{NodeEntry, Written};
 
 use super::{host, object_name};
@@ -67,7 +67,7 @@ impl Mirror {
         let labels = [(REGISTRY_LABEL.to_owned(), registry.to_owned())].into();
         let data = self.addresses.join("\n").into_bytes().into();
         let target = known.map_or("/v1/configs/create".to_owned(), |_old| format!("{path}/update"));
-        let spec = ConfigSpec { name, labels, data };
+        let spec = ConfigSpec::new(name, labels, data);
         let _written: Written = client.post(&target, &[], &spec).await?;
         output::note(&format!("all nodes use this mirror setting for images of {registry}"));
         Ok(())

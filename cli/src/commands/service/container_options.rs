@@ -9,6 +9,7 @@ use swarm_model::container::{
     ContainerSpec, DeviceMapping, Dns, HostEntry, Network, Seccomp, Ulimit,
 };
 use swarm_model::ingress;
+use swarm_model::labels::Labelled as _;
 use swarm_model::mount::Mount;
 use swarm_model::runtime::{NetworkReference, RuntimeSpec};
 use swarm_model::units::Bytes;
@@ -312,7 +313,7 @@ impl ContainerLists {
         let spec = container(runtime, option)?;
         let mounts = [self.mounts, self.volumes, self.tmpfs].concat();
         replace(&mut spec.program.mounts, mounts, |one, other| has_target(one, &other.target));
-        spec.labels.extend(self.container_labels);
+        spec.edit_labels(|all| all.extend(self.container_labels));
         spec.sysctls.extend(self.sysctls);
         spec.ulimits.extend(self.ulimits);
         add(&mut spec.devices, self.devices, DeviceMapping::eq);
@@ -361,7 +362,7 @@ impl RemovedFromContainer {
         let spec = container(runtime, option)?;
         let mounts = &mut spec.program.mounts;
         remove("mount", mounts, &self.mount_rm, |mount, target| has_target(mount, target));
-        remove_keys("container label", &mut spec.labels, &self.container_label_rm);
+        spec.edit_labels(|all| remove_keys("container label", all, &self.container_label_rm));
         remove_keys("kernel parameter", &mut spec.sysctls, &self.sysctl_rm);
         remove_keys("resource limit", &mut spec.ulimits, &self.ulimit_rm);
         remove("device", &mut spec.devices, &self.device_rm, |device, path| device.path == *path);

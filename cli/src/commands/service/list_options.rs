@@ -3,6 +3,7 @@
 //! The options for containers and for files are in separate modules, which this module includes.
 
 use clap::Args;
+use swarm_model::labels::Labelled as _;
 use swarm_model::lifecycle::Sidecar;
 use swarm_model::name::Name;
 use swarm_model::placement::{
@@ -218,7 +219,7 @@ impl Removed {
     /// # Errors
     /// When an option for containers is given but the service runs no container.
     pub(super) fn apply(self, spec: &mut ServiceSpec) -> Result<(), Failure> {
-        remove_keys("label", &mut spec.labels, &self.label_rm);
+        spec.edit_labels(|all| remove_keys("label", all, &self.label_rm));
         remove("dependency", &mut spec.depends_on, &self.depends_on_rm, Name::eq);
         let template = &mut spec.task_template;
         let classes = self.device_class_rm.iter().map(|class| format!("{DEVICE_PREFIX}{class}"));
@@ -250,7 +251,7 @@ impl Lists {
     /// # Errors
     /// When a file of `--env-file` cannot be read, or an option conflicts with the others.
     pub(super) fn apply(self, spec: &mut ServiceSpec) -> Result<(), Failure> {
-        spec.labels.extend(self.labels);
+        spec.edit_labels(|all| all.extend(self.labels));
         add(&mut spec.depends_on, self.depends_on, Name::eq);
         let template = &mut spec.task_template;
         let asked = [self.generic_resources, self.device_classes].concat();

@@ -112,7 +112,8 @@ impl DeployOptions {
             .chain(switches.map(|(name, _)| (name, "true")))
             .collect();
         let ChangeOptions { format, wait, guard, .. } = how;
-        let change = Change { request: &request, query: &query, guard, format, wait, again };
+        let request = crate::commands::apply::Declaration::Native(&request);
+        let change = Change { request, query: &query, guard, format, wait, again };
         change.make(client, global).await
     }
 }

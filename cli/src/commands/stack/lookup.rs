@@ -1,7 +1,7 @@
 //! Finds the objects of a stack by their label.
 
-use swarm_model::labels::STACK_LABEL;
 use swarm_model::name::Name;
+use swarm_model::released_labels::STACK_LABEL;
 use swarm_native::types::ServiceEntry;
 
 use crate::client::Client;

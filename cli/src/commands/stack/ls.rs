@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 use serde::Serialize;
-use swarm_model::labels::STACK_LABEL;
+use swarm_model::released_labels::STACK_LABEL;
 use swarm_native::types::ServiceEntry;
 
 use crate::client::Client;
@@ -51,7 +51,7 @@ impl Ls {
         let mut stacks = BTreeMap::<String, usize>::new();
         for mut entry in services {
             let spec = std::sync::Arc::make_mut(&mut entry.service.spec);
-            *stacks.entry(spec.labels.remove(STACK_LABEL).unwrap_or_default()).or_default() += 1;
+            *stacks.entry(spec.owner.stack.take().unwrap_or_default()).or_default() += 1;
         }
         let row = |(name, services)| StackRow { name, services };
         let rows: Vec<_> = stacks.into_iter().map(row).collect();

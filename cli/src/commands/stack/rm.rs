@@ -50,7 +50,7 @@ async fn remove(
         return Err(unknown(stack));
     }
     let change = Change {
-        request: &ApplyRequest::default(),
+        request: crate::commands::apply::Declaration::Native(&ApplyRequest::default()),
         query: &[("stack", stack.as_str()), ("prune", "true")],
         guard: &Guard::default(),
         format: &Format::Table,

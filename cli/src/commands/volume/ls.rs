@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use clap::Args;
 use serde::{Deserialize, Serialize};
 use swarm_model::id::ObjectId;
+use swarm_model::labels::Labelled as _;
 use swarm_model::volume::{LOCAL, VolumeSpec};
 use swarm_native::types::VolumeStatus;
 
@@ -123,7 +124,7 @@ impl Ls {
                 "" => LOCAL.to_owned(),
                 other => other.to_owned(),
             },
-            labels: volume.spec.labels,
+            labels: volume.spec.all_labels().into_owned(),
         };
         let rows: Vec<_> = volumes.into_iter().map(row).collect();
         list::show(&rows, &COLUMNS, &self.list.show)

@@ -9,7 +9,7 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::json;
 use swarm_images::Reference;
-use swarm_model::secret::REGISTRY_LABEL;
+use swarm_model::released_labels::REGISTRY_LABEL;
 use swarm_native::types::RegistryLogin;
 
 use super::call::Call;

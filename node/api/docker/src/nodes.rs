@@ -6,6 +6,7 @@ use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use swarm_model::id::NodeId;
+use swarm_model::labels::Labelled as _;
 use swarm_model::node::{Availability, Reachability, Role};
 use swarm_native::types::{CaStatus, ManagerStatus, NodeEntry, NodeUpdate, Written};
 
@@ -116,7 +117,7 @@ fn to_docker<'a>(entry: &'a NodeEntry, ca: &'a CaStatus) -> Shown<'a> {
         id: node.id,
         stamp: node.meta.into(),
         spec: NodeSpec {
-            labels: node.spec.labels.clone(),
+            labels: node.spec.all_labels().into_owned(),
             role: node.spec.role,
             availability: node.spec.availability,
         },
@@ -182,7 +183,7 @@ pub(crate) async fn update(call: &mut Call, node: &str) -> Result<Reply, Error> 
     let update = NodeUpdate {
         role: Some(role),
         availability: Some(availability),
-        labels_remove: before.node.spec.labels.keys().filter(is_gone).cloned().collect(),
+        labels_remove: before.node.spec.all_labels().keys().filter(is_gone).cloned().collect(),
         labels_add: labels,
         drain_deadline_ms: None,
     };

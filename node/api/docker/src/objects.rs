@@ -6,9 +6,10 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use http::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use swarm_model::config::{TEMPLATE_DRIVER, TEMPLATE_LABEL};
+use swarm_model::config::TEMPLATE_DRIVER;
 use swarm_model::meta::Meta;
-use swarm_model::secret::REGISTRY_LABEL;
+use swarm_model::released_labels::REGISTRY_LABEL;
+use swarm_model::released_labels::TEMPLATE_LABEL;
 use swarm_model::subnet::Subnet;
 use swarm_native::types::{ApplyAnswer, NetworkAddresses, ObjectChange, Written};
 

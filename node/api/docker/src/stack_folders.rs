@@ -4,7 +4,6 @@
 //! have been relative, and a task that left its node could fork the data.
 
 use swarm_model::anchor::{folders, loose_binds};
-use swarm_model::labels::STACK_LABEL;
 use swarm_model::mount::MountSource;
 use swarm_model::service::ServiceSpec;
 
@@ -13,7 +12,7 @@ pub(crate) fn declare(spec: &mut ServiceSpec, before: Option<&ServiceSpec>) {
     let old = before.map(loose_binds).unwrap_or_default();
     let mut held = loose_binds(spec);
     held.retain(|path| !old.contains(path));
-    if held.is_empty() || !spec.labels.contains_key(STACK_LABEL) {
+    if held.is_empty() || spec.owner.stack.is_none() {
         return;
     }
     held.extend(folders(spec, &spec.task_template).filter(|it| it.is_declared).map(|it| it.path));
@@ -26,6 +25,7 @@ pub(crate) fn declare(spec: &mut ServiceSpec, before: Option<&ServiceSpec>) {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use swarm_model::released_labels::STACK_LABEL;
 
     use super::*;
 

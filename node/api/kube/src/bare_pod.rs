@@ -9,6 +9,7 @@ use swarm_model::task_template::TaskTemplate;
 
 use crate::cursor::Cursor;
 use crate::fingerprint::Fingerprint;
+use crate::names::Names as _;
 use crate::object_index::{ObjectIndex, pod_labels};
 use crate::pod::ANNOTATIONS_LABEL;
 use crate::pod_metadata::tells_apart;
@@ -30,7 +31,8 @@ pub(crate) fn keep_labels(
     else {
         return true;
     };
-    let services = world.all(&["Service"], &root.key().namespace);
+    let mut services = world.selecting(&root.key().namespace, old.labels.iter().chain(&new.labels));
+    services.retain(|it| it.key().kind == "Service");
     if let Some(service) = services.iter().find(|it| tells_apart(it, &old.labels, &new.labels)) {
         let title = service.key().title();
         let reason = format!("the pod is replaced, because {title} selects by a changed label");

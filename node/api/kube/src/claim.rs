@@ -7,9 +7,10 @@ use swarm_model::volume::VolumeSpec;
 use crate::claim_template;
 use crate::cursor::Cursor;
 use crate::finding::MISSING;
-use crate::names::RELEASED_LABEL;
+use crate::links;
+use crate::names::Names as _;
 use crate::native::{Native, labels};
-use crate::object_index::{ObjectIndex, WORKLOADS, template};
+use crate::object_index::ObjectIndex;
 use crate::quantity;
 use crate::selector::selects;
 use crate::state::DELETION_CANCELLED;
@@ -24,7 +25,7 @@ pub(crate) fn volume(world: &ObjectIndex<'_>, root: &Cursor<'_>) -> Vec<Native> 
         modes.warn("only pods on one node share the data");
     }
     if let Some(volume) = bound(world, root) {
-        let others = world.everywhere(CLAIM);
+        let others = world.of_kind(CLAIM, None);
         let shares = |other: &&Cursor<'_>| {
             other.key() < root.key()
                 && bound(world, other).is_some_and(|it| it.key() == volume.key())
@@ -36,27 +37,22 @@ pub(crate) fn volume(world: &ObjectIndex<'_>, root: &Cursor<'_>) -> Vec<Native> 
         }
         return Vec::new();
     }
-    let (name, mut labels) = (root.key().native(), labels(root));
-    labels.remove(RELEASED_LABEL);
+    let name = root.key().native();
     check_released(world, root, &name);
-    let spec = VolumeSpec::new(name, labels);
+    let spec = VolumeSpec { released_at: None, ..VolumeSpec::new(name, labels(root)) };
     vec![Native::Object(spec.into())]
 }
 
 /// Handles a claim or a StatefulSet whose volume is being deleted. A new claim or StatefulSet is refused, because
 /// it must not get the old data. Applying an existing claim again cancels the deletion: the volume is declared
-/// again without [`RELEASED_LABEL`], which marks it for removal, so the claim keeps its data.
+/// again without `released_at`, which marks it for removal, so the claim keeps its data.
 pub(crate) fn check_released(world: &ObjectIndex<'_>, root: &Cursor<'_>, volume: &Name) {
-    let find = |kind, name: &Name| {
-        world.state.objects.iter().find(|it| it.kind() == kind && it.name() == name)
-    };
-    let is_released =
-        find(Kind::Volume, volume).is_some_and(|it| it.labels().contains_key(RELEASED_LABEL));
+    let is_released = world.volume(root.key(), volume).is_some_and(|it| it.released_at.is_some());
     if !is_released || root.is_recorded() {
         return;
     }
     let name = root.get("metadata.name");
-    if find(Kind::Config, &root.key().record()).is_some() {
+    if world.view.resources.get(root.key()).is_some() {
         name.warn(DELETION_CANCELLED);
     } else {
         name.refuse(format!(
@@ -73,9 +69,7 @@ pub(crate) fn check_new_user(
     at: &Cursor<'_>,
     volume: &Name,
 ) {
-    let mut volumes = world.state.objects.iter().filter(|it| it.kind() == Kind::Volume);
-    let is_released =
-        volumes.any(|it| it.name() == volume && it.labels().contains_key(RELEASED_LABEL));
+    let is_released = world.volume(root.key(), volume).is_some_and(|it| it.released_at.is_some());
     let is_user = world.live(root.key()).is_some_and(|service| {
         service.task_template.runtime.program().volumes().any(|it| it.name == volume.as_str())
     });
@@ -95,12 +89,7 @@ pub(crate) fn check_single_pod(
     if !claim.get("spec.accessModes").texts().contains(&"ReadWriteOncePod") {
         return;
     }
-    let mounts = |other: &Cursor<'_>| {
-        let volumes = template(other).get("spec.volumes").items();
-        other.key() != at.key()
-            && volumes.iter().any(|it| it.get("persistentVolumeClaim.claimName").str() == at.str())
-    };
-    let other = world.all(&WORKLOADS, &at.key().namespace).into_iter().find(mounts);
+    let other = world.linked(&links::uses(claim.key())).into_iter().find(|it| it.key() != at.key());
     let (user, is_job) = match &other {
         _ if has_several_pods => ("this workload has several".to_owned(), false),
         Some(other) => {
@@ -117,14 +106,14 @@ pub(crate) fn check_single_pod(
 /// a service would create a volume that does not belong to the claim.
 pub(crate) fn has_lost_volume(world: &ObjectIndex<'_>, natives: &[Native]) -> bool {
     let [Native::Object(volume @ ObjectSpec::Volume(_))] = natives else { return false };
-    !world.state.objects.iter().any(|it| it.kind() == Kind::Volume && it.name() == volume.name())
+    world.view.object_from(volume.home(), Kind::Volume, volume.name().as_str()).is_none()
 }
 
 /// The PersistentVolume of a claim. This is the volume that the claim names, or else a volume that is reserved for
 /// the claim, or else the only suitable volume in the claim's storage class.
 pub(crate) fn bound<'a>(world: &'a ObjectIndex<'_>, claim: &Cursor<'_>) -> Option<Cursor<'a>> {
     let (spec, key) = (claim.get("spec"), claim.key());
-    let mut volumes = world.all(&["PersistentVolume"], "");
+    let mut volumes = world.of_kind("PersistentVolume", None);
     if let Some(name) = spec.get("volumeName").non_empty() {
         let found = volumes.into_iter().find(|it| it.key().name == name);
         if found.is_none() {
@@ -144,8 +133,7 @@ pub(crate) fn bound<'a>(world: &'a ObjectIndex<'_>, claim: &Cursor<'_>) -> Optio
     // A claim without a class gets a native volume instead of a PersistentVolume. A claim that already has a
     // native volume keeps it.
     let class = spec.get("storageClassName").text()?;
-    let has_volume = |it: &ObjectSpec| it.kind() == Kind::Volume && *it.name() == key.native();
-    if world.state.objects.iter().any(has_volume) {
+    if world.volume(key, &key.native()).is_some() {
         return None;
     }
     let size = |it: &Cursor<'_>| quantity::units(it.get("spec.capacity.storage").str());

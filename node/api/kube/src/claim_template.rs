@@ -3,11 +3,14 @@
 //! Such a claim is a directory in the template's volume, and only the StatefulSet's pod can mount it. This module
 //! refuses other uses of the name, which would get different data.
 
-use swarm_model::kind::Kind;
+use swarm_model::kind::Declaration as _;
 use swarm_model::name::Name;
+use swarm_model::volume::VolumeSpec;
 
 use crate::cursor::Cursor;
-use crate::names::{CLAIM_TEMPLATE_LABEL, Key, OWNER_LABEL, RELEASED_LABEL, pod_name};
+use crate::links;
+use crate::names::Key;
+use crate::names::Names as _;
 use crate::object_index::ObjectIndex;
 
 const SET: &str = "StatefulSet";
@@ -49,27 +52,22 @@ pub(crate) fn refuses_mount(world: &ObjectIndex<'_>, name: &Cursor<'_>) -> bool 
 /// The title of the StatefulSet and the name of the volume that a claim of this name belongs to. The number of
 /// replicas does not matter, because it can grow. The volume of a deleted StatefulSet still has its claims.
 fn source(world: &ObjectIndex<'_>, namespace: &str, claim: &str) -> Option<(String, Name)> {
-    let (start, number) = claim.rsplit_once('-')?;
-    if !number.parse::<u32>().is_ok_and(|it| it.to_string() == number) {
-        return None;
-    }
-    let found = |set: &str, template: &str| {
-        let pod = pod_name(SET, set).replace("-{{.Task.Index}}", "");
-        let [kind, namespace, name] = [SET, namespace, set].map(str::to_owned);
-        let key = Key { kind, namespace, name };
-        (start == format!("{template}-{pod}")).then(|| (key.title(), key.part(template)))
+    let stem = links::stem(claim)?;
+    let found = |set: &Key, template: &str| {
+        (stem == links::stem_of(&set.name, template)).then(|| (set.title(), set.part(template)))
     };
-    for set in world.all(&[SET], namespace) {
+    for set in world.linked(&links::claims(namespace, stem)) {
         for template in set.get("spec.volumeClaimTemplates").items() {
-            if let Some(source) = found(&set.key().name, template.get("metadata.name").str()) {
+            if let Some(source) = found(set.key(), template.get("metadata.name").str()) {
                 return Some(source);
             }
         }
     }
-    let prefix = format!("{SET}/{namespace}/");
-    let volumes = world.state.objects.iter().filter(|it| it.kind() == Kind::Volume);
-    volumes.filter(|it| !it.labels().contains_key(RELEASED_LABEL)).find_map(|volume| {
-        let set = volume.labels().get(OWNER_LABEL)?.strip_prefix(prefix.as_str())?;
-        found(set, volume.labels().get(CLAIM_TEMPLATE_LABEL)?.as_str())
+    stem.match_indices('-').find_map(|(at, _)| {
+        let set = Key::new(SET, namespace, &stem[at + 1..]);
+        let volumes = world.view.objects_owned_by(&set).filter_map(|it| VolumeSpec::of(&it.spec));
+        volumes
+            .filter(|it| it.released_at.is_none())
+            .find_map(|it| found(&set, it.claim_template.as_deref()?))
     })
 }

@@ -10,6 +10,7 @@ use swarm_manifest::tree::{Node, Value};
 
 use crate::finding::Finding;
 use crate::names::Key;
+use crate::names::Names as _;
 use crate::object::{Object, field};
 
 /// Points to a field, which may be missing.

@@ -8,6 +8,7 @@ use swarm_model::name::Name;
 use swarm_model::secret::SecretSpec;
 
 use crate::cursor::Cursor;
+use crate::names::Names as _;
 use crate::native::{Native, labels};
 use crate::record::HIDDEN;
 
@@ -68,8 +69,7 @@ pub(crate) fn secrets(root: &Cursor<'_>) -> Vec<Native> {
         }
     }
     let secret = |(key, bytes): (&str, Vec<u8>)| {
-        let spec =
-            SecretSpec { name: root.key().part(key), labels: labels(root), data: bytes.into() };
+        let spec = SecretSpec::new(root.key().part(key), labels(root), bytes.into());
         if let Err(error) = spec.validate_content() {
             root.refuse(format!("key {key}: {}", error.reason));
         }

@@ -2,9 +2,9 @@
 //! writes them into the workload's pod template.
 
 use serde_json::{Value as Json, json};
-use swarm_model::kind::{Kind, ObjectSpec};
 use swarm_model::service::ServiceMode;
 use swarm_model::task_template::TaskTemplate;
+use swarm_model::view::View;
 
 use crate::cursor::Cursor;
 use crate::fingerprint::{Settings, set_template};
@@ -14,33 +14,22 @@ use crate::object;
 use crate::object_index::ObjectIndex;
 use crate::pod::{Pod, starts_with_variable};
 use crate::quantity::thousandths;
-use crate::record;
-use crate::state::State;
 
 /// Changes a pod template of `workload` so that it describes `task`. `objects` has the stored copies of the
 /// ConfigMaps, Secrets and claims that the template may use.
-pub(crate) fn add(
-    template: &mut Json,
-    workload: &Json,
-    task: &TaskTemplate,
-    objects: &[ObjectSpec],
-) {
+pub(crate) fn add(template: &mut Json, workload: &Json, task: &TaskTemplate, view: &View) {
     let mut workload = workload.clone();
     set_template(&mut workload, template);
-    if let Some(declared) = translated(&workload, objects) {
+    if let Some(declared) = translated(&workload, view) {
         let mut live = Settings::of(task);
         live.layout.keep_applicable(&declared.layout);
         write(template, &declared, &live);
     }
 }
 
-fn translated(workload: &Json, objects: &[ObjectSpec]) -> Option<Settings> {
+fn translated(workload: &Json, view: &View) -> Option<Settings> {
     let own = object::read("", &workload.to_string(), DEFAULT).ok()?.pop()?;
-    // The volumes of the cluster decide whether a claim is bound to a PersistentVolume.
-    let volumes = objects.iter().filter(|it| it.kind() == Kind::Volume).cloned().collect();
-    let (data, state) =
-        (record::used_by_pods(objects), State { objects: volumes, ..State::default() });
-    let world = ObjectIndex::new(&data.iter().collect::<Vec<_>>(), &state);
+    let world = ObjectIndex::new(view);
     let root = Cursor::root(&own, &world.findings);
     let (task, _configs) = Pod::translate(&world, &root, ServiceMode::Global {})?;
     Some(Settings::of(&task))

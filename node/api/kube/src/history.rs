@@ -1,18 +1,21 @@
 //! The revisions of a workload: its pod templates, numbered as `kubectl rollout history` shows them.
 //!
-//! The workload's *record* is the config that stores the applied object. It has the newest template from a
-//! manifest. Once the template has changed, a second config holds the earlier templates. If a `swarm service`
+//! The workload's *record* is the resource that stores the applied object. It has the newest template from a
+//! manifest. Once the template has changed, a second resource holds the earlier templates. If a `swarm service`
 //! command has modified the newest template, the modified template counts as one more revision.
 
 use serde_json::{Value as Json, json};
-use swarm_model::config::ConfigSpec;
 use swarm_model::history::HISTORY_MAX;
-use swarm_model::kind::{Declaration as _, ObjectSpec};
+use swarm_model::resource::ResourceSpec;
 use swarm_model::task_template::TaskTemplate;
+use swarm_model::view::View;
 
 use crate::cursor::Cursor;
 use crate::fingerprint::{Fingerprint, template, template_hash};
-use crate::names::{Key, OWNER_LABEL, REVISION_ANNOTATION};
+use crate::names::HISTORY;
+use crate::names::Names as _;
+use crate::names::REVISION_ANNOTATION;
+use crate::names::key_of;
 use crate::native::Native;
 use crate::object_index::{ObjectIndex, WORKLOADS};
 use crate::{drift, record};
@@ -56,20 +59,18 @@ impl Revision {
 #[derive(Debug)]
 pub struct History<'a> {
     workload: &'a Json,
-    objects: &'a [ObjectSpec],
+    view: &'a View,
     /// The oldest first.
     earlier: Vec<Revision>,
     recorded: Revision,
 }
 
 impl<'a> History<'a> {
-    /// The history of a recorded workload. `objects` are the objects in [`State`](crate::State).
-    pub fn of(workload: &'a Json, objects: &'a [ObjectSpec]) -> Self {
+    /// The history of a recorded workload.
+    pub fn of(workload: &'a Json, view: &'a View) -> Self {
         let metadata = &workload["metadata"];
-        let name = Key::of(workload).history();
-        let config = objects.iter().filter_map(ConfigSpec::of).find(|it| it.name == name);
-        let stored =
-            config.and_then(|it| serde_json::from_slice::<Vec<Json>>(it.data.as_slice()).ok());
+        let annex = view.resources.get(&key_of(workload).annex(HISTORY));
+        let stored = annex.and_then(|it| serde_json::from_str::<Vec<Json>>(&it.spec.body).ok());
         let earlier: Vec<Revision> = stored.iter().flatten().filter_map(Revision::read).collect();
         let mut annotations = metadata["annotations"].as_object().cloned().unwrap_or_default();
         annotations.retain(|name, _| name != REVISION_ANNOTATION && !name.starts_with("kubectl."));
@@ -78,7 +79,7 @@ impl<'a> History<'a> {
             annotations: annotations.into(),
             ..Revision::new(number, template(workload))
         };
-        Self { workload, objects, earlier, recorded }
+        Self { workload, view, earlier, recorded }
     }
 
     /// The pod template that describes the task template `task`.
@@ -91,7 +92,7 @@ impl<'a> History<'a> {
             return origin.clone();
         }
         let mut template = origin.unwrap_or(&self.recorded).template.clone();
-        drift::add(&mut template, self.workload, task, self.objects);
+        drift::add(&mut template, self.workload, task, self.view);
         let mut annotations = self.recorded.annotations.clone();
         annotations[CAUSE] = "swarm service update".into();
         Revision { annotations, ..Revision::new(0, template) }
@@ -111,21 +112,21 @@ impl<'a> History<'a> {
     }
 }
 
-/// Builds the history config for a workload that is applied again. `None` if the workload has no earlier
+/// Builds the history for a workload that is applied again. `None` if the workload has no earlier
 /// templates. `natives` holds the services and other objects that the new workload is translated into.
-pub(crate) fn config(
+pub(crate) fn record(
     before: &ObjectIndex<'_>,
     root: &Cursor<'_>,
     natives: &mut [Native],
-) -> Option<Native> {
+) -> Option<ResourceSpec> {
     let key = root.key();
-    let old = before.objects.get(key).filter(|_| WORKLOADS.contains(&key.kind.as_str()))?;
-    let old = record::repaired(record::json(&Cursor::root(old, &before.findings), &key.kind));
+    let old = before.get(key).filter(|_| WORKLOADS.contains(&key.kind.as_str()))?;
+    let old = record::repaired(record::json(&old, &key.kind));
     let title = key.title();
     let waited =
         before.findings.borrow().iter().any(|it| it.is_about_missing() && it.object == title);
     let live = before.live(key).filter(|_| !waited).map(|it| &it.task_template);
-    let mut all = History::of(&old, &before.state.objects).revisions(live);
+    let mut all = History::of(&old, before.view).revisions(live);
     let hash = template_hash(&template(&record::json(root, &key.kind)));
     // A manifest that only repeats the changes of `swarm service update` must not replace the pods.
     if all.last().is_some_and(|it| it.hash == hash)
@@ -141,8 +142,5 @@ pub(crate) fn config(
     while texts.len() >= HISTORY_MAX || texts.len() > 1 && is_too_large(&texts) {
         texts.remove(0);
     }
-    let labels = [(OWNER_LABEL.to_owned(), key.owner())].into();
-    let data = format!("[{}]", texts.join(",")).into_bytes().into();
-    let config = ConfigSpec { name: key.history(), labels, data };
-    (!texts.is_empty()).then(|| Native::Object(config.into()))
+    (!texts.is_empty()).then(|| record::annex(key, HISTORY, &format!("[{}]", texts.join(","))))
 }

@@ -139,3 +139,15 @@ pub(crate) fn find(name: &str, version: &str) -> Result<&'static Kind, (&'static
     };
     Err(("kind", reason))
 }
+
+/// The kinds that have pods.
+pub const WORKLOADS: [&str; 8] = [
+    "CronJob",
+    "DaemonSet",
+    "Deployment",
+    "Job",
+    "Pod",
+    "ReplicaSet",
+    "ReplicationController",
+    "StatefulSet",
+];

@@ -1,9 +1,10 @@
 //! Objects of Kubernetes, translated into services, balancers, configs, secrets and volumes.
 //!
 //! [`read`] finds the objects in a file. [`translate`] checks them against the table of fields, and returns the
-//! changes for the state of a cluster. Both functions are pure. The cluster stores a copy of each applied object,
+//! changes for the state of a cluster. Both functions are pure. The cluster stores each applied object as a resource,
 //! called its record, so that a Service, ConfigMap or autoscaler that is applied later can find its workloads.
 
+mod affected;
 mod bare_pod;
 mod check;
 mod claim;
@@ -14,11 +15,13 @@ mod dependents;
 mod drift;
 mod finding;
 mod fingerprint;
+pub mod former;
 mod history;
 mod holds;
 mod immutable;
 mod kinds;
 mod layout;
+pub mod links;
 mod missing;
 mod names;
 mod native;
@@ -27,6 +30,7 @@ mod object_index;
 mod ownership;
 mod pod;
 mod pod_metadata;
+mod pod_template;
 mod quantity;
 mod record;
 mod retention;
@@ -43,21 +47,22 @@ mod unmanaged;
 mod unmanaged_targets;
 mod workload;
 
+pub use affected::targets;
 pub use finding::Finding;
 pub use fingerprint::{is_equivalent, set_template};
 pub use history::{History, Revision};
+pub use kinds::WORKLOADS;
 pub use kinds::{has_namespace, recorded_kinds, refused_kinds, why_refused, why_unknown};
 pub use missing::missing;
 pub use names::{
-    CLAIM_TEMPLATE_LABEL, OWNER_LABEL, RECORD_LABEL, RELEASED_LABEL, RETAIN_LABEL,
     REVISION_ANNOTATION, is_label_key, is_label_value, pod_name, secret_key, template_volume,
 };
 pub use object::{Object, is_manifest, read};
 pub use pod_metadata::PodMetadata;
 pub use record::{HIDDEN, LAST_APPLIED, Recorded, typed};
-pub use retention::retained_volumes;
+pub use retention::is_retained;
 pub use selector::selects_labels;
-pub use state::{Changes, Request, State};
+pub use state::{Changes, Request};
 pub use table::{add_schemas, matrix, schema};
 pub use translate::translate;
 pub use unmanaged::{template_of, workload_of};

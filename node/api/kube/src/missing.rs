@@ -3,21 +3,19 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value as Json;
-use swarm_model::kind::ObjectSpec;
+use swarm_model::view::View;
 
 use crate::cursor::Cursor;
 use crate::finding::MISSING;
 use crate::names::DEFAULT;
 use crate::object;
 use crate::object_index::ObjectIndex;
-use crate::state::State;
-use crate::{record, workload};
+use crate::workload;
 
 /// Returns a message for each missing object that a workload needs, like `needs ConfigMap/settings`. `recorded` is
-/// the stored JSON of the workload. `objects` are the cluster's objects, as in [`State`].
-pub fn missing(recorded: &Json, objects: &[ObjectSpec]) -> BTreeSet<String> {
-    let (others, state) = (record::used_by_pods(objects), State::default());
-    let world = ObjectIndex::new(&others.iter().collect::<Vec<_>>(), &state);
+/// the stored JSON of the workload.
+pub fn missing(recorded: &Json, view: &View) -> BTreeSet<String> {
+    let world = ObjectIndex::new(view);
     for own in &object::read("", &recorded.to_string(), DEFAULT).unwrap_or_default() {
         workload::service(&world, &Cursor::root(own, &world.findings));
     }

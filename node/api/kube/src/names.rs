@@ -2,22 +2,8 @@
 
 use serde_json::Value as Json;
 use swarm_model::fnv;
-use swarm_model::labels::KUBE_OBJECT_LABEL;
 use swarm_model::name::{NAME_MAX, Name};
 
-/// The label that names the Kubernetes object that a native object was made from, like `Deployment/default/web`.
-pub const OWNER_LABEL: &str = KUBE_OBJECT_LABEL;
-/// Marks a config as a record: the stored copy of an applied Kubernetes object. The label's value is like
-/// `Deployment/web`.
-pub const RECORD_LABEL: &str = "kubernetes.io/record";
-/// Marks the record of a workload that waits for missing objects. The workload's service may not exist yet.
-pub(crate) const WAITING_LABEL: &str = "kubernetes.io/waiting";
-/// Marks a volume whose claim was deleted. The cluster removes the volume when nothing uses it any more.
-pub const RELEASED_LABEL: &str = "kubernetes.io/released";
-/// Marks a volume whose files stay when its claim is deleted.
-pub const RETAIN_LABEL: &str = "kubernetes.io/retain";
-/// The label with the name of the claim template that a volume was made from.
-pub const CLAIM_TEMPLATE_LABEL: &str = "kubernetes.io/claim-template";
 /// The annotation with the number of a Deployment's revision. The number is computed when needed, and is never
 /// stored in a record.
 pub const REVISION_ANNOTATION: &str = "deployment.kubernetes.io/revision";
@@ -25,8 +11,6 @@ pub const REVISION_ANNOTATION: &str = "deployment.kubernetes.io/revision";
 pub(crate) const NAMESPACE_LABEL: &str = "io.kubernetes.pod.namespace";
 /// The label that kubectl shows on the pods of a service without a manifest. The value is the service's name.
 pub(crate) const SERVICE_LABEL: &str = "swarm.service";
-/// The name prefix of the configs that hold the metadata of individual pods.
-pub(crate) const POD_METADATA_PREFIX: &str = "kube.pods.";
 /// The network of all pods. The network's name is also the DNS domain of the names in that network.
 pub(crate) const NETWORK: &str = "cluster.local";
 /// The label with the name of a node.
@@ -34,34 +18,46 @@ pub(crate) const HOSTNAME: &str = "kubernetes.io/hostname";
 /// The namespace that is left out of names.
 pub(crate) const DEFAULT: &str = "default";
 
+/// The suffix of the kind that holds the earlier pod templates of a workload.
+pub(crate) const HISTORY: &str = "History.swarm";
+/// The suffix of the kind that holds the labels and annotations of single pods of a workload.
+pub(crate) const POD_METADATA: &str = "Pods.swarm";
+
 /// The identity of a Kubernetes object.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Key {
-    pub(crate) kind: String,
-    /// Empty for kinds without namespaces.
-    pub(crate) namespace: String,
-    pub(crate) name: String,
+pub(crate) type Key = swarm_model::resource::ResourceKey;
+
+/// The identity of a recorded object.
+pub(crate) fn key_of(object: &Json) -> Key {
+    let metadata = &object["metadata"];
+    let [kind, namespace, name] = [&object["kind"], &metadata["namespace"], &metadata["name"]]
+        .map(|it| it.as_str().unwrap_or_default());
+    Key::new(kind, namespace, name)
 }
 
-impl Key {
-    /// The identity of a recorded object.
-    pub(crate) fn of(object: &Json) -> Self {
-        let metadata = &object["metadata"];
-        let [kind, namespace, name] = [&object["kind"], &metadata["namespace"], &metadata["name"]]
-            .map(|it| it.as_str().unwrap_or_default().to_owned());
-        Self { kind, namespace, name }
+/// The names that are derived from the identity of an object. They include the namespace, because requests
+/// without a namespace see the native objects too. Nothing reads the namespace out of a name.
+pub(crate) trait Names {
+    /// The name with the namespace, like `web.shop`; `web` in `default`.
+    fn full_name(&self) -> String;
+
+    /// The name in messages, like `Deployment/web.shop`.
+    fn title(&self) -> String;
+
+    /// The resource that holds the [`HISTORY`] or the [`POD_METADATA`] of a workload.
+    fn annex(&self, suffix: &str) -> Key;
+
+    /// The name of the service, balancer or volume that is made from this object.
+    fn native(&self) -> Name {
+        valid_name(&self.full_name())
     }
 
-    /// The value of [`OWNER_LABEL`].
-    pub(crate) fn owner(&self) -> String {
-        format!("{}/{}/{}", self.kind, self.namespace, self.name)
+    /// The name of the config or secret for one part of this object.
+    fn part(&self, part: &str) -> Name {
+        valid_name(&format!("{}.{part}", self.full_name()))
     }
+}
 
-    /// The name in messages, like `Deployment/web` or `Deployment/web.shop`.
-    pub(crate) fn title(&self) -> String {
-        format!("{}/{}", self.kind, self.full_name())
-    }
-
+impl Names for Key {
     fn full_name(&self) -> String {
         match self.namespace.as_str() {
             "" | DEFAULT => self.name.clone(),
@@ -69,30 +65,12 @@ impl Key {
         }
     }
 
-    /// The name of the service, balancer or volume that is made from this object.
-    pub(crate) fn native(&self) -> Name {
-        valid_name(&self.full_name())
+    fn title(&self) -> String {
+        format!("{}/{}", self.kind, self.full_name())
     }
 
-    /// The name of the config or secret for one part of this object.
-    pub(crate) fn part(&self, part: &str) -> Name {
-        valid_name(&format!("{}.{part}", self.full_name()))
-    }
-
-    /// The name of this object's record.
-    pub(crate) fn record(&self) -> Name {
-        valid_name(&format!("kube.{}.{}", self.kind.to_lowercase(), self.full_name()))
-    }
-
-    /// The name of the config with the earlier pod templates of a workload.
-    pub(crate) fn history(&self) -> Name {
-        valid_name(&format!("kube.history.{}.{}", self.kind.to_lowercase(), self.full_name()))
-    }
-
-    /// The name of the config with the labels and annotations of single pods of a workload.
-    pub(crate) fn pod_metadata(&self) -> Name {
-        let kind = self.kind.to_lowercase();
-        valid_name(&format!("{POD_METADATA_PREFIX}{kind}.{}", self.full_name()))
+    fn annex(&self, suffix: &str) -> Key {
+        Key { kind: format!("{}{suffix}", self.kind), ..self.clone() }
     }
 }
 
@@ -112,11 +90,11 @@ pub fn pod_name(kind: &str, name: &str) -> String {
 }
 
 /// For one key of a Kubernetes Secret: the name of the native secret that holds the key's value, and the
-/// [`OWNER_LABEL`] value of that native secret.
-pub fn secret_key(namespace: &str, name: &str, key: &str) -> (Name, String) {
+/// owner of that native secret.
+pub fn secret_key(namespace: &str, name: &str, key: &str) -> (Name, Key) {
     let secret =
         Key { kind: "Secret".to_owned(), namespace: namespace.to_owned(), name: name.to_owned() };
-    (secret.part(key), secret.owner())
+    (secret.part(key), secret)
 }
 
 /// The name of the volume that is made from the claim template `template` of the StatefulSet `set`.

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use swarm_model::kind::{Kind, ObjectSpec};
+use swarm_model::labels::Labelled as _;
 use swarm_model::name::Name;
 use swarm_model::service::ServiceSpec;
 
 use crate::cursor::Cursor;
-use crate::names::OWNER_LABEL;
+use crate::names::Key;
 
 /// A service, or any other object of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -17,6 +18,22 @@ pub(crate) enum Native {
 }
 
 impl Native {
+    /// Gives the object the namespace and the owner `key`, and converts the labels that stand for fields.
+    pub(crate) fn assign_to(&mut self, key: &Key) {
+        let resource = Some(Box::new(key.clone()));
+        match self {
+            Self::Object(spec) => {
+                spec.set_labels(spec.all_labels().into_owned());
+                *spec.namespace_mut() = key.home();
+                spec.owner_mut().resource = resource;
+            }
+            Self::Service(spec) => {
+                spec.edit_labels(|_| ());
+                (spec.namespace, spec.owner.resource) = (key.home(), resource);
+            }
+        }
+    }
+
     pub(crate) fn id(&self) -> (Kind, Name) {
         match self {
             Self::Object(spec) => (spec.kind(), spec.name().clone()),
@@ -39,7 +56,5 @@ impl Native {
 
 /// The labels for native objects that are created from the object at `root`.
 pub(crate) fn labels(root: &Cursor<'_>) -> BTreeMap<String, String> {
-    let mut labels = root.get("metadata.labels").map();
-    labels.insert(OWNER_LABEL.to_owned(), root.key().owner());
-    labels
+    root.get("metadata.labels").map()
 }

@@ -6,6 +6,7 @@ use swarm_manifest::{json, yaml};
 use crate::finding::Finding;
 use crate::kinds::{NO_KUSTOMIZE, has_namespace};
 use crate::names::Key;
+use crate::names::Names as _;
 
 /// An object of Kubernetes whose fields are not checked yet.
 #[derive(Clone)]
@@ -26,6 +27,11 @@ impl std::fmt::Debug for Object {
 }
 
 impl Object {
+    /// The kind, namespace and name.
+    pub fn key(&self) -> &Key {
+        &self.key
+    }
+
     /// The error to report if the object is not in `namespace`.
     pub fn outside_of(&self, namespace: &str) -> Option<Finding> {
         let own = &self.key.namespace;
@@ -119,4 +125,9 @@ fn key(tree: &Node, namespace: &str) -> Result<Key, Fault> {
     let namespace = if has_namespace(kind) { meta("namespace").unwrap_or(namespace) } else { "" };
     let name = meta("name").unwrap_or_default().to_owned();
     Ok(Key { kind: kind.to_owned(), namespace: namespace.to_owned(), name })
+}
+
+/// The object that a record stores; `None` if the text is not that of the object `key`.
+pub(crate) fn recorded(key: &Key, body: &str) -> Option<Object> {
+    read("", body, crate::names::DEFAULT).ok()?.pop().filter(|it| it.key == *key)
 }

@@ -1,57 +1,125 @@
-//! All Kubernetes objects at one moment, for resolving references between them.
+//! The Kubernetes objects at one moment, for resolving references between them. An object is parsed when it is
+//! first read, and each search is noted, so that a write can depend on exactly what it has read.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+use std::sync::Arc;
 
+use elsa::FrozenBTreeMap;
+use swarm_model::edit::Query;
+use swarm_model::kind::{Declaration as _, Kind};
+use swarm_model::name::Name;
+use swarm_model::namespace::Home;
+use swarm_model::resource::{Resource, Resources};
 use swarm_model::service::ServiceSpec;
+use swarm_model::view::View;
+use swarm_model::volume::VolumeSpec;
 
 use crate::cursor::Cursor;
 use crate::finding::{Finding, MISSING};
-use crate::names::Key;
-use crate::object::Object;
-use crate::state::State;
+pub(crate) use crate::kinds::WORKLOADS;
+use crate::links;
+use crate::names::{Key, Names as _};
+use crate::object::{self, Object};
+pub(crate) use crate::pod_template::{pod_labels, template};
 
-/// The kinds that have pods.
-pub(crate) const WORKLOADS: [&str; 8] = [
-    "CronJob",
-    "DaemonSet",
-    "Deployment",
-    "Job",
-    "Pod",
-    "ReplicaSet",
-    "ReplicationController",
-    "StatefulSet",
-];
+/// What a translation has read of the cluster.
+#[derive(Default)]
+pub(crate) struct Reads {
+    pub(crate) parsed: FrozenBTreeMap<Key, Box<Option<Object>>>,
+    pub(crate) queries: RefCell<BTreeSet<Query>>,
+}
 
-/// The objects by key, the state of the cluster, and the problems that the translation has found in the objects so
-/// far.
+/// The objects, the state of the cluster, and the problems that the translation has found so far.
 pub(crate) struct ObjectIndex<'a> {
-    pub(crate) objects: BTreeMap<&'a Key, &'a Object>,
-    pub(crate) state: &'a State,
+    pub(crate) view: &'a View,
+    /// The records of the view, or those after a request.
+    pub(crate) resources: Resources,
+    /// The objects of the request, which replace their records.
+    pub(crate) given: BTreeMap<&'a Key, &'a Object>,
+    pub(crate) reads: Rc<Reads>,
     pub(crate) findings: RefCell<Vec<Finding>>,
     /// The bytes that variables have inserted in the objects of the request so far.
     pub(crate) inserted: Rc<Cell<usize>>,
 }
 
 impl<'a> ObjectIndex<'a> {
-    /// Builds the index. If several objects have the same key, the last one wins.
-    pub(crate) fn new(objects: &[&'a Object], state: &'a State) -> Self {
-        let objects = objects.iter().map(|object| (&object.key, *object)).collect();
-        Self { objects, state, findings: RefCell::default(), inserted: Rc::default() }
+    /// The objects that `view` stores.
+    pub(crate) fn new(view: &'a View) -> Self {
+        let (given, reads, findings, inserted) = Default::default();
+        Self { view, resources: view.resources.clone(), given, reads, findings, inserted }
     }
 
-    /// The objects of these kinds in a namespace.
-    pub(crate) fn all(&self, kinds: &[&str], namespace: &str) -> Vec<Cursor<'_>> {
-        let is_meant = |key: &Key| kinds.contains(&key.kind.as_str()) && key.namespace == namespace;
-        let objects = self.objects.values().filter(|object| is_meant(&object.key));
-        objects.map(|object| Cursor::root(object, &self.findings)).collect()
+    pub(crate) fn note(&self, query: Query) {
+        self.reads.queries.borrow_mut().insert(query);
     }
 
-    /// The objects of a kind in all namespaces.
-    pub(crate) fn everywhere(&self, kind: &str) -> Vec<Cursor<'_>> {
-        let objects = self.objects.values().filter(|object| object.key.kind == kind);
-        objects.map(|object| Cursor::root(object, &self.findings)).collect()
+    fn root(&self, record: &Resource) -> Option<Cursor<'_>> {
+        let (key, parsed) = (&record.spec.key, &self.reads.parsed);
+        let parse =
+            || parsed.insert(key.clone(), Box::new(object::recorded(key, &record.spec.body)));
+        let object = match self.given.get(key) {
+            Some(given) => given,
+            None => parsed.get(key).unwrap_or_else(parse).as_ref()?,
+        };
+        Some(Cursor::root(object, &self.findings))
+    }
+
+    fn roots<'s>(&'s self, records: impl Iterator<Item = &'s Arc<Resource>>) -> Vec<Cursor<'s>> {
+        records.filter(|it| !self.is_lost(&it.spec.key)).filter_map(|it| self.root(it)).collect()
+    }
+
+    /// Whether the service or balancer of a recorded object was removed with one of swarm's own commands.
+    pub(crate) fn is_lost(&self, key: &Key) -> bool {
+        let Some(record) = self.resources.get(key) else { return false };
+        let has_balancer =
+            || self.view.objects_owned_by(key).any(|it| it.spec.kind() == Kind::Balancer);
+        record.spec.primary.is_some()
+            && !record.spec.waits
+            && !self.given.contains_key(key)
+            && self.live(key).is_none()
+            && !has_balancer()
+    }
+
+    /// One object.
+    pub(crate) fn get(&self, key: &Key) -> Option<Cursor<'_>> {
+        self.note(Query::Resource(key.clone()));
+        self.root(self.resources.get(key)?)
+    }
+
+    /// The objects that have a link.
+    pub(crate) fn linked(&self, link: &str) -> Vec<Cursor<'_>> {
+        self.note(Query::Link(link.to_owned()));
+        self.roots(self.resources.linked(link))
+    }
+
+    /// The objects of a kind, in one namespace or in all.
+    pub(crate) fn of_kind(&self, kind: &str, namespace: Option<&str>) -> Vec<Cursor<'_>> {
+        self.note(Query::Kind { kind: kind.to_owned(), namespace: namespace.map(str::to_owned) });
+        self.roots(self.resources.of_kind(kind, namespace))
+    }
+
+    /// The workloads that the Service or budget at `root` may select.
+    pub(crate) fn selectable_by(&self, root: &Cursor<'_>) -> Vec<Cursor<'_>> {
+        let namespace = &root.key().namespace;
+        let Some(wanted) = links::required_labels(root) else { return Vec::new() };
+        let all = wanted.iter().map(|label| links::has(namespace, label)).collect();
+        match links::rarest(&self.resources, all) {
+            Some(link) => self.linked(&link),
+            None => WORKLOADS.iter().flat_map(|kind| self.of_kind(kind, Some(namespace))).collect(),
+        }
+    }
+
+    /// The Services and budgets that may select a pod with these labels, by key.
+    pub(crate) fn selecting<'l>(
+        &self,
+        namespace: &str,
+        labels: impl IntoIterator<Item = links::Label<'l>>,
+    ) -> Vec<Cursor<'_>> {
+        let labels = labels.into_iter().map(Some).chain([None]);
+        let found = labels.flat_map(|label| self.linked(&links::selects(namespace, label)));
+        found.map(|it| (it.key().clone(), it)).collect::<BTreeMap<_, _>>().into_values().collect()
     }
 
     /// The object of this kind that the field `name` refers to. If the object is missing and not optional, records
@@ -62,9 +130,8 @@ impl<'a> ObjectIndex<'a> {
         name: &Cursor<'_>,
         is_optional: bool,
     ) -> Option<Cursor<'_>> {
-        let namespace = name.key().namespace.clone();
-        let key = Key { kind: kind.to_owned(), namespace, name: name.non_empty()?.to_owned() };
-        let found = self.objects.get(&key).map(|object| Cursor::root(object, &self.findings));
+        let key = Key::new(kind, &name.key().namespace, name.non_empty()?);
+        let found = self.get(&key);
         if found.is_none() && !is_optional {
             name.refuse(format!("needs {}: {MISSING}", key.title()));
         }
@@ -73,25 +140,13 @@ impl<'a> ObjectIndex<'a> {
 
     /// The service of a workload as it is in the cluster.
     pub(crate) fn live(&self, key: &Key) -> Option<&'a ServiceSpec> {
-        let name = key.native();
-        self.state.services.iter().find(|service| service.name == name)
+        let service = self.view.service_in(&key.home(), &key.native())?;
+        service.spec.owner.is(key).then_some(&service.spec)
     }
-}
 
-/// The metadata and the spec of a workload's pods.
-pub(crate) fn template<'a>(root: &Cursor<'a>) -> Cursor<'a> {
-    match root.key().kind.as_str() {
-        "Pod" => root.clone(),
-        "CronJob" => root.get("spec.jobTemplate.spec.template"),
-        _ => root.get("spec.template"),
+    /// The volume that the object `key` means by `name`.
+    pub(crate) fn volume(&self, key: &Key, name: &Name) -> Option<&'a VolumeSpec> {
+        let home = Home { namespace: &key.home(), is_global: true };
+        VolumeSpec::of(&self.view.object_from(home, Kind::Volume, name.as_str())?.spec)
     }
-}
-
-/// The labels of a workload's pods.
-pub(crate) fn pod_labels(root: &Cursor<'_>) -> BTreeMap<String, String> {
-    let mut labels = template(root).get("metadata.labels").map();
-    if root.key().kind == "Job" {
-        labels.insert("job-name".to_owned(), root.key().name.clone());
-    }
-    labels
 }

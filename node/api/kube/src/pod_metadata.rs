@@ -1,21 +1,26 @@
 //! The labels and annotations that clients add to single pods of a workload.
 //!
-//! A task is immutable, so the added labels and annotations are stored in a config of the workload, by task id.
+//! A task is immutable, so the added labels and annotations are stored beside the workload, by task id.
 //! Only clients of the API see the added metadata. Kubernetes Services and pod disruption budgets select pods only
 //! by the labels of the pod template.
 
 use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 use serde_json::Value as Json;
-use swarm_model::config::ConfigSpec;
-use swarm_model::kind::{Declaration as _, ObjectSpec};
-use swarm_model::name::Name;
+use swarm_model::edit::Query;
+use swarm_model::resource::ResourceSpec;
+use swarm_model::view::View;
 
 use crate::cursor::Cursor;
-use crate::names::{Key, OWNER_LABEL, POD_METADATA_PREFIX, RECORD_LABEL};
+use crate::links;
+use crate::names::Names as _;
+use crate::names::key_of;
+use crate::names::{Key, POD_METADATA};
 use crate::object_index::ObjectIndex;
+use crate::record;
 use crate::selector::{has_all, selects};
-use crate::{record, scaling};
+use crate::state::Changes;
 
 type Labels = BTreeMap<String, String>;
 
@@ -28,45 +33,46 @@ pub struct PodMetadata {
 }
 
 impl PodMetadata {
-    /// The metadata for the pods of `workload`, which is the stored copy of an applied object. `find` looks up a
-    /// config by its name.
-    pub fn of<'a>(workload: &Json, find: impl FnOnce(&Name) -> Option<&'a ConfigSpec>) -> Self {
-        let workload = Key::of(workload);
-        let config = find(&workload.pod_metadata());
-        let config = config.filter(|it| it.labels.get(OWNER_LABEL) == Some(&workload.owner()));
-        Self { pods: config.map(pods).unwrap_or_default(), workload }
+    /// The metadata for the pods of `workload`, which is the stored copy of an applied object.
+    pub fn of(workload: &Json, view: &View) -> Self {
+        let workload = key_of(workload);
+        let annex = view.resources.get(&workload.annex(POD_METADATA));
+        Self {
+            pods: annex.and_then(|it| serde_json::from_str(&it.spec.body).ok()).unwrap_or_default(),
+            workload,
+        }
     }
 
-    /// Builds the config that stores `pods` as this workload's added metadata.
-    pub fn config(&self, pods: BTreeMap<String, Json>) -> ConfigSpec {
-        ConfigSpec {
-            name: self.workload.pod_metadata(),
-            labels: [(OWNER_LABEL.to_owned(), self.workload.owner())].into(),
-            data: Json::from_iter(pods).to_string().into_bytes().into(),
+    /// The changes that store `pods` as this workload's added metadata.
+    pub fn store(&self, view: &View, pods: BTreeMap<String, Json>) -> Changes {
+        let mut changes =
+            Changes { resources: vec![record(&self.workload, pods)], ..Changes::default() };
+        for key in [self.workload.clone(), self.workload.annex(POD_METADATA)] {
+            changes.require(view, Query::Resource(key));
         }
+        changes
     }
 
     /// Finds a Service or budget that would be affected if a pod's labels changed from `old` to `new`, and returns
     /// its kind and name, like `Service/web`. An object is affected if its selector matches exactly one of `old`
     /// and `new`.
-    pub fn affected(&self, objects: &[ObjectSpec], old: &Labels, new: &Labels) -> Option<String> {
-        let has_selector = |config: &&ConfigSpec| {
-            let title = config.labels.get(RECORD_LABEL).and_then(|it| it.split_once('/'));
-            title.is_some_and(|(kind, _)| ["Service", scaling::BUDGET].contains(&kind))
-        };
-        let configs = objects.iter().filter_map(ConfigSpec::of).filter(has_selector);
-        let mut objects = configs.filter_map(record::read);
-        let findings = Default::default();
-        let found = objects.find(|it| {
-            let root = Cursor::root(it, &findings);
-            it.key.namespace == self.workload.namespace && tells_apart(&root, old, new)
-        });
-        found.map(|it| it.key.title())
+    pub fn affected(&self, view: &View, old: &Labels, new: &Labels) -> Option<String> {
+        let world = ObjectIndex::new(view);
+        let candidates = world.selecting(&self.workload.namespace, old.iter().chain(new));
+        candidates.iter().find(|it| tells_apart(it, old, new)).map(|it| it.key().title())
     }
 }
 
-fn pods(config: &ConfigSpec) -> BTreeMap<String, Json> {
-    serde_json::from_slice(config.data.as_slice()).unwrap_or_default()
+/// The resource that holds `pods`.
+pub(crate) fn record(workload: &Key, pods: BTreeMap<String, Json>) -> ResourceSpec {
+    let labels = pods.values().filter_map(|it| it["labels"].as_object()).flatten();
+    let all: BTreeSet<String> = labels
+        .filter_map(|(key, value)| Some(links::added(&workload.namespace, key, value.as_str()?)))
+        .collect();
+    ResourceSpec {
+        links: all.into_iter().collect(),
+        ..record::annex(workload, POD_METADATA, &Json::from_iter(pods).to_string())
+    }
 }
 
 /// Whether the Service or budget at `root` selects only one of the two sets of labels.
@@ -78,15 +84,9 @@ pub(crate) fn tells_apart(root: &Cursor<'_>, one: &Labels, other: &Labels) -> bo
 
 /// Warns if the selector of a Service uses a label that was added to an individual pod.
 pub(crate) fn check_selector(world: &ObjectIndex<'_>, selector: &Cursor<'_>) {
-    let is_here = |config: &&ConfigSpec| {
-        let owner = || config.labels.get(OWNER_LABEL)?.split('/').nth(1);
-        config.name.as_str().starts_with(POD_METADATA_PREFIX)
-            && owner() == Some(&selector.key().namespace)
-    };
-    let configs = world.state.objects.iter().filter_map(ConfigSpec::of).filter(is_here);
-    let added: Vec<Json> = configs.flat_map(|it| pods(it).into_values()).collect();
     for (name, value) in selector.fields() {
-        if added.iter().any(|it| it["labels"][name] == value.str()) {
+        let link = links::added(&selector.key().namespace, name, value.str());
+        if world.resources.linked(&link).next().is_some() {
             value.warn(
                 "does not select the pods that got this label from `kubectl label pod`: add it to their template",
             );

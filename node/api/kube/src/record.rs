@@ -1,18 +1,18 @@
-//! Records: configs that store the applied objects as JSON. Each field has the JSON type that Kubernetes defines
+//! Records: resources that store the applied objects as JSON. Each field has the JSON type that Kubernetes defines
 //! for it. The record of a Secret has the Secret's keys, but no values.
-
-use std::collections::BTreeMap;
 
 use serde_json::{Map, Value as Json};
 use swarm_manifest::tree::Value;
-use swarm_model::config::ConfigSpec;
-use swarm_model::kind::{Declaration as _, ObjectSpec};
 use swarm_model::name::Name;
+use swarm_model::resource::ResourceSpec;
 
 use crate::cursor::Cursor;
 use crate::dependents;
-use crate::names::{DEFAULT, OWNER_LABEL, RECORD_LABEL, WAITING_LABEL};
-use crate::object::{self, Object};
+use crate::links;
+use crate::names::Key;
+use crate::names::Names as _;
+use crate::object::Object;
+use crate::object_index::{ObjectIndex, WORKLOADS};
 use crate::table::TYPES;
 
 /// The placeholder for each non-empty value of a Secret: `(hidden)` in base64.
@@ -32,17 +32,18 @@ pub struct Recorded {
 }
 
 impl Recorded {
-    /// The object that a config stores; `None` if the config is not a record.
-    pub fn of(config: &ConfigSpec) -> Option<Self> {
-        let native = read(config)?.key.native();
-        let waits = config.labels.contains_key(WAITING_LABEL);
-        let json = repaired(serde_json::from_slice(config.data.as_slice()).ok()?);
-        Some(Self { json, native, waits })
+    /// The object that a resource stores; `None` for the annex of a workload.
+    pub fn of(spec: &ResourceSpec) -> Option<Self> {
+        if spec.owner.is_some() {
+            return None;
+        }
+        let json = repaired(serde_json::from_str(&spec.body).ok()?);
+        Some(Self { json, native: spec.key.native(), waits: spec.waits })
     }
 }
 
-/// A stored object without the parts that have the wrong shape. A record is a config, so users can put any JSON
-/// into it. Setting a field of a JSON value panics unless the value is an object or null.
+/// A stored object without the parts that have the wrong shape. Users of earlier releases could store any
+/// JSON. Setting a field of a JSON value panics unless the value is an object or null.
 pub(crate) fn repaired(mut object: Json) -> Json {
     let kind = object["kind"].as_str().unwrap_or_default().to_owned();
     clear_wrong_shapes(&mut object, &kind);
@@ -90,8 +91,8 @@ pub fn typed(object: &Object) -> Json {
     json
 }
 
-/// The record of an object.
-pub(crate) fn of(object: &Object) -> ConfigSpec {
+/// The text that is stored of an object.
+pub(crate) fn body(object: &Object) -> String {
     let (key, mut json) = (&object.key, typed(object));
     if let Some(Json::Object(meta)) = json.get_mut("metadata") {
         let has_owner = dependents::owner(&Cursor::root(object, &Default::default())).is_some();
@@ -111,22 +112,36 @@ pub(crate) fn of(object: &Object) -> ConfigSpec {
     if key.kind == "Secret" {
         hide(&mut json);
     }
-    let labels = [(OWNER_LABEL, key.owner()), (RECORD_LABEL, key.title())];
-    let labels = labels.map(|(name, value)| (name.to_owned(), value)).into();
-    ConfigSpec { name: key.record(), labels, data: json.to_string().into_bytes().into() }
+    json.to_string()
 }
 
-/// The records that wait for missing objects, by name. Each record is returned without its waiting label, which is
-/// the form to store once the wait is over.
-pub(crate) fn after_wait(objects: &[ObjectSpec]) -> BTreeMap<Name, ConfigSpec> {
-    let configs = objects.iter().filter_map(ConfigSpec::of);
-    let mut records = BTreeMap::new();
-    for config in configs.filter(|it| it.labels.contains_key(WAITING_LABEL)) {
-        let mut record = config.clone();
-        record.labels.remove(WAITING_LABEL);
-        records.insert(record.name.clone(), record);
+/// The record of the object at `root`, without its body.
+pub(crate) fn indexed(
+    world: &ObjectIndex<'_>,
+    root: &Cursor<'_>,
+    set: Option<String>,
+) -> ResourceSpec {
+    let key = root.key().clone();
+    let mut all = links::of(root, &world.resources);
+    all.extend(set.as_deref().map(links::member_of));
+    // A bare Pod may go on with the labels that it was started with.
+    for service in world.view.services_owned_by(Some(&key)).filter(|_| key.kind == "Pod") {
+        let labels = service.template.runtime.container().into_iter().flat_map(|it| &it.labels);
+        all.extend(labels.map(|it| links::has(&key.namespace, it)));
     }
-    records
+    let primary =
+        (WORKLOADS.contains(&key.kind.as_str()) || key.kind == "Service").then(|| key.native());
+    ResourceSpec { key, set, primary, links: all.into_iter().collect(), ..ResourceSpec::default() }
+}
+
+/// A resource that is stored beside the record of a workload, and is removed with it.
+pub(crate) fn annex(workload: &Key, suffix: &str, body: &str) -> ResourceSpec {
+    ResourceSpec {
+        key: workload.annex(suffix),
+        body: body.into(),
+        owner: Some(workload.clone()),
+        ..ResourceSpec::default()
+    }
 }
 
 /// Removes the annotation with a Deployment's revision number. Clients send this annotation back with the rest of
@@ -180,22 +195,6 @@ fn hide_copies(secret: &mut Json) {
         reduced["metadata"]["labels"] = labels.clone();
     }
     *copy = reduced.to_string().into();
-}
-
-/// The object that a config stores; `None` if the config is not a record.
-pub(crate) fn read(config: &ConfigSpec) -> Option<Object> {
-    config.labels.get(RECORD_LABEL)?;
-    let text = str::from_utf8(config.data.as_slice()).ok()?;
-    object::read("", text, DEFAULT).ok()?.pop().filter(|it| it.key.record() == config.name)
-}
-
-/// The recorded objects of the kinds that a pod can refer to.
-pub(crate) fn used_by_pods(objects: &[ObjectSpec]) -> Vec<Object> {
-    let may_be_used = |config: &&ConfigSpec| {
-        let title = config.labels.get(RECORD_LABEL).map_or("", String::as_str);
-        ["ConfigMap/", "Secret/", "PersistentVolume"].iter().any(|it| title.starts_with(it))
-    };
-    objects.iter().filter_map(ConfigSpec::of).filter(may_be_used).filter_map(read).collect()
 }
 
 /// Converts a value to JSON. `form` is the value's type, as written in `table/fields.txt`. If `form` is `any`, a

@@ -6,6 +6,8 @@ use swarm_model::share::Share;
 use swarm_model::update::Order;
 
 use crate::cursor::Cursor;
+use crate::links;
+use crate::names::Names as _;
 use crate::names::SERVICE_LABEL;
 use crate::object_index::{ObjectIndex, WORKLOADS, pod_labels};
 use crate::selector::selects;
@@ -25,8 +27,11 @@ fn is_for(rule: &Cursor<'_>, workload: &Cursor<'_>) -> bool {
 
 /// The spec of a workload's autoscaler or budget. A second autoscaler or budget for the same workload is refused.
 fn only<'a>(world: &'a ObjectIndex<'_>, kind: &str, workload: &Cursor<'_>) -> Option<Cursor<'a>> {
-    let mut rules = world.all(&[kind], &workload.key().namespace);
-    rules.retain(|rule| is_for(rule, workload));
+    let mut rules = match kind {
+        BUDGET => world.selecting(&workload.key().namespace, &pod_labels(workload)),
+        _ => world.linked(&links::uses(workload.key())),
+    };
+    rules.retain(|rule| rule.key().kind == kind && is_for(rule, workload));
     if let [first, second, ..] = &rules[..] {
         second.refuse(format!("{} already has {}", workload.key().title(), first.key().title()));
     }
@@ -35,7 +40,10 @@ fn only<'a>(world: &'a ObjectIndex<'_>, kind: &str, workload: &Cursor<'_>) -> Op
 
 /// Checks an autoscaler or a budget, even if its workload does not exist yet.
 pub(crate) fn check(world: &ObjectIndex<'_>, root: &Cursor<'_>) {
-    let mut workloads = world.all(&WORKLOADS, &root.key().namespace);
+    let mut workloads = world.selectable_by(root);
+    let named =
+        links::references(root).into_iter().filter(|it| WORKLOADS.contains(&it.kind.as_str()));
+    workloads.extend(named.filter_map(|it| world.get(&it)));
     workloads.retain(|workload| is_for(root, workload));
     let spec = root.get("spec");
     if root.key().kind == AUTOSCALER {

@@ -5,14 +5,15 @@ use std::ops::Range;
 
 use swarm_model::balancer::{BalancerPort, BalancerSpec};
 use swarm_model::endpoint::{Balance, EndpointMode};
-use swarm_model::kind::Declaration as _;
 use swarm_model::port::{HostPort, Protocol};
 
 use crate::cursor::Cursor;
 use crate::fingerprint::{self, Fingerprint};
+use crate::links::{self, HASH_LABELS};
+use crate::names::Names as _;
 use crate::names::{Key, NAMESPACE_LABEL, NETWORK, hash, port_label};
 use crate::native::{Native, labels};
-use crate::object_index::{ObjectIndex, WORKLOADS, pod_labels, template};
+use crate::object_index::{ObjectIndex, pod_labels, template};
 use crate::pod::{named_port, protocol};
 use crate::selector::has_all;
 use crate::{pod_metadata, unmanaged_targets};
@@ -23,10 +24,6 @@ const NODE_PORTS: Range<u16> = 30000..32768;
 /// The balancer of a Service without a selector selects this label. The label is invalid in Kubernetes, so no pod
 /// has it.
 const NO_PODS: &str = "io.kubernetes.service:no-selector";
-
-/// The labels in which Kubernetes puts the hash of a pod's template. Tasks do not have these labels: the hash is
-/// part of their label [`fingerprint::LABEL`].
-const HASH_LABELS: [&str; 2] = ["pod-template-hash", "controller-revision-hash"];
 
 /// The balancer of a Service. `chosen` has the node ports that were chosen for other Services.
 pub(crate) fn balancer(
@@ -85,6 +82,8 @@ pub(crate) fn balancer(
         mode: if is_headless { EndpointMode::Dnsrr } else { EndpointMode::Vip },
         balance: balance(&spec),
         include_unready: spec.get("publishNotReadyAddresses").is_true(),
+        namespace: Default::default(),
+        owner: Default::default(),
     };
     vec![Native::Object(balancer.into())]
 }
@@ -124,17 +123,17 @@ fn other_service(world: &ObjectIndex<'_>, own: &Key, wanted: HostPort) -> Option
         let ports = ports.iter().filter(|it| protocol(it) == wanted.protocol);
         ports.flat_map(|it| published_fields(spec, it)).any(|it| it.port() == Some(wanted.number))
     };
-    let services = world.everywhere("Service");
+    let services = world.linked(&links::publishes(wanted.number));
     let found = services.iter().find(|it| it.key() != own && publishes(&it.get("spec")));
     found.map(|it| it.key().title())
 }
 
 /// The service or balancer of the cluster that publishes `wanted`, apart from the balancer of `own`.
 fn native_user(world: &ObjectIndex<'_>, own: &Key, wanted: HostPort) -> Option<String> {
-    let mut balancers = world.state.objects.iter().filter_map(BalancerSpec::of);
-    let balancer = balancers
-        .find(|it| it.name != own.native() && it.published().any(|it| it.host() == wanted));
-    let mut services = world.state.services.iter();
+    let mut balancers = world.view.balancers().map(|(_, it)| it);
+    let balancer =
+        balancers.find(|it| !it.owner.is(own) && it.published().any(|it| it.host() == wanted));
+    let mut services = world.view.services.values().filter(|it| !it.removing).map(|it| &it.spec);
     let service = services.find(|it| it.task_template.ports.iter().any(|it| it.host() == wanted));
     let balancer = balancer.map(|it| format!("balancer {}", it.name));
     balancer.or_else(|| service.map(|it| format!("service {}", it.name)))
@@ -157,7 +156,8 @@ fn members<'a>(
     }
     let pods = selected(world, &selector);
     for name in HASH_LABELS {
-        let mut live = world.state.services.iter().map(|it| &it.task_template);
+        let mut live =
+            pods.iter().filter_map(|it| world.live(it.key())).map(|it| &it.task_template);
         let is_meant = |it: Fingerprint| labels.get(name) == Some(&it.hash);
         let task = live.find(|it| Fingerprint::of(it).is_some_and(is_meant));
         if let Some(value) =
@@ -200,7 +200,8 @@ fn selected<'a>(world: &'a ObjectIndex<'_>, selector: &Cursor<'_>) -> Vec<Cursor
         label.refuse("not supported: use the pod's name below a headless Service");
     }
     pod_metadata::check_selector(world, selector);
-    let mut workloads = world.all(&WORKLOADS, &selector.key().namespace);
+    let mut workloads =
+        world.get(selector.key()).map(|root| world.selectable_by(&root)).unwrap_or_default();
     workloads.retain(|it| {
         let mut labels = pod_labels(it);
         if let Some(live) = world.live(it.key()).and_then(|it| Fingerprint::of(&it.task_template)) {
@@ -264,8 +265,8 @@ fn node_port(
     port: (Protocol, u16),
     chosen: &mut BTreeSet<u16>,
 ) -> Option<u16> {
-    let balancers = || world.state.objects.iter().filter_map(BalancerSpec::of);
-    let own = balancers().filter(|it| it.name == root.key().native()).flat_map(|it| &it.ports);
+    let balancers = || world.view.balancers().map(|(_, it)| it);
+    let own = balancers().filter(|it| it.owner.is(root.key())).flat_map(|it| &it.ports);
     let mut own =
         own.filter(|it| (it.protocol, it.port) == port).filter_map(|it| it.published_port);
     if let Some(kept) = own.find(|it| NODE_PORTS.contains(it)) {
@@ -274,15 +275,20 @@ fn node_port(
     let mut taken = chosen.clone();
     taken.extend(balancers().flat_map(BalancerSpec::published).map(|it| it.published));
     taken.extend(
-        world.state.services.iter().flat_map(|it| &it.task_template.ports).map(|it| it.published),
+        world
+            .view
+            .services
+            .values()
+            .filter(|it| !it.removing)
+            .map(|it| &it.spec)
+            .flat_map(|it| &it.task_template.ports)
+            .map(|it| it.published),
     );
-    for other in world.objects.values().filter(|it| it.key.kind == "Service") {
-        let ports = Cursor::root(other, &world.findings).get("spec.ports").items();
-        taken.extend(ports.iter().filter_map(|it| it.get("nodePort").port()));
-    }
-    let start = hash(&format!("{}:{}", root.key().owner(), port.1)) % NODE_PORTS.len() as u64;
+    let start = hash(&format!("{}:{}", root.key(), port.1)) % NODE_PORTS.len() as u64;
     let all = NODE_PORTS.cycle().skip(usize::try_from(start).unwrap_or_default());
-    let free = all.take(NODE_PORTS.len()).find(|it| !taken.contains(it));
+    let free = all
+        .take(NODE_PORTS.len())
+        .find(|it| !taken.contains(it) && world.linked(&links::publishes(*it)).is_empty());
     match free {
         Some(free) => root.warn(format!("port {} has no nodePort: it gets {free}", port.1)),
         None => root.refuse("no node port is free"),

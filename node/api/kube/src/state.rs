@@ -1,11 +1,15 @@
 //! The input and the output of a translation.
 
+use std::collections::{BTreeMap, BTreeSet};
+use swarm_model::edit::Query;
 use swarm_model::kind::{Kind, ObjectSpec};
 use swarm_model::name::Name;
+use swarm_model::resource::ResourceSpec;
 use swarm_model::service::ServiceSpec;
+use swarm_model::view::View;
 
 use crate::finding::Finding;
-use crate::names::OWNER_LABEL;
+use crate::names::Key;
 use crate::object::Object;
 
 /// The warning for a claim that is applied again while it is being deleted.
@@ -23,21 +27,11 @@ pub struct Request {
     pub set: Option<Name>,
     /// Whether to remove the objects of the set that are not in `objects`.
     pub prune: bool,
+    /// The records of the set that `prune` applies to.
+    pub members: Vec<Key>,
     /// Whether a workload may refer to a missing ConfigMap, Secret or volume claim. In that case, only a copy of
     /// the workload is stored. The workload's service is created or updated once the missing objects exist.
     pub may_wait: bool,
-}
-
-/// The current state of the cluster.
-#[derive(Debug, Clone, Default)]
-pub struct State {
-    /// All secrets (without their contents), volumes, networks and balancers, and the configs with
-    /// [`OWNER_LABEL`](crate::OWNER_LABEL).
-    pub objects: Vec<ObjectSpec>,
-    /// All services.
-    pub services: Vec<ServiceSpec>,
-    /// The number of nodes.
-    pub nodes: usize,
 }
 
 /// The objects to declare and to remove, in one atomic change.
@@ -47,25 +41,33 @@ pub struct Changes {
     pub objects: Vec<ObjectSpec>,
     /// Services.
     pub services: Vec<ServiceSpec>,
-    /// The objects to remove.
-    pub removed: Vec<(Kind, Name)>,
+    /// The ids of the services and objects to remove.
+    pub removed: BTreeSet<u128>,
+    /// The records to store.
+    pub resources: Vec<ResourceSpec>,
+    /// The records to remove.
+    pub removed_resources: Vec<Key>,
+    /// The searches whose results the changes were computed from, with their digests.
+    pub premises: BTreeMap<Query, u64>,
     /// Warnings about fields that are ignored, or that work differently than in Kubernetes.
     pub warnings: Vec<Finding>,
 }
 
 impl Changes {
-    /// Keeps only the changes to two configs: the stored copy of `object` (its record), and the history of its pod
-    /// templates. Also keeps the volumes of `object`: declaring a volume cancels the deletion of its claim.
-    /// All other changes are dropped, so that running workloads are not affected.
+    /// Makes the changes conditional on the result of `query` in `view`.
+    pub fn require(&mut self, view: &View, query: Query) {
+        let digest = view.digest(&query);
+        self.premises.insert(query, digest);
+    }
+
+    /// Keeps only the record of `object`, its history, and its volumes: declaring a volume cancels the deletion of
+    /// its claim. All other changes are dropped, so that running workloads are not affected.
     pub fn keep_record_of(&mut self, object: &Object) {
-        let own = [object.key.record(), object.key.history()];
-        let owner = object.key.owner();
-        self.objects.retain(|it| {
-            let is_record = it.kind() == Kind::Config && own.contains(it.name());
-            is_record || it.kind() == Kind::Volume && it.labels().get(OWNER_LABEL) == Some(&owner)
-        });
+        self.resources.retain(|it| *it.owner.as_ref().unwrap_or(&it.key) == object.key);
+        self.objects.retain(|it| it.kind() == Kind::Volume && it.owner().is(&object.key));
         self.services.clear();
         self.removed.clear();
+        self.removed_resources.clear();
     }
 
     /// Drops the volumes and the warning about a cancelled deletion, so that the deletion of a claim continues.

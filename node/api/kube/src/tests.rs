@@ -1,5 +1,6 @@
 //! Applies manifests to a simulated cluster state, and checks the resulting objects.
 
+use self::state::State;
 use swarm_model::balancer::BalancerSpec;
 use swarm_model::container::ContainerSpec;
 use swarm_model::kind::{Declaration as _, Kind};
@@ -7,13 +8,15 @@ use swarm_model::service::{ServiceMode, ServiceSpec};
 use swarm_model::share::Share;
 
 use crate::table::{SCALARS, TYPES};
-use crate::{Changes, Request, State, matrix, read, translate};
+use crate::{Changes, Request, matrix, read, translate};
 
 mod changes;
 mod claims;
 mod history;
+mod incremental;
 mod mistakes;
 mod pods;
+mod state;
 mod variables;
 
 /// A Deployment with two replicas. `container` and `pod` are additional fields of its container and pod spec.
@@ -39,14 +42,8 @@ fn request(text: &str) -> Result<Request, String> {
 fn change(state: &mut State, request: &Request) -> Result<Changes, String> {
     let lines =
         |all: Vec<_>| all.iter().map(ToString::to_string).collect::<Vec<String>>().join("\n");
-    let changes = translate(request, state).map_err(lines)?;
-    let mut gone = changes.removed.clone();
-    gone.extend(changes.objects.iter().map(|it| (it.kind(), it.name().clone())));
-    gone.extend(changes.services.iter().map(|it| (Kind::Service, it.name.clone())));
-    state.objects.retain(|it| !gone.contains(&(it.kind(), it.name().clone())));
-    state.services.retain(|it| !gone.contains(&(Kind::Service, it.name.clone())));
-    state.objects.extend(changes.objects.clone());
-    state.services.extend(changes.services.clone());
+    let changes = translate(request, &state.view()).map_err(lines)?;
+    state.store(&changes);
     Ok(changes)
 }
 
@@ -154,6 +151,7 @@ fn values_of_secrets_are_only_in_secrets() {
     let mut shown: String =
         configs.map(|it| String::from_utf8_lossy(it.data.as_slice()).into_owned()).collect();
     shown += &format!("{changes:?}");
+    shown.extend(changes.resources.iter().map(|it| &*it.body));
     assert!(
         shown.contains("\"pass\"") && !shown.contains("swordfish") && !shown.contains("c3dv"),
         "{shown}"
@@ -166,7 +164,7 @@ fn values_of_secrets_are_only_in_secrets() {
     assert_eq!(program.env["URL"], "db://$(P)@db");
     let again = apply(&mut state, &object("Secret", "db", "stringData: {pass: goldfish, key: k}"));
     assert_eq!(again.services.len(), 1, "the service that uses the Secret is updated");
-    assert_eq!(again.removed, [(Kind::Secret, "db.old".parse().expect("is a name"))]);
+    assert_eq!(again.removed, [state::id(Kind::Secret, "db.old")].into());
 }
 
 #[test]
@@ -220,7 +218,7 @@ fn what_is_in_use_is_not_deleted_and_a_removed_service_does_not_return() {
     state.services.clear();
     let changes = apply(&mut state, &settings.replace("A: a", "A: b"));
     assert!(changes.services.is_empty());
-    assert_eq!(changes.removed[0].1.as_str(), "kube.deployment.web");
+    change(&mut state, &delete).expect("is no longer in use");
 }
 
 #[test]
@@ -247,8 +245,7 @@ fn a_change_that_has_waited_takes_effect_with_its_replicas() {
         assert!(change(&mut state, &waits).expect("is recorded").services.is_empty());
         apply(&mut state, &object("ConfigMap", "c", data));
         assert_eq!(state.services[0].mode, ServiceMode::Replicated { replicas: 5 });
-        let label = crate::names::WAITING_LABEL;
-        assert!(state.objects.iter().all(|it| !it.labels().contains_key(label)));
+        assert!(state.resources.all().values().all(|it| !it.spec.waits));
     }
 }
 

@@ -1,27 +1,32 @@
 //! Translates a request into changes of the cluster.
 //!
-//! Each applied Kubernetes object is stored in a config, which is called its *record*. The object is also
+//! Each applied Kubernetes object is stored as a resource, which is called its *record*. It is also
 //! translated into *native* objects, such as services and volumes.
 //!
-//! All objects are translated twice: as they are before the request, and as they are after it. An object that is
-//! not in the request is declared again only if the two results differ. This preserves changes made with `swarm
-//! service update` where possible.
+//! The objects of a request, and those that depend on them, are translated twice: as they are before the request,
+//! and as they are after it. An object that is not in the request is declared again only if the two results
+//! differ. This preserves changes made with `swarm service update` where possible.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use swarm_model::config::ConfigSpec;
+use swarm_model::config::CONFIG_BYTES_MAX;
 use swarm_model::edit::EDITS_MAX;
-use swarm_model::kind::Declaration as _;
+use swarm_model::edit::Query;
+use swarm_model::resource::{Resource, ResourceSpec};
 use swarm_model::service::ServiceSpec;
+use swarm_model::view::View;
 
 use crate::cursor::Cursor;
 use crate::finding::{Finding, MISSING};
-use crate::names::{Key, WAITING_LABEL};
+use crate::names::Key;
+use crate::names::Names as _;
 use crate::native::Native;
 use crate::object::Object;
 use crate::object_index::{ObjectIndex, WORKLOADS};
 use crate::ownership::Ownership;
-use crate::state::{Changes, Request, State};
+use crate::state::{Changes, Request};
+use crate::{affected, links, ownership, retention};
 use crate::{
     check, claim, data, dependents, history, holds, immutable, record, scaling, service, workload,
 };
@@ -35,7 +40,7 @@ type Made<'a> = BTreeMap<&'a Key, Vec<Native>>;
 ///
 /// # Errors
 /// All errors, sorted by file and line.
-pub fn translate(request: &Request, state: &State) -> Result<Changes, Vec<Finding>> {
+pub fn translate(request: &Request, view: &View) -> Result<Changes, Vec<Finding>> {
     if let Some(first) = request.objects.get(OBJECTS_MAX) {
         let count = request.objects.len();
         let reason = format!(
@@ -43,62 +48,31 @@ pub fn translate(request: &Request, state: &State) -> Result<Changes, Vec<Findin
         );
         return Err(vec![Finding::in_file(&first.file, first.tree.line, reason)]);
     }
-    let mut ownership = Ownership::new(request, state);
-    let records = state.objects.iter().filter_map(ConfigSpec::of);
-    let stored: Vec<Object> = records.filter_map(record::read).collect();
-    let before = ObjectIndex::new(&stored.iter().collect::<Vec<_>>(), state);
-    let (old, given) = (natives(&before), checked(request, &before));
-    let after = ObjectIndex::new(&staying(&before, &given, &ownership), state);
-    let new = natives(&after);
-    let waiting = |it: &Finding| it.is_about_missing().then(|| it.object.clone());
-    let waiting: BTreeSet<String> = after.findings.borrow().iter().filter_map(waiting).collect();
-    let mut changed: Vec<&Key> = stored.iter().map(|it| &it.key).collect();
-    changed.retain(|key| !after.objects.contains_key(key));
-    let mut changes = Changes::default();
-    let mut after_wait = record::after_wait(&state.objects);
-    for (key, mut natives) in new {
-        let (root, live) = (Cursor::root(after.objects[key], &after.findings), after.live(key));
-        let mut record = given.get(key).map(|object| record::of(object));
-        let waits = waiting.contains(&key.title()) || is_created_paused(&root, live);
-        if record.is_none() && !waits {
-            // If this object was waiting for missing objects, they all exist now. Its whole record then takes
-            // effect, including its number of pods.
-            record = after_wait.remove(&key.record());
-        }
-        if waits {
-            natives.iter().for_each(|native| native.check(&root));
-            natives.clear();
-            record
-                .iter_mut()
-                .for_each(|it| drop(it.labels.insert(WAITING_LABEL.to_owned(), String::new())));
-        } else if record.is_none() && live.is_some_and(|it| keeps_its_run(key, it, &given)) {
-            continue;
-        } else if record.is_none()
-            && old.get(key) == Some(&natives)
-            && !claim::has_lost_volume(&after, &natives)
-        {
-            changes.services.extend(live.filter(|_| uses_new_secret(&natives, &given)).cloned());
-            continue;
-        } else {
-            changed.push(key);
-        }
-        // A workload that changes only because of another object keeps its current number of pods.
-        let scale = live.map(|it| it.mode).filter(|_| record.is_none());
-        let earlier = given.get(key).and_then(|_| history::config(&before, &root, &mut natives));
-        natives.extend(earlier);
-        for native in record.map(|it| Native::Object(it.into())).into_iter().chain(natives) {
-            native.check(&root);
-            ownership.declare(&root, &native);
-            match native {
-                Native::Object(spec) => changes.objects.push(spec),
-                Native::Service(spec) => changes.services.push(scaling::keep(*spec, scale)),
-            }
-        }
+    translate_also(request, view, BTreeSet::new())
+}
+
+/// Translates the objects that a request affects, and also those in `keys`, which must make no difference.
+pub(crate) fn translate_also(
+    request: &Request,
+    view: &View,
+    mut keys: BTreeSet<Key>,
+) -> Result<Changes, Vec<Finding>> {
+    let before = ObjectIndex::new(view);
+    let given = checked(request, &before);
+    let mut after = ObjectIndex { given, reads: before.reads.clone(), ..ObjectIndex::new(view) };
+    let gone = remove(request, &before, &mut after);
+    store(request, &before, &mut after);
+    for key in after.given.keys().copied().chain(&gone) {
+        keys.extend([&before, &after].into_iter().flat_map(|world| affected::by(world, key)));
+        keys.insert(key.clone());
     }
-    let keys: Vec<&Key> = after.objects.keys().copied().collect();
-    changes.removed = ownership.unneeded(state, &keys, &changed);
-    ownership.add_network(&mut changes);
-    crate::retention::mark(&before, &after, &mut changes);
+
+    let mut changes = differences(&before, &after, &keys, gone);
+    ownership::add_network(request, view, &mut changes);
+    retention::mark(&before, &after, &keys, &mut changes);
+    for query in before.reads.queries.take().into_iter().chain(keys.into_iter().map(Query::Owned)) {
+        changes.require(view, query);
+    }
     let mut found = new_findings(before.findings.take(), after.findings.take());
     for finding in found.iter_mut().filter(|it| request.may_wait && it.is_about_missing()) {
         finding.reason =
@@ -109,26 +83,107 @@ pub fn translate(request: &Request, state: &State) -> Result<Changes, Vec<Findin
     if refusals.is_empty() { Ok(Changes { warnings, ..changes }) } else { Err(refusals) }
 }
 
-/// The objects that exist after the request. Each change of an immutable field is added to the findings of
-/// `before`.
-fn staying<'a>(
-    before: &ObjectIndex<'a>,
-    given: &BTreeMap<&Key, &'a Object>,
-    ownership: &Ownership<'_>,
-) -> Vec<&'a Object> {
-    let mut objects = Vec::new();
-    for (key, object) in &before.objects {
-        let old = Cursor::root(object, &before.findings);
-        if let Some(new) = given.get(*key).filter(|_| !ownership.is_lost(key)) {
-            immutable::check(&old, &Cursor::root(new, &before.findings));
-        }
-        let owner = dependents::owner(&old).filter(|it| before.objects.contains_key(it));
-        if !ownership.is_gone(key) && !owner.is_some_and(|it| ownership.is_gone(&it)) {
-            objects.push(*object);
+/// Removes the objects that the request deletes or prunes from `after`, with the Jobs that they own.
+fn remove(request: &Request, before: &ObjectIndex<'_>, after: &mut ObjectIndex<'_>) -> Vec<Key> {
+    let deleted = request.objects.iter().filter(|_| request.delete).map(|it| &it.key);
+    let pruned = request.members.iter().filter(|_| request.prune);
+    let mut gone = Vec::new();
+    for key in deleted.chain(pruned).filter(|it| !after.given.contains_key(it)) {
+        if after.resources.remove(key).is_some() {
+            gone.push(key.clone());
         }
     }
-    objects.extend(given.values());
-    objects
+    for owner in gone.clone() {
+        for user in before.linked(&links::uses(&owner)) {
+            let key = user.key();
+            if dependents::owner(&user).as_ref() == Some(&owner) && !after.given.contains_key(key) {
+                gone.extend(after.resources.remove(key).map(|_| key.clone()));
+            }
+        }
+    }
+    gone
+}
+
+/// Puts the records of the given objects into `after`. Refusals are added to the findings of `before`.
+fn store(request: &Request, before: &ObjectIndex<'_>, after: &mut ObjectIndex<'_>) {
+    for (key, object) in after.given.clone() {
+        let root = Cursor::root(object, &before.findings);
+        if let Some(old) = before.get(key).filter(|_| !before.is_lost(key)) {
+            immutable::check(&old, &root);
+        }
+        let wanted = request.set.as_ref().map(ToString::to_string);
+        let set = before.resources.get(key).map_or(wanted.clone(), |it| it.spec.set.clone());
+        match (&set, wanted) {
+            (Some(own), Some(other)) if *own != other => root
+                .refuse(format!("belongs to the set {own}: declare it there, or delete it first")),
+            (None, Some(set)) => root.warn(format!(
+                "was created outside of the set {set}, so --prune will not remove it"
+            )),
+            _ => {}
+        }
+        let spec = ResourceSpec {
+            body: record::body(object).into(),
+            ..record::indexed(after, &root, set)
+        };
+        if spec.body.len() > CONFIG_BYTES_MAX {
+            root.refuse(format!(
+                "{} bytes are more than the {CONFIG_BYTES_MAX} an object may have",
+                spec.body.len()
+            ));
+        }
+        let (id, meta) = Default::default();
+        after.resources.put(Arc::new(Resource { id, meta, spec }));
+    }
+}
+
+/// The changes that take the objects `keys` from `before` to `after`.
+fn differences(
+    before: &ObjectIndex<'_>,
+    after: &ObjectIndex<'_>,
+    keys: &BTreeSet<Key>,
+    gone: Vec<Key>,
+) -> Changes {
+    let (old, new, given) = (natives(before, keys), natives(after, keys), &after.given);
+    let waiting = |it: &Finding| it.is_about_missing().then(|| it.object.clone());
+    let waiting: BTreeSet<String> = after.findings.borrow().iter().filter_map(waiting).collect();
+    let (mut changes, mut ownership, mut changed) =
+        (Changes::default(), Ownership::default(), gone.clone());
+    for (key, mut natives) in new {
+        let Some((root, record)) = after.get(key).zip(after.resources.get(key)) else { continue };
+        let (live, is_given) = (after.live(key), given.contains_key(key));
+        let waits = waiting.contains(&key.title()) || is_created_paused(&root, live);
+        // When its wait is over, the whole record of an object takes effect, including its number of pods.
+        let is_whole = is_given || record.spec.waits && !waits;
+        if waits {
+            natives.drain(..).for_each(|native| native.check(&root));
+        } else if !is_whole && live.is_some_and(|it| keeps_its_run(key, it, given)) {
+            continue;
+        } else if !is_whole
+            && old.get(key) == Some(&natives)
+            && !claim::has_lost_volume(after, &natives)
+        {
+            changes.services.extend(live.filter(|_| uses_new_secret(&natives, given)).cloned());
+            continue;
+        } else {
+            changed.push(key.clone());
+        }
+        changes.resources.extend(is_whole.then(|| ResourceSpec { waits, ..record.spec.clone() }));
+        if is_given {
+            changes.resources.extend(history::record(before, &root, &mut natives));
+        }
+        // A workload that changes only because of another object keeps its current number of pods.
+        let scale = live.map(|it| it.mode).filter(|_| !is_whole);
+        for native in natives {
+            native.check(&root);
+            ownership.declare(after.view, &root, &native);
+            match native {
+                Native::Object(spec) => changes.objects.push(spec),
+                Native::Service(spec) => changes.services.push(scaling::keep(*spec, scale)),
+            }
+        }
+    }
+    changes.removed = changed.iter().flat_map(|key| ownership.unneeded(after, key)).collect();
+    Changes { removed_resources: gone, ..changes }
 }
 
 /// Whether a job that is not in the request is left unchanged, since it keeps the old values of ConfigMaps and
@@ -154,14 +209,14 @@ fn checked<'a>(request: &'a Request, world: &ObjectIndex<'_>) -> BTreeMap<&'a Ke
     for object in &request.objects {
         let root = Cursor::root(object, &world.findings);
         if request.delete {
-            if !world.objects.contains_key(&object.key) {
+            if world.get(&object.key).is_none() {
                 root.warn("does not exist");
             }
         } else if check::object(&root)
             && let Some(first) = given.insert(&object.key, object)
             // Identical duplicates are allowed, except for Secrets, because many projects repeat their Namespace
             // in each file.
-            && (object.key.kind == "Secret" || record::of(first) != record::of(object))
+            && (object.key.kind == "Secret" || record::body(first) != record::body(object))
         {
             root.refuse(format!(
                 "is declared twice, first in {}, line {}",
@@ -173,11 +228,11 @@ fn checked<'a>(request: &'a Request, world: &ObjectIndex<'_>) -> BTreeMap<&'a Ke
 }
 
 /// The native objects for each Kubernetes object.
-fn natives<'a>(world: &ObjectIndex<'a>) -> Made<'a> {
+fn natives<'a>(world: &ObjectIndex<'_>, keys: &'a BTreeSet<Key>) -> Made<'a> {
     let mut node_ports = BTreeSet::new();
     let mut made = Made::new();
-    for (key, object) in &world.objects {
-        let root = Cursor::root(object, &world.findings);
+    for key in keys {
+        let Some(root) = world.get(key).filter(|_| !world.is_lost(key)) else { continue };
         let mut natives = Vec::new();
         match key.kind.as_str() {
             "Service" => natives = service::balancer(world, &root, &mut node_ports),
@@ -188,7 +243,8 @@ fn natives<'a>(world: &ObjectIndex<'a>) -> Made<'a> {
             kind if WORKLOADS.contains(&kind) => natives = workload::service(world, &root),
             _ => {}
         }
-        made.insert(*key, natives);
+        natives.iter_mut().for_each(|it| it.assign_to(key));
+        made.insert(key, natives);
     }
     made
 }

@@ -4,6 +4,7 @@
 //! The objects only describe the services. They lack settings such as networks, so they cannot be applied.
 
 use serde_json::{Value as Json, json};
+use swarm_model::labels::Labelled as _;
 use swarm_model::name::Name;
 use swarm_model::restart::RestartCondition;
 use swarm_model::schedule::Overlap;
@@ -13,7 +14,7 @@ use swarm_model::update::{Order, UpdatePolicy};
 
 use crate::drift;
 use crate::fingerprint::Settings;
-use crate::names::{DEFAULT, SERVICE_LABEL};
+use crate::names::SERVICE_LABEL;
 
 /// The workload that describes a service.
 pub fn workload_of(service: &ServiceSpec) -> Json {
@@ -37,7 +38,7 @@ pub fn workload_of(service: &ServiceSpec) -> Json {
     spec["template"] = template;
     let mut object = json!({
         "apiVersion": if service.mode.is_job() { "batch/v1" } else { "apps/v1" }, "kind": kind, "spec": spec,
-        "metadata": {"name": service.name, "namespace": DEFAULT, "labels": service.labels},
+        "metadata": {"name": service.name, "namespace": service.namespace, "labels": service.all_labels()},
     });
     if let Some(schedule) = &service.schedule {
         let policy = match schedule.overlap {

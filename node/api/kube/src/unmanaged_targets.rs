@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use crate::cursor::Cursor;
-use crate::names::{DEFAULT, OWNER_LABEL, SERVICE_LABEL};
+use crate::names::{DEFAULT, SERVICE_LABEL};
 use crate::object_index::ObjectIndex;
 
 /// Reports the first service without a manifest for which `is_meant` accepts the labels of its pods. `option` is
@@ -22,9 +22,9 @@ pub(crate) fn check(
     if at.key().namespace != DEFAULT {
         return false;
     }
-    for service in &world.state.services {
+    for service in world.view.services_owned_by(None).map(|it| &it.spec) {
         let (name, task) = (&service.name, &service.task_template);
-        if service.labels.contains_key(OWNER_LABEL) || task.standalone().is_some() {
+        if !service.namespace.is_default() || task.standalone().is_some() {
             continue;
         }
         let mut labels = task.runtime.container().map(|it| it.labels.clone()).unwrap_or_default();

@@ -7,6 +7,7 @@ use swarm_model::task_template::TaskTemplate;
 
 use crate::cursor::Cursor;
 use crate::fingerprint::Fingerprint;
+use crate::names::Names as _;
 use crate::native::{Native, labels};
 use crate::object_index::{ObjectIndex, pod_labels, template};
 use crate::pod::Pod;

@@ -8,14 +8,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
-use swarm_kube::{RELEASED_LABEL, retained_volumes};
 use swarm_model::id::NodeId;
+use swarm_model::kind::Declaration as _;
 use swarm_model::kind::ObjectSpec;
 use swarm_model::object::Object;
 use swarm_model::service::{Service, ServiceMode};
 use swarm_model::slot::Slot;
 use swarm_model::task::Task;
 use swarm_model::task_state::DesiredState;
+use swarm_model::volume::VolumeSpec;
 use swarm_node::volume_users::{services, uses_data};
 
 use crate::call::Call;
@@ -112,16 +113,16 @@ pub(crate) async fn release(
 }
 
 fn of_namespace(snapshot: &Snapshot, namespace: &str, now: &str) -> Release {
-    let is_inside = |labels| claims::owner(labels).is_some_and(|[_, own, _]| own == namespace);
+    let is_inside = |owner| claims::owner(owner).is_some_and(|[_, own, _]| own == namespace);
     let mut release = Release::default();
-    let (mut stays, retained) = (false, retained_volumes(&snapshot.state()));
+    let mut stays = false;
     for volume in
         snapshot.view.objects.values().filter(|it| matches!(it.spec, ObjectSpec::Volume(_)))
     {
         let (inside, outside): (Vec<_>, Vec<_>) =
-            services(&snapshot.view, volume.id).partition(|it| is_inside(&it.spec.labels));
-        let why = match (is_inside(volume.spec.labels()), outside.first()) {
-            (true, _) if retained.contains(volume.spec.name()) => RETAINED.to_owned(),
+            services(&snapshot.view, volume.id).partition(|it| is_inside(&it.spec.owner));
+        let why = match (is_inside(volume.spec.owner()), outside.first()) {
+            (true, _) if is_retained(snapshot, volume) => RETAINED.to_owned(),
             (true, None) => {
                 release.volumes.push(released(volume, now));
                 continue;
@@ -140,11 +141,11 @@ fn of_namespace(snapshot: &Snapshot, namespace: &str, now: &str) -> Release {
 }
 
 fn is_retained(snapshot: &Snapshot, volume: &Object) -> bool {
-    retained_volumes(&snapshot.state()).contains(volume.spec.name())
+    VolumeSpec::of(&volume.spec).is_some_and(|it| swarm_kube::is_retained(&snapshot.view, it))
 }
 
 fn is_of_set(volume: &Object) -> bool {
-    claims::owner(volume.spec.labels()).is_some_and(|[kind, ..]| kind == "StatefulSet")
+    claims::owner(volume.spec.owner()).is_some_and(|[kind, ..]| kind == "StatefulSet")
 }
 
 /// Frees the data of a claim that has its own manifest, unlike the claims of a StatefulSet. `node` is `None` in a
@@ -173,8 +174,9 @@ async fn of_claim(
         for home in data.into_iter().flat_map(|it| it.nodes.keys()) {
             delete_data(node, volume, *home, "").await?;
         }
-        let mut spec = volume.spec.clone();
-        let volumes = Vec::from_iter(spec.labels_mut().remove(RELEASED_LABEL).map(|_| spec));
+        let spec = VolumeSpec::of(&volume.spec).filter(|it| it.released_at.is_some());
+        let volumes =
+            Vec::from_iter(spec.map(|it| VolumeSpec { released_at: None, ..it.clone() }.into()));
         return Ok(Release { volumes, ..Release::default() });
     }
     let users: Vec<_> = services(&snapshot.view, volume.id).map(|it| title(it)).collect();
@@ -275,14 +277,16 @@ async fn delete_data(
 
 fn released(volume: &Object, now: &str) -> ObjectSpec {
     let mut spec = volume.spec.clone();
-    spec.labels_mut().entry(RELEASED_LABEL.to_owned()).or_insert_with(|| now.to_owned());
+    if let ObjectSpec::Volume(volume) = &mut spec {
+        volume.released_at.get_or_insert_with(|| now.to_owned());
+    }
     spec
 }
 
 /// The name of a service in messages.
 fn title(service: &Service) -> String {
     let native = || format!("service {}", service.spec.name);
-    claims::owner(&service.spec.labels)
+    claims::owner(&service.spec.owner)
         .map_or_else(native, |[kind, _, name]| format!("{kind}/{name}"))
 }
 

@@ -5,11 +5,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
-use swarm_kube::{CLAIM_TEMPLATE_LABEL, OWNER_LABEL, RELEASED_LABEL, pod_name, template_volume};
+use swarm_kube::{pod_name, template_volume};
+use swarm_model::kind::Declaration as _;
 use swarm_model::kind::Kind;
+use swarm_model::namespace::Home;
 use swarm_model::object::Object;
+use swarm_model::owner::Owner;
 use swarm_model::slot::Slot;
 use swarm_model::task_state::DesiredState;
+use swarm_model::volume::VolumeSpec;
 
 use crate::resource::Target;
 use crate::snapshot::{Record, Snapshot};
@@ -32,27 +36,28 @@ pub(crate) struct Member<'a> {
     pub(crate) is_bound: bool,
 }
 
-/// The kind, namespace and name of the Kubernetes object that a native object was made from.
-pub(crate) fn owner(labels: &BTreeMap<String, String>) -> Option<[&str; 3]> {
-    labels.get(OWNER_LABEL)?.split('/').collect::<Vec<_>>().try_into().ok()
+/// The kind, namespace and name of the object that a native object was made from.
+pub(crate) fn owner(owner: &Owner) -> Option<[&str; 3]> {
+    owner.resource.as_ref().map(|it| [&*it.kind, &it.namespace, &it.name])
 }
 
 /// The volumes that were made from manifests, with their owners.
 pub(crate) fn volumes(snapshot: &Snapshot) -> impl Iterator<Item = (&Object, [&str; 3])> {
-    let volumes = snapshot.view.objects.values().filter(|it| it.spec.kind() == Kind::Volume);
-    volumes.filter_map(|it| Some((&**it, owner(it.spec.labels())?)))
+    let volumes = snapshot.view.objects_of(Kind::Volume);
+    volumes.filter_map(|it| Some((&**it, owner(it.spec.owner())?)))
 }
 
 /// The volume of a declared claim; `None` if the claim is bound to a PersistentVolume.
 pub(crate) fn volume_of<'a>(snapshot: &'a Snapshot, claim: &Record) -> Option<&'a Object> {
-    let volume = snapshot.view.object_named(Kind::Volume, &claim.object.native)?;
-    (owner(volume.spec.labels())? == [CLAIM, claim.namespace(), claim.name()]).then_some(&**volume)
+    let volume =
+        snapshot.view.object_in(&claim.key().home(), Kind::Volume, &claim.object.native)?;
+    (owner(volume.spec.owner())? == [CLAIM, claim.namespace(), claim.name()]).then_some(&**volume)
 }
 
 /// The time at which a volume's claim was deleted. Such a volume only awaits its removal. `None` if the claim was
 /// not deleted.
 pub(crate) fn released_at(volume: &Object) -> Option<&str> {
-    volume.spec.labels().get(RELEASED_LABEL).map(String::as_str)
+    VolumeSpec::of(&volume.spec)?.released_at.as_deref()
 }
 
 /// The slots that have data in a volume.
@@ -70,7 +75,7 @@ pub(crate) fn members(snapshot: &Snapshot) -> Vec<Member<'_>> {
     {
         // Volumes that were created by earlier releases do not have this label. The name of such a volume ends
         // with the name of the claim template.
-        let label = volume.spec.labels().get(CLAIM_TEMPLATE_LABEL).map(String::as_str);
+        let label = VolumeSpec::of(&volume.spec).and_then(|it| it.claim_template.as_deref());
         let template =
             label.or_else(|| volume.spec.name().as_str().rsplit('.').next()).unwrap_or_default();
         all.extend(slots(snapshot, Some(volume)).into_iter().map(|slot| {
@@ -117,11 +122,15 @@ fn of_set<'a>(snapshot: &'a Snapshot, record: &'a Record) -> Vec<Member<'a>> {
         record.object.json["spec"]["volumeClaimTemplates"].as_array().into_iter().flatten()
     {
         let called = template["metadata"]["name"].as_str().unwrap_or_default();
-        let volume =
-            snapshot.view.object_named(Kind::Volume, &template_volume(namespace, set, called));
+        let home = Home { namespace: &record.key().home(), is_global: true };
+        let volume = snapshot.view.object_from(
+            home,
+            Kind::Volume,
+            template_volume(namespace, set, called).as_str(),
+        );
         // Accept a volume without an owner, too, because an imported volume has none.
         let own = ["StatefulSet", namespace, set];
-        let volume = volume.filter(|it| owner(it.spec.labels()).is_none_or(|it| it == own));
+        let volume = volume.filter(|it| owner(it.spec.owner()).is_none_or(|it| it == own));
         let (volume, template) = (volume.map(AsRef::as_ref), Some((record, template)));
         let mut bound = wanted.clone();
         bound.extend(slots(snapshot, volume).into_iter().map(|slot| (slot, true)));
@@ -142,13 +151,4 @@ fn name(template: &str, set: &str, slot: u32) -> String {
     let pod = pod_name("StatefulSet", set)
         .replace("{{.Task.Index}}", &slot.saturating_sub(1).to_string());
     format!("{template}-{pod}")
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn the_leader_looks_for_the_label_that_marks_released_volumes() {
-        assert_eq!(swarm_node::volume_users::RELEASED_LABEL, swarm_kube::RELEASED_LABEL);
-        assert_eq!(swarm_node::volume_users::RETAIN_LABEL, swarm_kube::RETAIN_LABEL);
-    }
 }

@@ -29,7 +29,7 @@ pub(crate) async fn write(call: &Call, target: &Target) -> Result<Option<Reply>,
     if call.method == Method::POST || !may_be_derived {
         return Ok(None);
     }
-    let snapshot = Snapshot::read(&call.node).await?;
+    let (snapshot, _) = Snapshot::about(&call.node, &call.method, target).await?;
     let Some(object) = show::find(&snapshot, target) else { return Ok(None) };
     let is_meant = |it: &&Record| it.name() == name && it.namespace() == target.namespace;
     let owner = object["metadata"]["ownerReferences"][0]["name"].as_str().unwrap_or_default();

@@ -17,6 +17,7 @@ mod discovery;
 mod edit;
 mod enrichment;
 mod eviction;
+mod excerpt;
 mod feed;
 mod field_managers;
 mod fields;

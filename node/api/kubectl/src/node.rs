@@ -19,6 +19,16 @@ use crate::reply::{Error, Reply};
 pub(crate) struct Node(pub(crate) Native, Arc<AtomicBool>);
 
 impl Node {
+    /// Like [`Self::read`], but fails on a node that has no state yet.
+    pub(crate) async fn read_cluster(&self) -> Result<Reading, Error> {
+        let reading = self.read().await;
+        if reading.view().cluster.is_none() {
+            let message = "this node does not have the state of the cluster yet: try again";
+            return Err(Error::new(StatusCode::SERVICE_UNAVAILABLE, message));
+        }
+        Ok(reading)
+    }
+
     pub(crate) fn new(native: Native) -> Self {
         Self(native, Arc::default())
     }

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use http::{Method, StatusCode};
 use serde_json::Value;
-use swarm_control::taints::LABEL_PREFIX;
 use swarm_model::node::Availability;
+use swarm_model::released_labels::TAINT_PREFIX;
 use swarm_native::types::NodeUpdate;
 
 use crate::call::Call;
@@ -94,7 +94,7 @@ fn update(old: &Value, new: &Value) -> Result<NodeUpdate, String> {
             "the label {name} is derived from the machine or its role, and cannot be changed"
         ));
     }
-    if let Some(name) = after.keys().find(|name| name.starts_with(LABEL_PREFIX)) {
+    if let Some(name) = after.keys().find(|name| name.starts_with(TAINT_PREFIX)) {
         return Err(format!("the label {name} stands for a taint: use `kubectl taint`"));
     }
     let [old_taints, new_taints] = taints::labels(old, new)?;
@@ -123,8 +123,9 @@ mod tests {
 
     #[test]
     fn taints_are_changed_as_labels() {
-        let labels = [("swarm.taint/a", "odd text"), ("swarm.taint/b", ":NoExecute")];
-        let shown = taints::shown(&labels.map(|(key, it)| (key.to_owned(), it.to_owned())).into());
+        let labels = [("a", "odd text"), ("b", ":NoExecute")];
+        let shown =
+            taints::shown(&Taints(labels.map(|(key, it)| (key.to_owned(), it.to_owned())).into()));
         assert_eq!(shown[1], json!({"key": "b", "effect": "NoExecute"}));
         let old = json!({"spec": {"taints": shown}});
         let new = json!({"spec": {"taints": [

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use http::StatusCode;
 use serde_json::{Value, json};
 use swarm_kube::{Changes, is_equivalent};
-use swarm_model::kind::Kind;
+use swarm_model::config::CONFIG_BYTES_MAX;
 
 use crate::edit::{Edit, Existing};
 use crate::reply::Error;
@@ -64,7 +64,7 @@ pub(crate) fn plan(
             continue;
         }
         if field == "labels"
-            && let Some(other) = stored.affected(&snapshot.objects, &fixed, &all)
+            && let Some(other) = stored.affected(&snapshot.view, &fixed, &all)
             && wanted.iter().any(|(key, value)| added.get(key) != Some(value))
         {
             return Err(in_template(&format!("cannot get a label by which {other} selects")));
@@ -98,17 +98,13 @@ fn store(snapshot: &Snapshot, pod: &Pod<'_>, entry: Value) -> Result<Changes, Er
         pods.remove(&pod.uid()).and_then(|it| it.as_object().cloned()).unwrap_or_default();
     fields.extend(entry.as_object().cloned().unwrap_or_default());
     pods.insert(pod.uid(), fields.into());
-    let config = stored.config(pods);
-    let there = snapshot.view.object_named(Kind::Config, &config.name);
-    let owner = |labels: &Texts| labels.get(swarm_kube::OWNER_LABEL).cloned();
-    if there.is_some_and(|it| owner(it.spec.labels()) != owner(&config.labels)) {
-        let message = format!(
-            "the config {} is needed for the metadata of pods, but belongs to something else: remove it",
-            config.name
-        );
-        return Err(Error::new(StatusCode::CONFLICT, message));
+    let changes = stored.store(&snapshot.view, pods);
+    if changes.resources.iter().any(|it| it.body.len() > CONFIG_BYTES_MAX) {
+        return Err(Error::bad(format!(
+            "the pods of a workload have at most {CONFIG_BYTES_MAX} bytes of metadata"
+        )));
     }
-    Ok(Changes { objects: vec![config.into()], ..Changes::default() })
+    Ok(changes)
 }
 
 fn texts(metadata: &Value, field: &str) -> Result<Texts, Error> {

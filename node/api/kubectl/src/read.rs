@@ -20,8 +20,9 @@ use crate::{show, watch};
 /// When the object does not exist, or a parameter is invalid.
 pub(crate) async fn answer(call: Call, target: Target) -> Result<Reply, Error> {
     let (filter, resource) = (Filter::of(&call, &target)?, target.resource);
-    let snapshot = Snapshot::read(&call.node).await?;
+
     if !target.name.is_empty() && !call.is("watch") {
+        let (snapshot, _) = Snapshot::about(&call.node, &call.method, &target).await?;
         let object = show::find(&snapshot, &target).ok_or_else(|| target.not_found())?;
         let metadata = json!({"resourceVersion": object["metadata"]["resourceVersion"]});
         return Ok(reply::ok(&match target.part.as_str() {
@@ -30,6 +31,7 @@ pub(crate) async fn answer(call: Call, target: Target) -> Result<Reply, Error> {
             _ => object,
         }));
     }
+    let snapshot = Snapshot::read(&call.node).await?;
     let feed = Shared::<Feed>::of(&call.node, resource.kind);
     feed.lock().advance(&snapshot, resource.kind);
     match call.is("watch") {

@@ -2,6 +2,7 @@
 
 use http::StatusCode;
 use swarm_kube::{has_namespace, recorded_kinds, refused_kinds};
+use swarm_model::resource::ResourceKey;
 
 use crate::reply::Error;
 
@@ -90,6 +91,11 @@ pub(crate) struct Target {
 }
 
 impl Target {
+    /// The identity of the object.
+    pub(crate) fn key(&self) -> ResourceKey {
+        ResourceKey::new(self.resource.kind, &self.namespace, &self.name)
+    }
+
     /// Parses the part of a path that follows the API version.
     pub(crate) fn of(version: &str, path: &[&str]) -> Option<Self> {
         let (namespace, path) = match path {

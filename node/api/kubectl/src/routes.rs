@@ -13,7 +13,7 @@ use crate::call::Call;
 use crate::node::Node;
 use crate::reply::{self, Error, Reply};
 use crate::resource::Target;
-use crate::snapshot::{Record, Snapshot};
+use crate::snapshot::Snapshot;
 use crate::{
     claim_deletion, collection, discovery, enrichment, eviction, logs, node_change, streams,
     virtual_groups, write,
@@ -115,15 +115,5 @@ async fn route(call: Call, write_lock: &Semaphore) -> Result<Reply, Error> {
     if let Some(reply) = crate::derived_workloads::write(&call, &target).boxed().await? {
         return Ok(reply);
     }
-    let warning = new_namespace(&Snapshot::read(&call.node).await?, &target.namespace);
-    Ok(reply::warned(write::answer(&call, target).boxed().await?, warning.as_slice()))
-}
-
-/// The warning for the first object in an undeclared namespace. The user is warned because the namespace's name
-/// may be misspelt.
-fn new_namespace(snapshot: &Snapshot, name: &str) -> Option<String> {
-    let is_known =
-        |it: &Record| it.namespace() == name || (it.kind(), it.name()) == ("Namespace", name);
-    let exists = matches!(name, "" | "default") || snapshot.records.iter().any(is_known);
-    (!exists).then(|| format!("the namespace {name} is new: this is its first object"))
+    write::answer(&call, target).boxed().await
 }

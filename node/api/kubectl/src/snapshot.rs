@@ -1,19 +1,18 @@
-//! Snapshots: the state of the cluster at one revision, with parsed records. A record is the config that stores an
+//! Snapshots: the state of the cluster at one revision, with parsed records. A record is the resource of an
 //! applied Kubernetes object. A snapshot is immutable, and all requests at the same revision share one snapshot.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 
-use swarm_kube::{History, OWNER_LABEL, PodMetadata, Recorded, State, workload_of};
+use swarm_kube::{History, PodMetadata, Recorded, workload_of};
 use swarm_model::balancer::BalancerSpec;
-use swarm_model::config::{ConfigSpec, Data};
 use swarm_model::id::{ObjectId, ServiceId};
-use swarm_model::kind::{Declaration, Kind, ObjectSpec};
+use swarm_model::kind::{Declaration, Kind};
 use swarm_model::meta::{Meta, Revision};
 use swarm_model::node::Reachability;
-use swarm_model::object::Object;
-use swarm_model::secret::SecretSpec;
+use swarm_model::resource::Resource;
+use swarm_model::resource::ResourceKey;
 use swarm_model::service::Service;
 use swarm_model::task::Task;
 use swarm_model::task_state::DesiredState;
@@ -22,8 +21,10 @@ use swarm_native::Reading;
 use swarm_native::types::{NodeEntry, ServiceEntry, TaskEntry};
 
 use crate::cache::Shared;
+use crate::excerpt::Excerpt;
 use crate::node::Node;
 use crate::reply::Error;
+use crate::resource::Target;
 use crate::rollout::Rollout;
 
 /// An applied object, with the id and the version of its record. A native service, which is a service that does
@@ -62,7 +63,6 @@ pub(crate) struct Contents {
     natives: Vec<Record>,
     /// The deleted workloads whose services are still being removed.
     deleted: Vec<(ServiceId, Record)>,
-    pub(crate) objects: Vec<ObjectSpec>,
     pub(crate) services: Vec<ServiceEntry>,
     /// The tasks, sorted by the id of their service and then by slot.
     pub(crate) tasks: Vec<TaskEntry>,
@@ -84,17 +84,27 @@ impl Snapshot {
     /// # Errors
     /// When the node has not received the state of its cluster yet.
     pub(crate) async fn read(node: &Node) -> Result<Self, Error> {
-        let reading = node.read().await;
-        if reading.view().cluster.is_none() {
-            let message = "this node does not have the state of the cluster yet: try again";
-            return Err(Error::new(http::StatusCode::SERVICE_UNAVAILABLE, message));
-        }
-        Ok(Self::shared(node, &reading))
+        Ok(Self::shared(node, node.read_cluster().await?))
+    }
+
+    /// The part of the state that a request with this method needs for one object, and the reading that has it.
+    pub(crate) async fn about(
+        node: &Node,
+        method: &http::Method,
+        target: &Target,
+    ) -> Result<(Self, Reading), Error> {
+        let reading = node.read_cluster().await?;
+        let migrated = reading.clone().migrated();
+        let snapshot = match Excerpt::about(migrated.view(), method, target) {
+            Some(excerpt) => Self::new(&migrated, &excerpt, None),
+            None => Self::shared(node, reading),
+        };
+        Ok((snapshot, migrated))
     }
 
     /// The current state of this node's replica.
     pub(crate) async fn local(node: &Node) -> Self {
-        Self::shared(node, &node.0.replica().read_local().await)
+        Self::shared(node, node.0.replica().read_local().await)
     }
 
     /// Waits until this node's state is newer than `revision`; false when the daemon shuts down.
@@ -105,37 +115,38 @@ impl Snapshot {
         node.0.replica().wait(Revision(revision)).await
     }
 
-    fn shared(node: &Node, reading: &Reading) -> Self {
-        let shared = Shared::<Option<Self>>::of(node, "snapshot");
-        let mut last = shared.lock();
-        if let Some(same) = last.as_ref().filter(|it| Arc::ptr_eq(&it.view, reading.view())) {
+    fn shared(node: &Node, reading: Reading) -> Self {
+        let shared = Shared::<Option<(Arc<View>, Self)>>::of(node, "snapshot");
+        let (mut last, source) = (shared.lock(), reading.view().clone());
+        if let Some((_, same)) = last.as_ref().filter(|(it, _)| Arc::ptr_eq(it, &source)) {
             return same.clone();
         }
-        let new = Self::new(reading, last.as_ref());
-        if last.as_ref().is_none_or(|it| it.revision <= new.revision) {
-            *last = Some(new.clone());
+        let reading = reading.migrated();
+        let new =
+            Self::new(&reading, &Excerpt::all(reading.view()), last.as_ref().map(|(_, it)| it));
+        if last.as_ref().is_none_or(|(_, it)| it.revision <= new.revision) {
+            *last = Some((source, new.clone()));
         }
         new
     }
 
     /// Creates a snapshot. Parses only the records that have changed since the snapshot `previous`.
-    fn new(reading: &Reading, previous: Option<&Self>) -> Self {
+    fn new(reading: &Reading, excerpt: &Excerpt, previous: Option<&Self>) -> Self {
         let known = previous.into_iter().flat_map(|it| it.records.iter().chain(&it.natives));
         let known: BTreeMap<_, _> =
             known.map(|it| ((it.id, it.meta.version), &it.object)).collect();
         let known = |id, meta: Meta| known.get(&(id, meta.version)).map(|it| Arc::clone(it));
-        let (view, services) = (reading.view().clone(), reading.services());
-        let owners = services.iter().enumerate();
-        let owners =
-            owners.filter_map(|(at, it)| Some((it.service.spec.labels.get(OWNER_LABEL)?, at)));
-        let owners: BTreeMap<&String, usize> = owners.collect();
-        let record = |it: &Arc<Object>| {
-            let config = ConfigSpec::of(&it.spec)?;
-            let service = owners.get(config.labels.get(OWNER_LABEL)?).copied();
-            let object = known(it.id, it.meta).or_else(|| Recorded::of(config).map(Arc::new))?;
-            Some(Record::new(object, it.id, it.meta, service))
+        let (view, (services, tasks)) =
+            (reading.view().clone(), reading.entries(&excerpt.services));
+        let record = |it: &Arc<Resource>| {
+            let object = known(it.id, it.meta).or_else(|| Recorded::of(&it.spec).map(Arc::new))?;
+            let service =
+                view.services_owned_by(Some(&it.spec.key)).find(|it| it.spec.name == object.native);
+            let at = service
+                .and_then(|own| services.binary_search_by_key(&own.id, |it| it.service.id).ok());
+            Some(Record::new(object, it.id, it.meta, at))
         };
-        let records: Vec<Record> = view.objects.values().filter_map(record).collect();
+        let records: Vec<Record> = excerpt.resources.values().filter_map(record).collect();
         let recorded: BTreeSet<usize> = records.iter().filter_map(|it| it.service).collect();
         let native = |(at, entry): (usize, &ServiceEntry)| {
             let service = &entry.service;
@@ -154,28 +165,21 @@ impl Snapshot {
             })
         };
         let natives = services.iter().enumerate().filter_map(native).collect();
-        let removing = view.services.values().filter(|it| it.removing);
+        let removing =
+            excerpt.services.iter().filter_map(|id| view.services.get(id)).filter(|it| it.removing);
         let deleted =
             removing.filter_map(|it| Some((it.id, Record::deleted(&view, it)?))).collect();
-        let objects = view.objects.values().filter_map(|it| for_translation(&it.spec)).collect();
-        let (revision, tasks, nodes) = (view.revision.0, reading.tasks(), reading.nodes());
+        let (revision, nodes) = (view.revision.0, reading.nodes());
         Self(Arc::new(Contents {
             revision,
             view,
             records,
             natives,
             deleted,
-            objects,
             services,
             tasks,
             nodes,
         }))
-    }
-
-    /// The cluster state in the form that `swarm_kube::translate` needs.
-    pub(crate) fn state(&self) -> State {
-        let services = self.services.iter().map(|it| (*it.service.spec).clone()).collect();
-        State { objects: self.objects.clone(), services, nodes: self.nodes.len() }
     }
 
     /// The objects of a kind.
@@ -250,7 +254,7 @@ impl Snapshot {
             if let Some(service) = service.filter(|_| record.is_native()) {
                 return Rollout::native(&self.view, service);
             }
-            let history = History::of(&record.object.json, &self.objects);
+            let history = History::of(&record.object.json, &self.view);
             let is_behind = record.origin == Origin::DryRun || self.is_behind(record);
             Rollout::recorded(&history, &self.view, service, is_behind)
         })
@@ -258,20 +262,22 @@ impl Snapshot {
 
     /// The labels and annotations that were added to single pods of a workload.
     pub(crate) fn pod_metadata<'a>(&self, record: &'a Record) -> &'a PodMetadata {
-        record.pod_metadata.get_or_init(|| {
-            PodMetadata::of(&record.object.json, |name| {
-                ConfigSpec::of(&self.view.object_named(Kind::Config, name)?.spec)
-            })
-        })
+        record.pod_metadata.get_or_init(|| PodMetadata::of(&record.object.json, &self.view))
     }
 
     /// The balancer that implements a Kubernetes Service.
     pub(crate) fn balancer(&self, record: &Record) -> Option<&BalancerSpec> {
-        BalancerSpec::of(&self.view.object_named(Kind::Balancer, &record.object.native)?.spec)
+        BalancerSpec::of(
+            &self.view.object_in(&record.key().home(), Kind::Balancer, &record.object.native)?.spec,
+        )
     }
 }
 
 impl Record {
+    pub(crate) fn key(&self) -> ResourceKey {
+        ResourceKey::new(self.kind(), self.namespace(), self.name())
+    }
+
     fn new(object: Arc<Recorded>, id: ObjectId, meta: Meta, service: Option<usize>) -> Self {
         let (rollout, pod_metadata) = Default::default();
         Self { object, id, meta, service, origin: Origin::Manifest, rollout, pod_metadata }
@@ -280,11 +286,11 @@ impl Record {
     /// A synthetic record for the workload of a service that is being removed; `None` for a Pod or a native
     /// service.
     fn deleted(view: &View, service: &Service) -> Option<Self> {
-        let mut owner = service.spec.labels.get(OWNER_LABEL)?.splitn(3, '/');
+        let owner = service.spec.owner.resource.as_ref().filter(|it| it.kind != "Pod")?;
         let mut json = workload_of(&service.spec);
-        json["kind"] = owner.next().filter(|it| *it != "Pod")?.into();
-        json["metadata"]["namespace"] = owner.next()?.into();
-        json["metadata"]["name"] = owner.next()?.into();
+        json["kind"] = owner.kind.as_str().into();
+        json["metadata"]["namespace"] = owner.namespace.as_str().into();
+        json["metadata"]["name"] = owner.name.as_str().into();
         let object = Arc::new(Recorded { json, native: service.spec.name.clone(), waits: false });
         let record = Self::new(object, ObjectId::from_raw(service.id.raw()), service.meta, None);
         Some(Self { rollout: Rollout::native(view, service).into(), ..record })
@@ -317,14 +323,6 @@ impl Record {
     pub(crate) fn namespace(&self) -> &str {
         self.object.json["metadata"]["namespace"].as_str().unwrap_or_default()
     }
-}
-
-/// An object in the form that [`State`] expects; `None` for a config that does not come from a manifest.
-fn for_translation(spec: &ObjectSpec) -> Option<ObjectSpec> {
-    if let Some(secret) = SecretSpec::of(spec) {
-        return Some(SecretSpec { data: Data::default(), ..secret.clone() }.into());
-    }
-    (spec.kind() != Kind::Config || spec.labels().contains_key(OWNER_LABEL)).then(|| spec.clone())
 }
 
 #[cfg(test)]

@@ -1,17 +1,18 @@
-//! The field `spec.taints` of a Node, which the cluster stores as labels of the node.
+//! The field `spec.taints` of a Node.
 
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use swarm_control::taints::{Effect, Taint, from_labels, to_labels};
+use swarm_model::released_labels::{Field as _, TAINT_PREFIX};
+use swarm_model::taint::{Effect, Taint, Taints};
 
 /// The taints in the labels of a node, as the items of `spec.taints`.
-pub(crate) fn shown(labels: &BTreeMap<String, String>) -> Vec<Value> {
+pub(crate) fn shown(taints: &Taints) -> Vec<Value> {
     let show = |Taint { key, value, effect }: Taint<'_>| match value {
         "" => json!({"key": key, "effect": effect.name()}),
         _ => json!({"key": key, "value": value, "effect": effect.name()}),
     };
-    from_labels(labels).map(show).collect()
+    taints.iter().map(show).collect()
 }
 
 /// Converts the taints of a Node to labels. Returns the labels for the `old` and for the `new` version of the
@@ -35,7 +36,11 @@ pub(crate) fn labels(old: &Value, new: &Value) -> Result<[BTreeMap<String, Strin
             return Err(format!("spec.taints: {taint}: another taint has this key and effect"));
         }
     }
-    Ok([to_labels(&before), to_labels(&after)])
+    Ok([before, after].map(|taints| {
+        let mut labels = BTreeMap::new();
+        Taints::from(&taints[..]).put(&mut labels, TAINT_PREFIX);
+        labels
+    }))
 }
 
 fn read(node: &Value) -> Result<Vec<Taint<'_>>, String> {

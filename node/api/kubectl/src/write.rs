@@ -1,19 +1,19 @@
-//! Write requests: each is translated, and then applied with one request to `/v1/apply`.
+//! Write requests: each is translated, and then stored with one command.
 //!
-//! A record is the config that stores an applied Kubernetes object.
+//! A record is the resource that stores an applied Kubernetes object.
 
 use futures::FutureExt as _;
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
 use swarm_control::declare::STILL_USED;
 use swarm_kube::{Changes, Finding, Object, Recorded, Request};
-use swarm_model::config::ConfigSpec;
-use swarm_model::kind::Declaration as _;
-use swarm_native::types::{ApplyAnswer, ApplyRequest};
+use swarm_model::edit::Query;
+use swarm_model::resource::ResourceKey;
+use swarm_model::view::View;
+use swarm_native::{OUTDATED, Reading};
 
 use crate::call::Call;
 use crate::edit::{self, Edit, Existing, Verb};
-use crate::node::{bytes, parse};
 use crate::reply::{self, Error, Reply};
 use crate::resource::Target;
 use crate::show::Pod;
@@ -30,7 +30,7 @@ const TRIES: usize = 8;
 enum Failure {
     Refused(Error),
     /// The native API has responded with a conflict. The cause may be a change since the snapshot.
-    Conflict(Error),
+    Outdated,
 }
 
 impl From<Error> for Failure {
@@ -65,28 +65,26 @@ pub(crate) async fn answer(call: &Call, mut target: Target) -> Result<Reply, Err
         generated_name::add(&mut edit.body)?;
         target.name = edit.body["metadata"]["name"].as_str().unwrap_or_default().to_owned();
     }
-    let mut conflict = None;
+
     for _try in 0..TRIES {
-        let snapshot = Snapshot::read(&call.node).await?;
+        let (snapshot, reading) = Snapshot::about(&call.node, &call.method, &target).await?;
+        let warning = new_namespace(&snapshot.view, &target.namespace);
         let done = match (&edit, pod_of_workload(&snapshot, &target)) {
             (Some(edit), Some(pod)) => {
-                change_pod(call, &target, edit, &snapshot, &pod).boxed().await
+                change_pod(call, &reading, &target, edit, &snapshot, &pod).boxed().await
             }
-            (Some(edit), None) => change(call, &target, edit, snapshot.clone()).boxed().await,
-            (None, _) => delete(call, &target, &snapshot).boxed().await,
+            (Some(edit), None) => {
+                change(call, &reading, &target, edit, snapshot.clone()).boxed().await
+            }
+            (None, _) => delete(call, &reading, &target, &snapshot).boxed().await,
         };
         match done {
-            Ok(reply) => return Ok(reply),
-            // Retry unless the same error message occurs twice. The error for an outdated snapshot names the
-            // snapshot's revision, so that message differs on each attempt. A repeated message must therefore have
-            // a cause that a retry cannot fix.
-            Err(Failure::Conflict(error)) if conflict.as_ref() != Some(&error.message) => {
-                conflict = Some(error.message);
-            }
-            Err(Failure::Conflict(error) | Failure::Refused(error)) => return Err(error),
+            Ok(reply) => return Ok(reply::warned(reply, warning.as_slice())),
+            Err(Failure::Outdated) => {}
+            Err(Failure::Refused(error)) => return Err(error),
         }
     }
-    let what = "was not changed, because other users keep changing the cluster: try again";
+    let what = "was not changed, because other users keep changing what it depends on: try again";
     Err(target.error(StatusCode::CONFLICT, what))
 }
 
@@ -136,17 +134,18 @@ fn pod_of_workload<'a>(snapshot: &'a Snapshot, target: &Target) -> Option<Pod<'a
 /// Changes the labels and annotations of a workload's pod.
 async fn change_pod(
     call: &Call,
+    reading: &Reading,
     target: &Target,
     edit: &Edit,
     snapshot: &Snapshot,
     pod: &Pod<'_>,
 ) -> Result<Reply, Failure> {
     let (changes, planned) = pod_change::plan(snapshot, target, edit, pod)?;
-    if changes.objects.is_empty() {
+    if changes.resources.is_empty() {
         return Ok(reply::ok(&planned));
     }
     let is_dry = !call.get("dryRun").is_empty();
-    let warnings = apply(call, changes, snapshot, is_dry).await?;
+    let warnings = apply(call, reading, target, changes, is_dry).await?;
     let after = if is_dry { None } else { show::find(&Snapshot::read(&call.node).await?, target) };
     Ok(reply::warned(reply::ok(&after.unwrap_or(planned)), &warnings))
 }
@@ -154,6 +153,7 @@ async fn change_pod(
 /// Creates or changes an object.
 async fn change(
     call: &Call,
+    reading: &Reading,
     target: &Target,
     edit: &Edit,
     snapshot: Snapshot,
@@ -187,14 +187,12 @@ async fn change(
             changes.keep_deletion();
         }
     }
-    let configs = changes.objects.iter().filter_map(ConfigSpec::of);
-    // Select the record by kind: the changes also contain the records of workloads that were waiting for this
-    // object.
-    let is_meant = |it: &Value| it["kind"] == target.resource.kind;
-    let planned = configs.filter_map(Recorded::of).map(|it| it.json).find(is_meant);
+    let record = changes.resources.iter().find(|it| it.key == target.key());
+    let planned = record.and_then(Recorded::of).map(|it| it.json);
     let is_dry = !call.get("dryRun").is_empty();
-    let warnings = apply(call, changes, &snapshot, is_dry).await?;
-    let after = if is_dry { snapshot } else { Snapshot::read(&call.node).await? };
+    let warnings = apply(call, reading, target, changes, is_dry).await?;
+    let after =
+        if is_dry { snapshot } else { Snapshot::about(&call.node, &call.method, target).await?.0 };
     let result = match planned.filter(|_| is_dry) {
         Some(planned) => show::planned(after, target, planned),
         None => show::find(&after, target),
@@ -232,7 +230,12 @@ fn to_record(target: &Target, new: &Value, old: Option<&Value>) -> Result<Object
 }
 
 /// Deletes an object. Deleting a Namespace also deletes its objects. Frees the data of deleted volume claims.
-async fn delete(call: &Call, target: &Target, snapshot: &Snapshot) -> Result<Reply, Failure> {
+async fn delete(
+    call: &Call,
+    reading: &Reading,
+    target: &Target,
+    snapshot: &Snapshot,
+) -> Result<Reply, Failure> {
     let (mut shown, record) = find(snapshot, target)?.ok_or_else(|| target.not_found())?;
     let is_namespace = target.resource.kind == "Namespace";
     if is_namespace && target.name == "default" {
@@ -262,7 +265,10 @@ async fn delete(call: &Call, target: &Target, snapshot: &Snapshot) -> Result<Rep
     // pods' workload is deleted first.
     changes.warnings.retain(|it| it.path != "spec.selector");
     changes.objects.extend(release.volumes);
-    let mut warnings = apply(call, changes, snapshot, is_dry).await?;
+    if is_namespace {
+        changes.require(&snapshot.view, Query::Link(swarm_kube::links::inside(&target.name)));
+    }
+    let mut warnings = apply(call, reading, target, changes, is_dry).await?;
     // Drop the warnings that keys of a Secret are still in use. Such a key is removed together with the last
     // workload that uses it.
     warnings.retain(|it| !it.contains(STILL_USED));
@@ -286,7 +292,7 @@ fn translate(
     // kubectl sends the objects of a file one by one, in any order, so a workload may have to wait for objects
     // that it needs.
     let request = Request { objects, delete, may_wait: true, ..Request::default() };
-    swarm_kube::translate(&request, &snapshot.state()).map_err(|mistakes| {
+    swarm_kube::translate(&request, &snapshot.view).map_err(|mistakes| {
         let (kind, name) = (target.resource.kind, &target.name);
         let cause = |it: &Finding| {
             json!({
@@ -317,24 +323,34 @@ fn describe(finding: &Finding) -> String {
     format!("{}: {}", field_path(finding), finding.reason)
 }
 
-/// Applies the changes, and returns the warnings. The cluster refuses the changes if a declaration has changed
-/// since the snapshot, so a change through another node is never overwritten.
+/// Stores the changes, unless the target or anything that the translation has read has changed since `reading`.
+/// Returns the warnings.
 async fn apply(
     call: &Call,
-    changes: Changes,
-    snapshot: &Snapshot,
+    reading: &Reading,
+    target: &Target,
+    mut changes: Changes,
     is_dry: bool,
 ) -> Result<Vec<String>, Failure> {
-    let request = ApplyRequest::new(changes.objects, changes.services, &changes.removed);
-    let body = serde_json::to_vec(&request).map_err(Error::internal)?;
-    let path = match is_dry {
-        true => "/v1/apply?dry-run=true".to_owned(),
-        false => format!("/v1/apply?if-revision={}", snapshot.revision),
-    };
-    let answer = match call.node.send(Method::POST, &path, body.into()).await {
-        Err(error) if error.code == StatusCode::CONFLICT => return Err(Failure::Conflict(error)),
-        answer => answer?,
-    };
-    let answer: ApplyAnswer = parse(&bytes(answer).await?)?;
-    Ok(changes.warnings.iter().map(describe).chain(answer.warnings).collect())
+    for query in [Query::Resource, Query::Owned] {
+        changes.require(reading.view(), query(target.key()));
+    }
+    let warnings = changes.warnings.iter().map(describe).collect();
+    match call.node.0.commit(reading, changes, is_dry).await {
+        Ok(more) => Ok([warnings, more].concat()),
+        Err(refusal) if refusal.body.code == OUTDATED => Err(Failure::Outdated),
+        // kubectl would take a 404 to be about the target, but it is about another object, such as an image.
+        Err(refusal) if refusal.status == StatusCode::NOT_FOUND => {
+            Err(Error::bad(refusal.body.message).into())
+        }
+        Err(refusal) => Err(Error::new(refusal.status, refusal.body.message).into()),
+    }
+}
+
+/// The warning for the first object of a namespace that was not declared, which may be a typing mistake.
+fn new_namespace(view: &View, name: &str) -> Option<String> {
+    let exists = matches!(name, "" | "default")
+        || view.resources.get(&ResourceKey::new("Namespace", "", name)).is_some()
+        || view.resources.linked(&swarm_kube::links::inside(name)).next().is_some();
+    (!exists).then(|| format!("the namespace {name} is new: this is its first object"))
 }

@@ -6,7 +6,6 @@
 use axum::extract::State;
 use axum::response::Response;
 use http::StatusCode;
-use serde_json::Value;
 
 use swarm_control::declare::{Declared, Set, Step, Steps, declare};
 use swarm_model::actor::Actor;
@@ -15,11 +14,12 @@ use swarm_model::config::Data;
 use swarm_model::edit::{EDITS_MAX, Edit};
 use swarm_model::id::{ObjectId, RequestId};
 use swarm_model::kind::{Kind, Named as _};
-use swarm_model::labels::STACK_LABEL;
-use swarm_model::meta::{Revision, Version};
+use swarm_model::meta::Version;
 use swarm_model::name::Name;
-use swarm_model::object::{NEWEST, ObjectSpec};
+use swarm_model::object::Object;
+use swarm_model::object::ObjectSpec;
 use swarm_model::outcome::Rejection;
+use swarm_model::resource::ResourceKey;
 use swarm_model::secret::SecretSpec;
 use swarm_model::service::ServiceSpec;
 use swarm_model::spec_error::SpecError;
@@ -28,13 +28,13 @@ use swarm_state::codec::{COMMAND_BYTES_MAX, CodecError, encode_command};
 use swarm_state::readers::all_read;
 
 use super::answer;
+use super::applied::{Records, describe};
 use super::consistency::Read;
 use super::errors::ApiError;
 use super::guards::IfRevision;
 use super::request::{GUARD, Json, Params, Write};
 use super::state::Api;
-use super::types::{AppliedObject, ApplyAnswer, ApplyRequest, ErrorBody, ObjectChange};
-use super::updates::differences;
+use super::types::{ApplyAnswer, ApplyRequest, ErrorBody};
 use super::{
     admission, existing_folders, image_pins, new_subnets, node_ids, plan, services, warnings,
 };
@@ -42,7 +42,7 @@ use swarm_node::backend::ProposeError;
 use swarm_node::clock::RandomIds;
 
 /// Size limit of a request. A request may be larger than a command, because the command omits unchanged objects.
-const BODY_MAX: usize = 16 << 20;
+pub(super) const BODY_MAX: usize = 16 << 20;
 /// How many times the change is recomputed if other users change the same objects at the same time.
 const TRIES: usize = 5;
 /// The label in which Docker Compose records the project of an object.
@@ -53,8 +53,10 @@ const NEEDS_UPGRADE: &str = "in a network with IPv6, ports on 0.0.0.0 are open o
     upgrade all nodes, and deploy again";
 
 /// A validated request. Its services have been converted to the form in which the cluster stores them.
-struct Complete {
-    declared: Declared,
+pub(super) struct Complete {
+    /// The changes of resources that go with the declaration.
+    pub(super) records: Records,
+    pub(super) declared: Declared,
     /// The secrets, not encrypted yet. How a secret is encrypted depends on whether it already exists.
     secrets: Vec<SecretSpec>,
     /// Warnings about settings that could not be stored as declared.
@@ -83,53 +85,96 @@ pub(super) async fn apply(
     read: Read,
     Json(request): Json<ApplyRequest, BODY_MAX>,
 ) -> Result<Response, ApiError> {
-    let params = params.allow(&["set", "stack", "prune", "pull", "dry-run", GUARD])?;
-    let is_asked = |key| Ok::<_, ApiError>(params.switch(key)?.unwrap_or(false));
-    let name = |key: &str| {
-        let name: Option<Result<Name, _>> = params.text(key).map(str::parse);
-        name.transpose().map_err(|error| ApiError::invalid(format!("{key}: {error}")))
-    };
-    let set = match (name("set")?, name("stack")?) {
-        (Some(_), Some(_)) => {
-            return Err(ApiError::invalid("the parameters set and stack cannot be combined"));
-        }
-        (set, stack) => set.map(Set::Named).or(stack.map(Set::Stack)),
-    };
-    let prune = is_asked("prune")?;
-    if prune && set.is_none() {
+    let options = Options::of(params.allow(&["set", "stack", "prune", "pull", "dry-run", GUARD])?)?;
+    let Options { set, prune, pull, is_dry } = options;
+    if read.view.is_migrated && request.configs.iter().any(swarm_kube::former::is_record) {
         return Err(ApiError::invalid(
-            "prune needs a set of objects: name it with the parameter set or stack",
+            "the node translates manifests itself: use its `swarm` program, or send them to /v1/manifests",
         ));
     }
     if let Some(Set::Stack(stack)) = &set {
         check_compose_networks(&read.view, stack, &request)?;
     }
-    let mut complete =
-        complete(&api, &read.view, &write.caller, request, is_asked("pull")?).await?;
+    let mut complete = complete(&api, &read.view, &write.caller, request, pull).await?;
+    complete.records.removed = members(&read.view, set.as_ref().filter(|_| prune));
     (complete.declared.set, complete.declared.prune) = (set, prune);
-    if is_asked("dry-run")? {
-        let declared = complete.sealed(&api, &read.view, false).await?;
+    let answer = finish(&api, write, &read, complete, is_dry).await?;
+    Ok(if is_dry { read.answer(&answer) } else { answer::json(StatusCode::OK, &answer) })
+}
+
+/// The parameters of a declaration.
+#[derive(Default)]
+pub(super) struct Options {
+    pub(super) set: Option<Set>,
+    pub(super) prune: bool,
+    pub(super) pull: bool,
+    pub(super) is_dry: bool,
+}
+
+impl Options {
+    pub(super) fn of(params: &Params) -> Result<Self, ApiError> {
+        let is_asked = |key| Ok::<_, ApiError>(params.switch(key)?.unwrap_or(false));
+        let name = |key: &str| {
+            let name: Option<Result<Name, _>> = params.text(key).map(str::parse);
+            name.transpose().map_err(|error| ApiError::invalid(format!("{key}: {error}")))
+        };
+        let set = match (name("set")?, name("stack")?) {
+            (Some(_), Some(_)) => {
+                return Err(ApiError::invalid("the parameters set and stack cannot be combined"));
+            }
+            (set, stack) => set.map(Set::Named).or(stack.map(Set::Stack)),
+        };
+        let prune = is_asked("prune")?;
+        if prune && set.is_none() {
+            return Err(ApiError::invalid(
+                "prune needs a set of objects: name it with the parameter set or stack",
+            ));
+        }
+        Ok(Self { set, prune, pull: is_asked("pull")?, is_dry: is_asked("dry-run")? })
+    }
+}
+
+/// The resources in a set.
+pub(super) fn members(view: &View, set: Option<&Set>) -> Vec<ResourceKey> {
+    let Some(Set::Named(set)) = set else { return Vec::new() };
+    view.resources
+        .linked(&swarm_kube::links::member_of(set.as_str()))
+        .map(|it| it.spec.key.clone())
+        .collect()
+}
+
+/// Makes the changes, or only plans them.
+pub(super) async fn finish(
+    api: &Api,
+    write: Write,
+    read: &Read,
+    complete: Complete,
+    is_dry: bool,
+) -> Result<ApplyAnswer, ApiError> {
+    if is_dry {
+        let declared = complete.sealed(api, &read.view, false).await?;
         let steps = declare(&read.view, &declared, &mut RandomIds)?;
-        check_size(&api, &write, &steps, complete.new_secret_bytes(&read.view))?;
+        let op = complete.records.op(&read.view, &steps);
+        check_size(api, &write, op.clone(), complete.new_secret_bytes(&read.view))?;
         let mut records = existing_folders::Records::default();
-        if let Some(op) = op(&steps) {
+        if let Some(op) = op {
             records =
-                Box::pin(existing_folders::records(&api, &write.caller, &read.view, &op)).await;
+                Box::pin(existing_folders::records(api, &write.caller, &read.view, &op)).await;
             records.ops.push(op);
         }
         let mut forecast =
-            read.found(plan::forecast_of(&api, &write.caller, &read.view, records.ops).await)?;
-        let mut answer = describe(&read.view, &steps, read.view.revision, None)?;
+            read.found(plan::forecast_of(api, &write.caller, &read.view, records.ops).await)?;
+        let mut answer = describe(&read.view, &complete.records, &steps, read.view.revision, None)?;
         answer.warnings.append(&mut records.warnings);
         answer.warnings.append(&mut forecast.warnings);
         answer.plan = Some(forecast);
         answer.warnings.extend(complete.fallbacks);
-        return Ok(read.answer(&answer));
+        return Ok(answer);
     }
-    let write = write.after_registry(&api);
-    let mut answer = make(&api, &write, &read, &complete).await?;
+    let write = write.after_registry(api);
+    let mut answer = make(api, &write, read, &complete).await?;
     answer.warnings.extend(complete.fallbacks);
-    Ok(answer::json(StatusCode::OK, &answer))
+    Ok(answer)
 }
 
 /// Refuses a stack that would take over a network of a Docker Compose project. The containers of both would write
@@ -142,7 +187,7 @@ fn check_compose_networks(
     for network in &request.networks {
         let Some(there) = view.object_named(Kind::Network, &network.name) else { continue };
         let labels = there.spec.labels();
-        let is_own = labels.get(STACK_LABEL).is_some_and(|owner| owner == stack.as_str());
+        let is_own = there.spec.owner().stack.as_deref() == Some(stack.as_str());
         if !is_own && let Some(project) = labels.get(COMPOSE_LABEL) {
             return Err(ApiError::conflict(format!(
                 "network {} belongs to the Docker Compose project {project}; nothing was changed: run \
@@ -166,19 +211,20 @@ async fn make(
     for left in (0..TRIES).rev() {
         let declared = complete.sealed(api, &view, true).await?;
         let steps = declare(&view, &declared, &mut RandomIds)?;
-        let Some(op) = op(&steps) else {
+        let Some(op) = complete.records.op(&view, &steps) else {
             if read.stale {
                 let message = format!("no quorum: {}; nothing was changed", api.standing());
                 return Err(ApiError::no_quorum(message));
             }
-            return describe(&view, &steps, view.revision, None);
+            return describe(&view, &complete.records, &steps, view.revision, None);
         };
         admission::check(&*api.backend, &op).await?;
         of_folders.extend(Box::pin(existing_folders::record(api, write, &view, &op)).await?);
         match api.try_propose(write, request, op.clone()).await {
             Ok(applied) => {
                 let version = Version::from(applied.revision);
-                let mut answer = describe(&view, &steps, applied.revision, Some(version))?;
+                let mut answer =
+                    describe(&view, &complete.records, &steps, applied.revision, Some(version))?;
                 let after = api.view_at(applied.revision).await;
                 answer.warnings.append(&mut of_folders);
                 answer.warnings.extend(of_networks(api, &after, &steps).await);
@@ -206,8 +252,8 @@ async fn make(
 
 /// Refuses a dry run whose command would be too large. `omitted` is the size of the new secrets, whose content is
 /// missing from `steps` in a dry run.
-fn check_size(api: &Api, write: &Write, steps: &Steps, omitted: usize) -> Result<(), ApiError> {
-    let Some(op) = op(steps) else { return Ok(()) };
+fn check_size(api: &Api, write: &Write, op: Option<Op>, omitted: usize) -> Result<(), ApiError> {
+    let Some(op) = op else { return Ok(()) };
     let command = Command {
         request: Some(write.request),
         at: api.backend.now(),
@@ -243,16 +289,10 @@ fn is_outdated(refused: &Rejection) -> bool {
     )
 }
 
-/// The command that makes all changes; `None` if there are no changes.
-fn op(steps: &Steps) -> Option<Op> {
-    let edits: Vec<Edit> = steps.steps.iter().filter_map(|step| step.edit.clone()).collect();
-    (!edits.is_empty()).then_some(Op::EditAll { edits })
-}
-
 impl Complete {
     /// The total size of the secrets that do not exist yet. A dry run omits their content.
     fn new_secret_bytes(&self, view: &View) -> usize {
-        let is_new = |secret: &&SecretSpec| view.object_named(Kind::Secret, &secret.name).is_none();
+        let is_new = |secret: &&SecretSpec| stored(view, secret).is_none();
         self.secrets.iter().filter(is_new).map(|secret| secret.data.as_slice().len()).sum()
     }
 
@@ -265,7 +305,7 @@ impl Complete {
     async fn sealed(&self, api: &Api, view: &View, is_stored: bool) -> Result<Declared, ApiError> {
         let mut declared = self.declared.clone();
         for secret in &self.secrets {
-            let there = view.object_named(Kind::Secret, &secret.name).map(|object| object.id);
+            let there = stored(view, secret).map(|object| object.id);
             let id = there.unwrap_or_else(|| ObjectId::from_raw(api.backend.draw_id()));
             if there.is_none() {
                 declared.sealed.insert(secret.name.clone(), id);
@@ -276,8 +316,7 @@ impl Complete {
             } else {
                 Data::default()
             };
-            super::kube_secrets::check_immutable(view, &secret.name, &data)
-                .map_err(ApiError::invalid)?;
+            super::kube_secrets::check_immutable(view, there, &data).map_err(ApiError::invalid)?;
             declared.objects.push(SecretSpec { data, ..secret.clone() }.into());
         }
         Ok(declared)
@@ -294,7 +333,7 @@ fn check_content(secret: &SecretSpec) -> Result<(), ApiError> {
 }
 
 /// Converts the declared objects to their stored form, except for secrets.
-async fn complete(
+pub(super) async fn complete(
     api: &Api,
     view: &View,
     caller: &Actor,
@@ -345,7 +384,7 @@ async fn complete(
         fallbacks.extend(warnings.iter().map(|warning| format!("service {name}: {warning}")));
     }
     let declared = Declared { objects, services, removed, ..Declared::default() };
-    Ok(Complete { declared, secrets, fallbacks })
+    Ok(Complete { records: Records::default(), declared, secrets, fallbacks })
 }
 
 /// The kind and the name in a text like `config/web.conf`.
@@ -368,7 +407,7 @@ async fn service(
     spec: ServiceSpec,
     pull: bool,
 ) -> Result<(ServiceSpec, Vec<String>), ApiError> {
-    let there = view.service_named(&spec.name);
+    let there = view.service_declared_as(&spec);
     let mut spec = services::declared(view, spec, there.map(|there| &**there))?;
     if let Some(there) = there.filter(|_| !pull) {
         image_pins::keep_pins(&mut spec, &there.spec);
@@ -381,88 +420,8 @@ async fn service(
         spec.ipv4_only_ports.clear();
         warnings.push(NEEDS_UPGRADE.to_owned());
     }
-    let name = there.map(|there| there.spec.name.as_str());
-    Ok((node_ids::completed(view, api.backend.node_id(), spec, name)?, warnings))
-}
-
-/// Describes the effect of `steps` on the objects of `view`. Changed objects get `version`.
-fn describe(
-    view: &View,
-    steps: &Steps,
-    revision: Revision,
-    version: Option<Version>,
-) -> Result<ApplyAnswer, ApiError> {
-    let describe = |step: &Step| {
-        let mut found = Vec::new();
-        let (change, version) = match &step.edit {
-            Some(Edit::CreateObject { .. } | Edit::CreateService { .. }) => {
-                (ObjectChange::Created, version)
-            }
-            Some(Edit::UpdateObject { .. }) => (ObjectChange::Updated, version),
-            Some(Edit::UpdateService { id, spec, .. }) => {
-                if let Some(service) = view.services.get(id) {
-                    found = differences(&service.spec, &with_versions(view, steps, spec, version))?;
-                    let values = found.iter_mut().filter_map(|difference| difference.to.as_mut());
-                    values.for_each(name_new_versions);
-                }
-                (ObjectChange::Updated, version)
-            }
-            Some(Edit::RemoveObject { .. } | Edit::RemoveService { .. }) => {
-                (ObjectChange::Removed, None)
-            }
-            None if step.is_ending => (ObjectChange::Ending, current_version(view, step)),
-            Some(Edit::Access(_)) | None => (ObjectChange::Unchanged, current_version(view, step)),
-        };
-        let (kind, name) = (step.kind.to_string(), step.name.to_string());
-        Ok(AppliedObject { kind, name, id: step.id.clone(), version, change, differences: found })
-    };
-    let objects = steps.steps.iter().map(describe).collect::<Result<_, ApiError>>()?;
-    Ok(ApplyAnswer { revision, objects, warnings: steps.notes.clone(), plan: None })
-}
-
-/// The spec with the versions that its configs and secrets have after the change. Changed configs and secrets get
-/// `version`, or [`NEWEST`] if the version is not known yet.
-fn with_versions(
-    view: &View,
-    steps: &Steps,
-    spec: &ServiceSpec,
-    version: Option<Version>,
-) -> ServiceSpec {
-    let changed = |id| {
-        steps.steps.iter().any(|step| match &step.edit {
-            Some(Edit::CreateObject { id: it, .. } | Edit::UpdateObject { id: it, .. }) => {
-                *it == id
-            }
-            _ => false,
-        })
-    };
-    let mut spec = spec.clone();
-    let versions = spec.task_template.runtime.program_mut().versions_mut();
-    for (id, used) in versions.filter(|(_id, used)| **used == Some(NEWEST)) {
-        let kept = view.objects.get(&id).filter(|_| !changed(id));
-        *used = kept.map(|object| object.meta.version).or(version).or(Some(NEWEST));
-    }
-    spec
-}
-
-/// Replaces version numbers that do not exist yet with the word `new`.
-fn name_new_versions(value: &mut Value) {
-    match value {
-        Value::Array(items) => items.iter_mut().for_each(name_new_versions),
-        Value::Object(fields) => {
-            if let Some(version) = fields.get_mut("Version").filter(|it| **it == NEWEST.0) {
-                *version = "new".into();
-            }
-        }
-        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
-    }
-}
-
-/// The version of an unchanged object.
-fn current_version(view: &View, step: &Step) -> Option<Version> {
-    let service = view.service_named(&step.name).filter(|_| step.kind == Kind::Service);
-    let object = || view.object_named(step.kind, &step.name).map(|object| object.meta.version);
-    service.map(|service| service.meta.version).or_else(object)
+    let name = there.map(|there| there.id.to_string());
+    Ok((node_ids::completed(view, api.backend.node_id(), spec, name.as_deref())?, warnings))
 }
 
 /// The warnings about the networks that `steps` have created, given the `view` after the change.
@@ -473,4 +432,9 @@ async fn of_networks(api: &Api, view: &View, steps: &Steps) -> Vec<String> {
     };
     let created: Vec<ObjectId> = steps.steps.iter().filter_map(created).collect();
     new_subnets::warnings(&*api.backend, view, &created).await
+}
+
+/// The secret that a declaration replaces.
+fn stored<'a>(view: &'a View, secret: &SecretSpec) -> Option<&'a Object> {
+    view.object_declared_as(&secret.clone().into()).map(AsRef::as_ref)
 }

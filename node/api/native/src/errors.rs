@@ -134,6 +134,7 @@ impl From<Rejection> for ApiError {
             | Rejection::RunActive { .. }
             | Rejection::Access { .. }
             | Rejection::AlreadyInitialised => (StatusCode::CONFLICT, "conflict"),
+            Rejection::Outdated => (StatusCode::CONFLICT, OUTDATED),
             Rejection::KeyReplaced => (StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
             Rejection::TokenExpired => (StatusCode::FORBIDDEN, "forbidden"),
             // Only plans of the leader can be refused because of their term, so this is an internal error.
@@ -196,6 +197,9 @@ impl IntoResponse for ApiError {
         response
     }
 }
+
+/// The code of a change that must be computed again.
+pub const OUTDATED: &str = "outdated";
 
 #[cfg(test)]
 mod tests {

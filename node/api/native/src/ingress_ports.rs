@@ -24,7 +24,7 @@ pub const NUMBERS: RangeInclusive<u16> = 30_000..=32_767;
 pub(super) fn number_all(view: &View, specs: &mut [ServiceSpec]) -> Result<(), ApiError> {
     let mut numbers = Numbers::new(view, specs);
     specs.iter_mut().try_for_each(|spec| {
-        let before = view.service_named(&spec.name).map(|service| &*service.spec);
+        let before = view.service_declared_as(spec).map(|service| &*service.spec);
         numbers.complete(spec, before)
     })
 }

@@ -4,11 +4,14 @@
 //! No route of the native API returns the content of a secret.
 
 use serde_json::Value;
-use swarm_model::config::{ConfigSpec, Data};
-use swarm_model::kind::{Declaration as _, Kind};
-use swarm_model::labels::KUBE_OBJECT_LABEL;
+use std::sync::Arc;
+use swarm_model::config::Data;
+use swarm_model::id::ObjectId;
+use swarm_model::kind::Declaration as _;
 use swarm_model::name::Name;
 use swarm_model::object::Object;
+use swarm_model::released_labels::RESOURCE_LABEL;
+use swarm_model::resource::ResourceKey;
 use swarm_model::secret::SecretSpec;
 use swarm_model::spec_error::SpecError;
 use swarm_model::view::View;
@@ -17,30 +20,30 @@ use swarm_model::view::View;
 pub(super) fn find<'a>(
     view: &'a View,
     name: &Name,
-    owner: &str,
+    owner: &ResourceKey,
 ) -> Option<(&'a Object, &'a SecretSpec)> {
-    let object = view.object_named(Kind::Secret, name)?;
-    let secret = SecretSpec::of(&object.spec)?;
-    (secret.labels.get(KUBE_OBJECT_LABEL)? == owner).then_some((object, secret))
+    let objects = view.objects_owned_by(owner).filter(|it| it.spec.name() == name);
+    objects.filter_map(|it| Some((&**it, SecretSpec::of(&it.spec)?))).next()
 }
 
 /// Checks new content, already encrypted, for the secret `name`.
 ///
 /// # Errors
 /// When the content differs from that of a Kubernetes Secret with `immutable: true`.
-pub(super) fn check_immutable(view: &View, name: &Name, data: &Data) -> Result<(), String> {
-    let stored = view.object_named(Kind::Secret, name).and_then(|it| SecretSpec::of(&it.spec));
+pub(super) fn check_immutable(
+    view: &View,
+    id: Option<ObjectId>,
+    data: &Data,
+) -> Result<(), String> {
+    let stored = id.and_then(|id| view.objects.get(&id)).and_then(|it| SecretSpec::of(&it.spec));
     let changed = stored.filter(|stored| stored.data != *data);
-    let Some(owner) = changed.and_then(|it| it.labels.get(KUBE_OBJECT_LABEL)) else {
+    let Some(owner) = changed.and_then(|it| it.owner.resource.as_ref()) else {
         return Ok(());
     };
-    let configs = view.objects_of(Kind::Config).filter_map(|it| ConfigSpec::of(&it.spec));
-    let mut records = configs.filter(|it| it.labels.get(KUBE_OBJECT_LABEL) == Some(owner));
-    let is_immutable = |record: &ConfigSpec| {
-        serde_json::from_slice::<Value>(record.data.as_slice())
-            .is_ok_and(|it| it["immutable"] == true)
-    };
-    if records.any(is_immutable) {
+    let view = super::migration::preview(Arc::new(view.clone()));
+    let record =
+        view.resources.get(owner).and_then(|it| serde_json::from_str::<Value>(&it.spec.body).ok());
+    if record.is_some_and(|it| it["immutable"] == true) {
         return Err(format!(
             "{owner}: data: field is immutable: delete the object, and create it again"
         ));
@@ -53,10 +56,10 @@ pub(super) fn check_immutable(view: &View, name: &Name, data: &Data) -> Result<(
 /// # Errors
 /// When the update would make the existing content readable through the Kubernetes API.
 pub(super) fn check_labels(before: &SecretSpec, after: &SecretSpec) -> Result<(), SpecError> {
-    match after.labels.get(KUBE_OBJECT_LABEL) {
-        Some(owner) if before.labels.get(KUBE_OBJECT_LABEL) != Some(owner) => {
+    match after.owner.resource.as_ref() {
+        Some(owner) if before.owner.resource.as_ref() != Some(owner) => {
             let reason = format!(
-                "the label {KUBE_OBJECT_LABEL} makes a secret readable with kubectl, so it can only be set \
+                "the label {RESOURCE_LABEL} makes a secret readable with kubectl, so it can only be set \
                  together with new content"
             );
             Err(SpecError::new("Labels", reason))

@@ -6,6 +6,7 @@
 mod accepted_loss;
 mod admission;
 mod answer;
+mod applied;
 mod apply;
 mod archives;
 mod ca;
@@ -41,6 +42,8 @@ pub mod json;
 mod kube_secrets;
 mod last_line;
 mod logs;
+mod manifests;
+mod migration;
 mod new_ports;
 mod new_subnets;
 mod node_ids;
@@ -85,6 +88,7 @@ mod volumes;
 mod warnings;
 mod write_response;
 
+pub use errors::OUTDATED;
 pub use exec::ExecSpec;
 pub use ingress_ports::NUMBERS as CHOSEN_PORTS;
 pub use last_line::{LINES_READ, LastLine};

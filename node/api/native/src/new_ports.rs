@@ -69,7 +69,12 @@ fn declared(op: &Op) -> BTreeSet<HostPort> {
     let of_edit = |edit: &Edit| match edit {
         Edit::CreateService { spec, .. } | Edit::UpdateService { spec, .. } => of_service(spec),
         Edit::CreateObject { spec, .. } | Edit::UpdateObject { spec, .. } => of_object(spec),
-        Edit::Access(_) | Edit::RemoveService { .. } | Edit::RemoveObject { .. } => BTreeSet::new(),
+        Edit::Access(_)
+        | Edit::RemoveService { .. }
+        | Edit::RemoveObject { .. }
+        | Edit::PutResource { .. }
+        | Edit::RemoveResource { .. }
+        | Edit::Require { .. } => BTreeSet::new(),
     };
     match op {
         Op::CreateService { spec, .. } | Op::UpdateService { spec, .. } => of_service(spec),

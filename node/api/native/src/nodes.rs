@@ -7,6 +7,7 @@ use http::StatusCode;
 use swarm_model::command::Op;
 use swarm_model::id::{NodeId, RequestId};
 use swarm_model::image_copies::loaded_images;
+use swarm_model::labels::Labelled as _;
 use swarm_model::meta::Version;
 use swarm_model::node::{Availability, Node, NodeSpec, Role};
 use swarm_model::outcome::{Kind, Rejection};
@@ -91,8 +92,8 @@ pub(super) fn matching(
     let wanted = |node: &&Node| {
         filters.prefix("id", &node.id.to_string())
             && filters.prefix("name", &node.description.hostname)
-            && filters.labels("label", &[&node.spec.labels, &node.description.labels])
-            && filters.labels("node.label", &[&node.spec.labels])
+            && filters.labels("label", &[&node.spec.all_labels(), &node.description.labels])
+            && filters.labels("node.label", &[&node.spec.all_labels()])
             && filters.labels("engine.label", &[&node.description.labels])
             && roles.admit(&node.spec.role)
             && availabilities.admit(&node.spec.availability)
@@ -218,14 +219,14 @@ fn change(node: &Node, update: &NodeUpdate, now: Timestamp) -> Result<Changed, A
     }
     let mut warnings = Vec::new();
     for key in &update.labels_remove {
-        if spec.labels.remove(key).is_none() {
+        if spec.edit_labels(|all| all.remove(key)).is_none() {
             warnings.push(format!("label {key} was not set"));
         }
     }
     if spec.role != Role::Manager {
         warnings.extend(keeps_keys(node));
     }
-    spec.labels.extend(update.labels_add.clone());
+    spec.edit_labels(|all| all.extend(update.labels_add.clone()));
     let span = update.drain_deadline_ms.map(std::time::Duration::from_millis);
     Ok((spec, span.map(|span| now.after(span)), warnings))
 }

@@ -147,7 +147,7 @@ fn entry<'a, S: Declaration>(view: &View, object: &'a Object) -> Option<Entry<'a
 pub(super) async fn list<S: Declaration>(read: Read, params: Params) -> Result<Response, ApiError> {
     let filters = params.allow(&["filters", "stale"])?.text("filters");
     let filters = Filters::parse(filters, FILTERS)?;
-    let by_name = read.view.object_names.iter().filter(|((kind, _), _)| *kind == S::KIND);
+    let by_name = read.view.object_names.iter().filter(|((kind, ..), _)| *kind == S::KIND);
     let objects = by_name.filter_map(|(_, id)| read.view.objects.get(id)).map(AsRef::as_ref);
     // The list also has the removed volumes whose data are still being deleted.
     let removed = read.view.volume_data.values().filter_map(|data| data.removed.as_ref());
@@ -157,7 +157,7 @@ pub(super) async fn list<S: Declaration>(read: Read, params: Params) -> Result<R
         filters.prefix("id", &object.id.to_string())
             && filters.prefix("name", name)
             && filters.any("names", |value| value == name)
-            && filters.labels("label", &[object.spec.labels()])
+            && filters.labels("label", &[&object.spec.all_labels()])
     });
     let found: Vec<Entry<'_, S>> = wanted.filter_map(|object| entry(&read.view, object)).collect();
     Ok(read.answer(&found))
@@ -280,7 +280,7 @@ pub(super) fn ask_for_newest(view: &View, of: Option<&str>, mut spec: ServiceSpe
 /// services the new version.
 fn left_behind(view: &View, id: ObjectId) -> Option<String> {
     let object = view.objects.get(&id)?;
-    let services = view.service_names.iter().filter_map(|(name, id)| {
+    let services = view.service_names.iter().filter_map(|((name, _), id)| {
         let service = view.services.get(id)?;
         let mut uses = service.template.runtime.program().uses().filter(|it| it.id == object.id);
         let is_older = uses.any(|it| it.version.is_some_and(|used| used != object.meta.version));
@@ -315,7 +315,7 @@ fn followers(view: &View, id: ObjectId) -> Vec<String> {
     if !matches!(kind, Kind::Config | Kind::Secret) {
         return Vec::new();
     }
-    let warnings = view.service_names.iter().filter_map(|(name, service)| {
+    let warnings = view.service_names.iter().filter_map(|((name, _), service)| {
         let template = &view.services.get(service)?.template;
         let used = template.runtime.program().uses().find(|it| it.id == id)?.version;
         match template.on_change {

@@ -63,6 +63,7 @@ use super::{
         runs::stop,
         explain::explain,
         apply::apply,
+        super::manifests::apply,
         plan::plan,
         rebalance::rebalance,
         logs::of_service,

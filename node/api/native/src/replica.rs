@@ -2,11 +2,15 @@
 //! gets the entries of the native API without a round trip through JSON, and all entries come from the same
 //! revision. Changes still go through the native API.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use http::{Extensions, StatusCode};
 
 use swarm_control::Summaries;
+use swarm_model::actor::Actor;
+use swarm_model::id::RequestId;
+use swarm_model::id::ServiceId;
 use swarm_model::meta::Revision;
 use swarm_model::view::View;
 
@@ -24,7 +28,7 @@ pub struct Replica {
 }
 
 /// The state at one revision.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Reading {
     api: Api,
     read: Read,
@@ -87,6 +91,42 @@ impl Replica {
 }
 
 impl Reading {
+    /// The same state, with resources and namespaces even if the cluster is not migrated yet.
+    pub fn migrated(mut self) -> Self {
+        self.read.view = super::migration::preview(self.read.view);
+        self
+    }
+
+    pub(super) async fn commit(
+        &self,
+        caller: Actor,
+        changes: swarm_kube::Changes,
+        is_dry: bool,
+    ) -> Result<Vec<String>, Refusal> {
+        let (api, options) = (&self.api, super::apply::Options { is_dry, ..Default::default() });
+        let request = RequestId::from_raw(api.backend.draw_id());
+        let write = super::request::Write {
+            caller,
+            request,
+            deadline: api.write_deadline(),
+            if_revision: None,
+        };
+        let answer = super::manifests::commit(api, write, self.read.clone(), changes, &options);
+        Box::pin(answer).await.map(|it| it.warnings).map_err(refusal)
+    }
+
+    /// The entries of some services, and of their tasks in the order of the services.
+    pub fn entries(&self, ids: &BTreeSet<ServiceId>) -> (Vec<ServiceEntry>, Vec<TaskEntry>) {
+        let view = self.view();
+        let mut summaries = Summaries::new(view, self.api.backend.now());
+        let found = ids.iter().filter_map(|id| view.services.get(id)).filter(|it| !it.removing);
+        let all = ids.iter().flat_map(|id| view.tasks_of(*id));
+        (
+            found.map(AsRef::as_ref).map(services::entries(&self.api, view)).collect(),
+            all.map(|task| tasks::entry(view, summaries.of(task))).collect(),
+        )
+    }
+
     /// The state. The contents of its secrets are encrypted.
     pub fn view(&self) -> &Arc<View> {
         &self.read.view

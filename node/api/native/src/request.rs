@@ -27,7 +27,7 @@ const BODY_PATIENCE: Duration = Duration::from_secs(30);
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 
 /// A request that changes something.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Write {
     /// The caller.
     pub(super) caller: Actor,

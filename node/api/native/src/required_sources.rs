@@ -3,7 +3,6 @@
 //! The client requires the source of a read-only mount if it finds content there, and version 0.6.0 required all
 //! sources in the long syntax. A later deploy would otherwise replace the tasks, and give them empty directories.
 
-use swarm_model::labels::STACK_LABEL;
 use swarm_model::mount::{BindSource, MountSource};
 use swarm_model::service::{Service, ServiceSpec};
 use swarm_model::task_state::ObservedState;
@@ -12,7 +11,7 @@ use swarm_model::view::View;
 /// Lets `spec` require the sources that `before` requires. A writable source is created if it is relative in its
 /// file, or if no task has run with it. Returns a warning for each changed mount.
 pub(super) fn keep(view: &View, spec: &mut ServiceSpec, before: &Service) -> Vec<String> {
-    if !spec.labels.contains_key(STACK_LABEL) {
+    if spec.owner.stack.is_none() {
         return Vec::new();
     }
     let (old, mut warnings) = (&before.spec.task_template.runtime.program().mounts, Vec::new());

@@ -117,6 +117,7 @@ pub(super) fn all() -> Vec<Route> {
         route("get", "/v1/services/{ref}/explain", get(explain::explain)),
         route("get", "/v1/services/{ref}/logs", get(logs::of_service)),
         route("post", "/v1/apply", post(apply::apply)),
+        route("post", "/v1/manifests", post(super::manifests::apply)),
         route("post", "/v1/plan", post(plan::plan)),
         route("post", "/v1/rebalance", post(rebalance::rebalance)),
         route("get", "/v1/tasks", get(tasks::list)),

@@ -100,6 +100,8 @@ impl Server {
         let api = Api::new(backend.clone(), tasks.clone(), closing.begun().clone());
         let samples = api.disk_writes.clone().run(backend.clone());
         tasks.spawn("disk writes", tasks.token().run_until_cancelled_owned(samples).map(drop));
+        let migration = super::migration::run(api.clone());
+        tasks.spawn("migration", tasks.token().run_until_cancelled_owned(migration).map(drop));
         let (replica, router) = (Replica::new(api.clone()), routes::router(api));
         let native = |caller| {
             Native::new(

@@ -9,6 +9,7 @@ use swarm_control::schedule::next_run;
 use swarm_model::command::Op;
 use swarm_model::container::Network;
 use swarm_model::id::ServiceId;
+use swarm_model::labels::Labelled as _;
 use swarm_model::normalization::check_hostname;
 use swarm_model::outcome::{Kind, Rejection};
 use swarm_model::port::Port;
@@ -100,7 +101,7 @@ pub(super) fn matching(
     let wanted = |service: &&Service| {
         filters.prefix("id", &service.id.to_string())
             && filters.prefix("name", service.spec.name.as_str())
-            && filters.labels("label", &[&service.spec.labels])
+            && filters.labels("label", &[&service.spec.all_labels()])
             && filters.any("mode", |mode| mode == service.spec.mode.word())
     };
     let view = &read.view;

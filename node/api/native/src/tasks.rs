@@ -9,6 +9,7 @@ use axum::response::Response;
 use swarm_control::{Summaries, TaskSummary, task_name};
 use swarm_model::address::Holder;
 use swarm_model::id::{NodeId, ServiceId};
+use swarm_model::labels::Labelled as _;
 use swarm_model::task::Task;
 use swarm_model::task_state::DesiredState;
 use swarm_model::view::View;
@@ -149,7 +150,7 @@ pub(super) fn matching(
 
 fn labelled(view: &View, filters: &Filters, task: &Task) -> bool {
     let service = view.services.get(&task.service);
-    service.is_some_and(|service| filters.labels("label", &[&service.spec.labels]))
+    service.is_some_and(|service| filters.labels("label", &[&service.spec.all_labels()]))
 }
 
 /// Shows one task.

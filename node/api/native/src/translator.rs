@@ -21,10 +21,11 @@ use swarm_model::actor::Actor;
 use swarm_model::config::Data;
 use swarm_model::meta::Version;
 use swarm_model::name::Name;
+use swarm_model::resource::ResourceKey;
 use swarm_model::units::Timestamp;
 use swarm_net::task::TaskGroup;
 
-use super::replica::Replica;
+use super::replica::{Reading, Refusal, Replica};
 use super::shutdown::Shutdown;
 use super::{connection, kube_secrets};
 use swarm_node::backend::{Backend, Facts, ProposeError};
@@ -82,6 +83,19 @@ impl Native {
         &self.replica
     }
 
+    /// Stores the translation of Kubernetes objects, which was made from `reading`. Returns the warnings.
+    ///
+    /// # Errors
+    /// The code [`OUTDATED`](crate::OUTDATED) asks for a new translation. Nothing was changed then.
+    pub async fn commit(
+        &self,
+        reading: &Reading,
+        changes: swarm_kube::Changes,
+        is_dry: bool,
+    ) -> Result<Vec<String>, Refusal> {
+        reading.commit(self.caller.clone(), changes, is_dry).await
+    }
+
     /// Whether the client is root or the daemon's user.
     pub fn is_privileged(&self) -> bool {
         let owner = rustix::process::geteuid().as_raw();
@@ -102,7 +116,7 @@ impl Native {
     pub async fn kube_secret(
         &self,
         name: &Name,
-        owner: &str,
+        owner: &ResourceKey,
     ) -> Result<Option<(Version, Data)>, ProposeError> {
         if !self.is_privileged() {
             let reason = "only root and the node's own user may read secrets".to_owned();

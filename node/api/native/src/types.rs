@@ -35,7 +35,9 @@ use swarm_model::timing::Timing;
 use swarm_model::units::Timestamp;
 
 pub use access::*;
-pub use apply::{AppliedObject, ApplyAnswer, ApplyRequest, ObjectChange};
+pub use apply::{
+    AppliedObject, ApplyAnswer, ApplyRequest, ManifestFile, ManifestRequest, ObjectChange,
+};
 pub use ca::{CaNode, CaStatus};
 pub use containers::{
     CommitRequest, ContainerEnd, ContainerEntry, ContainerRequest, ContainerState, FileChange,

@@ -53,7 +53,7 @@ pub(super) fn status(view: &View, volume: &Object) -> VolumeStatus {
     VolumeStatus {
         nodes: nodes.map(|node| node_names.get(*node)).collect(),
         services: services.map(|service| service.spec.name.to_string()).collect(),
-        claimed_by: volume_users::claimant(view, volume).cloned(),
+        claimed_by: volume_users::claimant(view, volume).map(ToString::to_string),
         removing: data.is_some_and(|data| data.removed.is_some()),
         lost: lost_data::removed_holders(view, id).next().is_some(),
     }

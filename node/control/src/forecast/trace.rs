@@ -86,7 +86,10 @@ impl Trace {
                     Edit::Access(_)
                     | Edit::CreateObject { .. }
                     | Edit::UpdateObject { .. }
-                    | Edit::RemoveObject { .. } => None,
+                    | Edit::RemoveObject { .. }
+                    | Edit::PutResource { .. }
+                    | Edit::RemoveResource { .. }
+                    | Edit::Require { .. } => None,
                 }));
             }
             Op::UpdateNode { id, .. } | Op::RemoveNode { id, .. } | Op::AbandonNode { id } => {
@@ -94,6 +97,7 @@ impl Trace {
             }
             Op::InitCluster { .. }
             | Op::UpdateCluster { .. }
+            | Op::Migrate { .. }
             | Op::RotateToken { .. }
             | Op::CreateToken { .. }
             | Op::AddNode(_)

@@ -14,6 +14,7 @@ use swarm_model::meta::Version;
 use swarm_model::placement::AffinityTarget;
 use swarm_model::resources::Resources;
 use swarm_model::service::Service;
+use swarm_model::taint::Effect;
 use swarm_model::task::Task;
 use swarm_model::task_state::ObservedState;
 use swarm_model::view::View;
@@ -27,7 +28,7 @@ use super::tree::{Entry, Rank, Tree};
 use crate::enforcer::{Stance, stance};
 use crate::platforms::Lacks;
 use crate::round_context::{RoundContext, is_current};
-use crate::taints::{self, Effect};
+use crate::taints;
 
 /// A node is the last choice if this many tasks of the service failed there within [`FAILURES_WITHIN`]. (The
 /// values are swarmkit's.)
@@ -182,8 +183,9 @@ impl<'a> Class<'a> {
         demand: usize,
     ) -> Self {
         let shares = shares(facts, nodes, service);
-        let mut meets =
-            |nodes: &NodeSet<'a>, target: &AffinityTarget| preferences::meets(facts, nodes, target);
+        let mut meets = |nodes: &NodeSet<'a>, target: &AffinityTarget| {
+            preferences::meets(facts, nodes, service, target)
+        };
         let preferences = Preferences::of(nodes, service, &mut meets);
         let constraints = &service.template.placement.constraints;
         let mut class = Self {

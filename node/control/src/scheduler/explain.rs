@@ -181,7 +181,9 @@ fn preference_scores(
                 }
             }
             Preference::Affinity(Affinity { to, weight }) => {
-                for (score, met) in scores.iter_mut().zip(preferences::meets(facts, nodes, to)) {
+                for (score, met) in
+                    scores.iter_mut().zip(preferences::meets(facts, nodes, class.service, to))
+                {
                     score.push(tell(0, if met { *weight } else { 0 }.to_string()));
                 }
             }

@@ -20,7 +20,6 @@ use swarm_model::units::{Bytes, MilliCpu};
 use swarm_model::view::{NodeUsage, View};
 
 use super::freed_resources::{self, Fate};
-use crate::taints;
 
 /// One node and its used resources.
 #[derive(Debug, Clone, Copy)]
@@ -334,7 +333,7 @@ impl<'a> NodeSet<'a> {
     /// The positions of the nodes with taints.
     pub(crate) fn tainted(&self) -> &[usize] {
         self.tainted.get_or_init(|| {
-            let has = |node: &Node| taints::from_labels(&node.spec.labels).next().is_some();
+            let has = |node: &Node| node.spec.taints.iter().next().is_some();
             (0..self.len()).filter(|at| has(self.infos[*at].node)).collect()
         })
     }

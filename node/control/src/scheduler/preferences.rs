@@ -73,6 +73,7 @@ impl Preferences {
 pub(super) fn meets(
     facts: RoundContext<'_>,
     nodes: &NodeSet<'_>,
+    own: &Service,
     target: &AffinityTarget,
 ) -> Vec<bool> {
     match target {
@@ -81,8 +82,8 @@ pub(super) fn meets(
         }
         AffinityTarget::Service(name) => {
             let mut met = vec![false; nodes.len()];
-            let Some(service) = facts.view.service_names.get(name) else { return met };
-            let tasks = facts.view.tasks_of(*service).map(AsRef::as_ref);
+            let Some(service) = facts.view.service_from(own.spec.home(), name) else { return met };
+            let tasks = facts.view.tasks_of(service.id).map(AsRef::as_ref);
             for task in tasks.filter(|task: &&Task| task.is_active()) {
                 if let Some(at) = task.node.and_then(|node| nodes.position(node)) {
                     met[at] = true;

@@ -99,7 +99,12 @@ fn node(raw: u128) -> impl Strategy<Value = Node> {
         move |(availability, reachability, deadline, since)| Node {
             id: NodeId::from_raw(raw),
             meta: Meta::default(),
-            spec: NodeSpec { role: Role::Worker, availability, labels: [].into() },
+            spec: NodeSpec {
+                role: Role::Worker,
+                availability,
+                labels: [].into(),
+                taints: Default::default(),
+            },
             description: NodeDescription { resources: offer(), ..NodeDescription::default() },
             status: NodeStatus { reachability, since, ..NodeStatus::default() },
             drain: Some(Drain { since, deadline }),

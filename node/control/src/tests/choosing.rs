@@ -306,7 +306,7 @@ impl<'a> Model<'a> {
                     AffinityTarget::Service(name) => self
                         .view
                         .service_names
-                        .get(name)
+                        .get(&(name.clone(), Default::default()))
                         .is_some_and(|service| self.before.contains(&(node.id, *service))),
                 };
                 if met { i64::from(affinity.weight) } else { 0 }

@@ -24,6 +24,9 @@ fn no_node_fits_if_a_network_is_full() {
         driver: String::new(),
         subnet: Some("10.9.0.0/29".parse().expect("valid")),
         internal: false,
+        ipv6: false,
+        namespace: Default::default(),
+        owner: Default::default(),
     });
     cluster.apply(Op::CreateObject { id, spec: Box::new(network), key: None }).expect("is new");
     let mut joined = template("ok");

@@ -40,7 +40,7 @@ fn roll_out(cluster: &mut Cluster, id: ServiceId, template: TaskTemplate) {
 
 fn taint(cluster: &mut Cluster, node: NodeId) {
     cluster.update_node(node, |spec| {
-        spec.labels.insert("swarm.taint/gpu".to_owned(), "NoSchedule".to_owned());
+        spec.edit_labels(|all| all.insert("swarm.taint/gpu".to_owned(), "NoSchedule".to_owned()));
     });
 }
 
@@ -276,7 +276,9 @@ fn a_suspended_job_stops_its_tasks_and_continues_the_same_run() {
 
 fn stateful_set(cluster: &mut Cluster, replicas: u32) -> ServiceId {
     let mut spec = spec("db", Some(replicas), template("old"));
-    spec.labels.insert("kubernetes.io/object".to_owned(), "StatefulSet/default/db".to_owned());
+    spec.edit_labels(|all| {
+        all.insert("kubernetes.io/object".to_owned(), "StatefulSet/default/db".to_owned())
+    });
     let db = cluster.create(spec);
     cluster.settle();
     db

@@ -25,6 +25,9 @@ fn removal_of_a_network_does_not_wait_for_a_node_that_is_down() {
         driver: String::new(),
         subnet: None,
         internal: false,
+        ipv6: false,
+        namespace: Default::default(),
+        owner: Default::default(),
     });
     cluster.apply(Op::CreateObject { id, spec: Box::new(network), key: None }).expect("is new");
     let mut joined = template("ok");

@@ -14,10 +14,12 @@ use crate::testing::{Cluster, Ids, job, program, spec, template};
 
 #[test]
 fn a_new_version_of_a_config_runs_a_job_only_if_it_is_declared_with_the_job() {
-    let config = |text: &str| ConfigSpec {
-        name: "settings".parse().expect("valid"),
-        labels: [].into(),
-        data: text.as_bytes().to_vec().into(),
+    let config = |text: &str| {
+        ConfigSpec::new(
+            "settings".parse().expect("valid"),
+            [].into(),
+            text.as_bytes().to_vec().into(),
+        )
     };
     let (mut cluster, mut ids, id) = (Cluster::new(1), Ids::default(), ObjectId::from_raw(9000));
     cluster.apply(Op::CreateConfig { id, spec: config("1") }).expect("is new");

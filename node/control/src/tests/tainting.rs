@@ -4,15 +4,17 @@ use std::collections::BTreeMap;
 
 use swarm_model::container::ContainerSpec;
 use swarm_model::id::NodeId;
+use swarm_model::released_labels::{Field as _, TAINT_PREFIX};
 use swarm_model::runtime::RuntimeSpec;
+use swarm_model::taint::{Taints, Tolerations};
 use swarm_model::task_template::TaskTemplate;
 
-use crate::taints::{from_labels, to_labels, untolerated};
+use crate::taints::untolerated;
 use crate::testing::{Cluster, spec, template};
 
 fn taint(cluster: &mut Cluster, node: NodeId, items: &str) {
     cluster.update_node(node, |spec| {
-        spec.labels.insert("swarm.taint/gpu".to_owned(), items.to_owned());
+        spec.edit_labels(|all| all.insert("swarm.taint/gpu".to_owned(), items.to_owned()));
     });
 }
 
@@ -21,7 +23,7 @@ fn tolerating(list: &str) -> TaskTemplate {
     let container = ContainerSpec {
         image: "app".to_owned(),
         program: plain.runtime.program().clone(),
-        labels: [("swarm.tolerations".to_owned(), list.to_owned())].into(),
+        tolerations: Some(Tolerations(list.to_owned())),
         ..ContainerSpec::default()
     };
     TaskTemplate { runtime: RuntimeSpec::Container(Box::new(container)), ..plain }
@@ -36,12 +38,13 @@ fn labels_are_read_as_taints() {
         ("swarm.taint/c", "1:Never"),
         ("zone", "north"),
     ];
-    let labels = BTreeMap::from(labels.map(|(key, value)| (key.to_owned(), value.to_owned())));
-    let taints: Vec<_> = from_labels(&labels).collect();
+    let mut labels = BTreeMap::from(labels.map(|(key, value)| (key.to_owned(), value.to_owned())));
+    let read = Taints::take(&mut labels, TAINT_PREFIX);
+    let taints: Vec<_> = read.iter().collect();
     let texts: Vec<_> = taints.iter().map(ToString::to_string).collect();
     assert_eq!(texts, ["a=1:NoSchedule", "a:NoExecute", "b:NoExecute", "c=1:Never:NoSchedule"]);
-    let written = to_labels(&taints);
-    assert_eq!(from_labels(&written).collect::<Vec<_>>(), taints);
+    let written = Taints::from(&taints[..]);
+    assert_eq!(written.iter().collect::<Vec<_>>(), taints);
 }
 
 #[test]

@@ -34,7 +34,7 @@ impl Machine {
     fn learn(&self, version: u64) {
         let name = "app".parse().expect("valid");
         let data = version.to_string().into_bytes().into();
-        let spec = ConfigSpec { name, labels: BTreeMap::new(), data };
+        let spec = ConfigSpec::new(name, BTreeMap::new(), data);
         let meta = Meta { version: Version(version), ..Meta::default() };
         self.views.send_modify(|view| {
             Arc::make_mut(view).put_object(Object { id: CONFIG, meta, spec: spec.into() });

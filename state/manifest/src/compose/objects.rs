@@ -3,14 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use swarm_model::config::{ConfigSpec, Data, TEMPLATE_DRIVER, TEMPLATE_LABEL};
+use swarm_model::config::{ConfigSpec, Data, TEMPLATE_DRIVER};
 use swarm_model::container;
 use swarm_model::file_system::FileSystem;
 use swarm_model::kind::Named;
-use swarm_model::labels::STACK_LABEL;
 use swarm_model::mount::VolumeSource;
 use swarm_model::name::Name;
 use swarm_model::network::NetworkSpec;
+use swarm_model::released_labels::IPV6_LABEL;
+use swarm_model::released_labels::STACK_LABEL;
+use swarm_model::released_labels::TEMPLATE_LABEL;
 use swarm_model::secret::SecretSpec;
 use swarm_model::subnet::Subnet;
 use swarm_model::volume::VolumeSpec;
@@ -139,7 +141,7 @@ impl Scope<'_> {
             if !used.0.contains(key) {
                 continue;
             }
-            let spec = |name, labels, data| ConfigSpec { name, labels, data };
+            let spec = |name, labels, data| ConfigSpec::new(name, labels, data);
             let config = self.content(("config", key), item, notes, spec);
             objects.configs.extend(config.map(|config| (key.to_owned(), config)));
         }
@@ -147,7 +149,7 @@ impl Scope<'_> {
             if !used.1.contains(key) {
                 continue;
             }
-            let spec = |name, labels, data| SecretSpec { name, labels, data };
+            let spec = |name, labels, data| SecretSpec::new(name, labels, data);
             let secret = self.content(("secret", key), item, notes, spec);
             objects.secrets.extend(secret.map(|secret| (key.to_owned(), secret)));
         }
@@ -164,6 +166,9 @@ impl Scope<'_> {
             driver: String::new(),
             subnet: None,
             internal: false,
+            ipv6: false,
+            namespace: Default::default(),
+            owner: Default::default(),
         };
         Ok(Network::Cluster(Declared { name, spec: Some(spec) }))
     }
@@ -197,11 +202,19 @@ impl Scope<'_> {
         let subnet = section.item("ipam").and_then(|ipam| subnet(&section, ipam, notes));
         let mut labels = self.labels(section.labels("labels", notes));
         if section.flag("enable_ipv6", notes) {
-            labels.insert(crate::docker::IPV6_LABEL.to_owned(), "true".to_owned());
+            labels.insert(IPV6_LABEL.to_owned(), "true".to_owned());
         }
         let internal = section.flag("internal", notes);
-        let spec =
-            NetworkSpec { name: name.clone(), labels, driver: String::new(), subnet, internal };
+        let spec = NetworkSpec {
+            name: name.clone(),
+            labels,
+            driver: String::new(),
+            subnet,
+            internal,
+            ipv6: false,
+            namespace: Default::default(),
+            owner: Default::default(),
+        };
         check(&section, &spec, notes);
         Some(Network::Cluster(Declared { name, spec: Some(spec) }))
     }

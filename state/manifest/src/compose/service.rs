@@ -6,7 +6,6 @@ use swarm_model::port::Port;
 use swarm_model::runtime::RuntimeSpec;
 use swarm_model::service::ServiceSpec;
 use swarm_model::spec_error::SpecError;
-use swarm_model::standalone::STDIN_LABEL;
 use swarm_model::task_template::TaskTemplate;
 
 use super::container::container;
@@ -144,7 +143,7 @@ impl Scope<'_> {
         container.program.env = self.environment(service, notes);
         container.labels = self.container_labels(service, notes);
         if service.flag("stdin_open", notes) {
-            container.labels.insert(STDIN_LABEL.to_owned(), "open".to_owned());
+            container.input = swarm_model::standalone::Input::Open;
         }
         container.program.mounts = mounts(service, objects, self.host, notes);
         container.program.configs = files::configs(service, objects, notes);

@@ -7,9 +7,6 @@ pub mod templates;
 
 use swarm_model::mount::Propagation;
 
-/// A network has IPv6 if this label has the value `true`.
-pub const IPV6_LABEL: &str = "swarm.ipv6";
-
 /// The name of a capability as it is stored: in upper case and without `CAP_`.
 pub fn capability(text: &str) -> String {
     let name = text.trim().to_ascii_uppercase();

@@ -73,7 +73,12 @@ pub fn node(id: NodeId, role: Role) -> Node {
     Node {
         id,
         meta: Meta::default(),
-        spec: NodeSpec { role, availability: Availability::Active, labels: BTreeMap::new() },
+        spec: NodeSpec {
+            role,
+            availability: Availability::Active,
+            labels: BTreeMap::new(),
+            taints: Default::default(),
+        },
         description: NodeDescription::default(),
         status: NodeStatus::default(),
         drain: None,
@@ -229,7 +234,7 @@ pub fn job() -> ServiceSpec {
 /// A config.
 pub fn config() -> ConfigSpec {
     let name = "app".parse().expect("a valid name");
-    ConfigSpec { name, labels: labels(), data: vec![1, 2, 3].into() }
+    ConfigSpec::new(name, labels(), vec![1, 2, 3].into())
 }
 
 /// A task's status.
@@ -278,7 +283,12 @@ pub fn assignments() -> [AssignmentMessage; 2] {
 }
 
 fn new_node(id: NodeId, role: Role) -> NewNode {
-    let spec = NodeSpec { role, availability: Availability::Active, labels: labels() };
+    let spec = NodeSpec {
+        role,
+        availability: Availability::Active,
+        labels: labels(),
+        taints: Default::default(),
+    };
     let addr = "10.0.0.1:2377".to_owned();
     NewNode { id, spec, description: description(), addr, token: None, public_key: None }
 }
@@ -373,7 +383,12 @@ pub fn ops() -> Vec<Op> {
         uses_left: Some(2),
     };
     let second = NodeId::from_raw(6);
-    let spec = |role| NodeSpec { role, availability: Availability::Drain, labels: labels() };
+    let spec = |role| NodeSpec {
+        role,
+        availability: Availability::Drain,
+        labels: labels(),
+        taints: Default::default(),
+    };
     let version = None;
     let mut ops = vec![
         Op::InitCluster {

@@ -6,8 +6,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::endpoint::{Balance, EndpointMode};
 use crate::kind::Named;
+use crate::labels::Labelled as _;
 use crate::labels::validate_labels;
 use crate::name::Name;
+use crate::namespace::Namespace;
+use crate::owner::Owner;
 use crate::port::{PORTS_MAX, Port, Protocol, PublishMode};
 use crate::spec_error::SpecError;
 
@@ -18,6 +21,7 @@ const HOSTNAME_MAX: usize = 160;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
+#[serde(remote = "Self")]
 pub struct BalancerSpec {
     /// Unique among balancers.
     pub name: Name,
@@ -43,6 +47,12 @@ pub struct BalancerSpec {
     /// Whether tasks that are not ready get connections, too.
     #[serde(default)]
     pub include_unready: bool,
+    /// The namespace. It cannot change.
+    #[serde(default, skip_serializing_if = "Namespace::is_default")]
+    pub namespace: Namespace,
+    /// Who manages it.
+    #[serde(skip)]
+    pub owner: Owner,
 }
 
 /// A port of a balancer.
@@ -116,6 +126,6 @@ impl Named for BalancerSpec {
                 return refuse(format!("port {twice}/{protocol} is published twice"));
             }
         }
-        validate_labels("Labels", &self.labels)
+        validate_labels("Labels", &self.all_labels())
     }
 }

@@ -11,19 +11,19 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use crate::id::ObjectId;
 use crate::kind::Named;
+use crate::labels::Labelled as _;
 use crate::labels::validate_labels;
 use crate::meta::Meta;
 use crate::name::Name;
+use crate::namespace::Namespace;
+use crate::owner::Owner;
 use crate::spec_error::SpecError;
 use crate::template::{self, Context};
 
 /// Maximum size of one config in bytes.
 pub const CONFIG_BYTES_MAX: usize = 1000 * 1024;
 
-/// The label that makes the content of a config a template. A label is used instead of a field, so that nodes that
-/// run version 0.5.0 can store such a config.
-pub const TEMPLATE_LABEL: &str = "swarm.template-driver";
-/// The only value of [`TEMPLATE_LABEL`], as in Docker.
+/// The only value of `template_driver`, as in Docker.
 pub const TEMPLATE_DRIVER: &str = "golang";
 
 /// Bytes that are encoded as base64 in JSON. Cheap to clone. The `Debug` output does not show the bytes.
@@ -101,6 +101,7 @@ impl<'de> Deserialize<'de> for Data {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
+#[serde(remote = "Self")]
 pub struct ConfigSpec {
     /// Unique among configs.
     pub name: Name,
@@ -109,16 +110,43 @@ pub struct ConfigSpec {
     pub labels: BTreeMap<String, String>,
     /// The bytes.
     pub data: Data,
+    /// The namespace. It cannot change.
+    #[serde(default, skip_serializing_if = "Namespace::is_default")]
+    pub namespace: Namespace,
+    /// Who manages it.
+    #[serde(skip)]
+    pub owner: Owner,
+    /// The language of the placeholders in the content.
+    #[serde(skip)]
+    pub template_driver: Option<String>,
+    /// The registry whose mirrors the content lists.
+    #[serde(skip)]
+    pub mirror_of: Option<String>,
 }
 
 impl ConfigSpec {
+    /// A config in `default`, with labels as clients write them.
+    pub fn new(name: Name, labels: BTreeMap<String, String>, data: Data) -> Self {
+        let mut spec = Self {
+            name,
+            labels: BTreeMap::new(),
+            data,
+            namespace: Namespace::default(),
+            owner: Owner::default(),
+            template_driver: None,
+            mirror_of: None,
+        };
+        spec.set_labels(labels);
+        spec
+    }
+
     /// The content for a task: if the config is a template, its fields are filled in from `context`.
     ///
     /// # Errors
     /// A message for users that says why the template is invalid.
     pub fn content(&self, context: &Context) -> Result<Data, String> {
         let invalid = |why: &str| format!("config {} is not a valid template: {why}", self.name);
-        match self.labels.get(TEMPLATE_LABEL).map(String::as_str) {
+        match self.template_driver.as_deref() {
             None => return Ok(self.data.clone()),
             Some(TEMPLATE_DRIVER) => {}
             Some(_) => return Err(invalid(&format!("the only driver is {TEMPLATE_DRIVER}"))),
@@ -158,7 +186,7 @@ impl Named for ConfigSpec {
             );
             return Err(SpecError::new("Data", reason));
         }
-        validate_labels("Labels", &self.labels)
+        validate_labels("Labels", &self.all_labels())
     }
 }
 
@@ -179,12 +207,12 @@ pub struct Config {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::released_labels::TEMPLATE_LABEL;
 
     fn content(driver: Option<&str>, bytes: &[u8]) -> Result<Vec<u8>, String> {
         let label = driver.map(|driver| (TEMPLATE_LABEL.to_owned(), driver.to_owned()));
         let name = "app".parse().expect("a name");
-        let spec =
-            ConfigSpec { name, labels: label.into_iter().collect(), data: bytes.to_vec().into() };
+        let spec = ConfigSpec::new(name, label.into_iter().collect(), bytes.to_vec().into());
         let context = Context { task_slot: "3".to_owned(), ..Context::default() };
         spec.content(&context).map(|data| data.as_slice().to_vec())
     }

@@ -46,4 +46,6 @@ kinds! {
     Network("network", "swarm network ls") = NetworkSpec,
     /// Forwards traffic to the containers with certain labels.
     Balancer("balancer", "swarm balancer ls") = BalancerSpec,
+    /// An object of another API.
+    Resource("resource", "kubectl get"),
 }

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
+use crate::labels::Labelled;
 use crate::name::Name;
 use crate::spec_error::SpecError;
 
 /// The spec of a named object.
-pub trait Named {
+pub trait Named: Labelled {
     /// A description of the kind for help texts. It follows a prefix such as "Manage configs: ", and may have
     /// several paragraphs.
     const ABOUT: &'static str;

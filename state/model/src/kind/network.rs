@@ -6,8 +6,11 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::kind::Named;
+use crate::labels::Labelled as _;
 use crate::labels::validate_labels;
 use crate::name::Name;
+use crate::namespace::Namespace;
+use crate::owner::Owner;
 use crate::spec_error::SpecError;
 use crate::subnet::Subnet;
 
@@ -27,6 +30,7 @@ const PREFIXES: std::ops::RangeInclusive<u8> = 8..=29;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
+#[serde(remote = "Self")]
 pub struct NetworkSpec {
     /// Unique among networks.
     pub name: Name,
@@ -43,6 +47,15 @@ pub struct NetworkSpec {
     /// Whether the network's containers are cut off from the outside.
     #[serde(default)]
     pub internal: bool,
+    /// The namespace. It cannot change.
+    #[serde(default, skip_serializing_if = "Namespace::is_default")]
+    pub namespace: Namespace,
+    /// Who manages it.
+    #[serde(skip)]
+    pub owner: Owner,
+    /// Whether the network has IPv6.
+    #[serde(skip)]
+    pub ipv6: bool,
 }
 
 impl Named for NetworkSpec {
@@ -76,7 +89,7 @@ impl Named for NetworkSpec {
                 return Err(SpecError::new("Subnet", reason));
             }
         }
-        validate_labels("Labels", &self.labels)
+        validate_labels("Labels", &self.all_labels())
     }
 }
 
@@ -93,6 +106,9 @@ mod tests {
                 driver: String::new(),
                 subnet: Some(subnet.parse().expect("is a subnet")),
                 internal: false,
+                ipv6: false,
+                namespace: Default::default(),
+                owner: Default::default(),
             };
             spec.validate().err().map(|error| error.reason)
         };

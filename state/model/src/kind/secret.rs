@@ -7,15 +7,15 @@ use serde::{Deserialize, Serialize};
 
 use crate::config::Data;
 use crate::kind::Named;
+use crate::labels::Labelled as _;
 use crate::labels::validate_labels;
 use crate::name::Name;
+use crate::namespace::Namespace;
+use crate::owner::Owner;
 use crate::spec_error::SpecError;
 
 /// Maximum size of a secret in bytes.
 pub const SECRET_BYTES_MAX: usize = 500 * 1024;
-/// The label for registry settings. A secret with this label is the login for a registry. A config with this label
-/// lists the registry's mirrors. The label's value is the registry's host, including the port if there is one.
-pub const REGISTRY_LABEL: &str = "swarm.registry";
 /// Maximum number of bytes that sealing (encryption) adds to a secret.
 const SEALED_MORE: usize = 1024;
 
@@ -23,6 +23,7 @@ const SEALED_MORE: usize = 1024;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
+#[serde(remote = "Self")]
 pub struct SecretSpec {
     /// Unique among secrets.
     pub name: Name,
@@ -32,9 +33,32 @@ pub struct SecretSpec {
     /// The bytes; stored in encrypted form, and never shown.
     #[serde(default, skip_serializing_if = "Data::is_empty")]
     pub data: Data,
+    /// The namespace. It cannot change.
+    #[serde(default, skip_serializing_if = "Namespace::is_default")]
+    pub namespace: Namespace,
+    /// Who manages it.
+    #[serde(skip)]
+    pub owner: Owner,
+    /// The registry for which the content is the login.
+    #[serde(skip)]
+    pub registry: Option<String>,
 }
 
 impl SecretSpec {
+    /// A secret in `default`, with labels as clients write them.
+    pub fn new(name: Name, labels: BTreeMap<String, String>, data: Data) -> Self {
+        let mut spec = Self {
+            name,
+            labels: BTreeMap::new(),
+            data,
+            namespace: Namespace::default(),
+            owner: Owner::default(),
+            registry: None,
+        };
+        spec.set_labels(labels);
+        spec
+    }
+
     /// Checks the content before it is sealed.
     ///
     /// # Errors
@@ -68,6 +92,6 @@ impl Named for SecretSpec {
         if self.data.as_slice().len() > SECRET_BYTES_MAX + SEALED_MORE {
             return self.validate_content();
         }
-        validate_labels("Labels", &self.labels)
+        validate_labels("Labels", &self.all_labels())
     }
 }

@@ -61,6 +61,58 @@ macro_rules! kinds {
         }
 
         impl ObjectSpec {
+            /// Its namespace.
+            pub fn namespace(&self) -> &crate::namespace::Namespace {
+                match self {
+                    $($(Self::$kind($spec { namespace, .. }) => namespace,)?)*
+                }
+            }
+
+            /// Its namespace, for a change.
+            pub fn namespace_mut(&mut self) -> &mut crate::namespace::Namespace {
+                match self {
+                    $($(Self::$kind($spec { namespace, .. }) => namespace,)?)*
+                }
+            }
+
+            /// Its owner.
+            pub fn owner(&self) -> &crate::owner::Owner {
+                match self {
+                    $($(Self::$kind($spec { owner, .. }) => owner,)?)*
+                }
+            }
+
+            /// Its owner, for a change.
+            pub fn owner_mut(&mut self) -> &mut crate::owner::Owner {
+                match self {
+                    $($(Self::$kind($spec { owner, .. }) => owner,)?)*
+                }
+            }
+
+            /// Its labels, with the fields that clients see as labels.
+            pub fn all_labels(&self) -> std::borrow::Cow<'_, crate::labels::Labels> {
+                match self {
+                    $($(Self::$kind(spec) => <$spec as crate::labels::Labelled>::all_labels(spec),)?)*
+                }
+            }
+
+            /// The inverse of [`Self::all_labels`].
+            pub fn set_labels(&mut self, all: crate::labels::Labels) {
+                match self {
+                    $($(Self::$kind(spec) => <$spec as crate::labels::Labelled>::set_labels(spec, all),)?)*
+                }
+            }
+
+            /// Where the names in the spec are looked up.
+            pub fn home(&self) -> crate::namespace::Home<'_> {
+                self.owner().home(self.namespace())
+            }
+
+            /// See [`Home::is_global`](crate::namespace::Home::is_global).
+            pub fn is_global(&self) -> bool {
+                self.home().is_global
+            }
+
             /// Its kind.
             pub fn kind(&self) -> Kind {
                 match self { $($(Self::$kind(_) => $spec::KIND,)?)* }

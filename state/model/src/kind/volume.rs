@@ -6,8 +6,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::file_system::FileSystem;
 use crate::kind::Named;
+use crate::labels::Labelled as _;
 use crate::labels::validate_labels;
 use crate::name::Name;
+use crate::namespace::Namespace;
+use crate::owner::Owner;
 use crate::spec_error::SpecError;
 
 /// The only driver: a directory on each node that uses the volume.
@@ -17,6 +20,7 @@ pub const LOCAL: &str = "local";
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
+#[serde(remote = "Self")]
 pub struct VolumeSpec {
     /// Unique among volumes.
     pub name: Name,
@@ -32,12 +36,40 @@ pub struct VolumeSpec {
     /// The file system that each node mounts instead of a directory of its own. It cannot change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub file_system: Option<FileSystem>,
+    /// The namespace. It cannot change.
+    #[serde(default, skip_serializing_if = "Namespace::is_default")]
+    pub namespace: Namespace,
+    /// Who manages it.
+    #[serde(skip)]
+    pub owner: Owner,
+    /// When its claim was deleted. The leader removes the volume once nothing uses it.
+    #[serde(skip)]
+    pub released_at: Option<String>,
+    /// Present if the files outlive the claim. Such a volume is never pruned.
+    #[serde(skip)]
+    pub retained: Option<String>,
+    /// The name of the claim template that the volume was made from.
+    #[serde(skip)]
+    pub claim_template: Option<String>,
 }
 
 impl VolumeSpec {
     /// A volume that is a directory on each node.
     pub fn new(name: Name, labels: BTreeMap<String, String>) -> Self {
-        Self { name, labels, driver: String::new(), options: BTreeMap::new(), file_system: None }
+        let mut spec = Self {
+            name,
+            labels: BTreeMap::new(),
+            driver: String::new(),
+            options: BTreeMap::new(),
+            file_system: None,
+            namespace: Namespace::default(),
+            owner: Owner::default(),
+            released_at: None,
+            retained: None,
+            claim_template: None,
+        };
+        spec.set_labels(labels);
+        spec
     }
 }
 
@@ -64,6 +96,6 @@ impl Named for VolumeSpec {
         if let Some(file_system) = &self.file_system {
             file_system.check().map_err(|reason| SpecError::new("FileSystem", reason))?;
         }
-        validate_labels("Labels", &self.labels)
+        validate_labels("Labels", &self.all_labels())
     }
 }

@@ -10,7 +10,7 @@ use super::*;
 
 fn config(name: &str) -> Box<ObjectSpec> {
     let name = name.parse().expect("valid");
-    Box::new(ConfigSpec { name, labels: BTreeMap::new(), data: vec![1].into() }.into())
+    Box::new(ConfigSpec::new(name, BTreeMap::new(), vec![1].into()).into())
 }
 
 fn new_config(id: u128, name: &str) -> Edit {
@@ -107,6 +107,11 @@ fn objects_of_one_kind_are_listed_by_id() {
         labels: BTreeMap::new(),
         driver: String::new(),
         options: BTreeMap::new(),
+        claim_template: None,
+        namespace: Default::default(),
+        owner: Default::default(),
+        released_at: None,
+        retained: None,
     };
     let spec = Box::new(volume.into());
     let volume = Edit::CreateObject { id: ObjectId::from_raw(2), spec, key: None };

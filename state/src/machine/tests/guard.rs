@@ -34,7 +34,7 @@ fn world() -> Log {
 
 fn config(id: u128, data: &[u8]) -> Op {
     let name = format!("c{id}").parse().expect("valid");
-    let spec = ConfigSpec { name, labels: BTreeMap::new(), data: data.to_vec().into() };
+    let spec = ConfigSpec::new(name, BTreeMap::new(), data.to_vec().into());
     Op::CreateConfig { id: ObjectId::from_raw(id), spec }
 }
 
@@ -69,8 +69,12 @@ fn changes_of_tasks_do_not_count() {
 #[test]
 fn each_change_of_specs_nodes_and_configs_counts() {
     let node = NodeId::from_raw(2);
-    let node_spec =
-        NodeSpec { role: Role::Worker, availability: Availability::Drain, labels: BTreeMap::new() };
+    let node_spec = NodeSpec {
+        role: Role::Worker,
+        availability: Availability::Drain,
+        labels: BTreeMap::new(),
+        taints: Default::default(),
+    };
     let describe = NodeDescription::default();
     let all = [
         Op::AddNode(new_node(2, Role::Worker)),

@@ -24,8 +24,8 @@ fn object(kind: usize, name: usize, content: u8) -> (ObjectId, ObjectSpec) {
     let name = ["a", "b", "c"][name].parse().expect("a valid name");
     let (labels, data) = (BTreeMap::new(), vec![content].into());
     let spec = match kind {
-        0 => ConfigSpec { name, labels, data }.into(),
-        1 => SecretSpec { name, labels, data }.into(),
+        0 => ConfigSpec::new(name, labels, data).into(),
+        1 => SecretSpec::new(name, labels, data).into(),
         _ => VolumeSpec::new(name, labels).into(),
     };
     (id, spec)

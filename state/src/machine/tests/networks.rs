@@ -16,7 +16,16 @@ fn subnets_do_not_contain_the_addresses_of_nodes() {
     let create = |subnet: Option<&str>| {
         let (labels, driver, internal) = Default::default();
         let (name, subnet) = ("shop".parse().unwrap(), subnet.map(|it| it.parse().unwrap()));
-        let spec = NetworkSpec { name, labels, driver, subnet, internal };
+        let spec = NetworkSpec {
+            name,
+            labels,
+            driver,
+            subnet,
+            internal,
+            ipv6: false,
+            namespace: Default::default(),
+            owner: Default::default(),
+        };
         Op::CreateObject { id, spec: Box::new(spec.into()), key: None }
     };
     let refused = format!("{:?}", log.apply(create(Some("10.128.0.0/24"))));
@@ -30,7 +39,19 @@ fn addresses_are_given_in_turn_and_a_full_network_has_none() {
     let (mut log, network) = (Log::with_cluster(), ObjectId::from_raw(9));
     let (labels, driver, internal) = Default::default();
     let (name, subnet) = ("shop".parse().unwrap(), "10.9.0.0/29".parse().ok());
-    let shop = Box::new(NetworkSpec { name, labels, driver, subnet, internal }.into());
+    let shop = Box::new(
+        NetworkSpec {
+            name,
+            labels,
+            driver,
+            subnet,
+            internal,
+            ipv6: false,
+            namespace: Default::default(),
+            owner: Default::default(),
+        }
+        .into(),
+    );
     log.apply(Op::CreateObject { id: network, spec: shop, key: None }).expect("is new");
     let last = |log: &Log, id| {
         let holder = Holder::Service(ServiceId::from_raw(id));
@@ -65,7 +86,16 @@ fn a_taken_name_an_overlap_and_a_full_pool_are_refused_with_their_reasons() {
     let create = |id: u128, name: &str, subnet: Option<&str>| {
         let (labels, driver, internal) = Default::default();
         let (name, subnet) = (name.parse().unwrap(), subnet.map(|it| it.parse().unwrap()));
-        let spec = NetworkSpec { name, labels, driver, subnet, internal };
+        let spec = NetworkSpec {
+            name,
+            labels,
+            driver,
+            subnet,
+            internal,
+            ipv6: false,
+            namespace: Default::default(),
+            owner: Default::default(),
+        };
         Op::CreateObject { id: ObjectId::from_raw(id), spec: Box::new(spec.into()), key: None }
     };
     log.apply(create(9, "all", Some("10.128.0.0/9"))).expect("is new");

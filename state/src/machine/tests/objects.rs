@@ -13,7 +13,7 @@ const APP: ObjectId = ObjectId::from_raw(9);
 
 fn config(content: &[u8]) -> ConfigSpec {
     let name = "app".parse().expect("valid");
-    ConfigSpec { name, labels: BTreeMap::new(), data: content.to_vec().into() }
+    ConfigSpec::new(name, BTreeMap::new(), content.to_vec().into())
 }
 
 /// The spec of the service `web`, which uses `version` of the config `app`. With `None`, it always uses the newest
@@ -123,6 +123,11 @@ fn objects_of_different_kinds_can_have_the_same_name() {
         labels: BTreeMap::new(),
         driver: String::new(),
         options: BTreeMap::new(),
+        claim_template: None,
+        namespace: Default::default(),
+        owner: Default::default(),
+        released_at: None,
+        retained: None,
     };
     let id = ObjectId::from_raw(10);
     let create = Op::create_object(id, volume.clone().into());

@@ -69,7 +69,7 @@ fn key_is_outdated_by_a_removed_manager_and_not_by_a_removed_worker() {
 fn secret(data: &[u8], label: &str) -> Box<ObjectSpec> {
     let labels = [("on".to_owned(), label.to_owned())].into();
     let name = "password".parse().expect("valid");
-    Box::new(SecretSpec { name, labels, data: data.to_vec().into() }.into())
+    Box::new(SecretSpec::new(name, labels, data.to_vec().into()).into())
 }
 
 #[test]

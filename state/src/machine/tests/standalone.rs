@@ -96,7 +96,16 @@ fn a_running_container_joins_and_leaves_networks_as_the_same_task() {
     let mut log = created(RestartCondition::None, false);
     let [a, b] = [(8, "a"), (9, "b")].map(|(id, name)| {
         let (id, (labels, driver, subnet, internal)) = (ObjectId::from_raw(id), Default::default());
-        let spec = NetworkSpec { name: name.parse().unwrap(), labels, driver, subnet, internal };
+        let spec = NetworkSpec {
+            name: name.parse().unwrap(),
+            labels,
+            driver,
+            subnet,
+            internal,
+            ipv6: false,
+            namespace: Default::default(),
+            owner: Default::default(),
+        };
         log.apply(Op::CreateObject { id, spec: Box::new(spec.into()), key: None }).expect("is new");
         NetworkReference { network: id, name: name.to_owned(), aliases: Vec::new(), address: None }
     });

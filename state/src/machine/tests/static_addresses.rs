@@ -18,7 +18,19 @@ const NETWORK: ObjectId = ObjectId::from_raw(9);
 fn with_network() -> Log {
     let (mut log, (labels, driver, internal)) = (Log::with_cluster(), Default::default());
     let (name, subnet) = ("shop".parse().unwrap(), "172.30.0.0/29".parse().ok());
-    let spec = Box::new(NetworkSpec { name, labels, driver, subnet, internal }.into());
+    let spec = Box::new(
+        NetworkSpec {
+            name,
+            labels,
+            driver,
+            subnet,
+            internal,
+            ipv6: false,
+            namespace: Default::default(),
+            owner: Default::default(),
+        }
+        .into(),
+    );
     log.apply(Op::CreateObject { id: NETWORK, spec, key: None }).expect("is new");
     log
 }

@@ -201,7 +201,7 @@ fn failed_update_does_not_return_to_a_spec_whose_config_is_gone() {
     let mut log = Log::with_cluster();
     let config = ObjectId::from_raw(9);
     let name: swarm_model::name::Name = "app".parse().expect("valid");
-    let data = ConfigSpec { name, labels: BTreeMap::new(), data: vec![1].into() };
+    let data = ConfigSpec::new(name, BTreeMap::new(), vec![1].into());
     log.apply(Op::CreateConfig { id: config, spec: data }).expect("new");
     let mut with = spec("web", 1);
     let process = with.task_template.runtime.program_mut();

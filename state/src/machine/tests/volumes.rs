@@ -42,7 +42,7 @@ fn service_declares_its_volume_once_and_a_refused_service_declares_none() {
     let id = ServiceId::from_raw(8);
     log.apply(Op::CreateService { id, spec: db("third") }).expect_err("the name is taken");
     let names: Vec<_> = log.machine.view().object_names.keys().cloned().collect();
-    let name = |text: &str| (Kind::Volume, text.parse().expect("valid"));
+    let name = |text: &str| (Kind::Volume, text.parse().expect("valid"), Default::default());
     assert_eq!(names, [name("other"), name("pgdata")]);
 }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use swarm_model::cluster::{Cluster, ClusterSpec};
 use swarm_model::id::ServiceId;
+use swarm_model::labels::Labelled as _;
 use swarm_model::node::Availability;
 use swarm_native::types::{
     Info, NodeEntry, NodeUpdate, ServiceEntry, TaskEntry, TokenAnswer, Written,
@@ -103,7 +104,7 @@ async fn reset_node(node: &Node, info: &Info) -> Result<(), Error> {
         |key: &&String| !rules.iter().any(|it| it.contains(&format!("node.labels.{key}")));
     let update = NodeUpdate {
         availability: Some(Availability::Active),
-        labels_remove: own.node.spec.labels.keys().filter(is_unused).cloned().collect(),
+        labels_remove: own.node.spec.all_labels().keys().filter(is_unused).cloned().collect(),
         ..NodeUpdate::default()
     };
     node.post::<Written>(&format!("{target}/update"), &[], &update).await.map(drop)

@@ -7,9 +7,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use swarm_model::config::{Config, ConfigSpec};
 use swarm_model::kind::Kind;
+use swarm_model::labels::Labelled as _;
 use swarm_model::meta::Meta;
 use swarm_model::object::ObjectSpec;
-use swarm_model::secret::REGISTRY_LABEL;
+use swarm_model::released_labels::REGISTRY_LABEL;
 use swarm_model::view::View;
 use swarm_native::types::{Info, ServiceEntry, Written};
 
@@ -115,11 +116,11 @@ impl Stored {
         if *record == self.record {
             return Ok(());
         }
-        let spec = ConfigSpec {
-            name: NAME.parse().expect("it consists of letters and hyphens"),
-            labels: [(LABEL.to_owned(), String::new())].into(),
-            data: json!(record).to_string().into_bytes().into(),
-        };
+        let spec = ConfigSpec::new(
+            NAME.parse().expect("it consists of letters and hyphens"),
+            [(LABEL.to_owned(), String::new())].into(),
+            json!(record).to_string().into_bytes().into(),
+        );
         let written: Result<Written, Error> = match self.version {
             None => node.post("/v1/configs/create", &[], &spec).await,
             Some(version) => {
@@ -155,7 +156,7 @@ pub(super) fn is_of_swarm(labels: &BTreeMap<String, String>) -> bool {
 pub(super) async fn swarm_services(node: &Node) -> Result<Vec<ServiceEntry>, Error> {
     let mut all: Vec<ServiceEntry> = node.get("/v1/services", &[]).await?;
     all.retain(|ServiceEntry { service, .. }| {
-        service.template.standalone().is_none() && is_of_swarm(&service.spec.labels)
+        service.template.standalone().is_none() && is_of_swarm(&service.spec.all_labels())
     });
     Ok(all)
 }

@@ -6,11 +6,11 @@ use std::net::SocketAddrV4;
 use http::StatusCode;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
-use swarm_manifest::docker::IPV6_LABEL;
 use swarm_model::id::NodeId;
 use swarm_model::ingress::INGRESS;
 use swarm_model::kind::Kind;
 use swarm_model::name::Name;
+use swarm_model::released_labels::IPV6_LABEL;
 use swarm_model::subnet::Subnet;
 use swarm_native::types::{NodeEntry, Written};
 

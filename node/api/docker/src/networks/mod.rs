@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use http::StatusCode;
 use serde_json::{Value, json};
-use swarm_manifest::docker::IPV6_LABEL;
 use swarm_model::id::ObjectId;
 use swarm_model::ingress::INGRESS;
+use swarm_model::released_labels::IPV6_LABEL;
 use swarm_model::service::Service;
 use swarm_native::types::{ContainerEntry, ServiceEntry, Written};
 use swarm_node::standalone_options::MAC_ADDRESS;

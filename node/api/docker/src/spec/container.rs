@@ -9,6 +9,7 @@ use swarm_manifest::docker::capability;
 use swarm_manifest::docker::health;
 use swarm_manifest::docker::templates::{UNEXPANDED, expanded, is_unexpanded};
 use swarm_model::container::{self, Dns, HostEntry};
+use swarm_model::labels::Labelled as _;
 use swarm_model::probe::{Check, Probe, ProbeTiming};
 use swarm_model::runtime::{ConfigReference, Program, RuntimeSpec, SecretReference, Signal};
 use swarm_model::task_template::{DEFAULT_STOP_GRACE_MS, TaskTemplate};
@@ -261,7 +262,7 @@ fn isolate(
         container.dns = (dns != Dns::default()).then_some(dns);
     }
     container.image = wanted.image;
-    container.labels = wanted.labels;
+    container.set_labels(wanted.labels);
     container.init = wanted.init;
     container.tty = wanted.tty;
     container.read_only = wanted.read_only;

@@ -9,6 +9,7 @@ use swarm_model::container::{ContainerSpec, Network};
 use swarm_model::endpoint::EndpointMode;
 use swarm_model::id::ObjectId;
 use swarm_model::ingress;
+use swarm_model::labels::Labelled as _;
 use swarm_model::name::Name;
 use swarm_model::placement::{Constraint, Preference as Goal};
 use swarm_model::port;
@@ -83,7 +84,7 @@ pub(crate) fn changed(
     if wanted.name != shown.name {
         spec.name = wanted.name.parse().map_err(invalid)?;
     }
-    spec.labels = wanted.labels;
+    spec.set_labels(wanted.labels);
     if wanted.mode != shown.mode {
         spec.mode = mode(&wanted.mode, before.mode);
     }

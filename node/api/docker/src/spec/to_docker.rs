@@ -3,6 +3,7 @@
 use swarm_model::container::{ContainerSpec as Container, Network, Seccomp as Filter};
 use swarm_model::endpoint::EndpointMode;
 use swarm_model::ingress::INGRESS;
+use swarm_model::labels::Labelled as _;
 use swarm_model::placement::Preference as Goal;
 use swarm_model::port;
 use swarm_model::probe::{Check, Probe, ProbeTiming};
@@ -30,7 +31,7 @@ impl ServiceSpec {
         let update = |policy, action| (!is_job).then(|| UpdateConfig::of(policy, action));
         Self {
             name: spec.name.to_string(),
-            labels: spec.labels.clone(),
+            labels: spec.all_labels().into_owned(),
             task_template: template(&spec.task_template),
             mode: mode(spec.mode),
             update_config: update(&spec.update, FailureAction::Rollback),
@@ -236,7 +237,7 @@ fn isolated(shown: ContainerSpec, container: &Container) -> ContainerSpec {
     };
     ContainerSpec {
         image: container.image.clone(),
-        labels: container.labels.clone(),
+        labels: container.all_labels().into_owned(),
         command: container.entrypoint.as_ref().map(words).unwrap_or_default(),
         privileges: Privileges {
             no_new_privileges: !container.new_privileges,

@@ -7,7 +7,8 @@ use swarm_model::service::ServiceMode;
 
 use crate::cursor::Cursor;
 use crate::data::Content;
-use crate::names::{OWNER_LABEL, pod_name};
+use crate::names::Names as _;
+use crate::names::pod_name;
 use crate::native::Native;
 use crate::object_index::{ObjectIndex, template};
 
@@ -64,8 +65,7 @@ impl<'a> Pod<'a> {
             }
             Content::Plain(bytes) => {
                 let key = self.root.key();
-                let labels = [(OWNER_LABEL.to_owned(), key.owner())].into();
-                let config = ConfigSpec { name: key.part(source), labels, data: bytes.into() };
+                let config = ConfigSpec::new(key.part(source), Default::default(), bytes.into());
                 let name = config.name.to_string();
                 let config = Native::Object(config.into());
                 if !self.configs.contains(&config) {

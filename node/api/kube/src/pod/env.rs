@@ -16,6 +16,7 @@ use super::draft::Pod;
 use crate::cursor::Cursor;
 use crate::data::{Content, contents};
 use crate::finding::missing_key;
+use crate::names::Names as _;
 
 /// Maximum bytes that `$(NAME)` and ConfigMaps may insert in one container, in MiB.
 const INSERTED_MAX_MIB: usize = 4;

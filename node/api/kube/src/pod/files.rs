@@ -8,6 +8,7 @@ use super::volumes::joined;
 use crate::cursor::Cursor;
 use crate::data::{Content, contents};
 use crate::finding::missing_key;
+use crate::names::Names as _;
 
 /// A file in a volume.
 struct File {

@@ -18,9 +18,10 @@ pub(crate) use network::{named_port, protocol};
 
 use swarm_model::companion::CompanionSpec;
 use swarm_model::container::ContainerSpec;
+use swarm_model::labels::Labelled as _;
 use swarm_model::runtime::{Program, RuntimeSpec};
 use swarm_model::service::ServiceMode;
-use swarm_model::standalone::STDIN_LABEL;
+use swarm_model::standalone::Input;
 use swarm_model::task_template::TaskTemplate;
 
 use crate::cursor::Cursor;
@@ -60,18 +61,20 @@ impl<'a> Pod<'a> {
             stop_grace_ms: spec.get("terminationGracePeriodSeconds").millis().unwrap_or(30_000),
             ..TaskTemplate::default()
         };
-        let probe_label = pod.probes(first, &env, &mut task);
+        let delay_ms = pod.probes(first, &env, &mut task);
         // A task counts as running only once its companions run. However, a headless Service must resolve the
         // pod's name while the companions are still starting. With `wait_for_ready`, the name resolves before the
         // task counts as running.
         task.wait_for_ready |= !mode.is_job() && companions.iter().any(|it| !it.runs_first);
         let mut container = pod.first(own);
         container.companions = companions;
-        container.labels.extend(probe_label);
+        container.edit_labels(|_| ());
+        container.start_period_min_ms = delay_ms.or(container.start_period_min_ms);
+        container.tolerations = tolerations::of(&spec).or(container.tolerations);
         container.tty = first.get("tty").is_true();
         if first.get("stdin").is_true() {
-            let mode = if first.get("stdinOnce").is_true() { "once" } else { "open" };
-            container.labels.insert(STDIN_LABEL.to_owned(), mode.to_owned());
+            container.input =
+                if first.get("stdinOnce").is_true() { Input::Once } else { Input::Open };
         }
         pod.network(&mut container, &mut task);
         task.runtime = RuntimeSpec::Container(Box::new(container));
@@ -100,7 +103,7 @@ impl<'a> Pod<'a> {
         let security = self.spec.get("securityContext");
         let mut labels = pod_labels(&self.root);
         labels.insert(NAMESPACE_LABEL.to_owned(), self.root.key().namespace.clone());
-        labels.extend(tolerations::label(&self.spec));
+
         let annotations = template(&self.root).get("metadata.annotations").map();
         if !annotations.is_empty() {
             let text: String =

@@ -1,8 +1,6 @@
 //! The probes and lifecycle hooks of a pod's first container.
 
-use swarm_model::probe::{
-    Check, PROBE_RETRIES_MAX, PROBE_TIME_MAX_MS, Probe, START_PERIOD_MIN_LABEL,
-};
+use swarm_model::probe::{Check, PROBE_RETRIES_MAX, PROBE_TIME_MAX_MS, Probe};
 use swarm_model::task_template::TaskTemplate;
 
 use super::draft::Pod;
@@ -17,7 +15,7 @@ impl Pod<'_> {
         container: &Cursor<'_>,
         env: &Env,
         task: &mut TaskTemplate,
-    ) -> Option<(String, String)> {
+    ) -> Option<u64> {
         let delay_ms = self.checks(container, env, task);
         let hook = container.get("lifecycle.preStop");
         let command = hook.get("exec.command").texts().join(" ");
@@ -37,7 +35,7 @@ impl Pod<'_> {
                 Err(error) => signal.refuse(format!("{error}")),
             }
         }
-        (delay_ms > 0).then(|| (START_PERIOD_MIN_LABEL.to_owned(), delay_ms.to_string()))
+        (delay_ms > 0).then_some(delay_ms)
     }
 
     /// Maps the three probes of a container to the two probes of a task. Returns the part of the health check's

@@ -1,20 +1,19 @@
-//! Translates a pod's tolerations into a container label, which the scheduler reads, and into the time for which
+//! Translates a pod's tolerations into those of its container, and into the time for which
 //! the pod waits for a node that is down.
 
 use crate::cursor::Cursor;
+use swarm_model::taint::Tolerations;
 
-/// The label. Its value is a list of `KEY[=VALUE][:EFFECT]`, in which the key `*` matches all keys.
-const LABEL: &str = "swarm.tolerations";
 /// The taints that Kubernetes gives to nodes that are down.
 const DOWN: [&str; 2] = ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
 /// Kubernetes gives each pod tolerations for the [`DOWN`] taints with this duration. Exported manifests contain
 /// these tolerations, so only jobs wait that long.
 const DEFAULT_SECONDS: i64 = 300;
 
-/// The label for the pod with this `spec`; `None` if the pod tolerates nothing.
-pub(super) fn label(spec: &Cursor<'_>) -> Option<(String, String)> {
+/// The tolerations of a pod, if it has any.
+pub(super) fn of(spec: &Cursor<'_>) -> Option<Tolerations> {
     let items: Vec<String> = spec.get("tolerations").items().iter().filter_map(item).collect();
-    (!items.is_empty()).then(|| (LABEL.to_owned(), items.join(",")))
+    (!items.is_empty()).then(|| Tolerations(items.join(",")))
 }
 
 /// How long the pod with this `spec` waits for a node that is down, in milliseconds; `None` for the default.

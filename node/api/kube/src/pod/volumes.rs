@@ -1,14 +1,17 @@
 //! The mounts of a container: empty directories, directories of the node, and persistent volume claims.
 
+use swarm_model::labels::Labelled as _;
 use swarm_model::mount::{BindSource, Mount, MountSource, Propagation, TmpfsSource, VolumeSource};
 use swarm_model::service::ServiceMode;
 use swarm_model::template::literal;
 use swarm_model::units::Bytes;
+use swarm_model::volume::VolumeSpec;
 
 use super::draft::Pod;
 use super::env::Env;
 use crate::cursor::Cursor;
-use crate::names::{CLAIM_TEMPLATE_LABEL, OWNER_LABEL, RELEASED_LABEL, valid_name};
+use crate::names::Names as _;
+use crate::names::valid_name;
 use crate::{claim, claim_template, quantity, scaling};
 
 /// Joins the parts of a path with single slashes.
@@ -124,9 +127,11 @@ impl<'a> Pod<'a> {
         let subpath = joined(&["{{.Task.Index}}", &how.subpath]);
         let mut labels = template.get("metadata.labels").map();
         labels.extend(self.root.get("spec.selector.matchLabels").map());
-        labels.remove(RELEASED_LABEL);
-        labels.insert(OWNER_LABEL.to_owned(), key.owner());
-        labels.insert(CLAIM_TEMPLATE_LABEL.to_owned(), name.to_owned());
+        // A mount carries the fields of the volume that it creates as labels.
+        let mut spec = VolumeSpec::new(key.part(name), labels);
+        (spec.released_at, spec.claim_template) = (None, Some(name.to_owned()));
+        spec.owner.resource = Some(Box::new(key.clone()));
+        let labels = spec.all_labels().into_owned();
         MountSource::Volume(VolumeSource {
             labels,
             ..volume(key.part(name).as_str(), MountOptions { subpath, ..how })
@@ -154,7 +159,7 @@ impl<'a> Pod<'a> {
         if self.has_several_pods() && !self.is_on_one_node() {
             let reason =
                 "pods on different nodes would have different data: run one pod, or set nodeName";
-            if self.world.state.nodes > 1 { name.refuse(reason) } else { name.warn(reason) }
+            if self.world.view.nodes.len() > 1 { name.refuse(reason) } else { name.warn(reason) }
         }
         Some(MountSource::Volume(volume(claim.key().native().as_str(), how)))
     }

@@ -2,8 +2,9 @@
 
 use swarm_model::update::Hold;
 
+use super::State;
 use super::{apply, balancer, change, object, request, service, web};
-use crate::{Request, State};
+use crate::Request;
 
 const POD: &str = "template: {spec: {restartPolicy: Never, containers: [{name: a, image: a}]}}";
 

@@ -3,10 +3,19 @@
 //! claims of StatefulSets.
 
 use super::*;
-use crate::{CLAIM_TEMPLATE_LABEL, OWNER_LABEL, RELEASED_LABEL};
+use swarm_model::kind::ObjectSpec;
 
 fn claim() -> String {
     object("PersistentVolumeClaim", "files", "spec: {}")
+}
+
+fn release(spec: &mut ObjectSpec) {
+    let ObjectSpec::Volume(volume) = spec else { panic!("is not a volume") };
+    volume.released_at = Some(String::new());
+}
+
+fn is_being_deleted(spec: &ObjectSpec) -> bool {
+    VolumeSpec::of(spec).is_some_and(|it| it.released_at.is_some())
 }
 
 #[test]
@@ -14,7 +23,11 @@ fn claim_gets_a_new_volume_after_its_own_was_removed() {
     let mut state = State::default();
     apply(&mut state, &claim());
     state.objects.retain(|it| it.kind() != Kind::Volume);
-    let changes = apply(&mut state, &object("ConfigMap", "other", "data: {}"));
+    let user = web(
+        "volumeMounts: [{name: v, mountPath: /v}]",
+        "volumes: [{name: v, persistentVolumeClaim: {claimName: files}}]",
+    );
+    let changes = apply(&mut state, &user);
     assert!(changes.objects.iter().any(|it| it.kind() == Kind::Volume));
 }
 
@@ -24,7 +37,7 @@ fn released_volume_returns_to_its_claim_but_never_goes_to_a_new_one() {
     apply(&mut state, &claim());
     let volume =
         state.objects.iter_mut().find(|it| it.kind() == Kind::Volume).expect("is declared");
-    volume.labels_mut().insert(RELEASED_LABEL.to_owned(), String::new());
+    release(volume);
     let mut without_claim = State { objects: vec![volume.clone()], ..State::default() };
     let refused = change(&mut without_claim, &request(&claim()).expect("is read"));
     assert!(
@@ -40,8 +53,7 @@ fn released_volume_returns_to_its_claim_but_never_goes_to_a_new_one() {
             .expect_err("a workload cannot use a released volume")
             .contains("is still being deleted")
     );
-    let is_released =
-        |state: &State| state.objects.iter().any(|it| it.labels().contains_key(RELEASED_LABEL));
+    let is_released = |state: &State| state.objects.iter().any(|it| is_being_deleted(it));
     apply(&mut state, &object("ConfigMap", "other", "data: {}"));
     assert!(is_released(&state));
     assert!(apply(&mut state, &claim()).warnings[0].reason.contains("cancelled"));
@@ -53,14 +65,14 @@ fn unchanged_claim_cancels_its_deletion_alone_or_with_a_new_user() {
     let mut state = State::default();
     apply(&mut state, &claim());
     for volume in state.objects.iter_mut().filter(|it| it.kind() == Kind::Volume) {
-        volume.labels_mut().insert(RELEASED_LABEL.to_owned(), String::new());
+        release(volume);
     }
     let cancels = |changes: &Changes| {
         let mut volumes = changes.objects.iter().filter(|it| it.kind() == Kind::Volume);
-        volumes.any(|it| !it.labels().contains_key(RELEASED_LABEL))
+        volumes.any(|it| !is_being_deleted(it))
     };
     let again = request(&claim()).expect("is read");
-    let mut changes = translate(&again, &state).expect("is accepted");
+    let mut changes = translate(&again, &state.view()).expect("is accepted");
     changes.keep_record_of(&again.objects[0]);
     assert!(cancels(&changes));
     changes.keep_deletion();
@@ -113,8 +125,9 @@ fn claim_of_a_stateful_set_is_refused_to_other_pods() {
     let mut state = State::default();
     apply(&mut state, &claim());
     state.objects.retain(|it| it.kind() == Kind::Volume);
-    let labels = [(OWNER_LABEL, "StatefulSet/default/web"), (CLAIM_TEMPLATE_LABEL, "data")];
-    state.objects[0].labels_mut().extend(labels.map(|(key, it)| (key.to_owned(), it.to_owned())));
+    let labels =
+        [(RESOURCE_LABEL, "StatefulSet/default/web"), ("kubernetes.io/claim-template", "data")];
+    state.objects[0].set_labels(labels.map(|(key, it)| (key.to_owned(), it.to_owned())).into());
     assert!(change(&mut state, &pod).is_err_and(|why| why.contains(reason)));
 }
 
@@ -143,7 +156,12 @@ fn volume_is_retained_by_its_class_or_a_finalizer_even_after_the_class_is_delete
         change(&mut state, &deletion).expect("is deleted");
         apply(&mut state, &claim);
         assert_eq!(
-            crate::retained_volumes(&state).len(),
+            state
+                .objects
+                .iter()
+                .filter_map(VolumeSpec::of)
+                .filter(|it| crate::is_retained(&state.view(), it))
+                .count(),
             usize::from(is_retained),
             "{name} {spec}"
         );

@@ -3,7 +3,6 @@
 
 use serde_json::{Value as Json, json};
 use swarm_model::config::ConfigSpec;
-use swarm_model::kind::Declaration as _;
 use swarm_model::mount::{BindSource, Mount, MountSource, VolumeSource};
 use swarm_model::port::{Port, Protocol, PublishMode};
 use swarm_model::probe::{Check, Probe};
@@ -11,16 +10,17 @@ use swarm_model::runtime::RuntimeSpec;
 use swarm_model::task_template::TaskTemplate;
 use swarm_model::units::{Bytes, MilliCpu};
 
+use super::State;
 use super::{apply, change, object, request, web};
-use crate::{History, Recorded, Request, Revision, State, set_template, template_of};
+use crate::{History, Recorded, Request, Revision, set_template, template_of};
 
 fn recorded(state: &State) -> Json {
-    let records = state.objects.iter().filter_map(ConfigSpec::of).filter_map(Recorded::of);
+    let records = state.resources.all().values().filter_map(|it| Recorded::of(&it.spec));
     records.map(|it| it.json).find(|it| it["kind"] == "Deployment").expect("is recorded")
 }
 
 fn revisions(state: &State) -> Vec<Revision> {
-    History::of(&recorded(state), &state.objects).revisions(Some(&state.services[0].task_template))
+    History::of(&recorded(state), &state.view()).revisions(Some(&state.services[0].task_template))
 }
 
 /// The number of each revision, followed by the first argument of its container, like `1a 2b`.
@@ -50,7 +50,7 @@ fn a_template_that_returns_gets_the_next_number() {
     assert_eq!(numbers, (7..=16).collect::<Vec<_>>());
     let delete = Request { delete: true, ..request(&version("a")).expect("is read") };
     change(&mut state, &delete).expect("is deleted");
-    assert_eq!(state.objects.iter().filter_map(ConfigSpec::of).count(), 0);
+    assert_eq!(state.resources.all().len(), 0);
 }
 
 #[test]
@@ -175,10 +175,8 @@ fn a_named_volume_without_a_claim_is_only_shown_for_a_native_service() {
 fn parts_of_an_edited_record_that_have_the_wrong_shape_are_read_as_null() {
     let mut state = State::default();
     apply(&mut state, &version("a"));
-    let is_meant =
-        |it: &&ConfigSpec| Recorded::of(it).is_some_and(|it| it.json["kind"] == "Deployment");
-    let config = state.objects.iter().filter_map(ConfigSpec::of).find(is_meant).unwrap();
-    let stored: Json = serde_json::from_slice(config.data.as_slice()).unwrap();
+    let record = &state.resources.of_kind("Deployment", None).next().unwrap().spec;
+    let stored: Json = serde_json::from_str(&record.body).unwrap();
     assert_eq!(recorded(&state), stored);
     for pointer in
         ["/spec", "/spec/selector", "/spec/template/metadata", "/spec/template/spec/containers/0"]
@@ -186,8 +184,8 @@ fn parts_of_an_edited_record_that_have_the_wrong_shape_are_read_as_null() {
         for wrong in [json!("text"), json!(5), json!([1])] {
             let mut edited = stored.clone();
             *edited.pointer_mut(pointer).unwrap() = wrong;
-            let data = edited.to_string().into_bytes().into();
-            let read = Recorded::of(&ConfigSpec { data, ..config.clone() }).unwrap();
+            let body = edited.to_string().into();
+            let read = Recorded::of(&ResourceSpec { body, ..record.clone() }).unwrap();
             assert_eq!(read.json.pointer(pointer), Some(&Json::Null), "{pointer}");
         }
     }

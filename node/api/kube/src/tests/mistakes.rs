@@ -1,7 +1,7 @@
 //! Bad input is refused with file, line and field.
 
+use super::State;
 use super::{apply, change, object, request, service, web};
-use crate::State;
 
 fn refusal(text: &str) -> String {
     request(text).and_then(|it| change(&mut State::default(), &it)).expect_err("is refused")

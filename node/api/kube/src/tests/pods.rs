@@ -1,13 +1,13 @@
 //! The fields of pods and workloads.
 
 use swarm_model::mount::MountSource;
-use swarm_model::probe::{Check, START_PERIOD_MIN_LABEL};
+use swarm_model::probe::Check;
 use swarm_model::schedule::Overlap;
 use swarm_model::service::ServiceMode;
 use swarm_model::template::{Context, expand, stored};
 
+use super::State;
 use super::{apply, change, container, object, request, service, web};
-use crate::State;
 
 #[test]
 fn variables_are_expanded_once_and_braces_stay() {
@@ -110,8 +110,8 @@ fn only_the_initial_delay_outlasts_a_successful_probe() {
         (live.replace("120", "0"), None),
     ] {
         let service = service(&web(&fields, ""));
-        let written = container(&service).labels.get(START_PERIOD_MIN_LABEL);
-        assert_eq!(written.map(String::as_str), label, "{fields}");
+        let written = container(&service).start_period_min_ms.map(|it| it.to_string());
+        assert_eq!(written.as_deref(), label, "{fields}");
     }
 }
 
@@ -130,8 +130,8 @@ fn a_startup_probe_with_its_own_check_delays_readiness_and_gets_a_warning() {
         let check = task.ready.as_ref().map(|it| it.check.clone());
         assert_eq!(check, ready.map(|port| Check::Tcp { port }), "{others}");
         assert_eq!(task.wait_for_ready, ready.is_some(), "{others}");
-        let written = container(&changes.services[0]).labels.get(START_PERIOD_MIN_LABEL);
-        assert_eq!(written.map(String::as_str), label, "{others}");
+        let written = container(&changes.services[0]).start_period_min_ms.map(|it| it.to_string());
+        assert_eq!(written.as_deref(), label, "{others}");
         let mut named = changes.warnings.iter().filter(|it| it.path.ends_with("startupProbe"));
         let reason = named.next().and_then(|it| it.reason.split([',', ':']).next());
         assert_eq!(reason, warning, "{others}");
@@ -199,7 +199,7 @@ fn an_open_input_becomes_a_label() {
         );
         let changes = apply(&mut State::default(), &pod);
         let written = container(&changes.services[0]).labels.get("swarm.stdin");
-        assert_eq!(written.map(String::as_str), label, "{field}");
+        assert_eq!(written.as_deref(), label, "{field}");
     }
 }
 
@@ -232,7 +232,7 @@ fn tolerations_become_one_label() {
     ] {
         let changes = apply(&mut State::default(), &pod(list));
         let written = container(&changes.services[0]).labels.get("swarm.tolerations");
-        assert_eq!(written.map(String::as_str), label, "{list}");
+        assert_eq!(written.as_deref(), label, "{list}");
         let named =
             changes.warnings.iter().filter(|it| it.to_string().contains("tolerationSeconds"));
         assert_eq!(named.count(), warnings, "{list}");

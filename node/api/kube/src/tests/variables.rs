@@ -1,7 +1,7 @@
 //! The variables of containers.
 
+use super::State;
 use super::{apply, change, container, object, request, service, web};
-use crate::State;
 
 #[test]
 fn binary_data_does_not_become_variables() {

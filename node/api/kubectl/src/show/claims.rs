@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use swarm_kube::{CLAIM_TEMPLATE_LABEL, OWNER_LABEL, RELEASED_LABEL, RETAIN_LABEL};
 
 use super::draft::Draft;
 use super::owner::Owner;
@@ -33,12 +32,7 @@ fn of_member(member: &Member<'_>) -> Option<Value> {
         metadata["ownerReferences"] = Owner::of(record).references();
         spec = template["spec"].clone();
     } else {
-        let mut labels = member.volume?.spec.labels().clone();
-        labels.retain(|name, _| {
-            ![OWNER_LABEL, CLAIM_TEMPLATE_LABEL, RELEASED_LABEL, RETAIN_LABEL]
-                .contains(&name.as_str())
-        });
-        metadata["labels"] = json!(labels);
+        metadata["labels"] = json!(member.volume?.spec.labels());
     }
     if let Some(time) = member.volume.and_then(claims::released_at) {
         metadata["deletionTimestamp"] = time.into();

@@ -1,7 +1,6 @@
 //! Nodes and namespaces, and helpers for the metadata and conditions that many kinds share.
 
 use serde_json::{Value, json};
-use swarm_control::taints::LABEL_PREFIX;
 use swarm_model::meta::Meta;
 use swarm_model::node::{Availability, Reachability, Role};
 use swarm_model::units::Timestamp;
@@ -33,9 +32,7 @@ pub(super) fn node(entry: &NodeEntry) -> Value {
         "aarch64" => "arm64",
         other => other,
     };
-    let mut labels = node.spec.labels.clone();
-    labels.retain(|name, _| !name.starts_with(LABEL_PREFIX));
-    let mut labels = json!(labels);
+    let mut labels = json!(node.spec.labels);
     for (name, value) in [("hostname", about.hostname.as_str()), ("os", &about.os), ("arch", arch)]
     {
         labels[format!("kubernetes.io/{name}")] = value.into();
@@ -51,7 +48,7 @@ pub(super) fn node(entry: &NodeEntry) -> Value {
     let address = node.status.addr.rsplit_once(':').map(|(ip, _port)| ip.trim_matches(['[', ']']));
     let is_ready = node.status.reachability == Reachability::Ready;
     let mut spec = json!({"unschedulable": node.spec.availability != Availability::Active});
-    let taints = taints::shown(&node.spec.labels);
+    let taints = taints::shown(&node.spec.taints);
     if !taints.is_empty() {
         spec["taints"] = taints.into();
     }

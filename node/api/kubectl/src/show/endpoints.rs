@@ -57,8 +57,9 @@ fn cluster_ip(snapshot: &Snapshot, balancer: &BalancerSpec) -> Option<String> {
         return Some("None".to_owned());
     }
     let view = &snapshot.view;
-    let network = view.object_named(Kind::Network, &balancer.network.parse().ok()?)?.id;
-    let holder = Holder::Balancer(view.object_named(Kind::Balancer, &balancer.name)?.id);
+    let network = view.network_of(balancer)?;
+    let holder =
+        Holder::Balancer(view.object_in(&balancer.namespace, Kind::Balancer, &balancer.name)?.id);
     view.addresses.get(&(network, holder)).map(ToString::to_string)
 }
 

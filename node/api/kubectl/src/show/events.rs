@@ -85,7 +85,7 @@ pub(super) fn drafts(snapshot: &Snapshot) -> Vec<Draft<'_>> {
     }
     let is_paused = |it: &Record| it.object.json["spec"]["paused"] == true;
     for record in snapshot.records.iter().filter(|it| snapshot.is_behind(it) && !is_paused(it)) {
-        let missing = Vec::from_iter(swarm_kube::missing(&record.object.json, &snapshot.objects));
+        let missing = Vec::from_iter(swarm_kube::missing(&record.object.json, &snapshot.view));
         let message =
             format!("No pod is created or changed: the workload {}", missing.join(", and "));
         let source = source(record, Owner::of(record), "0", record.meta.version.0);

@@ -69,7 +69,7 @@ pub(crate) fn with_down_node(kind: &str, mode: ServiceMode) -> Snapshot {
         records,
         natives: Vec::new(),
         deleted: Vec::new(),
-        objects: Vec::new(),
+
         services: vec![entry],
         tasks,
         nodes: Vec::new(),

@@ -6,9 +6,8 @@ use utoipa::ToSchema;
 use swarm_model::balancer::BalancerSpec;
 use swarm_model::config::ConfigSpec;
 use swarm_model::forecast::Forecast;
-use swarm_model::kind::{Declaration, Kind, ObjectSpec};
+use swarm_model::kind::{Declaration, ObjectSpec};
 use swarm_model::meta::{Revision, Version};
-use swarm_model::name::Name;
 use swarm_model::network::NetworkSpec;
 use swarm_model::secret::SecretSpec;
 use swarm_model::service::ServiceSpec;
@@ -43,12 +42,7 @@ impl ApplyRequest {
     ///
     /// # Panics
     /// When the request has no list for the kind of an object.
-    pub fn new(
-        objects: Vec<ObjectSpec>,
-        services: Vec<ServiceSpec>,
-        removed: &[(Kind, Name)],
-    ) -> Self {
-        let removed = removed.iter().map(|(kind, name)| format!("{kind}/{name}")).collect();
+    pub fn new(objects: Vec<ObjectSpec>, services: Vec<ServiceSpec>) -> Self {
         let request = Self {
             configs: of_kind(&objects),
             secrets: of_kind(&objects),
@@ -56,7 +50,7 @@ impl ApplyRequest {
             networks: of_kind(&objects),
             services,
             balancers: of_kind(&objects),
-            removed,
+            removed: Vec::new(),
         };
         let Self { configs, secrets, volumes, networks, balancers, .. } = &request;
         let listed =
@@ -120,4 +114,33 @@ pub enum ObjectChange {
     /// The object is no longer declared, but is still used by tasks that have not ended yet. Repeat the request to
     /// remove the object.
     Ending,
+}
+
+/// Kubernetes manifests to apply or delete.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ManifestRequest {
+    /// The files.
+    pub files: Vec<ManifestFile>,
+    /// The namespace of the objects that name none.
+    pub namespace: Option<String>,
+    /// Whether the objects are deleted.
+    pub delete: bool,
+}
+
+/// A file of Kubernetes objects.
+#[derive(Clone, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct ManifestFile {
+    /// The name for messages.
+    pub name: String,
+    /// YAML or JSON.
+    pub text: String,
+}
+
+impl std::fmt::Debug for ManifestFile {
+    // The text may hold Secrets.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.name)
+    }
 }

@@ -123,6 +123,7 @@ impl Fake {
                 role: Role::Manager,
                 availability: Availability::Active,
                 labels: BTreeMap::new(),
+                taints: Default::default(),
             },
             description: NodeDescription {
                 hostname: format!("n{number}"),

@@ -7,6 +7,7 @@ use swarm_model::anchor::stores;
 use swarm_model::command::Op;
 use swarm_model::id::NodeId;
 use swarm_model::node::{Availability, NodeSpec};
+use swarm_model::released_labels::STACK_LABEL;
 use swarm_model::slot::Slot;
 use swarm_node::backend::Backend as _;
 use swarm_node::backend::Content::{Data, Files};
@@ -182,7 +183,7 @@ async fn single_service_starts_on_the_node_with_its_files_too() {
 async fn deploy_from_a_machine_without_a_file_that_the_tasks_read_changes_nothing() {
     let it = Fixture::new(3);
     let mut web = db(Path::new("/shop/nginx.conf"), true, 3);
-    web["Labels"] = json!({swarm_model::labels::STACK_LABEL: "shop"});
+    web["Labels"] = json!({swarm_model::released_labels::STACK_LABEL: "shop"});
     let mut required = web.clone();
     let create = "/TaskTemplate/Runtime/Container/Program/Mounts/0/Source/Bind/Create";
     *required.pointer_mut(create).unwrap() = false.into();

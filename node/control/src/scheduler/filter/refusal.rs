@@ -5,11 +5,11 @@ use std::fmt;
 use swarm_model::node::{Availability, Node};
 use swarm_model::placement::Constraint;
 use swarm_model::resources::{DEVICE_PREFIX, PORT_PREFIX, Resources};
+use swarm_model::taint::Taint;
 use swarm_model::task_template::TaskTemplate;
 use swarm_model::units::{Bytes, MilliCpu};
 
 use crate::platforms::Lacks;
-use crate::taints::Taint;
 
 /// A node as a candidate for one more task.
 #[derive(Debug, Clone)]

@@ -1,0 +1,60 @@
+//! Finds the objects whose translation can change when an object changes.
+
+use std::collections::BTreeSet;
+
+use swarm_model::view::View;
+
+use crate::cursor::Cursor;
+use crate::links;
+use crate::names::Key;
+use crate::object_index::{ObjectIndex, WORKLOADS, pod_labels};
+use crate::scaling::{AUTOSCALER, BUDGET};
+
+const CLAIM: &str = "PersistentVolumeClaim";
+
+/// The objects that depend on the object `key`, as it is in `world`.
+pub(crate) fn by(world: &ObjectIndex<'_>, key: &Key) -> BTreeSet<Key> {
+    let Some(root) = world.get(key) else { return BTreeSet::new() };
+    let users = |it: &Cursor<'_>| world.linked(&links::uses(it.key()));
+    let named = |is_meant: fn(&Key) -> bool| {
+        links::references(&root).into_iter().filter(is_meant).filter_map(|it| world.get(&it))
+    };
+    let mut found = users(&root);
+    match key.kind.as_str() {
+        AUTOSCALER => found.extend(named(|_| true)),
+        BUDGET => found.extend(world.selectable_by(&root)),
+        // Only a bare Pod changes with the Services that select it.
+        "Service" => {
+            found.extend(world.selectable_by(&root).into_iter().filter(|it| it.key().kind == "Pod"))
+        }
+        "StorageClass" => {
+            found.extend([CLAIM, "StatefulSet"].iter().flat_map(|it| world.of_kind(it, None)))
+        }
+        // Any claim may be bound to any PersistentVolume.
+        "PersistentVolume" => {
+            let claims = world.of_kind(CLAIM, None);
+            found.extend(claims.iter().flat_map(users));
+            found.extend(claims);
+        }
+        CLAIM if !world.of_kind("PersistentVolume", None).is_empty() => {
+            found.extend(world.of_kind(CLAIM, None))
+        }
+        kind if WORKLOADS.contains(&kind) => {
+            found.extend(world.selecting(&key.namespace, &pod_labels(&root)));
+            found.extend(links::of_claim_templates(&root).iter().flat_map(|it| world.linked(it)));
+        }
+        _ => {}
+    }
+    // A claim declares its volume again if the volume was removed, before a service makes one without an owner.
+    let claims =
+        found.iter().chain([&root]).flat_map(links::references).filter(|it| it.kind == CLAIM);
+    claims.chain(found.iter().map(|it| it.key().clone())).collect()
+}
+
+/// The workloads that an autoscaler or a budget may apply to.
+pub fn targets(view: &View, key: &Key) -> BTreeSet<Key> {
+    if ![AUTOSCALER, BUDGET].contains(&key.kind.as_str()) {
+        return BTreeSet::new();
+    }
+    by(&ObjectIndex::new(view), key)
+}

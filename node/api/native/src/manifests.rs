@@ -1,0 +1,118 @@
+//! `/v1/manifests`: translates Kubernetes objects, and stores them with their translation in one command. The
+//! Kubernetes API stores its changes through [`commit`] too.
+
+use axum::extract::State;
+use axum::response::Response;
+use http::StatusCode;
+use swarm_control::declare::Set;
+use swarm_kube::{Changes, Finding, Request};
+use swarm_model::id::{ObjectId, RequestId};
+use swarm_model::outcome::Rejection;
+
+use super::applied::Records;
+use super::apply::{self, BODY_MAX, Options};
+use super::consistency::Read;
+use super::errors::{ApiError, OUTDATED};
+use super::guards::IfRevision;
+use super::request::{GUARD, Json, Params, Write};
+use super::state::Api;
+use super::types::{ApplyAnswer, ApplyRequest, ErrorBody, ManifestRequest};
+use super::{answer, migration};
+
+/// How often a request is translated again because what it read has changed.
+const TRIES: usize = 8;
+
+/// Applies or deletes Kubernetes objects, all or none.
+#[utoipa::path(post, path = "/v1/manifests", tag = "services", request_body = ManifestRequest,
+    params(("set" = Option<String>, Query, description = "name of the set that new objects belong to"),
+        ("prune" = Option<bool>, Query, description = "remove the objects of the set that are not declared"),
+        ("pull" = Option<bool>, Query, description = "resolve the tags of images again"),
+        ("dry-run" = Option<bool>, Query, description = "change nothing, and return a plan"), IfRevision),
+    responses((status = 200, body = ApplyAnswer, description = "the result for each object"),
+        (status = 400, body = ErrorBody, description = "the message has a line for each mistake"),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(super) async fn apply(
+    State(api): State<Api>,
+    params: Params,
+    mut write: Write,
+    Json(sent): Json<ManifestRequest, BODY_MAX>,
+) -> Result<Response, ApiError> {
+    let options = Options::of(params.allow(&["set", "prune", "pull", "dry-run", GUARD])?)?;
+    let set = if let Some(Set::Named(name)) = &options.set { Some(name.clone()) } else { None };
+    let mut request =
+        Request { delete: sent.delete, set, prune: options.prune, ..Request::default() };
+    for file in &sent.files {
+        // An object without the name of a file would count as one that the cluster stores.
+        let name = if file.name.is_empty() { "request" } else { &file.name };
+        let objects =
+            swarm_kube::read(name, &file.text, sent.namespace.as_deref().unwrap_or("default"));
+        request.objects.extend(objects.map_err(|it| refused(&[it]))?);
+    }
+    let mut tries = 1..TRIES;
+    loop {
+        let mut read = Read::new(&api, None).await?;
+        read.view = migration::preview(read.view);
+        let pruned = options.set.as_ref().filter(|_| options.prune);
+        request.members = apply::members(&read.view, pruned);
+        let mut changes = swarm_kube::translate(&request, &read.view).map_err(|it| refused(&it))?;
+        changes.removed.extend(pruned.into_iter().flat_map(|set| set.members(&read.view)));
+        let warnings: Vec<String> = changes.warnings.iter().map(ToString::to_string).collect();
+        match Box::pin(commit(&api, write.clone(), read.clone(), changes, &options)).await {
+            Ok(mut done) => {
+                done.warnings.splice(..0, warnings);
+                return Ok(if options.is_dry {
+                    read.answer(&done)
+                } else {
+                    answer::json(StatusCode::OK, &done)
+                });
+            }
+            // The cluster remembers the answer to a request id.
+            Err(error) if error.code == OUTDATED && tries.next().is_some() => {
+                write.request = RequestId::from_raw(api.backend.draw_id())
+            }
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+fn refused(mistakes: &[Finding]) -> ApiError {
+    let lines: Vec<String> = mistakes.iter().map(ToString::to_string).collect();
+    ApiError::invalid(lines.join("\n"))
+}
+
+/// Stores `changes`, which were computed from `read`. `options.prune` has no effect.
+pub(super) async fn commit(
+    api: &Api,
+    mut write: Write,
+    mut read: Read,
+    mut changes: Changes,
+    options: &Options,
+) -> Result<ApplyAnswer, ApiError> {
+    let (now, is_guarded) = (api.backend.view(), write.if_revision.is_some());
+    if !now.is_migrated && !options.is_dry {
+        if migration::is_possible(api, &now) {
+            read.view = migration::perform(api).await?;
+        } else {
+            changes = swarm_kube::former::lower(&now, changes).map_err(ApiError::conflict)?;
+            write.if_revision = write.if_revision.or(Some(read.view.revision));
+            read.view = now;
+        }
+    }
+    let request = ApplyRequest::new(changes.objects, changes.services);
+    let mut complete =
+        apply::complete(api, &read.view, &write.caller, request, options.pull).await?;
+    (complete.declared.set, complete.declared.removed_ids) = (options.set.clone(), changes.removed);
+    let stored =
+        changes.resources.into_iter().map(|it| (ObjectId::from_raw(api.backend.draw_id()), it));
+    complete.records = Records {
+        stored: stored.collect(),
+        removed: changes.removed_resources,
+        premises: changes.premises.into_iter().collect(),
+    };
+    match apply::finish(api, write, &read, complete, options.is_dry).await {
+        Err(error) if error.code == "revision_conflict" && !is_guarded => {
+            Err(Rejection::Outdated.into())
+        }
+        answer => answer,
+    }
+}

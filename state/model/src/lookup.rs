@@ -1,0 +1,132 @@
+//! Finds services and named objects in a view, by name and by owner.
+
+use std::sync::Arc;
+
+use crate::edit::Query;
+use crate::fnv;
+use crate::id::{ObjectId, ServiceId};
+use crate::kind::Kind;
+use crate::meta::Version;
+use crate::name::Name;
+use crate::namespace::{Home, Namespace};
+use crate::object::Object;
+use crate::object::ObjectSpec;
+use crate::owner::Owner;
+use crate::resource::ResourceKey;
+use crate::service::Service;
+use crate::service::ServiceSpec;
+use crate::view::View;
+
+impl View {
+    fn services_named(&self, name: Name) -> impl Iterator<Item = &Arc<Service>> {
+        self.service_names
+            .range((name.clone(), Namespace::default())..)
+            .take_while(move |((other, _), _)| *other == name)
+            .filter_map(|(_, id)| self.services.get(id))
+    }
+
+    fn objects_named(&self, kind: Kind, name: Name) -> impl Iterator<Item = &Arc<Object>> {
+        self.object_names
+            .range((kind, name.clone(), Namespace::default())..)
+            .take_while(move |(other, _)| other.0 == kind && other.1 == name)
+            .filter_map(|(_, id)| self.objects.get(id))
+    }
+
+    /// The service with this name in any namespace of the view; `default` wins. This is for the view of a
+    /// request, which holds only what the request can mean.
+    pub fn service_named(&self, name: &Name) -> Option<&Arc<Service>> {
+        self.services_named(name.clone()).next()
+    }
+
+    /// Like [`Self::service_named`], for named objects.
+    pub fn object_named(&self, kind: Kind, name: &Name) -> Option<&Arc<Object>> {
+        self.objects_named(kind, name.clone()).next()
+    }
+
+    /// The service with this name in a namespace, unless it is being removed.
+    pub fn service_in(&self, namespace: &Namespace, name: &Name) -> Option<&Arc<Service>> {
+        self.services.get(self.service_names.get(&(name.clone(), namespace.clone()))?)
+    }
+
+    /// The object with this kind and name in a namespace.
+    pub fn object_in(
+        &self,
+        namespace: &Namespace,
+        kind: Kind,
+        name: &Name,
+    ) -> Option<&Arc<Object>> {
+        self.objects.get(self.object_names.get(&(kind, name.clone(), namespace.clone()))?)
+    }
+
+    /// The service that a spec means by `name`.
+    pub fn service_from(&self, home: Home<'_>, name: &Name) -> Option<&Arc<Service>> {
+        let global =
+            || self.services_named(name.clone()).find(|it| home.is_global && it.spec.is_global());
+        self.service_in(home.namespace, name).or_else(global)
+    }
+
+    /// The object that a spec means by `name`.
+    pub fn object_from(&self, home: Home<'_>, kind: Kind, name: &str) -> Option<&Arc<Object>> {
+        let name: Name = name.parse().ok()?;
+        let global = || {
+            self.objects_named(kind, name.clone()).find(|it| home.is_global && it.spec.is_global())
+        };
+        self.object_in(home.namespace, kind, &name).or_else(global)
+    }
+
+    /// The service that a declaration of `spec` replaces. Only a spec in `default` that is not the translation of
+    /// a resource there can mean a service of another namespace.
+    pub fn service_declared_as(&self, spec: &ServiceSpec) -> Option<&Arc<Service>> {
+        self.service_from(declaring(&spec.namespace, &spec.owner), &spec.name)
+    }
+
+    /// Like [`Self::service_declared_as`], for named objects.
+    pub fn object_declared_as(&self, spec: &ObjectSpec) -> Option<&Arc<Object>> {
+        self.object_from(
+            declaring(spec.namespace(), spec.owner()),
+            spec.kind(),
+            spec.name().as_str(),
+        )
+    }
+
+    /// The services that were made from `resource`, or from no resource, unless they are being removed.
+    pub fn services_owned_by(
+        &self,
+        resource: Option<&ResourceKey>,
+    ) -> impl Iterator<Item = &Arc<Service>> {
+        self.service_owners
+            .range((resource.cloned().map(Box::new), ServiceId::from_raw(0))..)
+            .take_while(move |(owner, _)| owner.as_deref() == resource)
+            .filter_map(|(_, id)| self.services.get(id))
+    }
+
+    /// The named objects that were made from `resource`.
+    pub fn objects_owned_by(&self, resource: &ResourceKey) -> impl Iterator<Item = &Arc<Object>> {
+        self.object_owners
+            .range((Box::new(resource.clone()), ObjectId::from_raw(0))..)
+            .take_while(move |(owner, _)| **owner == *resource)
+            .filter_map(|(_, id)| self.objects.get(id))
+    }
+
+    /// A number that changes whenever an object that `query` finds is created, changed or removed.
+    pub fn digest(&self, query: &Query) -> u64 {
+        let resources = &self.resources;
+        let versions: Vec<Version> = match query {
+            Query::Resource(key) => Vec::from_iter(resources.get(key).map(|it| it.meta.version)),
+            Query::Link(link) => resources.linked(link).map(|it| it.meta.version).collect(),
+            Query::Kind { kind, namespace } => {
+                resources.of_kind(kind, namespace.as_deref()).map(|it| it.meta.version).collect()
+            }
+            Query::Owned(key) => {
+                let services = self.services_owned_by(Some(key)).map(|it| it.meta.version);
+                services.chain(self.objects_owned_by(key).map(|it| it.meta.version)).collect()
+            }
+        };
+        fnv::hash64(versions.iter().flat_map(|it| it.0.to_le_bytes()))
+    }
+}
+
+fn declaring<'a>(namespace: &'a Namespace, owner: &Owner) -> Home<'a> {
+    let is_exact = owner.resource.as_ref().is_some_and(|it| it.home() == *namespace);
+    Home { namespace, is_global: namespace.is_default() && !is_exact }
+}
