@@ -47,7 +47,7 @@ pub(crate) const KINDS: &[Kind] = &[
     kind("Secret", "v1", Differs("a secret for each key")),
     kind("PersistentVolumeClaim", "v1", Differs("a volume")),
     kind("PersistentVolume", "v1", Differs("a directory of the node for its claim")),
-    kind("Namespace", "v1", Differs("a part of names; it need not be declared")),
+    kind("Namespace", "v1", Differs("a namespace; it need not be declared")),
     kind("HorizontalPodAutoscaler", "autoscaling/v2 autoscaling/v1", Differs("autoscaling")),
     kind("PodDisruptionBudget", "policy/v1", Differs("`--min-available`")),
     kind("ServiceAccount", "v1", NO_API),
