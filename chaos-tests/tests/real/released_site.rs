@@ -160,8 +160,21 @@ async fn a_cluster_of_0_6_opens_whole_and_is_upgraded_without_a_restart() -> Res
         let options = "--mode global --stop-grace-period 0s --network back";
         sample.ask(&format!("swarm service create --name {name} {options} tiny:1")).await?;
         sample.ask(&format!("swarm service rm {name}")).await?;
+        // The first write after the last upgrade migrates the Kubernetes objects.
+        sample.ask(&format!("kubectl -n till create configmap {name}")).await?;
     }
+    let configs = sample.ask("swarm config ls").await?.to_string();
+    ensure!(!configs.contains("kube."), "records are still configs: {configs}");
+    let moved = sample.ask("swarm service inspect front.till --format json").await?;
+    ensure!(moved["Spec"]["Namespace"] == "till", "{moved}");
+    sample.ask("kubectl -n till delete configmap mixed-0 mixed-1 mixed-2").await?;
     sample.is_whole().await?;
+    // Translating the workloads again must give the templates that they run.
+    let versions =
+        "swarm service inspect front.till ledger.till migrate.till --format '{{.TemplateVersion}}'";
+    let templates = sample.ask(versions).await?;
+    sample.ask("kubectl -n till annotate deploy/front statefulset/ledger job/migrate secret/key note=again").await?;
+    assert_eq!(sample.ask(versions).await?, templates);
     let after = sample.programs()?;
     ensure!(after.is_superset(&before), "programs were restarted: {before:?}, then {after:?}");
     Ok(())

@@ -11,7 +11,7 @@ use super::tree::{Text, files};
 /// The programs whose commands need a test.
 const PROGRAMS: [&str; 5] = ["swarm", "docker", "kubectl", "install", "apt"];
 /// The scripts that run code blocks. They use the shell function `example`, which `.ci/examples.sh` defines.
-const SCRIPTS: [&str; 4] = [".ci/examples", ".ci/compose", ".ci/kubectl", ".ci/systemd"];
+const SCRIPTS: [&str; 3] = [".ci/examples", ".ci/compose", ".ci/systemd"];
 /// The directory of the tests with real daemons.
 const TESTS: &str = "chaos-tests/tests/real/";
 
@@ -76,7 +76,7 @@ fn is_manual(path: &str) -> bool {
 
 #[test]
 fn a_test_runs_every_block_of_commands() {
-    let mut runners = files(&[".rs", "examples", "compose", "kubectl", "systemd"]);
+    let mut runners = files(&[".rs", "examples", "compose", "systemd"]);
     runners.retain(|file| file.path.starts_with(TESTS) || SCRIPTS.contains(&file.path.as_str()));
     let mut findings = Vec::new();
     for page in files(&[".md"]).iter().filter(|file| is_manual(&file.path)) {

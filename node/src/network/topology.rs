@@ -248,7 +248,8 @@ mod tests {
     ) -> Vec<topology::Service> {
         let (mut view, mut task) = (View::default(), testing::task(1, "api"));
         let spec = ServiceSpec::new("api".parse().unwrap(), ServiceMode::Global {}, new.clone());
-        let spec = ServiceSpec { labels, ..spec };
+        let mut spec = spec;
+        swarm_model::labels::Labelled::set_labels(&mut spec, labels);
         view.put_service(Service {
             id: task.service,
             meta: Meta::default(),

@@ -17,6 +17,7 @@ mod native;
 mod node;
 mod pods;
 mod readiness;
+mod resources;
 mod revisions;
 mod rollouts;
 mod shell;
