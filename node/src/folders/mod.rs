@@ -16,6 +16,7 @@ use swarm_model::actor::Actor;
 use swarm_model::anchor::{self, Folder, StoreName, slot_number};
 use swarm_model::command::Op;
 use swarm_model::id::{ObjectId, RequestId, TaskId};
+use swarm_model::labels::Labelled as _;
 use swarm_model::meta::Version;
 use swarm_model::service::Service;
 use swarm_model::task::Task;
@@ -165,11 +166,11 @@ fn lasts(folder: &Folder<'_>) -> bool {
 
 fn context(view: &View, service: &Service, task: &Task) -> Context {
     let mut context = Context::of(service.id, service.spec.name.as_str(), task.id, task.slot);
-    context.service_labels.clone_from(&service.spec.labels);
+    context.service_labels.clone_from(&service.spec.all_labels());
     if let Some(node) = task.node.and_then(|node| view.nodes.get(&node)) {
         context.node_id = node.id.to_string();
         context.node_hostname.clone_from(&node.description.hostname);
-        context.node_labels.clone_from(&node.spec.labels);
+        context.node_labels.clone_from(&node.spec.all_labels());
     }
     context
 }

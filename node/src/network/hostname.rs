@@ -11,7 +11,7 @@ pub(super) fn of(view: &View, task: &Task) -> Option<String> {
     let service = &view.services.get(&task.service)?.spec;
     let node = view.nodes.get(&task.node?)?;
     let context = Context {
-        service_labels: service.labels.clone(),
+        service_labels: service.all_labels().into_owned(),
         node_id: node.id.to_string(),
         node_hostname: node.description.hostname.clone(),
         node_labels: node.spec.all_labels().into_owned(),

@@ -8,6 +8,7 @@ use swarm_model::address::Holder;
 use swarm_model::endpoint::Balance;
 use swarm_model::fuzz::sample;
 use swarm_model::id::{NodeId, ObjectId, ServiceId, TaskId};
+use swarm_model::labels::Labelled as _;
 use swarm_model::meta::{Meta, Version};
 use swarm_model::node::Role;
 use swarm_model::port::{Port, Protocol, PublishMode};

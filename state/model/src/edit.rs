@@ -116,6 +116,8 @@ pub enum Query {
     },
     /// The services and named objects that were made from a resource.
     Owned(ResourceKey),
+    /// The services or objects that have a name, in all namespaces.
+    Named(Kind, crate::name::Name),
 }
 
 impl Edit {

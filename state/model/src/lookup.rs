@@ -89,6 +89,19 @@ impl View {
         )
     }
 
+    /// Whether a new service or object cannot have `name`. A global one must not hide another global one from the
+    /// requests and specs that name it. Nothing hides an object of `default`, so that namespace blocks no other.
+    pub fn is_taken(&self, home: Home<'_>, kind: Kind, name: &Name) -> bool {
+        let clashes = |other: Home<'_>| {
+            other.namespace == home.namespace
+                || home.is_global && other.is_global && !other.namespace.is_default()
+        };
+        if kind == Kind::Service {
+            return self.services_named(name.clone()).any(|it| clashes(it.spec.home()));
+        }
+        self.objects_named(kind, name.clone()).any(|it| clashes(it.spec.home()))
+    }
+
     /// The services that were made from `resource`, or from no resource, unless they are being removed.
     pub fn services_owned_by(
         &self,
@@ -116,6 +129,12 @@ impl View {
             Query::Link(link) => resources.linked(link).map(|it| it.meta.version).collect(),
             Query::Kind { kind, namespace } => {
                 resources.of_kind(kind, namespace.as_deref()).map(|it| it.meta.version).collect()
+            }
+            Query::Named(Kind::Service, name) => {
+                self.services_named(name.clone()).map(|it| it.meta.version).collect()
+            }
+            Query::Named(kind, name) => {
+                self.objects_named(*kind, name.clone()).map(|it| it.meta.version).collect()
             }
             Query::Owned(key) => {
                 let services = self.services_owned_by(Some(key)).map(|it| it.meta.version);

@@ -6,6 +6,7 @@
 
 use crate::companion::CompanionSpec;
 use crate::id::ObjectId;
+use crate::labels::Labelled as _;
 use crate::mount::MountSource;
 use crate::port::Port;
 use crate::probe::Check;
@@ -39,9 +40,10 @@ impl ServiceSpec {
 
     /// Replaces the templates in the names of volumes with directories in those volumes.
     pub fn settle_volume_names(&mut self) {
+        let labels = self.all_labels().into_owned();
         for mount in &mut self.task_template.runtime.program_mut().mounts {
             if let MountSource::Volume(volume) = &mut mount.source {
-                volume.settle_name(&self.name, &self.labels);
+                volume.settle_name(&self.name, &labels);
             }
         }
     }

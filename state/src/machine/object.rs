@@ -22,7 +22,7 @@ impl Change<'_> {
         let kind = spec.kind();
         spec.validate().map_err(|error| Rejection::Invalid { kind, error })?;
         let known = self.view.objects.contains_key(&id);
-        if known || self.view.object_in(spec.namespace(), kind, spec.name()).is_some() {
+        if known || self.view.is_taken(spec.home(), kind, spec.name()) {
             return Err(Rejection::NameTaken { kind, name: spec.name().to_string() });
         }
         self.lay_out(id, spec)?;

@@ -78,7 +78,7 @@ impl Change<'_> {
         self.settle_versions(&mut spec);
         self.check_spec(id, &spec)?;
         let known = self.view.services.contains_key(&id);
-        if known || self.view.service_in(&spec.namespace, &spec.name).is_some() {
+        if known || self.view.is_taken(spec.home(), Kind::Service, &spec.name) {
             let name = spec.name.to_string();
             return Err(Rejection::NameTaken { kind: Kind::Service, name });
         }

@@ -62,7 +62,7 @@ impl Change<'_> {
             Ok(())
         } else if old.template.standalone().is_none() {
             invalid("Name", "the name of a service cannot change")
-        } else if self.view.service_in(&old.spec.namespace, &new.name).is_some() {
+        } else if self.view.is_taken(old.spec.home(), Kind::Service, &new.name) {
             Err(Rejection::NameTaken { kind: Kind::Service, name: new.name.to_string() })
         } else {
             Ok(())

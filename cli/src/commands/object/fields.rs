@@ -192,6 +192,7 @@ impl Args for Fields {
 
 #[cfg(test)]
 mod tests {
+    use swarm_model::labels::Labelled as _;
     use swarm_model::network::NetworkSpec;
     use swarm_model::volume::VolumeSpec;
 

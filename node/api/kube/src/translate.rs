@@ -13,6 +13,7 @@ use std::sync::Arc;
 use swarm_model::config::CONFIG_BYTES_MAX;
 use swarm_model::edit::EDITS_MAX;
 use swarm_model::edit::Query;
+use swarm_model::released_labels::SET_LABEL;
 use swarm_model::resource::{Resource, ResourceSpec};
 use swarm_model::service::ServiceSpec;
 use swarm_model::view::View;
@@ -113,11 +114,16 @@ fn store(request: &Request, before: &ObjectIndex<'_>, after: &mut ObjectIndex<'_
         }
         let wanted = request.set.as_ref().map(ToString::to_string);
         let set = before.resources.get(key).map_or(wanted.clone(), |it| it.spec.set.clone());
+        let label = root.get("metadata.labels").map().remove(SET_LABEL);
+        let set = label
+            .filter(|_| before.resources.get(key).is_some())
+            .or(set)
+            .filter(|it| !it.is_empty());
         match (&set, wanted) {
             (Some(own), Some(other)) if *own != other => root
-                .refuse(format!("belongs to the set {own}: declare it there, or delete it first")),
+                .refuse(format!("belongs to the set {own}: declare it there, or give it another label {SET_LABEL}")),
             (None, Some(set)) => root.warn(format!(
-                "was created outside of the set {set}, so --prune will not remove it"
+                "was created outside of the set {set}, so --prune will not remove it: give it the label {SET_LABEL}={set}"
             )),
             _ => {}
         }
@@ -175,6 +181,8 @@ fn differences(
         let scale = live.map(|it| it.mode).filter(|_| !is_whole);
         for native in natives {
             native.check(&root);
+            let (kind, name) = native.id();
+            after.note(Query::Named(kind, name));
             ownership.declare(after.view, &root, &native);
             match native {
                 Native::Object(spec) => changes.objects.push(spec),

@@ -118,6 +118,7 @@ fn update(old: &Value, new: &Value) -> Result<NodeUpdate, String> {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use swarm_model::taint::Taints;
 
     use super::*;
 

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use swarm_model::id::{NodeId, ServiceId};
 use swarm_model::job::RunPhase;
+use swarm_model::labels::Labelled as _;
 use swarm_model::schedule::{CatchUp, Overlap};
 use swarm_model::task_state::ObservedState;
 use swarm_model::task_template::TaskTemplate;

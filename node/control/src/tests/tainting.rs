@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use swarm_model::container::ContainerSpec;
 use swarm_model::id::NodeId;
+use swarm_model::labels::Labelled as _;
 use swarm_model::released_labels::{Field as _, TAINT_PREFIX};
 use swarm_model::runtime::RuntimeSpec;
 use swarm_model::taint::{Taints, Tolerations};

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use swarm_model::labels::Labelled as _;
 use swarm_model::mount::{BindSource, Mount, MountSource, TmpfsSource, VolumeSource};
 
 use super::diagnostic::{Fault, Notes};
@@ -89,7 +90,7 @@ fn volume(
             // Copy the volume's labels to the mount, as Docker's client does. This matters when a stack from
             // Docker's client is redeployed here: without the labels, the mount would differ, and the stack's
             // tasks would be replaced.
-            let mut labels = declared.spec.as_ref().map(|it| it.labels.clone()).unwrap_or_default();
+            let mut labels = declared.spec.as_ref().map(|it| it.all_labels().into_owned()).unwrap_or_default();
             labels.extend(options.labels);
             let name = declared.name.to_string();
             let file_system = declared.spec.as_ref().and_then(|it| it.file_system.clone());

@@ -445,6 +445,15 @@ fn logging_sets_the_rotation_and_warns_about_other_drivers() {
 }
 
 #[test]
+fn a_mount_has_the_labels_of_its_volume() {
+    let (value, _) =
+        read(&[("c.yaml", "services: {web: {image: a, volumes: ['v:/data']}}\nvolumes: {v: {}}")]);
+    let mounts =
+        &value["services"]["shop_web"]["TaskTemplate"]["Runtime"]["Container"]["Program"]["Mounts"];
+    assert!(mounts.to_string().contains(r#"{"com.docker.stack.namespace":"shop"}"#), "{mounts}");
+}
+
+#[test]
 fn label_files_are_read_in_order_and_yield_to_labels() {
     let text = "services:\n  web: {image: a, label_file: [one.txt, two.txt], labels: {over: own}}";
     let one = ("one.txt", "a.b-c=1\nover=file\nv=${OWN:-none}-$over\nbare\nOWN\n");

@@ -4,6 +4,8 @@
 
 use super::*;
 use swarm_model::kind::ObjectSpec;
+use swarm_model::released_labels::RESOURCE_LABEL;
+use swarm_model::volume::VolumeSpec;
 
 fn claim() -> String {
     object("PersistentVolumeClaim", "files", "spec: {}")

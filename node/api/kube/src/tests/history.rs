@@ -6,6 +6,7 @@ use swarm_model::config::ConfigSpec;
 use swarm_model::mount::{BindSource, Mount, MountSource, VolumeSource};
 use swarm_model::port::{Port, Protocol, PublishMode};
 use swarm_model::probe::{Check, Probe};
+use swarm_model::resource::ResourceSpec;
 use swarm_model::runtime::RuntimeSpec;
 use swarm_model::task_template::TaskTemplate;
 use swarm_model::units::{Bytes, MilliCpu};

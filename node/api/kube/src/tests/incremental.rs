@@ -4,6 +4,8 @@ use super::{State, apply, object, request, web};
 use crate::names::hash;
 use crate::translate::translate_also;
 use crate::{Changes, Request, former, translate};
+use swarm_model::edit::Query;
+use swarm_model::resource::ResourceSpec;
 
 /// A Deployment, a Service and a ConfigMap. All applications share the label `a`, which sorts first.
 fn application(name: &str) -> [String; 3] {
@@ -35,7 +37,7 @@ fn a_write_reads_as_much_among_200_applications_as_among_2() {
             Query::Kind { kind, namespace } => {
                 view.resources.of_kind(kind, namespace.as_deref()).count()
             }
-            Query::Resource(_) | Query::Owned(_) => 1,
+            Query::Resource(_) | Query::Owned(_) | Query::Named(..) => 1,
         };
         ["new", "app001"].map(|name| {
             application(name)
@@ -58,6 +60,10 @@ fn a_write_is_outdated_only_by_what_it_depends_on() {
     assert!(
         holds(&pods, &application("other").concat())
             && holds(&front, &application("other").concat())
+    );
+    assert!(
+        !holds(&pods, &pods.replace("Deployment", "ReplicaSet")),
+        "both need the service `shop`"
     );
     assert!(!holds(&pods, &settings.replace("A: a", "A: b")));
     assert!(

@@ -7,7 +7,6 @@ use swarm_model::anchor::stores;
 use swarm_model::command::Op;
 use swarm_model::id::NodeId;
 use swarm_model::node::{Availability, NodeSpec};
-use swarm_model::released_labels::STACK_LABEL;
 use swarm_model::slot::Slot;
 use swarm_node::backend::Backend as _;
 use swarm_node::backend::Content::{Data, Files};
