@@ -198,7 +198,9 @@ fn an_open_input_becomes_a_label() {
              spec: {{containers: [{{name: a, image: b, {field}}}]}}\n"
         );
         let changes = apply(&mut State::default(), &pod);
-        let written = container(&changes.services[0]).labels.get("swarm.stdin");
+        let written = swarm_model::labels::Labelled::all_labels(container(&changes.services[0]))
+            .get("swarm.stdin")
+            .cloned();
         assert_eq!(written.as_deref(), label, "{field}");
     }
 }
@@ -231,7 +233,9 @@ fn tolerations_become_one_label() {
         ("{key: a, effect: NoExecute, tolerationSeconds: 300}", Some("a=:NoExecute"), 1),
     ] {
         let changes = apply(&mut State::default(), &pod(list));
-        let written = container(&changes.services[0]).labels.get("swarm.tolerations");
+        let written = swarm_model::labels::Labelled::all_labels(container(&changes.services[0]))
+            .get("swarm.tolerations")
+            .cloned();
         assert_eq!(written.as_deref(), label, "{list}");
         let named =
             changes.warnings.iter().filter(|it| it.to_string().contains("tolerationSeconds"));
