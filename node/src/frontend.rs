@@ -1,13 +1,12 @@
 //! The server of a node's APIs, as the daemon sees it. The crate `swarm-native` implements it.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use swarm_net::task::TaskGroup;
 
 use crate::api_socket::BindError;
-use crate::backend::Backend;
+use crate::gate::Gate;
 
 /// Serves the APIs, once for each start of the node.
 pub trait Frontend: Send + Sync {
@@ -15,12 +14,7 @@ pub trait Frontend: Send + Sync {
     ///
     /// # Errors
     /// The native socket cannot be bound. Nothing is served then.
-    fn serve(
-        &self,
-        path: &Path,
-        backend: Arc<dyn Backend>,
-        tasks: &TaskGroup,
-    ) -> Result<Serving, BindError>;
+    fn serve(&self, path: &Path, gate: Gate, tasks: &TaskGroup) -> Result<Serving, BindError>;
 }
 
 /// APIs that are being served.

@@ -16,6 +16,7 @@ pub mod doctor;
 pub mod folders;
 pub mod frontend;
 pub mod fuzz;
+pub mod gate;
 pub mod images;
 pub mod leader;
 mod lifecycle;

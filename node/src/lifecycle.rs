@@ -202,9 +202,10 @@ fn serve_apis(
     tasks: &TaskGroup,
 ) -> Result<(Serving, bool), DaemonError> {
     let node = Arc::new(node);
-    match frontend.serve(&dir.join(api_socket::SOCKET_NAME), node.clone(), tasks) {
+    let gate = crate::gate::Gate::new(node);
+    match frontend.serve(&dir.join(api_socket::SOCKET_NAME), gate.clone(), tasks) {
         Err(error) if read_only || disk::is_unwritable(&error) => {
-            Ok((frontend.serve(&api_socket::spare_socket(dir), node, tasks)?, true))
+            Ok((frontend.serve(&api_socket::spare_socket(dir), gate, tasks)?, true))
         }
         bound => Ok((bound?, false)),
     }

@@ -141,6 +141,14 @@ fn check_disk(core: &Core, op: &Op) -> Result<(), String> {
 async fn attempt(core: &Core, forward: &Forward, left: Duration) -> Attempt {
     match core.leader() {
         Some(leader) if leader == core.id => {
+            if let Err(reason) = permission::check_user(
+                &core.consensus.view(),
+                &forward.actor,
+                &forward.op,
+                core.clock.now(),
+            ) {
+                return Attempt::Failed(ProposeError::Forbidden { reason });
+            }
             if let Err(reason) = check_disk(core, &forward.op) {
                 return Attempt::Failed(ProposeError::Unavailable { reason });
             }
@@ -261,6 +269,8 @@ pub(crate) async fn serve(core: Arc<Core>, from: Peer, body: Bytes) -> Result<By
     plant(Mistake::TrustBody, &mut caller, forward.actor.node);
     forward.actor.node = caller;
     permission::check(&core, from, &forward.op)?;
+    permission::check_user(&core.consensus.view(), &forward.actor, &forward.op, core.clock.now())
+        .map_err(|reason| Refusal::new(RefusalCode::NotAllowed, reason))?;
     check_disk(&core, &forward.op).map_err(|full| {
         Refusal::new(RefusalCode::Busy, full).with_detail(Bytes::from_static(DISK_FULL))
     })?;

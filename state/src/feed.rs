@@ -79,6 +79,7 @@ mod tests {
 
     fn event(revision: u64) -> Arc<Event> {
         Arc::new(Event {
+            place: None,
             revision: Revision(revision),
             at: Timestamp::default(),
             subject: Subject::Cluster,

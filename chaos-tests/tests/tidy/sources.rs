@@ -56,8 +56,9 @@ const OWNED: [(&[&str], &[&str]); 11] = [
 const FREE_IN_TESTS: [&str; 3] = ["println!", "std::process::Command", "tokio::spawn"];
 
 /// Directories without async, clocks, randomness, I/O and maps with random order.
-const PURE: [&str; 5] = [
+const PURE: [&str; 6] = [
     "state/model/src/",
+    "node/access/src/",
     "node/control/src/",
     "node/build/src/dockerfile/",
     "node/build/src/plan/",

@@ -95,6 +95,7 @@ mod tests {
 
     fn event(subject: Subject) -> Event {
         Event {
+            place: None,
             revision: Revision(1),
             at: Timestamp::from_millis(1),
             subject,

@@ -1,11 +1,15 @@
-//! Decides which changes the leader accepts, depending on the node from which a user sends them.
+//! Decides which changes the leader accepts, depending on the sending node and on the account.
 
+use swarm_access::{Caller, Rights, judge};
+use swarm_model::actor::Actor;
 use swarm_model::cluster::WorkerChanges;
 use swarm_model::command::Op;
 use swarm_model::edit::Edit;
 use swarm_model::node::Role;
 use swarm_model::plan::Change;
 use swarm_model::task_state::DesiredState;
+use swarm_model::units::Timestamp;
+use swarm_model::view::View;
 use swarm_net::rpc::{Refusal, RefusalCode};
 use swarm_net::transport::Peer;
 
@@ -129,6 +133,25 @@ pub(super) fn check(core: &Core, from: Peer, op: &Op) -> Result<(), Refusal> {
     Err(Refusal::new(RefusalCode::NotAllowed, message))
 }
 
+/// Judges the change of an account again, because the replica of the serving node may lack a revocation.
+///
+/// # Errors
+/// The reason for the refusal.
+pub(super) fn check_user(
+    view: &View,
+    actor: &Actor,
+    op: &Op,
+    now: Timestamp,
+) -> Result<(), String> {
+    let Some(user) = &actor.user else { return Ok(()) };
+    let rights = Rights::of(view, actor.node, &Caller::Account((**user).clone()), now)
+        .map_err(|denial| denial.to_string())?;
+    if rights.is_on_worker() {
+        return Err("accounts make changes only through managers: connect to one".to_owned());
+    }
+    judge(view, &rights, op).map_err(|denial| denial.to_string())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -176,6 +199,51 @@ mod tests {
         // A worker may not change its own role or availability.
         check(&update(1, Role::Manager, Availability::Active), false, true);
         check(&update(1, Role::Worker, Availability::Drain), false, true);
+    }
+
+    #[test]
+    fn the_leader_judges_an_account_again_and_believes_only_managers() {
+        use swarm_model::access::{
+            AccessEdit, Credential, CredentialKind, Grant, Grantee, RoleName,
+        };
+        use swarm_model::{actor::User, fuzz::sample, id::GrantId};
+        let (id, account, now, digest, description) = Default::default();
+        let (kind, expires_at, namespace, parent) = (CredentialKind::Token, None, None, None);
+        let credential = Credential {
+            id,
+            account,
+            kind,
+            digest,
+            created_at: now,
+            expires_at,
+            namespace,
+            description,
+            parent,
+        };
+        let role = RoleName { namespace: None, name: "admin".to_owned() };
+        let grant = Grant {
+            id: GrantId::from_raw(1),
+            to: Grantee::Account(account),
+            role,
+            namespace: None,
+            binding: None,
+        };
+        let edits = [AccessEdit::AddCredential(credential), AccessEdit::AddGrant(grant)];
+        let actor = Caller::Account(User { name: "user:a".to_owned(), credential: id })
+            .actor(NodeId::from_raw(1));
+        let refusal = |count: usize, role| {
+            let mut view = View {
+                access: std::sync::Arc::new(edits[..count].iter().cloned().collect()),
+                ..View::default()
+            };
+            view.nodes.insert(actor.node, sample::node(actor.node, role).into());
+            check_user(&view, &actor, &Op::RotateToken { role }, now).err().unwrap_or_default()
+        };
+        assert!(refusal(0, Role::Manager).contains("revoked"));
+        assert!(refusal(1, Role::Manager).contains("needs a grant"));
+        assert_eq!(refusal(2, Role::Manager), "");
+        assert!(refusal(2, Role::Worker).contains("only through managers"));
+        check(&Op::EditAll { edits: edits.map(|it| Edit::Access(it.into())).into() }, false, true);
     }
 
     #[test]

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::id::{NodeId, ObjectId, ServiceId, TaskId, TokenId};
 use crate::meta::Revision;
 use crate::outcome::Kind;
+use crate::place::Place;
 use crate::units::Timestamp;
 
 /// The object of an event.
@@ -76,4 +77,7 @@ pub struct Event {
     /// Details by field: `state`, `desired`, `node`, `availability`, `error`, …, and `by`, the user who asked for
     /// the change.
     pub attributes: BTreeMap<String, String>,
+    /// Where the subject belongs; `None` for subjects of the cluster.
+    #[serde(skip)]
+    pub place: Option<Place>,
 }

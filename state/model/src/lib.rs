@@ -55,6 +55,7 @@ pub mod object;
 pub mod outcome;
 pub mod owner;
 pub mod percent;
+pub mod place;
 pub mod placement;
 pub mod plan;
 pub mod port;

@@ -100,6 +100,8 @@ pub struct View {
     pub service_owners: OrdSet<(Option<Box<ResourceKey>>, ServiceId)>,
     /// Index: the named objects that were made from a resource.
     pub object_owners: OrdSet<(Box<ResourceKey>, ObjectId)>,
+    /// Index: the ids of the services and objects that a request sees only if it names their namespace.
+    pub confined: OrdSet<u128>,
     /// Index: tasks of a service by slot.
     pub service_tasks: OrdSet<(ServiceId, Slot, TaskId)>,
     /// Index: the tasks that may still have a process on a node (see [`Task::holds_node`]).
@@ -359,6 +361,7 @@ impl View {
                 self.dependents.insert((name.clone(), service.id));
             }
         }
+        self.confine(service.id.raw(), !service.spec.is_global());
         self.services.insert(service.id, Arc::new(service));
     }
 
@@ -366,6 +369,7 @@ impl View {
     pub fn remove_service(&mut self, id: ServiceId) -> Option<Arc<Service>> {
         let service = self.services.remove(&id)?;
         self.histories.remove(&id);
+        self.confine(id.raw(), false);
         let runs: Vec<_> = self.runs_of(id).map(|run| run.number).collect();
         runs.into_iter().for_each(|run| drop(self.runs.remove(&(id, run))));
         self.free_name(&service);
@@ -381,6 +385,14 @@ impl View {
         self.service_owners.remove(&(service.spec.owner.resource.clone(), service.id));
     }
 
+    fn confine(&mut self, id: u128, is_confined: bool) {
+        if is_confined {
+            self.confined.insert(id);
+        } else {
+            self.confined.remove(&id);
+        }
+    }
+
     fn free_dependencies(&mut self, service: &Service) {
         for name in &service.spec.depends_on {
             self.dependents.remove(&(name.clone(), service.id));
@@ -394,12 +406,14 @@ impl View {
         self.object_names
             .insert((spec.kind(), spec.name().clone(), spec.namespace().clone()), object.id);
         self.object_owners.extend(spec.owner().resource.clone().map(|it| (it, object.id)));
+        self.confine(object.id.raw(), !spec.is_global());
         self.objects.insert(object.id, Arc::new(object));
     }
 
     /// Removes an object and updates the indexes.
     pub fn remove_object(&mut self, id: ObjectId) -> Option<Arc<Object>> {
         let object = self.objects.remove(&id)?;
+        self.confine(id.raw(), false);
         let spec = &object.spec;
         self.object_names.remove(&(spec.kind(), spec.name().clone(), spec.namespace().clone()));
         if let Some(owner) = spec.owner().resource.clone() {

@@ -7,6 +7,7 @@ use swarm_model::event::{Action, Subject};
 use swarm_model::id::{NodeId, ServiceId, TaskId};
 use swarm_model::meta::{Meta, Revision, Version};
 use swarm_model::outcome::Done;
+use swarm_model::place::Place;
 use swarm_model::plan::{Change as Decision, NewTask};
 use swarm_model::service::Priority;
 use swarm_model::slot::Slot;
@@ -124,12 +125,13 @@ impl Change<'_> {
         if found.meta.version != version || !gone {
             return None;
         }
-        let name = found.spec.name.to_string();
+        let (name, place) = (found.spec.name.to_string(), Place::of_service(&found.spec));
         self.view.remove_service(service);
         self.forget_service_addresses(service);
         self.forget_former_objects();
         let more = [("deleted", "true".to_owned())];
         self.emit(Subject::Service(service), Action::Remove, &name, &more);
+        self.locate(place);
         Some(())
     }
 

@@ -39,6 +39,7 @@ use swarm_model::command::{Command, Op};
 use swarm_model::event::{Action, Event, Subject};
 use swarm_model::meta::{Meta, Revision, Term};
 use swarm_model::outcome::{Done, Kind, Outcome, Rejection};
+use swarm_model::place::Place;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 
@@ -206,6 +207,7 @@ impl Change<'_> {
     fn emit(&mut self, subject: Subject, action: Action, name: &str, more: &[(&str, String)]) {
         let by = (!self.actor.is_cluster()).then(|| ("by".to_owned(), self.actor.to_string()));
         self.events.push(Event {
+            place: Place::of_subject(self.view, &subject),
             revision: self.at,
             at: self.now,
             subject,
@@ -218,6 +220,13 @@ impl Change<'_> {
                 .chain(by)
                 .collect(),
         });
+    }
+
+    /// Sets the place of the newest event, whose subject is not in the view yet, or no longer.
+    fn locate(&mut self, place: Place) {
+        if let Some(event) = self.events.last_mut() {
+            event.place = Some(place);
+        }
     }
 }
 

@@ -11,6 +11,7 @@ use swarm_model::ingress::INGRESS_ID;
 use swarm_model::meta::Version;
 use swarm_model::object::{NEWEST, Object, ObjectSpec};
 use swarm_model::outcome::{Done, Kind, Outcome, Rejection};
+use swarm_model::place::Place;
 use swarm_model::service::{Service, ServiceSpec};
 use swarm_model::spec_error::SpecError;
 use swarm_model::task_template::{OnChange, TaskTemplate};
@@ -34,6 +35,7 @@ impl Change<'_> {
     pub(super) fn put_object(&mut self, object: Object, action: Action) -> Done {
         let subject = Subject::Object(object.spec.kind(), object.id);
         self.emit(subject, action, object.spec.name().as_str(), &[]);
+        self.locate(Place::of_object(&object.spec));
         let done = Done::Object(object.id, object.meta.version);
         self.view.put_object(object);
         done
@@ -147,6 +149,7 @@ impl Change<'_> {
         if !users.is_empty() {
             return Err(Rejection::InUse { kind, name, users });
         }
+        let place = Place::of_object(&object.spec);
         self.clear_network(id);
         self.forget_addresses(Holder::Balancer(id));
         self.view.remove_object(id);
@@ -156,6 +159,7 @@ impl Change<'_> {
         self.view.former_objects.insert((id, object.meta.version), Arc::new(object.spec));
         self.forget_former_objects();
         self.emit(Subject::Object(kind, id), Action::Remove, &name, &[]);
+        self.locate(place);
         Ok(Done::Object(id, self.at.into()))
     }
 

@@ -11,6 +11,7 @@ use swarm_model::namespace::Namespace;
 use swarm_model::object::{Declaration as _, Object};
 use swarm_model::outcome::{Done, Kind, Outcome, Rejection};
 use swarm_model::owner::Owner;
+use swarm_model::place::Place;
 use swarm_model::resource::{Resource, ResourceKey, ResourceSpec};
 use swarm_model::service::Service;
 
@@ -24,6 +25,7 @@ impl Change<'_> {
         };
         meta.touch(self.at, self.now);
         self.emit(Subject::Object(Kind::Resource, id), action, &spec.key.to_string(), &[]);
+        self.locate(Place::of_resource(spec));
         self.view.resources.put(Arc::new(Resource { id, meta, spec: spec.clone() }));
         Done::Nothing
     }
@@ -39,6 +41,7 @@ impl Change<'_> {
                     &key.to_string(),
                     &[],
                 );
+                self.locate(Place::of_resource(&old.spec));
             }
         }
         Done::Nothing

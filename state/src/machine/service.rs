@@ -7,6 +7,7 @@ use swarm_model::event::{Action, Subject};
 use swarm_model::id::ServiceId;
 use swarm_model::meta::Version;
 use swarm_model::outcome::{Done, Kind, Outcome, Rejection};
+use swarm_model::place::Place;
 use swarm_model::port::Port;
 use swarm_model::schedule::ScheduleState;
 use swarm_model::service::{Service, ServiceMode, ServiceSpec};
@@ -154,6 +155,7 @@ impl Change<'_> {
         self.reserve_chosen(&service);
         self.address_service(service.id, &service.template);
         self.emit(Subject::Service(service.id), action, &name, &attributes);
+        self.locate(Place::of_service(&service.spec));
         let done = Done::Service(service.id, service.meta.version);
         let id = service.id;
         self.view.put_service(service);

@@ -15,6 +15,7 @@ use swarm_model::kind::Kind;
 use swarm_model::mount::MountSource;
 use swarm_model::object::{Declaration as _, Object};
 use swarm_model::outcome::{Done, Outcome, Rejection, TASK};
+use swarm_model::place::Place;
 use swarm_model::service::ServiceSpec;
 use swarm_model::spec_error::SpecError;
 use swarm_model::task::Task;
@@ -221,6 +222,7 @@ impl Change<'_> {
             let more = [("deleted", "true".to_owned())];
             let subject = Subject::Object(Kind::Volume, volume);
             self.emit(subject, Action::Remove, object.spec.name().as_str(), &more);
+            self.locate(Place::of_object(&object.spec));
         }
     }
 

@@ -113,7 +113,7 @@ pub(crate) fn session(call: &mut Call) -> Result<Reply, Error> {
         let (mut client, mut sink) = (TokioIo::new(client), tokio::io::sink());
         let _closed = timeout(SESSION_TIMEOUT, tokio::io::copy(&mut client, &mut sink)).await;
     };
-    call.node.0.spawn("docker build session", Box::pin(hold));
+    call.node.0.spawn_session("docker build session", Box::pin(hold));
     let mut reply = reply::empty(StatusCode::SWITCHING_PROTOCOLS);
     reply.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
     reply.headers_mut().insert(header::UPGRADE, HeaderValue::from_static("h2c"));

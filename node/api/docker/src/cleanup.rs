@@ -126,9 +126,10 @@ pub(crate) async fn volumes(call: &Call) -> Result<Reply, Error> {
             && volume.spec["FileSystem"].is_null()
             && (all || volume.spec["Labels"].get(volumes::ANONYMOUS).is_some())
     };
-    let disk: DiskUsage = call.node.get("/v1/system/df", &[("type", "volumes")]).await?;
+    // The editor of a namespace may prune it, but may not measure the disk.
+    let disk: Option<DiskUsage> = call.node.get("/v1/system/df", &[("type", "volumes")]).await.ok();
     let removed = prune(call, "volumes", &filters, &wanted).await?;
-    let sizes = disk.groups.iter().flat_map(|group| &group.items);
+    let sizes = disk.iter().flat_map(|it| &it.groups).flat_map(|group| &group.items);
     let freed: u64 = sizes.filter(|it| removed.contains(&it.name)).map(|it| it.size).sum();
     reply::ok(&json!({ "VolumesDeleted": removed, "SpaceReclaimed": freed }))
 }

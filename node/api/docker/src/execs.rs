@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use serde::Deserialize;
+use swarm_access::Caller;
 use swarm_model::id::TaskId;
 use swarm_runtime::chunk::Size;
 use tokio::sync::watch;
@@ -57,27 +58,44 @@ impl Exec {
 
 /// The exec instances with their ids, oldest first.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Execs(Arc<Mutex<VecDeque<(String, Exec)>>>);
+pub(crate) struct Execs {
+    all: Arc<Mutex<VecDeque<(Key, Exec)>>>,
+    /// The account whose instances this handle reaches; empty for the users of the socket.
+    account: String,
+}
+
+/// An account and an id.
+type Key = (String, String);
 
 impl Execs {
+    /// The instances of one caller.
+    pub(crate) fn of(&self, caller: &Caller) -> Self {
+        let account =
+            if let Caller::Account(user) = caller { user.name.clone() } else { String::new() };
+        Self { all: self.all.clone(), account }
+    }
+
     /// Adds an instance, and returns its id. A full table evicts the oldest instance that is not running, or the
     /// oldest of all if every instance is running.
     pub(crate) fn add(&self, exec: Exec) -> String {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.all.lock().unwrap_or_else(PoisonError::into_inner);
         if all.len() >= EXECS_MAX {
             let oldest = all.iter().position(|(_, exec)| !exec.is_running());
             all.remove(oldest.unwrap_or_default());
         }
         let id = format!("{:032x}", rand::random::<u128>());
-        all.push_back((id.clone(), exec));
+        all.push_back(((self.account.clone(), id.clone()), exec));
         id
     }
 
     /// The ids of the instances in `task` that have not ended.
     pub(crate) fn open_in(&self, task: TaskId) -> Vec<String> {
-        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = self.all.lock().unwrap_or_else(PoisonError::into_inner);
         let is_open = |it: &Exec| it.task == task && (!it.is_started || it.is_running());
-        all.iter().filter(|(_, exec)| is_open(exec)).map(|(id, _)| id.clone()).collect()
+        all.iter()
+            .filter(|(key, exec)| key.0 == self.account && is_open(exec))
+            .map(|(key, _)| key.1.clone())
+            .collect()
     }
 
     /// Calls `change` with the instance `id`.
@@ -89,8 +107,11 @@ impl Execs {
         id: &str,
         change: impl FnOnce(&mut Exec) -> T,
     ) -> Result<T, Error> {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let found = all.iter_mut().rfind(|(own, _)| own == id).map(|(_, exec)| change(exec));
+        let mut all = self.all.lock().unwrap_or_else(PoisonError::into_inner);
+        let found = all
+            .iter_mut()
+            .rfind(|(key, _)| key.0 == self.account && key.1 == id)
+            .map(|(_, exec)| change(exec));
         found.ok_or_else(|| Error::not_found(format!("No such exec instance: {id}")))
     }
 }

@@ -53,6 +53,8 @@ use http::{Request, Response};
 use hyper::body::Incoming;
 use swarm_native::{Body, Native, Translator};
 
+pub use routes::needs;
+
 /// The name of the socket in a data directory.
 pub const SOCKET_NAME: &str = "docker.sock";
 
@@ -72,6 +74,7 @@ impl Translator for Docker {
         native: Native,
         request: Request<Incoming>,
     ) -> BoxFuture<'static, Response<Body>> {
-        routes::answer(native, self.execs.clone(), request).boxed()
+        let execs = self.execs.of(native.caller());
+        routes::answer(native, execs, request).boxed()
     }
 }

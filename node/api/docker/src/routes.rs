@@ -2,17 +2,20 @@
 
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, ready};
-use http::Request;
+use http::{Method, Request};
 use hyper::body::Incoming;
+use swarm_access::Need::{self, AnyOf, Login, Right};
+use swarm_access::Selection;
+use swarm_access::resources::*;
 use swarm_native::Native;
 
 use super::call::Call;
-use super::cluster::{self, record};
+use super::cluster::{handlers as swarm, record};
 use super::containers::{archive, create, layer, lifecycle, list, one_off, streams, update, usage};
 use super::error::Error;
 use super::execs::Execs;
 use super::reply::{self, Reply};
-use super::{cleanup, events, exec, images, logins, transfers};
+use super::{build, cleanup, distribution, events, exec, images, logins, transfers};
 use super::{networks, nodes, objects, services, system, tasks, volumes};
 
 /// Hints for unsupported routes, by the first path segment.
@@ -32,157 +35,166 @@ pub(crate) async fn answer(native: Native, execs: Execs, request: Request<Incomi
     answered.unwrap_or_else(|error| reply::refusal(&error))
 }
 
+/// A method, a path, what the caller needs, and a handler. In the path, `*` is one segment and `**` are several.
+/// The handler gets the text of the last wildcard.
+struct Route(Method, &'static str, Need, Handler);
+
+type Handler = for<'a> fn(&'a mut Call, &'a str) -> BoxFuture<'a, Result<Reply, Error>>;
+
+macro_rules! routes {
+    (|$call:ident, $name:ident| $($method:ident $path:literal, $need:expr => $handler:expr;)*) => {
+        &[$(Route(Method::$method, $path, $need, |$call, $name| {
+            async move { $handler.await }.boxed()
+        })),*]
+    };
+}
+
+/// The gate judges what the new spec changes.
+const CHANGE_SERVICE: Need = AnyOf(UPDATE, &[SERVICES, SCALE, ROLLOUT]);
+
+/// The first matching route serves a request.
+#[expect(unused_variables, reason = "not every handler uses both arguments")]
+static ROUTES: &[Route] = routes! { |call, name|
+    GET "_ping", Login => system::ping(call);
+    HEAD "_ping", Login => system::ping(call);
+    GET "version", Login => system::version(call);
+    GET "info", Right(LIST, TASKS) => system::info(call);
+    GET "events", Right(WATCH, EVENTS) => events::stream(call);
+    POST "auth", Right(CREATE, PULL) => logins::check(call);
+    GET "system/df", Right(GET, NODE_STATS) => cleanup::usage(call);
+    GET "swarm", Right(GET, CLUSTER) => swarm::inspect(call);
+    POST "swarm/init", Right(UPDATE, CLUSTER) => swarm::init(call);
+    POST "swarm/join", Right(UPDATE, CLUSTER) => swarm::join(&call.node).map(Err);
+    POST "swarm/leave", Right(UPDATE, CLUSTER) => swarm::leave(call);
+    POST "swarm/update", Right(UPDATE, CLUSTER) => swarm::update(call);
+    GET "swarm/unlockkey", Right(UPDATE, CLUSTER) => ready(swarm::unlock_key());
+    POST "swarm/unlock", Right(UPDATE, CLUSTER) => ready(swarm::unlock());
+    GET "nodes", Right(LIST, NODES) => nodes::list(call);
+    GET "nodes/*", Right(GET, NODES) => nodes::inspect(call, name);
+    POST "nodes/*/update", Right(UPDATE, NODES) => nodes::update(call, name);
+    DELETE "nodes/*", Right(DELETE, NODES) => nodes::remove(call, name);
+    GET "services", Right(LIST, SERVICES) => services::list(call);
+    POST "services/create", Right(CREATE, SERVICES) => services::create(call);
+    GET "services/*", Right(GET, SERVICES) => services::inspect(call, name);
+    POST "services/*/update", CHANGE_SERVICE => services::update(call, name);
+    DELETE "services/*", Right(DELETE, SERVICES) => services::remove(call, name);
+    GET "services/*/logs", Right(GET, LOGS) => services::logs(call, name);
+    GET "tasks", Right(LIST, TASKS) => tasks::list(call);
+    GET "tasks/*", Right(GET, TASKS) => tasks::inspect(call, name);
+    GET "tasks/*/logs", Right(GET, LOGS) => tasks::logs(call, name);
+    GET "configs", Right(LIST, CONFIGS) => objects::list(call, "configs");
+    POST "configs/create", Right(CREATE, CONFIGS) => objects::create(call, "configs");
+    GET "configs/*", Right(GET, CONFIGS) => objects::inspect(call, "configs", name);
+    POST "configs/*/update", Right(UPDATE, CONFIGS) => objects::update(call, "configs", name);
+    DELETE "configs/*", Right(DELETE, CONFIGS) => objects::remove(call, "configs", name);
+    GET "secrets", Right(LIST, SECRETS) => objects::list(call, "secrets");
+    POST "secrets/create", Right(CREATE, SECRETS) => objects::create(call, "secrets");
+    GET "secrets/*", Right(GET, SECRETS) => objects::inspect(call, "secrets", name);
+    POST "secrets/*/update", Right(UPDATE, SECRETS) => objects::update(call, "secrets", name);
+    DELETE "secrets/*", Right(DELETE, SECRETS) => objects::remove(call, "secrets", name);
+    GET "networks", Right(LIST, NETWORKS) => networks::list(call);
+    POST "networks/create", Right(CREATE, NETWORKS) => networks::create(call);
+    POST "networks/prune", Right(DELETE, NETWORKS) => cleanup::networks(call);
+    GET "networks/*", Right(GET, NETWORKS) => networks::inspect(call, name);
+    DELETE "networks/*", Right(DELETE, NETWORKS) => one_off::remove_network(call, name);
+    POST "networks/*/connect", Right(UPDATE, TASKS) => update::connect(call, name, true);
+    POST "networks/*/disconnect", Right(UPDATE, TASKS) => update::connect(call, name, false);
+    GET "volumes", Right(LIST, VOLUMES) => volumes::list(call);
+    POST "volumes/create", Right(CREATE, VOLUMES) => volumes::create(call);
+    POST "volumes/prune", Right(DELETE, VOLUMES) => cleanup::volumes(call);
+    GET "volumes/*", Right(GET, VOLUMES) => volumes::inspect(call, name);
+    DELETE "volumes/*", Right(DELETE, VOLUMES) => volumes::remove(call, name);
+    GET "containers/buildx_buildkit_default/json", Login => ready(Err(build::no_buildkit()));
+    GET "containers/json", Right(LIST, TASKS) => list::list(call);
+    POST "containers/create", Right(CREATE, TASKS) => create::create(call);
+    POST "containers/prune", Right(DELETE, TASKS) => list::prune(call);
+    DELETE "containers/*", Right(DELETE, TASKS) => lifecycle::remove(call, name);
+    DELETE "containers/*/*", Right(UPDATE, TASKS) => update::unlink(call, &call.path[1], name);
+    GET "containers/*/json", Right(GET, TASKS) => list::inspect(call, name);
+    POST "containers/*/start", Right(UPDATE, TASKS) => lifecycle::start(call, name);
+    POST "containers/*/stop", Right(UPDATE, TASKS) => lifecycle::stop(call, name, false);
+    POST "containers/*/restart", Right(UPDATE, TASKS) => lifecycle::stop(call, name, true);
+    POST "containers/*/kill", Right(UPDATE, TASKS) => lifecycle::kill(call, name);
+    POST "containers/*/pause", Right(UPDATE, TASKS) => lifecycle::pause(call, name, true);
+    POST "containers/*/unpause", Right(UPDATE, TASKS) => lifecycle::pause(call, name, false);
+    GET "containers/*/changes", Right(CREATE, EXEC) => layer::changes(call, name);
+    GET "containers/*/export", Right(CREATE, EXEC) => layer::export(call, name);
+    POST "containers/*/wait", Right(GET, TASKS) => lifecycle::wait(call, name);
+    POST "containers/*/rename", Right(UPDATE, TASKS) => update::rename(call, name);
+    POST "containers/*/update", Right(UPDATE, TASKS) => update::update(call, name);
+    GET "containers/*/logs", Right(GET, LOGS) => streams::logs(call, name);
+    POST "containers/*/attach", Right(CREATE, ATTACH) => streams::attach(call, name);
+    POST "containers/*/resize", Right(CREATE, ATTACH) => streams::resize(call, name);
+    HEAD "containers/*/archive", Right(CREATE, EXEC) => archive::stat(call, name);
+    GET "containers/*/archive", Right(CREATE, EXEC) => archive::get(call, name);
+    PUT "containers/*/archive", Right(CREATE, EXEC) => archive::put(call, name);
+    GET "containers/*/top", Right(GET, TASKS) => usage::top(call, name);
+    GET "containers/*/stats", Right(GET, TASKS) => usage::stats(call, name);
+    POST "containers/*/exec", Right(CREATE, EXEC) => exec::create(call, name);
+    POST "exec/*/start", Right(CREATE, EXEC) => exec::start(call, name);
+    POST "exec/*/resize", Right(CREATE, EXEC) => ready(exec::resize(call, name));
+    GET "exec/*/json", Right(CREATE, EXEC) => ready(exec::inspect(call, name));
+    POST "commit", Right(CREATE, IMAGES) => layer::commit(call);
+    POST "session", Right(CREATE, BUILDS) => ready(build::session(call));
+    POST "build", Right(CREATE, BUILDS) => build::build(call);
+    POST "build/prune", Right(DELETE, IMAGES) => build::prune(call);
+    GET "distribution/**/json", Right(CREATE, PULL) => distribution::inspect(call, name);
+    GET "images/json", Right(LIST, IMAGES) => images::list(call);
+    POST "images/create", Right(CREATE, PULL) => transfers::create(call);
+    POST "images/load", Right(CREATE, IMAGES) => transfers::load(call);
+    POST "images/prune", Right(DELETE, IMAGES) => images::prune(call);
+    GET "images/get", Right(GET, IMAGE_DATA) => transfers::save(call, &call.query.texts("names"));
+    GET "images/**/get", Right(GET, IMAGE_DATA) => transfers::save(call, &[name]);
+    GET "images/**/json", Right(GET, IMAGES) => images::inspect(call, name);
+    GET "images/**/history", Right(GET, IMAGES) => images::history(call, name);
+    POST "images/**/tag", Right(CREATE, IMAGES) => images::tag(call, name);
+    POST "images/**/push", Right(CREATE, PUSH) => transfers::push(call, name);
+    DELETE "images/**", Right(DELETE, IMAGES) => images::remove(call, name);
+};
+
+/// The method, path and rule of each route.
+pub fn needs() -> Vec<(Method, String, Need)> {
+    ROUTES
+        .iter()
+        .map(|Route(method, path, need, _)| (method.clone(), format!("/{path}"), *need))
+        .collect()
+}
+
+/// The text of the last wildcard, if `path` matches `pattern`.
+fn capture(pattern: &str, mut path: &[String]) -> Option<String> {
+    let (mut parts, mut name) = (pattern.split('/'), &path[..0]);
+    while let Some(part) = parts.next() {
+        let length =
+            if part == "**" { path.len().saturating_sub(parts.clone().count()) } else { 1 };
+        let (own, rest) = path.split_at_checked(length.max(1))?;
+        if part.starts_with('*') {
+            name = own;
+        } else if own[0] != part {
+            return None;
+        }
+        path = rest;
+    }
+    path.is_empty().then(|| name.join("/"))
+}
+
 async fn route(call: &mut Call) -> Result<Reply, Error> {
-    let (method, path) = (call.method.clone(), call.path.clone());
-    let path: Vec<&str> = path.iter().map(String::as_str).collect();
-    if let ["configs" | "nodes" | "secrets" | "services" | "tasks", ..] = path.as_slice() {
+    let mut candidates = ROUTES.iter().filter(|it| it.0 == call.method);
+    let Some((Route(_, _, need, handler), name)) =
+        candidates.find_map(|it| Some((it, capture(it.1, &call.path)?)))
+    else {
+        call.node.0.admit(Login)?;
+        let path: Vec<&str> = call.path.iter().map(String::as_str).collect();
+        return Err(unknown(call.method.as_str(), &path));
+    };
+    // The settings of the swarm are stored in `default`, whatever the client's namespace is.
+    if call.path[0] == "swarm" {
+        call.node.0 = call.node.0.selecting(Some(Selection::Global));
+    }
+    call.node.0 = call.node.0.admit(*need)?;
+    if let "configs" | "nodes" | "secrets" | "services" | "tasks" = &*call.path[0] {
         Box::pin(record::require_active(&call.node, &call.method)).await?;
     }
-    match (method.as_str(), path.as_slice()) {
-        ("GET" | "HEAD", ["_ping"]) => system::ping(call).await,
-        ("GET", ["version"]) => system::version(call).await,
-        ("GET", ["info"]) => system::info(call).await,
-        ("POST", ["session"]) => super::build::session(call),
-        ("GET", ["distribution", name @ .., "json"]) if !name.is_empty() => {
-            Box::pin(super::distribution::inspect(call, &name.join("/"))).await
-        }
-        (method, ["swarm", action @ ..]) => {
-            let answer = Box::pin(cluster::handlers::route(call, action)).await;
-            answer.unwrap_or_else(|| Err(unknown(method, &path)))
-        }
-        ("GET", ["nodes"]) => nodes::list(call).await,
-        ("GET", ["nodes", node]) => nodes::inspect(call, node).await,
-        ("POST", ["nodes", node, "update"]) => nodes::update(call, node).await,
-        ("DELETE", ["nodes", node]) => nodes::remove(call, node).await,
-        ("GET", ["services"]) => services::list(call).await,
-        ("POST", ["services", "create"]) => Box::pin(services::create(call)).await,
-        ("GET", ["services", service]) => services::inspect(call, service).await,
-        ("POST", ["services", service, "update"]) => {
-            Box::pin(services::update(call, service)).await
-        }
-        ("DELETE", ["services", service]) => services::remove(call, service).await,
-        ("GET", ["services", service, "logs"]) => services::logs(call, service).await,
-        ("GET", ["tasks"]) => tasks::list(call).await,
-        ("GET", ["tasks", task]) => tasks::inspect(call, task).await,
-        ("GET", ["tasks", task, "logs"]) => tasks::logs(call, task).await,
-        ("GET", [kind @ ("secrets" | "configs")]) => objects::list(call, kind).await,
-        ("POST", [kind @ ("secrets" | "configs"), "create"]) => objects::create(call, kind).await,
-        ("GET", [kind @ ("secrets" | "configs"), name]) => objects::inspect(call, kind, name).await,
-        ("POST", [kind @ ("secrets" | "configs"), name, "update"]) => {
-            objects::update(call, kind, name).await
-        }
-        ("DELETE", [kind @ ("secrets" | "configs"), name]) => {
-            objects::remove(call, kind, name).await
-        }
-        ("GET", ["networks"]) => networks::list(call).await,
-        ("POST", ["networks", "create"]) => networks::create(call).await,
-        ("GET", ["networks", network]) => networks::inspect(call, network).await,
-        ("DELETE", ["networks", network]) => one_off::remove_network(call, network).await,
-        ("GET", ["volumes"]) => volumes::list(call).await,
-        ("POST", ["volumes", "create"]) => volumes::create(call).await,
-        ("GET", ["volumes", volume]) => volumes::inspect(call, volume).await,
-        ("DELETE", ["volumes", volume]) => volumes::remove(call, volume).await,
-        (method, ["commit" | "containers" | "exec", ..]) => {
-            container_route(call, method, &path)?.await
-        }
-        (method, path) => node_route(call, method, path)?.await,
-    }
-}
-
-type Answer<'a> = BoxFuture<'a, Result<Reply, Error>>;
-
-/// Routes the requests for containers and exec instances.
-fn container_route<'a>(
-    call: &'a mut Call,
-    method: &str,
-    path: &[&'a str],
-) -> Result<Answer<'a>, Error> {
-    Ok(match (method, path) {
-        ("GET", ["containers", "buildx_buildkit_default", "json"]) => {
-            return Err(super::build::no_buildkit());
-        }
-        ("GET", ["containers", "json"]) => list::list(call).boxed(),
-        ("POST", ["containers", "create"]) => create::create(call).boxed(),
-        ("POST", ["containers", "prune"]) => list::prune(call).boxed(),
-        ("DELETE", ["containers", name]) => lifecycle::remove(call, name).boxed(),
-        ("DELETE", ["containers", name, alias]) => update::unlink(call, name, alias).boxed(),
-        ("POST", ["commit"]) => layer::commit(call).boxed(),
-        (_, ["containers", name, action]) => match (method, *action) {
-            ("GET", "json") => list::inspect(call, name).boxed(),
-            ("POST", "start") => lifecycle::start(call, name).boxed(),
-            ("POST", "stop") => lifecycle::stop(call, name, false).boxed(),
-            ("POST", "restart") => lifecycle::stop(call, name, true).boxed(),
-            ("POST", "kill") => lifecycle::kill(call, name).boxed(),
-            ("POST", "pause") => lifecycle::pause(call, name, true).boxed(),
-            ("POST", "unpause") => lifecycle::pause(call, name, false).boxed(),
-            ("GET", "changes") => layer::changes(call, name).boxed(),
-            ("GET", "export") => layer::export(call, name).boxed(),
-            ("POST", "wait") => lifecycle::wait(call, name).boxed(),
-            ("POST", "rename") => update::rename(call, name).boxed(),
-            ("POST", "update") => update::update(call, name).boxed(),
-            ("GET", "logs") => streams::logs(call, name).boxed(),
-            ("POST", "attach") => streams::attach(call, name).boxed(),
-            ("POST", "resize") => streams::resize(call, name).boxed(),
-            ("HEAD", "archive") => archive::stat(call, name).boxed(),
-            ("GET", "archive") => archive::get(call, name).boxed(),
-            ("PUT", "archive") => archive::put(call, name).boxed(),
-            ("GET", "top") => usage::top(call, name).boxed(),
-            ("GET", "stats") => usage::stats(call, name).boxed(),
-            ("POST", "exec") => exec::create(call, name).boxed(),
-            _ => return Err(unknown(method, path)),
-        },
-        ("POST", ["exec", id, "start"]) => exec::start(call, id).boxed(),
-        ("POST", ["exec", id, "resize"]) => ready(exec::resize(call, id)).boxed(),
-        ("GET", ["exec", id, "json"]) => ready(exec::inspect(call, id)).boxed(),
-        _ => return Err(unknown(method, path)),
-    })
-}
-
-/// Routes the remaining requests: events, pruning, builds and images. Image names may contain slashes.
-fn node_route<'a>(
-    call: &'a mut Call,
-    method: &str,
-    path: &'a [&'a str],
-) -> Result<Answer<'a>, Error> {
-    Ok(match (method, path) {
-        ("GET", ["events"]) => events::stream(call).boxed(),
-        ("POST", ["auth"]) => logins::check(call).boxed(),
-        ("GET", ["system", "df"]) => cleanup::usage(call).boxed(),
-        ("POST", ["networks", "prune"]) => cleanup::networks(call).boxed(),
-        ("POST", ["networks", network, "connect"]) => update::connect(call, network, true).boxed(),
-        ("POST", ["networks", network, "disconnect"]) => {
-            update::connect(call, network, false).boxed()
-        }
-        ("POST", ["volumes", "prune"]) => cleanup::volumes(call).boxed(),
-        ("POST", ["build", "prune"]) => super::build::prune(call).boxed(),
-        ("POST", ["build"]) => super::build::build(call).boxed(),
-        ("GET", ["images", "json"]) => images::list(call).boxed(),
-        ("POST", ["images", "create"]) => transfers::create(call).boxed(),
-        ("POST", ["images", "load"]) => transfers::load(call).boxed(),
-        ("POST", ["images", "prune"]) => images::prune(call).boxed(),
-        ("GET", ["images", "get"]) => {
-            async { transfers::save(call, &call.query.texts("names")).await }.boxed()
-        }
-        ("GET", ["images", name @ .., "get"]) => {
-            async { transfers::save(call, &[&name.join("/")]).await }.boxed()
-        }
-        ("GET", ["images", name @ .., "json"]) => {
-            async { images::inspect(call, &name.join("/")).await }.boxed()
-        }
-        ("GET", ["images", name @ .., "history"]) => {
-            async { images::history(call, &name.join("/")).await }.boxed()
-        }
-        ("POST", ["images", name @ .., "tag"]) => {
-            async { images::tag(call, &name.join("/")).await }.boxed()
-        }
-        ("POST", ["images", name @ .., "push"]) => {
-            async { transfers::push(call, &name.join("/")).await }.boxed()
-        }
-        ("DELETE", ["images", name @ ..]) => {
-            async { images::remove(call, &name.join("/")).await }.boxed()
-        }
-        _ => return Err(unknown(method, path)),
-    })
+    handler(call, &name).await
 }
 
 /// The error for an unsupported route.

@@ -146,7 +146,7 @@ impl Streams {
                 output.count().await;
             }
         };
-        call.node.0.spawn("docker session", relay.boxed());
+        call.node.0.spawn_session("docker session", relay.boxed());
         let mut reply = reply::empty(StatusCode::SWITCHING_PROTOCOLS);
         for (name, value) in [
             (header::CONNECTION, "Upgrade"),

@@ -29,7 +29,7 @@ pub(crate) fn object(root: &Cursor<'_>) -> bool {
         Effect::Same | Effect::Differs(_) => value(root, kind.name),
     }
     crate::dependents::check(root);
-    names(root, matches!(kind.effect, Effect::Ignored(_)));
+    names(root, kind.versions == kinds::RBAC || matches!(kind.effect, Effect::Ignored(_)));
     label_values(root);
     label_values(&template(root));
     true

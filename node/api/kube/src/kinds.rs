@@ -17,10 +17,9 @@ pub(crate) struct Kind {
     pub(crate) effect: Effect,
 }
 
-const RBAC: &str = "rbac.authorization.k8s.io/v1";
+pub(crate) const RBAC: &str = "rbac.authorization.k8s.io/v1";
 const ADMISSION: &str = "admissionregistration.k8s.io/v1";
 const NETWORKING: &str = "networking.k8s.io/v1";
-const NO_API: Effect = Ignored("pods cannot use the API of Kubernetes");
 const NO_ROUTER: Effect =
     Ignored("no HTTP router runs: publish the Service with type NodePort or LoadBalancer");
 const NO_EXTENSIONS: Effect = Refused("there is no API of Kubernetes that it could extend");
@@ -50,11 +49,11 @@ pub(crate) const KINDS: &[Kind] = &[
     kind("Namespace", "v1", Differs("a namespace; it need not be declared")),
     kind("HorizontalPodAutoscaler", "autoscaling/v2 autoscaling/v1", Differs("autoscaling")),
     kind("PodDisruptionBudget", "policy/v1", Differs("`--min-available`")),
-    kind("ServiceAccount", "v1", NO_API),
-    kind("Role", RBAC, NO_API),
-    kind("RoleBinding", RBAC, NO_API),
-    kind("ClusterRole", RBAC, NO_API),
-    kind("ClusterRoleBinding", RBAC, NO_API),
+    kind("ServiceAccount", "v1", Differs("an account; pods get no token")),
+    kind("Role", RBAC, Differs("a role")),
+    kind("RoleBinding", RBAC, Differs("grants")),
+    kind("ClusterRole", RBAC, Differs("a role")),
+    kind("ClusterRoleBinding", RBAC, Differs("grants")),
     kind("Ingress", NETWORKING, NO_ROUTER),
     kind("IngressClass", NETWORKING, NO_ROUTER),
     kind(

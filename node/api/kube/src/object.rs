@@ -11,7 +11,8 @@ use crate::names::Names as _;
 /// An object of Kubernetes whose fields are not checked yet.
 #[derive(Clone)]
 pub struct Object {
-    pub(crate) key: Key,
+    /// Its kind, namespace and name.
+    pub key: Key,
     /// The object's file; empty if the object comes from its record, which is the copy that the cluster stores.
     pub(crate) file: String,
     pub(crate) tree: Node,

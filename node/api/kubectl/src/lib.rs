@@ -4,6 +4,7 @@
 //! The Kubernetes API is served on a socket beside the native socket. kubectl needs a TCP port. The module
 //! `listener` opens that port when an administrator asks for it.
 
+mod access;
 mod body_fields;
 mod budget;
 mod cache;

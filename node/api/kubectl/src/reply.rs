@@ -7,6 +7,7 @@ use http_body_util::{BodyExt as _, Full, StreamBody};
 use hyper::body::Frame;
 use serde_json::{Value, json};
 use swarm_native::Body;
+use swarm_native::Refusal;
 
 /// The size of the pieces of a long response. A connection buffers several pieces for a slow client.
 pub(crate) const PIECE_BYTES: usize = 8 * 1024;
@@ -21,6 +22,12 @@ pub(crate) struct Error {
     pub(crate) message: String,
     /// The `details` of the `Status`: the object and its invalid fields.
     pub(crate) details: Value,
+}
+
+impl From<Refusal> for Error {
+    fn from(Refusal { status, body }: Refusal) -> Self {
+        Self::new(status, body.message)
+    }
 }
 
 impl Error {

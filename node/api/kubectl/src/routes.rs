@@ -6,6 +6,7 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use http::{Method, Request, StatusCode};
 use hyper::body::Incoming;
+use swarm_access::Need;
 use swarm_native::Native;
 use tokio::sync::Semaphore;
 
@@ -36,7 +37,12 @@ pub(crate) fn answer(
 ) -> BoxFuture<'static, Reply> {
     let node = Node::new(native);
     let reader = node.clone();
-    let answer = async move { route(Call::read(reader, request).await?, &write_lock).await };
+    let answer = async move {
+        reader.0.admit(Need::Login)?;
+        let mut call = Call::read(reader, request).await?;
+        crate::access::admit(&mut call)?;
+        route(call, &write_lock).await
+    };
     let finish = move |result: Result<Reply, Error>| {
         // A refusal needs the warning too: an object that is not found may exist.
         let reply = result.unwrap_or_else(|error| reply::json(error.code, &error.status()));

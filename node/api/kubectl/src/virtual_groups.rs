@@ -78,8 +78,8 @@ pub(crate) async fn answer(call: &Call, path: &[&str]) -> Option<Result<Reply, E
             metrics::answer(call, &target).boxed().await
         }
         (Method::POST, AUTHENTICATION, ["selfsubjectreviews"]) => Ok(reviews::user(call)),
-        (Method::POST, AUTHORIZATION, ["selfsubjectaccessreviews"]) => reviews::access(call).await,
-        (Method::POST, AUTHORIZATION, ["selfsubjectrulesreviews"]) => reviews::rules(call).await,
+        (Method::POST, AUTHORIZATION, ["selfsubjectaccessreviews"]) => reviews::access(call),
+        (Method::POST, AUTHORIZATION, ["selfsubjectrulesreviews"]) => reviews::rules(call),
         _ => return None,
     })
 }

@@ -7,16 +7,16 @@ use swarm_model::network::NetworkSpec;
 use swarm_model::object::{Declaration as _, ObjectSpec};
 use swarm_model::outcome::Rejection;
 use swarm_model::spec_error::SpecError;
+use swarm_node::gate::Pass;
 
 use super::errors::ApiError;
 use super::new_ports;
-use swarm_node::backend::Backend;
 
 /// Checks the networks and the published ports that `op` adds to the cluster.
 ///
 /// # Errors
 /// When a new network has a reserved name, or a new port is in use on this node.
-pub(super) async fn check(backend: &dyn Backend, op: &Op) -> Result<(), ApiError> {
+pub(super) async fn check(backend: &Pass, op: &Op) -> Result<(), ApiError> {
     if let Some(error) = reserved_name(op) {
         return Err(ApiError::from(Rejection::Invalid { kind: Kind::Network, error }));
     }

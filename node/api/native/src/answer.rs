@@ -4,6 +4,8 @@ use std::convert::Infallible;
 
 use axum::body::{Body, Bytes};
 use axum::response::Response;
+use futures::future::BoxFuture;
+use futures::stream::poll_fn;
 use futures::{Stream, StreamExt};
 use http::{HeaderValue, StatusCode, header};
 use serde::Serialize;
@@ -62,6 +64,15 @@ where
     let mut response = Response::new(Body::from_stream(chunks));
     response.headers_mut().insert(header::CONTENT_TYPE, JSON_LINES);
     response
+}
+
+/// `body`, which fails when `ended` completes. A regular end would make a truncated archive look complete.
+pub(super) fn revocable(body: Body, ended: BoxFuture<'static, ()>) -> Body {
+    let mut pieces = body.into_data_stream().take_until(ended);
+    Body::from_stream(poll_fn(move |context| {
+        let lost = |()| Err(axum::Error::new("the caller has lost a credential or a grant"));
+        pieces.poll_next_unpin(context).map(|next| next.or_else(|| pieces.take_result().map(lost)))
+    }))
 }
 
 fn append<T: Serialize>(chunk: &mut Vec<u8>, value: &T) {

@@ -5,6 +5,7 @@ use super::types::{AppliedObject, ApplyAnswer, ObjectChange};
 use super::updates::differences;
 use serde_json::Value;
 use swarm_control::declare::{Step, Steps};
+use swarm_model::access::AccessEdit;
 use swarm_model::command::Op;
 use swarm_model::edit::Edit;
 use swarm_model::edit::Query;
@@ -24,6 +25,8 @@ pub(super) struct Records {
     /// The resources to store, each with the id that it gets if it is new.
     pub(super) stored: Vec<(ObjectId, ResourceSpec)>,
     pub(super) removed: Vec<ResourceKey>,
+    /// The changes of accounts, roles and grants that follow from the resources.
+    pub(super) access: Vec<AccessEdit>,
     pub(super) premises: Vec<(Query, u64)>,
 }
 
@@ -45,6 +48,7 @@ impl Records {
             .collect();
         edits.extend(self.removed.iter().map(|key| Edit::RemoveResource { key: key.clone() }));
         edits.extend(steps.steps.iter().filter_map(|step| step.edit.clone()));
+        edits.extend(self.access.iter().map(|it| Edit::Access(Box::new(it.clone()))));
         if edits.is_empty() {
             return None;
         }

@@ -8,7 +8,6 @@ use axum::response::Response;
 use http::StatusCode;
 
 use swarm_control::declare::{Declared, Set, Step, Steps, declare};
-use swarm_model::actor::Actor;
 use swarm_model::command::{Command, Op};
 use swarm_model::config::Data;
 use swarm_model::edit::{EDITS_MAX, Edit};
@@ -95,7 +94,7 @@ pub(super) async fn apply(
     if let Some(Set::Stack(stack)) = &set {
         check_compose_networks(&read.view, stack, &request)?;
     }
-    let mut complete = complete(&api, &read.view, &write.caller, request, pull).await?;
+    let mut complete = complete(&api, &read.view, request, pull).await?;
     complete.records.removed = members(&read.view, set.as_ref().filter(|_| prune));
     (complete.declared.set, complete.declared.prune) = (set, prune);
     let answer = finish(&api, write, &read, complete, is_dry).await?;
@@ -148,9 +147,13 @@ pub(super) async fn finish(
     api: &Api,
     write: Write,
     read: &Read,
-    complete: Complete,
+    mut complete: Complete,
     is_dry: bool,
 ) -> Result<ApplyAnswer, ApiError> {
+    let stored = complete.records.stored.iter().map(|(_, spec)| spec);
+    let (access, warnings) = super::rbac::edits(&api.backend, stored, &complete.records.removed)?;
+    complete.records.access = access;
+    complete.fallbacks.extend(warnings);
     if is_dry {
         let declared = complete.sealed(api, &read.view, false).await?;
         let steps = declare(&read.view, &declared, &mut RandomIds)?;
@@ -158,12 +161,11 @@ pub(super) async fn finish(
         check_size(api, &write, op.clone(), complete.new_secret_bytes(&read.view))?;
         let mut records = existing_folders::Records::default();
         if let Some(op) = op {
-            records =
-                Box::pin(existing_folders::records(api, &write.caller, &read.view, &op)).await;
+            api.backend.judge(&op)?;
+            records = Box::pin(existing_folders::records(api, &read.view, &op)).await;
             records.ops.push(op);
         }
-        let mut forecast =
-            read.found(plan::forecast_of(api, &write.caller, &read.view, records.ops).await)?;
+        let mut forecast = read.found(plan::forecast_of(api, &read.view, records.ops).await)?;
         let mut answer = describe(&read.view, &complete.records, &steps, read.view.revision, None)?;
         answer.warnings.append(&mut records.warnings);
         answer.warnings.append(&mut forecast.warnings);
@@ -218,7 +220,7 @@ async fn make(
             }
             return describe(&view, &complete.records, &steps, view.revision, None);
         };
-        admission::check(&*api.backend, &op).await?;
+        admission::check(&api.backend, &op).await?;
         of_folders.extend(Box::pin(existing_folders::record(api, write, &view, &op)).await?);
         match api.try_propose(write, request, op.clone()).await {
             Ok(applied) => {
@@ -229,7 +231,7 @@ async fn make(
                 answer.warnings.append(&mut of_folders);
                 answer.warnings.extend(of_networks(api, &after, &steps).await);
                 let views = [&*view, &*after];
-                answer.warnings.extend(warnings::of_op(api, &write.caller, views, &op).await);
+                answer.warnings.extend(warnings::of_op(api, views, &op).await);
                 return Ok(answer);
             }
             Err(ProposeError::Rejected(refused))
@@ -336,16 +338,16 @@ fn check_content(secret: &SecretSpec) -> Result<(), ApiError> {
 pub(super) async fn complete(
     api: &Api,
     view: &View,
-    caller: &Actor,
     request: ApplyRequest,
     pull: bool,
 ) -> Result<Complete, ApiError> {
-    let secrets = request.secrets;
+    let mut secrets = request.secrets;
     let configs = request.configs.into_iter().map(ObjectSpec::from);
     let networks = request.networks.into_iter().map(ObjectSpec::from);
     let volumes = request.volumes.into_iter().map(ObjectSpec::from);
     let balancers = request.balancers.into_iter().map(ObjectSpec::from);
-    let objects: Vec<_> = configs.chain(volumes).chain(networks).chain(balancers).collect();
+    let mut objects: Vec<_> = configs.chain(volumes).chain(networks).chain(balancers).collect();
+    place(api, view, &mut objects, &mut secrets)?;
     let removed = request.removed.iter().map(|text| reference(text)).collect::<Result<_, _>>()?;
     let count = objects.len() + secrets.len() + request.services.len();
     if count > EDITS_MAX {
@@ -372,19 +374,43 @@ pub(super) async fn complete(
     let mut services = Vec::with_capacity(request.services.len());
     let mut fallbacks = Vec::new();
     let mut specs = request.services;
-    super::ingress_ports::number_all(view, &mut specs)?;
+    for spec in &mut specs {
+        let stored = view.service_named(&spec.name).map(|it| &it.spec.namespace);
+        api.backend.place(Kind::Service, &mut spec.namespace, stored)?;
+    }
+    super::ingress_ports::number_all(&api.backend, view, &mut specs)?;
     for spec in specs {
         let name = spec.name.clone();
         let about = |error: ApiError| {
             let message = format!("service {name}: {}", error.message);
             ApiError { message, ..error }
         };
-        let (spec, warnings) = service(api, view, caller, spec, pull).await.map_err(about)?;
+        let (spec, warnings) = service(api, view, spec, pull).await.map_err(about)?;
         services.push(spec);
         fallbacks.extend(warnings.iter().map(|warning| format!("service {name}: {warning}")));
     }
     let declared = Declared { objects, services, removed, ..Declared::default() };
     Ok(Complete { records: Records::default(), declared, secrets, fallbacks })
+}
+
+/// Gives the declared objects the namespace of the request, so that they are compared with the stored ones there.
+fn place(
+    api: &Api,
+    view: &View,
+    objects: &mut [ObjectSpec],
+    secrets: &mut [SecretSpec],
+) -> Result<(), Rejection> {
+    let place = |kind, name: &Name, namespace: &mut _| {
+        api.backend.place(
+            kind,
+            namespace,
+            view.object_named(kind, name).map(|it| it.spec.namespace()),
+        )
+    };
+    objects
+        .iter_mut()
+        .try_for_each(|it| place(it.kind(), &it.name().clone(), it.namespace_mut()))?;
+    secrets.iter_mut().try_for_each(|it| place(Kind::Secret, &it.name, &mut it.namespace))
 }
 
 /// The kind and the name in a text like `config/web.conf`.
@@ -403,18 +429,17 @@ fn reference(text: &str) -> Result<(Kind, Name), ApiError> {
 async fn service(
     api: &Api,
     view: &View,
-    caller: &Actor,
     spec: ServiceSpec,
     pull: bool,
 ) -> Result<(ServiceSpec, Vec<String>), ApiError> {
     let there = view.service_declared_as(&spec);
-    let mut spec = services::declared(view, spec, there.map(|there| &**there))?;
+    let mut spec = services::declared(api, view, spec, there.map(|there| &**there))?;
     if let Some(there) = there.filter(|_| !pull) {
         image_pins::keep_pins(&mut spec, &there.spec);
     }
     let before = there.map(|there| &**there);
     let kept = before.map(|it| super::required_sources::keep(view, &mut spec, it));
-    let (mut spec, mut warnings) = image_pins::pin(api, caller, spec, before).await?;
+    let (mut spec, mut warnings) = image_pins::pin(api, spec, before).await?;
     warnings.extend(kept.into_iter().flatten());
     if !spec.ipv4_only_ports.is_empty() && !all_read(view, api.backend.node_id(), &spec) {
         spec.ipv4_only_ports.clear();
@@ -431,7 +456,7 @@ async fn of_networks(api: &Api, view: &View, steps: &Steps) -> Vec<String> {
         _ => None,
     };
     let created: Vec<ObjectId> = steps.steps.iter().filter_map(created).collect();
-    new_subnets::warnings(&*api.backend, view, &created).await
+    new_subnets::warnings(&api.backend, view, &created).await
 }
 
 /// The secret that a declaration replaces.

@@ -83,8 +83,8 @@ pub(super) async fn leave(
     {
         return Err(ApiError::conflict(format!("node {node} {why}")));
     }
-    if let Some(images) = api.backend.images().filter(|_| !request.force && view.nodes.len() > 1) {
-        let only = Box::pin(images.only_here(api.backend.views())).await;
+    if !request.force && view.nodes.len() > 1 {
+        let only = Box::pin(api.backend.images_only_here()).await;
         if !only.is_empty() {
             return Err(ApiError::conflict(format!(
                 "node {node} has the only copy of image {}: move it with `swarm image save` and `load`, \

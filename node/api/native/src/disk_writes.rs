@@ -6,10 +6,9 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
+use swarm_node::gate::Pass;
 
 use tokio::time::{Instant, sleep};
-
-use swarm_node::backend::Backend;
 
 /// Time between two samples.
 const SAMPLE_EVERY: Duration = Duration::from_secs(600);
@@ -28,7 +27,7 @@ pub(super) struct DiskWrites {
 
 impl DiskWrites {
     /// Takes samples until cancelled. The first one is taken after the daemon's startup writes.
-    pub(super) async fn run(self, backend: Arc<dyn Backend>) {
+    pub(super) async fn run(self, backend: Arc<Pass>) {
         loop {
             sleep(SAMPLE_EVERY).await;
             self.note(Instant::now(), backend.facts().disk_bytes_written);

@@ -4,6 +4,7 @@
 
 use axum::response::{IntoResponse, Response};
 use http::{HeaderValue, StatusCode, header};
+use swarm_access::Denial;
 use swarm_model::meta::Revision;
 use swarm_model::outcome::{Kind, Rejection};
 
@@ -61,6 +62,11 @@ impl ApiError {
         Self::new(StatusCode::FORBIDDEN, "forbidden", message)
     }
 
+    /// The request has no valid credential.
+    pub(super) fn unauthorized(message: impl Into<String>) -> Self {
+        Self::new(StatusCode::UNAUTHORIZED, "unauthorized", message)
+    }
+
     /// The body exceeds the size limit.
     pub(super) fn too_large(message: impl Into<String>) -> Self {
         Self::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", message)
@@ -109,6 +115,13 @@ impl ApiError {
     /// The body of the response.
     pub(super) fn body(self) -> ErrorBody {
         ErrorBody { message: self.message, code: self.code.to_owned() }
+    }
+}
+
+impl From<Denial> for ApiError {
+    fn from(denial: Denial) -> Self {
+        let message = denial.to_string();
+        if denial.needs_login() { Self::unauthorized(message) } else { Self::forbidden(message) }
     }
 }
 

@@ -18,7 +18,6 @@ use axum::response::Response;
 use futures::Stream;
 use futures::stream;
 use http::{HeaderName, HeaderValue};
-use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
 use swarm_model::event::{Action, Event, Subject};
@@ -27,6 +26,7 @@ use swarm_model::meta::Revision;
 use swarm_model::outcome::Kind;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
+use swarm_node::gate::{Pass, Views};
 use swarm_state::feed::Gone;
 
 use super::answer;
@@ -37,7 +37,6 @@ use super::request::Params;
 use super::resolve;
 use super::state::Api;
 use super::types::{ErrorBody, EventEntry, EventLine};
-use swarm_node::backend::Backend;
 
 /// The filter keys. `name` and `id` match by prefix. The keys `service` and `node` also match the events of the
 /// tasks of that service or node.
@@ -144,7 +143,7 @@ pub(super) async fn stream(
     // Read the history before the stream starts, so that missing events cause an error response instead of an
     // empty stream.
     let (first, kept_from) = match from {
-        Some(time) => since_time(&*api.backend, time).map_err(gone)?,
+        Some(time) => since_time(&api.backend, time).map_err(gone)?,
         None => (api.backend.events(whole).map_err(gone)?, None),
     };
     let watch = Watch {
@@ -171,7 +170,7 @@ pub(super) async fn stream(
 /// The stored events. If some events after `time` are no longer stored, this also returns the time of the oldest
 /// stored event.
 fn since_time(
-    backend: &dyn Backend,
+    backend: &Pass,
     time: Timestamp,
 ) -> Result<(Vec<Arc<Event>>, Option<Timestamp>), Gone> {
     if let Ok(all) = backend.events(Some(Revision(0))) {
@@ -188,8 +187,8 @@ fn gone(gone: Gone) -> ApiError {
 
 /// One client's position in the history.
 struct Watch {
-    backend: Arc<dyn Backend>,
-    views: watch::Receiver<Arc<View>>,
+    backend: Arc<Pass>,
+    views: Views,
     /// Everything up to this revision was read from the history.
     after: Revision,
     /// Events that were read but not sent yet.
@@ -267,7 +266,7 @@ impl Watch {
     /// Reads new events, or waits until there may be some.
     async fn refill(&mut self) -> Result<(), Gone> {
         // Even if the stream ends now, the code below still reads the events up to this point.
-        let revision = self.views.borrow_and_update().revision;
+        let revision = self.views.newest().revision;
         let wait = match self.until {
             None => None,
             Some(Point::Revision(last) | Point::Event(Cursor(last, _))) => {
@@ -448,6 +447,7 @@ mod tests {
     fn events_are_numbered_within_their_revision() {
         let event = |revision| {
             Arc::new(Event {
+                place: None,
                 revision: Revision(revision),
                 at: Timestamp::default(),
                 subject: Subject::Cluster,

@@ -11,7 +11,6 @@ use futures::FutureExt;
 use futures::future::{OptionFuture, join, join_all};
 use swarm_control::node_names::NodeNames;
 use swarm_control::taints;
-use swarm_model::actor::Actor;
 use swarm_model::anchor::{folders, stores};
 use swarm_model::cluster::WorkerChanges;
 use swarm_model::command::{Command, Op};
@@ -26,7 +25,6 @@ use swarm_model::view::View;
 use swarm_state::machine::Machine;
 
 use super::errors::ApiError;
-use super::recovery::privileged;
 use super::request::Write;
 use super::state::Api;
 use swarm_node::folders::content::{Content, look};
@@ -68,9 +66,9 @@ pub(super) async fn record(
     view: &View,
     op: &Op,
 ) -> Result<Vec<String>, ApiError> {
-    let Records { ops, warnings } = records(api, &write.caller, view, op).await;
+    let Records { ops, warnings } = records(api, view, op).await;
     let (node, mut ops) = (api.backend.node_id(), ops);
-    for (volume, name) in super::project_volumes::find(api, &write.caller, view, &ops, op).await {
+    for (volume, name) in super::project_volumes::find(api, view, &ops, op).await {
         // A recorded volume without a directory counts as lost.
         if api.backend.begin_volume(volume, name).await {
             ops.push(Op::ReportVolume { node, volume, has_data: true });
@@ -85,7 +83,7 @@ pub(super) async fn record(
 
 /// The records for the folders of the services that `op` creates. Returns none if the cluster would refuse `op`,
 /// because a record cannot be taken back.
-pub(super) async fn records(api: &Api, caller: &Actor, view: &View, op: &Op) -> Records {
+pub(super) async fn records(api: &Api, view: &View, op: &Op) -> Records {
     let mut records = Records::default();
     let Some(own) = view.nodes.get(&api.backend.node_id()) else { return records };
     let workers = view.cluster.as_ref().map(|cluster| cluster.spec.worker_changes);
@@ -97,13 +95,13 @@ pub(super) async fn records(api: &Api, caller: &Actor, view: &View, op: &Op) -> 
     }
     let created = created(op);
     let paths = created.iter().flat_map(|(_, spec)| declared(spec)).map(str::to_owned).collect();
-    let Survey { held, silent } = survey(api, caller, paths).await;
+    let Survey { held, silent } = survey(api, paths).await;
     let doubts = created.iter().filter_map(|(_, spec)| unasked(view, spec, &held, &silent));
     records.warnings.extend(doubts);
     if held.is_empty() {
         return records;
     }
-    let Some(machine) = trial(api, caller, view, [op]) else { return records };
+    let Some(machine) = trial(api, view, [op]) else { return records };
     let (after, mut chosen) = (machine.view(), BTreeMap::new());
     let mut services: Vec<_> =
         created.iter().filter_map(|(id, _)| after.services.get(id)).collect();
@@ -137,13 +135,12 @@ pub(super) async fn records(api: &Api, caller: &Actor, view: &View, op: &Op) -> 
 /// The state after `ops`; `None` if the cluster would refuse one of them.
 pub(super) fn trial<'o>(
     api: &Api,
-    caller: &Actor,
     view: &View,
     ops: impl IntoIterator<Item = &'o Op>,
 ) -> Option<Machine> {
     let mut machine = Machine::trial(view.clone());
     for op in ops.into_iter().cloned() {
-        let (at, actor) = (api.backend.now(), caller.clone());
+        let (at, actor) = (api.backend.now(), api.backend.actor());
         let command = Command { request: None, at, actor, op, if_revision: None };
         machine.apply(Revision(machine.view().revision.0 + 1), Term::default(), &command).0.ok()?;
     }
@@ -210,9 +207,14 @@ fn unasked(
 
 /// Finds the nodes on whose local file systems `paths` have content. Daemons read with their own rights, so an
 /// unprivileged caller finds none, and a worker asks no other node.
-pub(super) async fn survey(api: &Api, caller: &Actor, paths: Vec<String>) -> Survey {
+pub(super) async fn survey(api: &Api, paths: Vec<String>) -> Survey {
     let mut survey = Survey::default();
-    if paths.is_empty() || privileged(caller, "read the node's files").is_err() {
+    if paths.is_empty()
+        || !api
+            .backend
+            .rights()
+            .may_survey(&api.backend.selection().namespace().unwrap_or_default())
+    {
         return survey;
     }
     let (own, view, heard) = (api.backend.node_id(), api.backend.view(), api.backend.heard());

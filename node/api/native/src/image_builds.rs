@@ -15,8 +15,7 @@ use super::answer;
 use super::archives::BodyReader;
 use super::errors::ApiError;
 use super::image_names::images;
-use super::registry_access;
-use super::request::{Params, Write};
+use super::request::Params;
 use super::state::Api;
 use super::types::ErrorBody;
 use swarm_node::images::{NodeImages, not_provided};
@@ -36,14 +35,10 @@ const LINES: usize = 256;
 pub(super) async fn build(
     State(api): State<Api>,
     params: Params,
-    write: Write,
     body: Body,
 ) -> Result<Response, ApiError> {
     let mut body = BodyReader::new(body, &api.tasks);
     params.allow(&[])?;
-    // A build runs programs and uses registry logins, so it needs the same permission as a service change.
-    let what = "build images on a worker: run the command on a manager";
-    registry_access::check(&api, &write.caller, what)?;
     let images = images(&api)?;
     images.builder().recover().await;
     let own = images.clone();

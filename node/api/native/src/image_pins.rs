@@ -7,7 +7,6 @@ use axum::response::Response;
 use futures::future::join_all;
 use http::StatusCode;
 use swarm_images::{Digest, Error, Reference};
-use swarm_model::actor::Actor;
 use swarm_model::history::SpecRecord;
 use swarm_model::service::{Service, ServiceSpec};
 use swarm_model::units::Timestamp;
@@ -19,7 +18,7 @@ use super::errors::ApiError;
 use super::image_names::{failed, images};
 use super::image_transfers::pull_settings;
 use super::registry_access::Access;
-use super::request::{Json, Params, Write};
+use super::request::{Json, Params};
 use super::state::Api;
 use super::types::{ErrorBody, ImageName, ImageRequest};
 use swarm_node::images::{NodeImages, Running, not_provided};
@@ -29,14 +28,13 @@ use swarm_node::images::{NodeImages, Running, not_provided};
 const PATIENCE: Duration = Duration::from_secs(12);
 
 /// Replaces the image names of a service by their current digests, so that all nodes run the same images. The
-/// registries are asked with the logins that `caller` may use. `before` is the service that is being updated. Also
+/// registries are asked with the logins the caller may use. `before` is the service that is being updated. Also
 /// returns a warning for each name that its registry failed to resolve.
 ///
 /// # Errors
 /// When a name is invalid, the registry refuses the lookup, or neither a node nor the registry has the image.
 pub(super) async fn pin(
     api: &Api,
-    caller: &Actor,
     mut spec: ServiceSpec,
     before: Option<&Service>,
 ) -> Result<(ServiceSpec, Vec<String>), ApiError> {
@@ -46,7 +44,7 @@ pub(super) async fn pin(
     for image in spec.task_template.runtime.images_mut() {
         let name: Reference = image.parse().map_err(failed)?;
         if name.digest().is_none() {
-            let (images, access) = (images(api)?, Access::of(api, caller));
+            let (images, access) = (images(api)?, Access::of(api));
             let running = before.and_then(|before| running_in(&api.backend.view(), before, &name));
             let resolve =
                 async { images.resolve(&name, &access.pull(&images, &name).await, running).await };
@@ -79,12 +77,11 @@ pub(super) async fn pin(
 pub(super) async fn look_up(
     State(api): State<Api>,
     params: Params,
-    write: Write,
     Json(wanted): Json<ImageRequest>,
 ) -> Result<Response, ApiError> {
     params.allow(&[])?;
     let name: Reference = wanted.name.parse().map_err(failed)?;
-    let (images, access) = (images(&api)?, Access::of(&api, &write.caller));
+    let (images, access) = (images(&api)?, Access::of(&api));
     let resolve = async {
         let how = pull_settings(&images, access, wanted, &name).await;
         images.resolve(&name, &how, None).await

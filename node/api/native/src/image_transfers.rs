@@ -18,8 +18,8 @@ use super::archives::{BodyReader, written};
 use super::errors::ApiError;
 use super::image_names::{failed, images, named, with_images};
 use super::registries::credentials;
-use super::registry_access::{self, Access};
-use super::request::{Json, Params, Write};
+use super::registry_access::Access;
+use super::request::{Json, Params};
 use super::state::Api;
 use super::types::{ErrorBody, ImageLine, ImageName, ImageProgress, ImageRequest};
 use swarm_node::images::NodeImages;
@@ -45,11 +45,10 @@ fn image(name: Option<&Reference>, digest: Digest) -> ImageName {
 pub(super) async fn pull(
     State(api): State<Api>,
     params: Params,
-    write: Write,
     Json(wanted): Json<ImageRequest>,
 ) -> Result<Response, ApiError> {
     let is_fresh = params.allow(&["fresh"])?.switch("fresh")?.unwrap_or(false);
-    let access = Access::of(&api, &write.caller);
+    let access = Access::of(&api);
     let (images, name) = (images(&api)?, parse(&wanted.name)?);
     Ok(with_progress(&api, move |report| async move {
         let how = pull_settings(&images, access, wanted, &name).await;
@@ -68,12 +67,9 @@ pub(super) async fn pull(
 pub(super) async fn push(
     State(api): State<Api>,
     params: Params,
-    write: Write,
     Json(wanted): Json<ImageRequest>,
 ) -> Result<Response, ApiError> {
     params.allow(&[])?;
-    let what = "push images from a worker: run the command on a manager";
-    registry_access::check(&api, &write.caller, what)?;
     let (images, name) = (images(&api)?, parse(&wanted.name)?);
     Ok(with_progress(&api, |report| async move {
         let login = match own_login(wanted, &name) {

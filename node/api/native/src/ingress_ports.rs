@@ -1,4 +1,4 @@
-//! Chooses the number of an ingress port that has none, like `--publish 80`. Pure.
+//! Chooses the number of an ingress port that has none, like `--publish 80`.
 //!
 //! The number is written into the spec before the spec is proposed. The rest of the cluster therefore only sees
 //! ordinary ingress ports, and the state machine refuses a number that another change has taken meanwhile.
@@ -11,6 +11,7 @@ use swarm_model::port::{Port, PublishMode};
 use swarm_model::runtime::RuntimeSpec;
 use swarm_model::service::ServiceSpec;
 use swarm_model::view::View;
+use swarm_node::gate::Pass;
 
 use super::errors::ApiError;
 
@@ -21,8 +22,12 @@ pub const NUMBERS: RangeInclusive<u16> = 30_000..=32_767;
 ///
 /// # Errors
 /// When no number is free.
-pub(super) fn number_all(view: &View, specs: &mut [ServiceSpec]) -> Result<(), ApiError> {
-    let mut numbers = Numbers::new(view, specs);
+pub(super) fn number_all(
+    backend: &Pass,
+    view: &View,
+    specs: &mut [ServiceSpec],
+) -> Result<(), ApiError> {
+    let mut numbers = Numbers::new(backend, specs);
     specs.iter_mut().try_for_each(|spec| {
         let before = view.service_declared_as(spec).map(|service| &*service.spec);
         numbers.complete(spec, before)
@@ -35,17 +40,17 @@ pub(super) fn number_all(view: &View, specs: &mut [ServiceSpec]) -> Result<(), A
 /// # Errors
 /// When no number is free.
 pub(super) fn number(
-    view: &View,
+    backend: &Pass,
     spec: &mut ServiceSpec,
     before: Option<&ServiceSpec>,
 ) -> Result<(), ApiError> {
-    let mut numbers = Numbers::new(view, std::slice::from_ref(spec));
+    let mut numbers = Numbers::new(backend, std::slice::from_ref(spec));
     numbers.complete(spec, before)
 }
 
 /// The numbers that one request cannot choose.
 struct Numbers<'a> {
-    view: &'a View,
+    backend: &'a Pass,
     /// The numbers that the request publishes.
     planned: BTreeSet<u16>,
     /// The numbers that the cluster has; `None` until a port needs a new number.
@@ -53,9 +58,9 @@ struct Numbers<'a> {
 }
 
 impl<'a> Numbers<'a> {
-    fn new(view: &'a View, specs: &[ServiceSpec]) -> Self {
+    fn new(backend: &'a Pass, specs: &[ServiceSpec]) -> Self {
         let ports = specs.iter().flat_map(|spec| &spec.task_template.ports);
-        Self { view, planned: ports.map(|port| port.published).collect(), taken: None }
+        Self { backend, planned: ports.map(|port| port.published).collect(), taken: None }
     }
 
     fn complete(
@@ -94,8 +99,9 @@ impl<'a> Numbers<'a> {
     /// A number that is neither taken nor planned. The search starts at a hash of the service's name, so that
     /// concurrent requests rarely choose the same number.
     fn free(&mut self, spec: &ServiceSpec) -> Option<u16> {
-        let view = self.view;
-        let taken = self.taken.get_or_insert_with(|| published(view));
+        let taken = self.taken.get_or_insert_with(|| {
+            self.backend.published_ports().iter().map(|it| it.number).collect()
+        });
         let hash = usize::try_from(fnv::hash32(spec.name.as_str().bytes())).unwrap_or_default();
         let mut all = NUMBERS.cycle().skip(hash % NUMBERS.len()).take(NUMBERS.len());
         all.find(|it| !taken.contains(it) && !self.planned.contains(it))
@@ -108,14 +114,4 @@ fn can_have_ingress(spec: &ServiceSpec) -> bool {
         RuntimeSpec::Container(container) => container.network.is_none(),
         RuntimeSpec::Process(program) => !program.networks.is_empty(),
     }
-}
-
-/// The numbers of all services, balancers and tasks.
-fn published(view: &View) -> BTreeSet<u16> {
-    let services =
-        view.services.values().flat_map(|it| it.spec.task_template.ports.iter().copied());
-    let balancers = view.balancers().flat_map(|(_, balancer)| balancer.published());
-    let tasks = view.tasks.values().filter(|task| task.holds_node());
-    let tasks = tasks.flat_map(|task| task.ports().iter().copied());
-    services.chain(balancers).chain(tasks).map(|it| it.published).collect()
 }

@@ -1,9 +1,10 @@
 //! The REST API on the local socket.
 //!
 //! [`Server`] accepts connections, `routes` lists all routes, and each noun has its own file. The API accesses the
-//! node only through [`swarm_node::backend::Backend`].
+//! node only through [`swarm_node::gate::Pass`].
 
 mod accepted_loss;
+mod access;
 mod admission;
 mod answer;
 mod applied;
@@ -57,6 +58,7 @@ mod planning;
 mod progress;
 mod project_volumes;
 mod published;
+mod rbac;
 mod rebalance;
 mod recovery;
 mod registries;
@@ -94,6 +96,7 @@ pub use ingress_ports::NUMBERS as CHOSEN_PORTS;
 pub use last_line::{LINES_READ, LastLine};
 pub use paths::{PathEntry, PathState, PathVia};
 pub use replica::{Reading, Refusal, Replica};
+pub use routes::needs;
 pub use server::{Apis, Server};
 pub use session::PROTOCOL;
 pub use shutdown::Shutdown;

@@ -11,12 +11,11 @@ use axum::extract::{Path, State};
 use axum::response::Response;
 use futures::StreamExt;
 use futures::stream::{self, BoxStream, SelectAll};
-use tokio::sync::watch;
 use tokio::time::sleep;
 
 use swarm_model::id::{NodeId, ServiceId, TaskId};
 use swarm_model::units::Timestamp;
-use swarm_model::view::View;
+use swarm_node::gate::{Pass, Views};
 
 use swarm_runtime::logs::{LogQuery, merge_by_time};
 
@@ -28,7 +27,6 @@ use super::request::Params;
 use super::resolve;
 use super::state::Api;
 use super::types::{ErrorBody, LogEntry};
-use swarm_node::backend::Backend;
 
 /// How long a silent node may delay the lines of the other nodes.
 const WINDOW: Duration = Duration::from_millis(300);
@@ -128,7 +126,7 @@ pub(super) async fn of_task(
 
 /// Merges the log lines of the tasks in `placed` in chronological order.
 fn merged(
-    backend: &Arc<dyn Backend>,
+    backend: &Arc<Pass>,
     placed: Vec<(TaskId, NodeId)>,
     query: LogQuery,
 ) -> BoxStream<'static, LogEntry> {
@@ -142,8 +140,8 @@ fn merged(
 
 /// Detects the tasks of a service that get assigned to a node after the stream has begun.
 struct Newer {
-    backend: Arc<dyn Backend>,
-    views: watch::Receiver<Arc<View>>,
+    backend: Arc<Pass>,
+    views: Views,
     service: ServiceId,
     known: BTreeSet<TaskId>,
     query: LogQuery,
@@ -182,7 +180,7 @@ impl Newer {
     /// Safe: no task is skipped.
     async fn next(&mut self) -> Option<BoxStream<'static, LogEntry>> {
         loop {
-            let view = self.views.borrow_and_update().clone();
+            let view = self.views.newest();
             let placed = view.tasks_of(self.service).filter_map(|it| Some((it.id, it.node?)));
             let fresh: Vec<_> = placed.filter(|(task, _)| !self.known.contains(task)).collect();
             if !fresh.is_empty() {

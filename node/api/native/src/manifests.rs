@@ -4,10 +4,15 @@
 use axum::extract::State;
 use axum::response::Response;
 use http::StatusCode;
+use swarm_access::resources::{CREATE, DELETE, PATCH, UPDATE};
+use swarm_access::{Action, Denial, Rights};
 use swarm_control::declare::Set;
 use swarm_kube::{Changes, Finding, Request};
-use swarm_model::id::{ObjectId, RequestId};
+use swarm_model::id::{ObjectId, RequestId, ServiceId};
 use swarm_model::outcome::Rejection;
+use swarm_model::place::Place;
+use swarm_model::view::View;
+use swarm_node::gate::Pass;
 
 use super::applied::Records;
 use super::apply::{self, BODY_MAX, Options};
@@ -41,21 +46,27 @@ pub(super) async fn apply(
     let set = if let Some(Set::Named(name)) = &options.set { Some(name.clone()) } else { None };
     let mut request =
         Request { delete: sent.delete, set, prune: options.prune, ..Request::default() };
+    let home = api.backend.selection().namespace().unwrap_or_default();
     for file in &sent.files {
         // An object without the name of a file would count as one that the cluster stores.
         let name = if file.name.is_empty() { "request" } else { &file.name };
         let objects =
-            swarm_kube::read(name, &file.text, sent.namespace.as_deref().unwrap_or("default"));
+            swarm_kube::read(name, &file.text, sent.namespace.as_deref().unwrap_or(home.as_str()));
         request.objects.extend(objects.map_err(|it| refused(&[it]))?);
     }
+    let (own, api) = (&api.backend, api.with(api.backend.translating()));
     let mut tries = 1..TRIES;
     loop {
         let mut read = Read::new(&api, None).await?;
         read.view = migration::preview(read.view);
         let pruned = options.set.as_ref().filter(|_| options.prune);
         request.members = apply::members(&read.view, pruned);
+        request.members.retain(|it| own.lens().shows_resource(it));
+        authorize(own.rights(), &request, &read.view)?;
         let mut changes = swarm_kube::translate(&request, &read.view).map_err(|it| refused(&it))?;
-        changes.removed.extend(pruned.into_iter().flat_map(|set| set.members(&read.view)));
+        if let Some(set) = pruned {
+            changes.removed.extend(removable(own, set, &read.view)?);
+        }
         let warnings: Vec<String> = changes.warnings.iter().map(ToString::to_string).collect();
         match Box::pin(commit(&api, write.clone(), read.clone(), changes, &options)).await {
             Ok(mut done) => {
@@ -73,6 +84,39 @@ pub(super) async fn apply(
             Err(error) => return Err(error),
         }
     }
+}
+
+/// Checks the right to each object that `request` names or prunes.
+fn authorize(rights: &Rights, request: &Request, view: &View) -> Result<(), Denial> {
+    for key in request.objects.iter().map(|it| &it.key) {
+        let may = |verb| rights.check(&Action::on_key(verb, key));
+        if request.delete {
+            may(DELETE)?;
+        } else if may(PATCH).is_err() && may(UPDATE).is_err() {
+            // In this order, only a caller who may create the object learns that it exists.
+            may(CREATE)?;
+            view.resources.get(key).map_or(Ok(()), |_| may(UPDATE))?;
+        }
+    }
+    let mut pruned =
+        request.members.iter().filter(|key| request.objects.iter().all(|it| it.key != **key));
+    pruned.try_for_each(|key| rights.check(&Action::on_key(DELETE, key)))
+}
+
+/// The native members of `set` that the request sees. Another namespace may have a set with the same name.
+fn removable(pass: &Pass, set: &Set, view: &View) -> Result<Vec<u128>, Denial> {
+    let mut ids = Vec::new();
+    for id in set.members(view) {
+        let service =
+            view.services.get(&ServiceId::from_raw(id)).map(|it| Place::of_service(&it.spec));
+        let place = service
+            .or_else(|| Some(Place::of_object(&view.objects.get(&ObjectId::from_raw(id))?.spec)));
+        if let Some(place) = place.filter(|it| pass.lens().shows(it)) {
+            pass.rights().check(&Action::on_place(DELETE, &place))?;
+            ids.push(id);
+        }
+    }
+    Ok(ids)
 }
 
 fn refused(mistakes: &[Finding]) -> ApiError {
@@ -99,14 +143,14 @@ pub(super) async fn commit(
         }
     }
     let request = ApplyRequest::new(changes.objects, changes.services);
-    let mut complete =
-        apply::complete(api, &read.view, &write.caller, request, options.pull).await?;
+    let mut complete = apply::complete(api, &read.view, request, options.pull).await?;
     (complete.declared.set, complete.declared.removed_ids) = (options.set.clone(), changes.removed);
     let stored =
         changes.resources.into_iter().map(|it| (ObjectId::from_raw(api.backend.draw_id()), it));
     complete.records = Records {
         stored: stored.collect(),
         removed: changes.removed_resources,
+        access: Vec::new(),
         premises: changes.premises.into_iter().collect(),
     };
     match apply::finish(api, write, &read, complete, options.is_dry).await {

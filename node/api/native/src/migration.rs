@@ -10,6 +10,7 @@ use swarm_model::meta::{Revision, Term};
 use swarm_model::outcome::Rejection;
 use swarm_model::view::View;
 use swarm_node::backend::ProposeError;
+use swarm_node::gate::Pass;
 use swarm_state::machine::Machine;
 use swarm_state::readers::{SETTLED, all_read};
 
@@ -47,6 +48,8 @@ pub(super) fn is_possible(api: &Api, view: &View) -> bool {
 
 /// Migrates the cluster, and returns the view afterwards.
 pub(super) async fn perform(api: &Api) -> Result<Arc<View>, ApiError> {
+    // The migration takes nothing from the request that triggers it, so the daemon itself makes it.
+    let api = &api.with(Pass::of_daemon(api.backend.gate().clone()));
     let (mut view, mut tries) = (api.backend.view(), 0..TRIES);
     while !view.is_migrated {
         let (mut resources, mut bytes) = (swarm_kube::former::resources(&view), 0);

@@ -12,23 +12,23 @@ use swarm_model::edit::Edit;
 use swarm_model::object::{Declaration as _, ObjectSpec};
 use swarm_model::port::{HostPort, Port, Protocol};
 use swarm_model::service::ServiceSpec;
-use swarm_model::view::View;
+use swarm_node::gate::Pass;
 
 use super::errors::ApiError;
-use swarm_node::backend::Backend;
 use swarm_node::network::for_frames;
 
 /// Checks the ingress ports that `op` adds to the cluster.
 ///
 /// # Errors
 /// When the cluster or another program on this node uses one of these ports. The error names the program.
-pub(super) async fn check(backend: &dyn Backend, op: &Op) -> Result<(), ApiError> {
+pub(super) async fn check(backend: &Pass, op: &Op) -> Result<(), ApiError> {
     let declared = declared(op);
     if declared.is_empty() {
         return Ok(());
     }
     let view = backend.view();
-    let new = without_known(&view, declared);
+    // The cluster itself listens on the ports that it knows, and the state machine reports their conflicts.
+    let new = Vec::from_iter(&declared - &backend.published_ports());
     if new.is_empty() {
         return Ok(());
     }
@@ -91,23 +91,6 @@ fn of_service(spec: &ServiceSpec) -> BTreeSet<HostPort> {
 fn of_object(spec: &ObjectSpec) -> BTreeSet<HostPort> {
     let ports = BalancerSpec::of(spec).into_iter().flat_map(|balancer| balancer.published());
     ports.map(|port| port.host()).collect()
-}
-
-/// Leaves out the ports that a service, a balancer or a task already has. The listener on such a port may be a
-/// task, and an existing conflict must not prevent other changes of a service.
-fn without_known(view: &View, mut ports: BTreeSet<HostPort>) -> Vec<HostPort> {
-    let services = view.services.values().filter(|service| !service.removing);
-    let of_services = services.flat_map(|service| service.spec.task_template.ports.iter().copied());
-    let of_balancers = view.balancers().flat_map(|(_, balancer)| balancer.published());
-    let tasks = view.tasks.values().filter(|task| task.holds_node());
-    let of_tasks = tasks.flat_map(|task| task.ports().iter().copied());
-    for known in of_services.chain(of_balancers).chain(of_tasks) {
-        ports.remove(&known.host());
-        if ports.is_empty() {
-            break;
-        }
-    }
-    ports.into_iter().collect()
 }
 
 #[cfg(test)]

@@ -5,7 +5,6 @@
 use std::time::Duration;
 
 use swarm_control::subnets::{self, Routes};
-use swarm_model::actor::Actor;
 use swarm_model::command::Op;
 use swarm_model::edit::Edit;
 use swarm_model::id::{ObjectId, RequestId};
@@ -18,8 +17,9 @@ use swarm_model::outcome::Rejection;
 use swarm_model::service::ServiceSpec;
 use swarm_model::subnet::Subnet;
 use swarm_model::view::View;
+use swarm_node::gate::Pass;
 
-use swarm_node::backend::{Applied, Backend, ProposeError};
+use swarm_node::backend::{Applied, ProposeError};
 
 /// How many times a subnet is chosen again because another request has taken it. Docker Compose creates all
 /// networks of a project at the same time.
@@ -32,11 +32,9 @@ const ID_STEP: u128 = 0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835;
 #[derive(Debug, Clone)]
 pub(super) struct Proposer<'a> {
     /// The node.
-    pub(super) backend: &'a dyn Backend,
+    pub(super) backend: &'a Pass,
     /// The revision that the change is based on.
     pub(super) guard: Option<Revision>,
-    /// The caller.
-    pub(super) caller: Actor,
     /// The request id.
     pub(super) request: RequestId,
     /// How long each command is tried.
@@ -56,14 +54,14 @@ impl Proposer<'_> {
         }
         let routes = self.backend.routes().await;
         let named: Vec<Subnet> = new_networks(&mut op).iter().filter_map(|it| it.subnet).collect();
-        if lacks_ingress && subnets::choose(&self.backend.view(), &routes, &named).is_some() {
+        if lacks_ingress && self.backend.choose_subnet(&routes, &named).is_some() {
             return Box::pin(self.send_after_ingress(op, &routes, &named)).await;
         }
         Box::pin(self.send_with_subnets(op, &routes, &named)).await
     }
 
     async fn send(&self, request: RequestId, op: Op) -> Result<Applied, ProposeError> {
-        self.backend.propose_if(self.guard, self.caller.clone(), request, op, self.patience).await
+        self.backend.propose_if(self.guard, request, op, self.patience).await
     }
 
     /// Creates the ingress network in a command of its own, because a command about a service has no place for a
@@ -105,7 +103,7 @@ impl Proposer<'_> {
     ) -> Result<Applied, ProposeError> {
         let (mut request, mut retries) = (self.request, 0..RETRIES);
         loop {
-            let attempt = with_subnets(&self.backend.view(), op.clone(), routes, named);
+            let attempt = with_subnets(self.backend, op.clone(), routes, named);
             match self.send(request, attempt).await {
                 Err(ProposeError::Rejected(refused))
                     if is_taken(&refused, named) && retries.next().is_some() => {}
@@ -118,10 +116,10 @@ impl Proposer<'_> {
     }
 }
 
-fn with_subnets(view: &View, mut op: Op, routes: &Routes, named: &[Subnet]) -> Op {
+fn with_subnets(backend: &Pass, mut op: Op, routes: &Routes, named: &[Subnet]) -> Op {
     let mut reserved = named.to_vec();
     for network in new_networks(&mut op).into_iter().filter(|it| it.subnet.is_none()) {
-        network.subnet = subnets::choose(view, routes, &reserved);
+        network.subnet = backend.choose_subnet(routes, &reserved);
         reserved.extend(network.subnet);
     }
     op
@@ -171,11 +169,7 @@ fn joins_ingress(op: &Op) -> bool {
 }
 
 /// A warning for each network among the objects `created` whose subnet overlaps with a route of a node.
-pub(super) async fn warnings(
-    backend: &dyn Backend,
-    view: &View,
-    created: &[ObjectId],
-) -> Vec<String> {
+pub(super) async fn warnings(backend: &Pass, view: &View, created: &[ObjectId]) -> Vec<String> {
     if created.iter().all(|id| view.subnet(*id).is_none()) {
         return Vec::new();
     }

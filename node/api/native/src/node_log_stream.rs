@@ -15,11 +15,12 @@ use swarm_control::node_names::NodeNames;
 use swarm_control::task_name;
 use swarm_model::id::{NodeId, TaskId};
 use swarm_model::units::Timestamp;
+use swarm_node::gate::Pass;
 
 use swarm_runtime::logs::{LogQuery, LogStream};
 
 use super::types::LogEntry;
-use swarm_node::backend::{Backend, LogsError, TaskLine};
+use swarm_node::backend::{LogsError, TaskLine};
 
 /// How often a stream in follow mode retries a failed node.
 const RETRY: Duration = Duration::from_secs(1);
@@ -29,7 +30,7 @@ type Position = (Timestamp, usize);
 
 /// Reads the lines of `tasks` on `node`.
 pub(super) struct NodeLogStream {
-    backend: Arc<dyn Backend>,
+    backend: Arc<Pass>,
     node: NodeId,
     /// The names of the tasks. The names are kept here because the cluster may remove a task while the task's log
     /// still exists.
@@ -47,7 +48,7 @@ pub(super) struct NodeLogStream {
 
 impl NodeLogStream {
     pub(super) fn new(
-        backend: Arc<dyn Backend>,
+        backend: Arc<Pass>,
         node: NodeId,
         tasks: Vec<TaskId>,
         query: LogQuery,

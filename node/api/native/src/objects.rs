@@ -8,10 +8,11 @@ use std::sync::Arc;
 
 use axum::extract::{Path, State};
 use axum::response::Response;
-use axum::routing::{delete, get, post};
 use http::StatusCode;
 use serde::Serialize;
 
+use swarm_access::Need;
+use swarm_access::resources::{CREATE, DELETE, GET, LIST, UPDATE, of_kind};
 use swarm_model::command::Op;
 use swarm_model::config::{Config, ConfigSpec, Data};
 use swarm_model::encoding::Format;
@@ -38,7 +39,7 @@ use super::kube_secrets;
 use super::new_subnets;
 use super::request::{GUARD, Json, Params, Write};
 use super::resolve;
-use super::route::Route;
+use super::route::{Route, delete, get, post};
 use super::state::Api;
 use super::types::{ErrorBody, NetworkAddresses, VolumeStatus, Written};
 use super::volumes;
@@ -98,17 +99,14 @@ pub(super) fn all_routes() -> impl Iterator<Item = Route> {
 
 /// The routes of a kind.
 fn routes<S: Declaration>() -> [Route; 5] {
-    let route = |method, path: &str, handler| Route {
-        method,
-        path: format!("/v1/{}s{path}", S::KIND),
-        handler,
-    };
+    let path = |rest: &str| format!("/v1/{}s{rest}", S::KIND);
+    let need = |verb| Need::Right(verb, of_kind(S::KIND));
     [
-        route("get", "", get(list::<S>)),
-        route("post", "/create", post(create::<S>)),
-        route("get", "/{ref}", get(inspect::<S>)),
-        route("post", "/{ref}/update", post(update::<S>)),
-        route("delete", "/{ref}", delete(remove::<S>)),
+        get(&path(""), need(LIST), list::<S>),
+        post(&path("/create"), need(CREATE), create::<S>),
+        get(&path("/{ref}"), need(GET), inspect::<S>),
+        post(&path("/{ref}/update"), need(UPDATE), update::<S>),
+        delete(&path("/{ref}"), need(DELETE), remove::<S>),
     ]
 }
 
@@ -198,7 +196,7 @@ async fn store<S: Declaration>(
     loop {
         let stored = stored(api, id, spec.clone().into()).await?;
         let change = op(stored);
-        admission::check(&*api.backend, &change).await?;
+        admission::check(&api.backend, &change).await?;
         match api.try_propose(write, write.request, change).await {
             Err(ProposeError::Rejected(Rejection::KeyReplaced)) if attempts.next().is_some() => {}
             applied => return applied.map_err(|error| api.refused(error)),
@@ -225,7 +223,7 @@ pub(super) async fn create<S: Declaration>(
     if S::KIND == Kind::Network {
         let view = api.view_at(applied.revision).await;
         let created: Vec<ObjectId> = done.id.parse::<ObjectId>().into_iter().collect();
-        done.warnings = new_subnets::warnings(&*api.backend, &view, &created).await;
+        done.warnings = new_subnets::warnings(&api.backend, &view, &created).await;
     }
     Ok(answer::json(StatusCode::CREATED, &done))
 }

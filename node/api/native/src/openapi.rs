@@ -11,7 +11,7 @@ use super::answer;
 use super::errors::ApiError;
 use super::request::Params;
 use super::{
-    apply, ca, cluster, containers, endpoints, events, exec, explain, files, forward,
+    access, apply, ca, cluster, containers, endpoints, events, exec, explain, files, forward,
     image_transfers, images, info, logs, nodes, objects, paths, plan, progress, rebalance,
     recovery, registries, runs, services, tasks, tokens, top, updates, upgrade, volumes,
 };
@@ -125,6 +125,21 @@ use super::{
         image_transfers::import,
         image_transfers::save,
         events::stream,
+        access::accounts::list,
+        access::accounts::create,
+        access::accounts::remove,
+        access::credentials::list,
+        access::credentials::create,
+        access::credentials::remove,
+        access::roles::list,
+        access::roles::create,
+        access::roles::remove,
+        access::grants::list,
+        access::grants::create,
+        access::grants::remove,
+        access::credentials::redeem,
+        access::reviews::whoami,
+        access::reviews::can_i,
     )
 )]
 struct Document;
@@ -194,7 +209,7 @@ mod tests {
             .collect();
         let routed: BTreeSet<(String, String)> = routes::all()
             .iter()
-            .map(|route| (route.path.clone(), route.method.to_owned()))
+            .map(|route| (route.path.clone(), route.method.as_str().to_lowercase()))
             .collect();
         assert_eq!(described, routed);
     }

@@ -8,6 +8,7 @@ use axum::extract::State;
 use axum::response::Response;
 use tokio::time::Instant;
 
+use swarm_access::{Lens, Selection};
 use swarm_control::forecast::{World, forecast};
 use swarm_model::actor::Actor;
 use swarm_model::command::{Command, Op};
@@ -15,6 +16,7 @@ use swarm_model::event::Event;
 use swarm_model::id::ServiceId;
 use swarm_model::meta::{Revision, Term};
 use swarm_model::outcome::Outcome;
+use swarm_model::place::Place;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 use swarm_state::machine::Machine;
@@ -25,7 +27,7 @@ use super::errors::ApiError;
 use super::node_ids;
 use super::nodes;
 use super::objects::ask_for_newest;
-use super::request::{Json, Params, Write};
+use super::request::{Json, Params};
 use super::resolve;
 use super::services::declared;
 use super::state::Api;
@@ -70,7 +72,6 @@ pub(super) async fn plan(
     State(api): State<Api>,
     params: Params,
     read: Read,
-    write: Write,
     Json(request): Json<PlanRequest>,
 ) -> Result<Response, ApiError> {
     params.allow(&["stale"])?;
@@ -82,24 +83,28 @@ pub(super) async fn plan(
     let ops: Result<Vec<Op>, _> =
         request.changes.into_iter().map(|change| op(&api, &read.view, change)).collect();
     let ops = read.found(ops)?;
-    let made = read.found(forecast_of(&api, &write.caller, &read.view, ops).await)?;
+    let made = read.found(forecast_of(&api, &read.view, ops).await)?;
     Ok(read.answer(&made))
 }
 
-/// Forecasts the effects of applying `ops` to `view` now, and the warnings that `caller` would get.
+/// Forecasts the effects of applying `ops` to `view` now, and the warnings the caller would get.
 ///
 /// # Errors
 /// When `ops` would be refused, or the wait for other forecasts takes too long. A node computes one forecast at a
 /// time.
 pub(super) async fn forecast_of(
     api: &Api,
-    caller: &Actor,
     view: &View,
     ops: Vec<Op>,
 ) -> Result<Forecast, ApiError> {
     for op in &ops {
-        admission::check(&*api.backend, op).await?;
+        admission::check(&api.backend, op).await?;
     }
+    // Other namespaces compete for the same nodes. A view that lacks nothing is kept for its reachability.
+    let widest = api.backend.widest_view();
+    let is_whole =
+        (widest.services.len(), widest.objects.len()) == (view.services.len(), view.objects.len());
+    let view = if is_whole || *api.backend.lens() == Lens::WHOLE { view } else { &widest };
     let (before, planned, now) = (view.clone(), ops.clone(), api.backend.now());
     let make = move || {
         let until = Instant::now() + PATIENCE;
@@ -112,9 +117,16 @@ pub(super) async fn forecast_of(
         let made = forecast(&mut trial(), planned, now, &mut RandomIds);
         made.map(|made| (made, changed.view().clone()))
     };
-    let (mut made, after) = api.planning.alone(make).await?.map_err(ApiError::from)?;
+    let (mut made, after) =
+        api.planning.alone(make).await?.map_err(|it| api.backend.redacted(it))?;
+    // The plan of a translation runs on the whole state.
+    let readable = Lens::readable(api.backend.rights(), Selection::All);
+    let is_shown =
+        |id| view.services.get(&id).is_none_or(|it| readable.shows(&Place::of_service(&it.spec)));
+    made.services.retain(|it| is_shown(it.id));
+    made.steps.retain(|it| is_shown(it.service));
     for op in &ops {
-        made.warnings.extend(warnings::of_op(api, caller, [view, &after], op).await);
+        made.warnings.extend(warnings::of_op(api, [view, &after], op).await);
     }
     Ok(made)
 }
@@ -125,14 +137,14 @@ fn op(api: &Api, view: &View, change: Planned) -> Result<Op, ApiError> {
     let this = api.backend.node_id();
     Ok(match change {
         Planned::CreateService { spec } => {
-            let spec = node_ids::completed(view, this, declared(view, *spec, None)?, None)?;
+            let spec = node_ids::completed(view, this, declared(api, view, *spec, None)?, None)?;
             let spec = node_ids::with_objects(view, spec)?;
             let spec = Box::new(ask_for_newest(view, None, spec));
             Op::CreateService { id: ServiceId::from_raw(api.backend.draw_id()), spec }
         }
         Planned::UpdateService { service: reference, version, spec } => {
             let before = resolve::service(view, &reference)?;
-            let spec = declared(view, *spec, Some(&**before))?;
+            let spec = declared(api, view, *spec, Some(&**before))?;
             let spec = node_ids::completed(view, this, spec, Some(&reference))?;
             let spec = node_ids::with_objects(view, spec)?;
             let mut spec = Box::new(ask_for_newest(view, Some(&reference), spec));

@@ -6,14 +6,12 @@
 //! opens a new one. `swarm_control` evaluates the progress. This module adds the output of failed tasks, and
 //! watches for the loss of the quorum.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::{Path, State};
 use axum::response::Response;
 use futures::future::join_all;
 use futures::{Stream, StreamExt, stream};
-use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use swarm_control::progress::{
@@ -23,6 +21,7 @@ use swarm_model::id::{NodeId, ServiceId};
 use swarm_model::kind::Kind;
 use swarm_model::meta::{Revision, Version};
 use swarm_model::view::View;
+use swarm_node::gate::Views;
 use swarm_runtime::logs::{LogQuery, LogStream};
 
 use super::answer;
@@ -149,7 +148,7 @@ enum Subject {
 /// The state of one client's progress stream.
 struct Watch {
     api: Api,
-    views: watch::Receiver<Arc<View>>,
+    views: Views,
     subject: Subject,
     /// The name of the service, for the error after its removal. Empty for other subjects.
     name: String,
@@ -187,7 +186,7 @@ impl Watch {
     /// The next line; `None` at the end, and when the daemon ends.
     async fn next(&mut self) -> Option<Result<ProgressEntry, ApiError>> {
         while !self.over {
-            let view = self.views.borrow_and_update().clone();
+            let view = self.views.newest();
             let (entry, pause) = match self.look(&view).await {
                 Ok(found) => found,
                 Err(error) => {

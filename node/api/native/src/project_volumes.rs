@@ -3,7 +3,6 @@
 //! The first task to be placed decides the node of a volume. Without this step, an application could take the
 //! volume that it shares with its proxy to a node that lacks the proxy's configuration file.
 
-use swarm_model::actor::Actor;
 use swarm_model::command::Op;
 use swarm_model::edit::Edit;
 use swarm_model::id::ObjectId;
@@ -20,7 +19,6 @@ use swarm_node::volume_users;
 /// commands that precede `op`.
 pub(super) async fn find(
     api: &Api,
-    caller: &Actor,
     view: &View,
     records: &[Op],
     op: &Op,
@@ -41,7 +39,7 @@ pub(super) async fn find(
         };
         let users: Vec<_> = services.iter().map(|(_, spec)| *spec).filter(mounts).collect();
         let paths = users.iter().filter(|_| users.len() > 1).flat_map(|it| required(it)).collect();
-        let Survey { held, silent } = survey(api, caller, paths).await;
+        let Survey { held, silent } = survey(api, paths).await;
         let is_here = held.values().all(|it| it.nodes.contains(&own.id));
         let is_rare = held.values().any(|it| it.nodes.len() < view.nodes.len());
         // If this node's disk is too slow to tell, the files are most likely beside the stack's file.
@@ -52,7 +50,7 @@ pub(super) async fn find(
     if found.is_empty() {
         return found;
     }
-    let Some(machine) = trial(api, caller, view, records.iter().chain([op])) else {
+    let Some(machine) = trial(api, view, records.iter().chain([op])) else {
         return Vec::new();
     };
     let after = machine.view();

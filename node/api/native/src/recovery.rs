@@ -7,11 +7,9 @@ use axum::extract::State;
 use axum::response::Response;
 use http::StatusCode;
 
-use swarm_model::actor::Actor;
-
 use super::answer;
 use super::errors::ApiError;
-use super::request::{Json, Params, Write};
+use super::request::{Json, Params};
 use super::state::Api;
 use super::types::{BackupAnswer, ErrorBody, RecoverRequest, RecoveryReport};
 
@@ -35,11 +33,9 @@ pub(super) async fn report(State(api): State<Api>, params: Params) -> Result<Res
 pub(super) async fn recover(
     State(api): State<Api>,
     params: Params,
-    write: Write,
     Json(request): Json<RecoverRequest>,
 ) -> Result<Response, ApiError> {
     params.allow(&[])?;
-    privileged(&write.caller, "recover the cluster")?;
     no_quorum(&api).await?;
     let lost: BTreeSet<_> = request.lost.into_iter().collect();
     api.backend.recover(lost).await.map_err(|error| api.refused(error))?;
@@ -52,13 +48,8 @@ pub(super) async fn recover(
     params(("stale" = Option<bool>, Query)),
     responses((status = 200, description = "the archive", body = BackupAnswer),
         (status = "default", description = "failed", body = ErrorBody)))]
-pub(super) async fn backup(
-    State(api): State<Api>,
-    params: Params,
-    write: Write,
-) -> Result<Response, ApiError> {
+pub(super) async fn backup(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
     let stale = params.allow(&["stale"])?.switch("stale")? == Some(true);
-    privileged(&write.caller, "take a backup, because it contains the cluster's keys")?;
     let behind = api.barrier().await.is_err();
     if behind && !stale {
         return Err(ApiError::no_quorum(format!(
@@ -78,17 +69,4 @@ async fn no_quorum(api: &Api) -> Result<(), ApiError> {
     let message = "the cluster has a quorum, so there is nothing to recover: to \
                    remove a lost node, use `swarm node rm`";
     Err(ApiError::conflict(message))
-}
-
-/// Only root and the user of the daemon may access keys, change the membership, or replace the programs of nodes.
-/// `what` names the action in the error message.
-///
-/// # Errors
-/// When the caller is another user.
-pub(super) fn privileged(caller: &Actor, what: &str) -> Result<(), ApiError> {
-    let owner = rustix::process::geteuid().as_raw();
-    if caller.uid.is_some_and(|uid| uid == 0 || uid == owner) {
-        return Ok(());
-    }
-    Err(ApiError::forbidden(format!("only root and the node's own user may {what}")))
 }

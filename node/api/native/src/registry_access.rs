@@ -4,14 +4,12 @@
 //! give those users no additional access, because they could already read any image of a registry by running it as
 //! a service.
 
+use swarm_access::Action;
+use swarm_access::resources::{GET, LOGINS};
 use swarm_images::{Error, Login, Pull, Reference};
-use swarm_model::actor::Actor;
-use swarm_model::cluster::WorkerChanges;
-use swarm_model::node::Role;
 
 use super::errors::ApiError;
 use super::image_names::failed;
-use super::recovery::privileged;
 use super::state::Api;
 use swarm_node::images::NodeImages;
 
@@ -25,11 +23,12 @@ pub(super) enum Access {
 }
 
 impl Access {
-    /// The access of `caller`.
-    pub(super) fn of(api: &Api, caller: &Actor) -> Self {
-        match check(api, caller, "use the logins of this node") {
-            Ok(()) => Self::Logins,
-            Err(_refused) => Self::Public,
+    /// The access of the caller.
+    pub(super) fn of(api: &Api) -> Self {
+        if api.backend.rights().allows(&Action::new(GET, LOGINS, None)) {
+            Self::Logins
+        } else {
+            Self::Public
         }
     }
 
@@ -52,39 +51,5 @@ impl Access {
             )),
             (Self::Logins | Self::Public, error) => failed(error),
         }
-    }
-}
-
-/// Checks whether a user may use the logins of the cluster and of this machine.
-///
-/// # Errors
-/// When the user may not change services, and is neither root nor the daemon's user. `what` names the refused
-/// action.
-pub(super) fn check(api: &Api, caller: &Actor, what: &str) -> Result<(), ApiError> {
-    let view = api.backend.view();
-    let own = view.nodes.get(&api.backend.node_id());
-    let workers = view.cluster.as_ref().map(|cluster| cluster.spec.worker_changes);
-    if may_change_services(own.map(|node| node.spec.role), workers) {
-        return Ok(());
-    }
-    privileged(caller, what)
-}
-
-/// Whether the users of a node with this role may change services.
-fn may_change_services(role: Option<Role>, workers: Option<WorkerChanges>) -> bool {
-    role == Some(Role::Manager) || workers == Some(WorkerChanges::Allow)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn users_of_a_worker_have_its_logins_only_if_they_may_change_services() {
-        let (allow, refuse) = (Some(WorkerChanges::Allow), Some(WorkerChanges::Refuse));
-        assert!(may_change_services(Some(Role::Manager), refuse));
-        assert!(may_change_services(Some(Role::Worker), allow));
-        assert!(!may_change_services(Some(Role::Worker), refuse));
-        assert!(!may_change_services(None, None));
     }
 }

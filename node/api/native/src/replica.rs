@@ -3,9 +3,9 @@
 //! revision. Changes still go through the native API.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
-use http::{Extensions, StatusCode};
+use http::StatusCode;
 
 use swarm_control::Summaries;
 use swarm_model::actor::Actor;
@@ -20,11 +20,10 @@ use super::state::Api;
 use super::types::{CaStatus, ErrorBody, NodeEntry, ServiceEntry, TaskEntry};
 use super::{ca, nodes, services, tasks};
 
-/// This node's copy of the state. Cheap to clone.
+/// This node's copy of the state, as one request may see it. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Replica {
-    api: Api,
-    caches: Arc<Mutex<Extensions>>,
+    pub(super) api: Api,
 }
 
 /// The state at one revision.
@@ -43,13 +42,13 @@ pub struct Refusal {
     pub body: ErrorBody,
 }
 
-fn refusal(error: ApiError) -> Refusal {
+pub(super) fn refusal(error: ApiError) -> Refusal {
     Refusal { status: error.status, body: error.body() }
 }
 
 impl Replica {
     pub(super) fn new(api: Api) -> Self {
-        Self { api, caches: Arc::default() }
+        Self { api }
     }
 
     /// The id of this node.
@@ -82,11 +81,9 @@ impl Replica {
         Reading { api: self.api.clone(), read }
     }
 
-    /// A per-node singleton of type `T`. A translator uses the singleton to cache data that is derived from the
-    /// state.
+    /// The value of type `T` for all callers with the same view. A translator caches derived data in it.
     pub fn cache<T: Default + Send + Sync + 'static>(&self) -> Arc<T> {
-        let mut caches = self.caches.lock().unwrap_or_else(PoisonError::into_inner);
-        caches.get_or_insert_default::<Arc<T>>().clone()
+        self.api.backend.cache()
     }
 }
 

@@ -5,11 +5,12 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::extract::{FromRequest, FromRequestParts, Query, Request};
 use http::request::Parts;
-use http::{HeaderName, header};
+use http::{HeaderMap, HeaderName, header};
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, timeout};
 
+use swarm_access::Selection;
 use swarm_model::actor::Actor;
 use swarm_model::id::RequestId;
 use swarm_model::meta::{Revision, Version};
@@ -25,6 +26,21 @@ pub(super) const BODY_MAX: usize = 2 << 20;
 const BODY_PATIENCE: Duration = Duration::from_secs(30);
 /// The header with the request id that makes a write safe to retry.
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
+
+/// The header that names the namespace of a request.
+const NAMESPACE: HeaderName = HeaderName::from_static("swarm-namespace");
+
+/// The namespaces that a request names.
+pub(super) fn selection(headers: &HeaderMap) -> Parsed<Selection> {
+    match headers.get(NAMESPACE).map(|it| String::from_utf8_lossy(it.as_bytes())).as_deref() {
+        None | Some("") => Ok(None),
+        Some("*") => Ok(Some(Selection::All)),
+        Some(name) => name
+            .parse()
+            .map(|it| Some(Selection::One(it)))
+            .map_err(|error| ApiError::invalid(format!("header Swarm-Namespace: {error}"))),
+    }
+}
 
 /// A request that changes something.
 #[derive(Debug, Clone)]
@@ -49,15 +65,18 @@ impl FromRequestParts<Api> for Write {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, api: &Api) -> Result<Self, ApiError> {
-        let caller = parts.extensions.get::<Actor>().cloned();
-        let caller = caller.ok_or_else(|| ApiError::internal("the caller cannot be identified"))?;
+        let caller = api.backend.actor();
         let request = match parts.headers.get(IDEMPOTENCY_KEY) {
             None => RequestId::from_raw(api.backend.draw_id()),
-            Some(key) => key.to_str().ok().and_then(|key| key.parse().ok()).ok_or_else(|| {
-                ApiError::invalid(
-                    "header Idempotency-Key: the value must be 25 characters of 0-9 and a-z",
-                )
-            })?,
+            Some(key) => key
+                .to_str()
+                .ok()
+                .and_then(|key| Some(api.backend.request_id(key.parse().ok()?)))
+                .ok_or_else(|| {
+                    ApiError::invalid(
+                        "header Idempotency-Key: the value must be 25 characters of 0-9 and a-z",
+                    )
+                })?,
         };
         let params = Params::from_request_parts(parts, api).await?;
         let if_revision = params.revision_of(GUARD)?;

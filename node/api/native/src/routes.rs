@@ -1,15 +1,18 @@
-//! Every route of the API: method, path, handler.
+//! Every route of the API: method, path, what the caller needs, handler.
 
 use axum::Router;
 use axum::extract::Request;
 use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{MethodRouter, delete, get, post};
+
 use http::{Method, Uri};
 
+use swarm_access::Need::{self, AnyOf, Edits, Login, Nothing, PerEntry, Right};
+use swarm_access::resources::*;
+
 use super::errors::ApiError;
-use super::route::Route;
-use super::state::Api;
+use super::route::{Route, delete, get, post};
+
 use super::{
     apply, ca, cluster, containers, endpoints, events, exec, explain, files, forward,
     image_transfers, images, info, logs, nodes, objects, openapi, paths, plan, progress, rebalance,
@@ -17,30 +20,30 @@ use super::{
     volumes,
 };
 
-fn route(method: &'static str, path: &str, handler: MethodRouter<Api>) -> Route {
-    Route { method, path: path.to_owned(), handler }
-}
+/// The gate judges what the new spec changes.
+const CHANGE_SERVICE: Need = AnyOf(UPDATE, &[SERVICES, SCALE, ROLLOUT]);
+const STEER_SERVICE: Need = AnyOf(UPDATE, &[ROLLOUT, SERVICES]);
 
 /// The routes for images and registries.
 fn of_images() -> Vec<Route> {
     vec![
-        route("get", "/v1/images", get(images::list)),
-        route("delete", "/v1/images", delete(images::remove)),
-        route("get", "/v1/images/inspect", get(images::inspect)),
-        route("get", "/v1/images/history", get(images::history)),
-        route("post", "/v1/images/build/prune", post(images::prune_cache)),
-        route("post", "/v1/images/tag", post(images::tag)),
-        route("post", "/v1/images/prune", post(images::prune)),
-        route("post", "/v1/images/resolve", post(super::image_pins::look_up)),
-        route("post", "/v1/images/pull", post(image_transfers::pull)),
-        route("post", "/v1/images/push", post(image_transfers::push)),
-        route("post", "/v1/images/load", post(image_transfers::load)),
-        route("get", "/v1/images/blobs/{digest}", get(super::image_blobs::read)),
-        route("post", "/v1/images/blobs", post(super::image_blobs::write)),
-        route("post", "/v1/images/build", post(super::image_builds::build)),
-        route("post", "/v1/images/import", post(image_transfers::import)),
-        route("get", "/v1/images/save", get(image_transfers::save)),
-        route("post", "/v1/registries/check", post(registries::check)),
+        get("/v1/images", Right(LIST, IMAGES), images::list),
+        delete("/v1/images", Right(DELETE, IMAGES), images::remove),
+        get("/v1/images/inspect", Right(GET, IMAGES), images::inspect),
+        get("/v1/images/history", Right(GET, IMAGES), images::history),
+        post("/v1/images/build/prune", Right(DELETE, IMAGES), images::prune_cache),
+        post("/v1/images/tag", Right(CREATE, IMAGES), images::tag),
+        post("/v1/images/prune", Right(DELETE, IMAGES), images::prune),
+        post("/v1/images/resolve", Right(CREATE, PULL), super::image_pins::look_up),
+        post("/v1/images/pull", Right(CREATE, PULL), image_transfers::pull),
+        post("/v1/images/push", Right(CREATE, PUSH), image_transfers::push),
+        post("/v1/images/load", Right(CREATE, IMAGES), image_transfers::load),
+        get("/v1/images/blobs/{digest}", Right(GET, IMAGE_DATA), super::image_blobs::read),
+        post("/v1/images/blobs", Right(CREATE, IMAGES), super::image_blobs::write),
+        post("/v1/images/build", Right(CREATE, BUILDS), super::image_builds::build),
+        post("/v1/images/import", Right(CREATE, IMAGES), image_transfers::import),
+        get("/v1/images/save", Right(GET, IMAGE_DATA), image_transfers::save),
+        post("/v1/registries/check", Right(CREATE, PULL), registries::check),
     ]
 }
 
@@ -48,111 +51,153 @@ fn of_images() -> Vec<Route> {
 fn of_containers() -> Vec<Route> {
     use containers::{access, cgroups, layer, lifecycle};
     vec![
-        route("get", "/v1/containers", get(containers::list)),
-        route("post", "/v1/containers/create", post(containers::create)),
-        route("get", "/v1/containers/{ref}", get(containers::inspect)),
-        route("delete", "/v1/containers/{ref}", delete(lifecycle::remove)),
-        route("post", "/v1/containers/{ref}/start", post(lifecycle::start)),
-        route("post", "/v1/containers/{ref}/stop", post(lifecycle::stop)),
-        route("post", "/v1/containers/{ref}/signal", post(lifecycle::signal)),
-        route("get", "/v1/containers/{ref}/wait", get(lifecycle::wait)),
-        route("get", "/v1/containers/{ref}/logs", get(access::output)),
-        route("post", "/v1/containers/{ref}/attach", post(access::attach)),
-        route("post", "/v1/containers/{ref}/files", post(access::files)),
-        route("post", "/v1/containers/{ref}/pause", post(cgroups::pause)),
-        route("post", "/v1/containers/{ref}/unpause", post(cgroups::unpause)),
-        route("post", "/v1/containers/{ref}/limit", post(cgroups::limit)),
-        route("get", "/v1/containers/{ref}/changes", get(layer::changes)),
-        route("get", "/v1/containers/{ref}/size", get(layer::size)),
-        route("get", "/v1/system/df", get(super::disk_usage::show)),
-        route("get", "/v1/containers/{ref}/export", get(layer::export)),
-        route("post", "/v1/containers/{ref}/commit", post(layer::commit)),
+        get("/v1/containers", Right(LIST, TASKS), containers::list),
+        post("/v1/containers/create", Right(CREATE, TASKS), containers::create),
+        get("/v1/containers/{ref}", Right(GET, TASKS), containers::inspect),
+        delete("/v1/containers/{ref}", Right(DELETE, TASKS), lifecycle::remove),
+        post("/v1/containers/{ref}/start", Right(UPDATE, TASKS), lifecycle::start),
+        post("/v1/containers/{ref}/stop", Right(UPDATE, TASKS), lifecycle::stop),
+        post("/v1/containers/{ref}/signal", Right(UPDATE, TASKS), lifecycle::signal),
+        get("/v1/containers/{ref}/wait", Right(GET, TASKS), lifecycle::wait),
+        get("/v1/containers/{ref}/logs", Right(GET, LOGS), access::output),
+        post("/v1/containers/{ref}/attach", Right(CREATE, ATTACH), access::attach),
+        post("/v1/containers/{ref}/files", Right(CREATE, EXEC), access::files),
+        post("/v1/containers/{ref}/pause", Right(UPDATE, TASKS), cgroups::pause),
+        post("/v1/containers/{ref}/unpause", Right(UPDATE, TASKS), cgroups::unpause),
+        post("/v1/containers/{ref}/limit", Right(UPDATE, TASKS), cgroups::limit),
+        get("/v1/containers/{ref}/changes", Right(CREATE, EXEC), layer::changes),
+        get("/v1/containers/{ref}/size", Right(GET, TASKS), layer::size),
+        get("/v1/system/df", Right(GET, NODE_STATS), super::disk_usage::show),
+        get("/v1/containers/{ref}/export", Right(CREATE, EXEC), layer::export),
+        post("/v1/containers/{ref}/commit", Right(CREATE, EXEC), layer::commit),
+    ]
+}
+
+/// The routes for the cluster and its nodes.
+fn of_cluster() -> Vec<Route> {
+    vec![
+        get("/v1/ping", Nothing, info::ping),
+        get("/v1/version", Login, info::version),
+        get("/v1/info", Login, info::info),
+        get("/v1/status", Right(GET, CLUSTER), info::status),
+        get("/v1/clocks", Right(GET, NODE_STATS), info::clocks),
+        get("/v1/openapi.json", Login, openapi::document),
+        get("/v1/paths", Right(GET, NODE_STATS), paths::list),
+        get("/v1/cluster", Right(GET, CLUSTER), cluster::inspect),
+        post("/v1/cluster/update", Right(UPDATE, CLUSTER), cluster::update),
+        get("/v1/ca", Right(GET, CLUSTER), ca::inspect),
+        get("/v1/ca/progress", Right(GET, CLUSTER), progress::of_ca),
+        post("/v1/ca/rotate", Right(UPDATE, CLUSTER), ca::rotate),
+        post("/v1/leave", Right(DELETE, NODES), cluster::leave),
+        get("/v1/recovery", Right(GET, RECOVERY), recovery::report),
+        post("/v1/recovery", Right(CREATE, RECOVERY), recovery::recover),
+        post("/v1/backup", Right(CREATE, BACKUPS), recovery::backup),
+        get("/v1/tokens/{role}", Right(CREATE, JOIN_TOKENS), tokens::standing),
+        post("/v1/tokens/{role}/rotate", Right(CREATE, JOIN_TOKENS), tokens::rotate),
+        post("/v1/tokens", Right(CREATE, JOIN_TOKENS), tokens::create),
+        get("/v1/nodes", Right(LIST, NODES), nodes::list),
+        get("/v1/nodes/{ref}", Right(GET, NODES), nodes::inspect),
+        post("/v1/nodes/{ref}/update", Right(UPDATE, NODES), nodes::update),
+        delete("/v1/nodes/{ref}", Right(DELETE, NODES), nodes::remove),
+        get("/v1/nodes/{ref}/progress", Right(GET, NODES), progress::of_node),
+        post("/v1/nodes/{ref}/upgrade", Right(CREATE, PROGRAMS), upgrade::upgrade),
+    ]
+}
+
+/// The routes for services, tasks and the data of volumes.
+fn of_services() -> Vec<Route> {
+    vec![
+        get("/v1/services", Right(LIST, SERVICES), services::list),
+        post("/v1/services/create", Right(CREATE, SERVICES), services::create),
+        get("/v1/services/{ref}", Right(GET, SERVICES), services::inspect),
+        post("/v1/services/{ref}/update", CHANGE_SERVICE, services::update),
+        delete("/v1/services/{ref}", Right(DELETE, SERVICES), services::remove),
+        post("/v1/services/{ref}/rollback", STEER_SERVICE, updates::rollback),
+        post("/v1/services/{ref}/pause", STEER_SERVICE, updates::pause),
+        post("/v1/services/{ref}/promote", STEER_SERVICE, updates::promote),
+        post(
+            "/v1/services/{ref}/accept-loss",
+            Right(UPDATE, SERVICES),
+            super::accepted_loss::accept,
+        ),
+        get("/v1/services/{ref}/history", Right(GET, SERVICES), updates::history),
+        get("/v1/services/{ref}/diff", Right(GET, SERVICES), updates::diff),
+        get("/v1/services/{ref}/endpoints", Right(GET, SERVICES), endpoints::list),
+        get("/v1/services/{ref}/progress", Right(GET, SERVICES), progress::of_service),
+        get("/v1/services/{ref}/runs", Right(GET, SERVICES), runs::list),
+        post("/v1/services/{ref}/run", STEER_SERVICE, runs::start),
+        post("/v1/services/{ref}/stop-run", STEER_SERVICE, runs::stop),
+        get("/v1/services/{ref}/explain", Right(GET, SERVICES), explain::explain),
+        get("/v1/services/{ref}/logs", Right(GET, LOGS), logs::of_service),
+        post("/v1/apply", Edits, apply::apply),
+        post("/v1/manifests", Edits, super::manifests::apply),
+        post("/v1/plan", Right(LIST, SERVICES), plan::plan),
+        post("/v1/rebalance", Right(UPDATE, NODES), rebalance::rebalance),
+        get("/v1/tasks", Right(LIST, TASKS), tasks::list),
+        get("/v1/tasks/{ref}", Right(GET, TASKS), tasks::inspect),
+        delete("/v1/tasks/{ref}", Right(DELETE, TASKS), super::task_removal::remove),
+        get("/v1/top", Right(LIST, USAGE), top::of_all),
+        get("/v1/services/{ref}/top", Right(LIST, USAGE), top::of_service),
+        get("/v1/tasks/{ref}/top", Right(LIST, USAGE), top::of_task),
+        get("/v1/tasks/{ref}/logs", Right(GET, LOGS), logs::of_task),
+        post("/v1/tasks/{ref}/replace", Right(DELETE, TASKS), super::replace::replace),
+        post("/v1/tasks/{ref}/exec", Right(CREATE, EXEC), exec::exec),
+        post("/v1/tasks/{ref}/attach", Right(CREATE, ATTACH), exec::attach_to_task),
+        post("/v1/services/{ref}/forward", Right(CREATE, FORWARD), forward::to_service),
+        post("/v1/tasks/{ref}/forward", Right(CREATE, FORWARD), forward::to_task),
+        post("/v1/tasks/{ref}/files", Right(CREATE, EXEC), files::copy),
+        get("/v1/events", Right(WATCH, EVENTS), events::stream),
+        post("/v1/volumes/{ref}/data", Right(CREATE, VOLUME_DATA), volumes::copy),
+        delete("/v1/volumes/{ref}/data", Right(DELETE, VOLUME_DATA), volume_deletion::delete_data),
+        delete(
+            "/v1/volumes/{ref}/local",
+            Right(DELETE, VOLUME_DATA),
+            volume_deletion::remove_local,
+        ),
+    ]
+}
+
+/// The routes for accounts and their rights.
+fn of_access() -> Vec<Route> {
+    use super::access::{accounts, credentials, grants, reviews, roles};
+    vec![
+        get("/v1/accounts", PerEntry(LIST, USERS), accounts::list),
+        post("/v1/accounts", PerEntry(CREATE, USERS), accounts::create),
+        delete("/v1/accounts/{ref}", PerEntry(DELETE, USERS), accounts::remove),
+        get("/v1/credentials", PerEntry(LIST, CREDENTIALS), credentials::list),
+        post("/v1/credentials", PerEntry(CREATE, CREDENTIALS), credentials::create),
+        delete("/v1/credentials/{ref}", PerEntry(DELETE, CREDENTIALS), credentials::remove),
+        get("/v1/roles", PerEntry(LIST, ROLES), roles::list),
+        post("/v1/roles", PerEntry(CREATE, ROLES), roles::create),
+        delete("/v1/roles/{ref}", PerEntry(DELETE, ROLES), roles::remove),
+        get("/v1/grants", PerEntry(LIST, GRANTS), grants::list),
+        post("/v1/grants", PerEntry(CREATE, GRANTS), grants::create),
+        delete("/v1/grants/{ref}", PerEntry(DELETE, GRANTS), grants::remove),
+        post("/v1/invitations/redeem", Nothing, credentials::redeem),
+        get("/v1/whoami", Login, reviews::whoami),
+        get("/v1/can-i", Login, reviews::can_i),
     ]
 }
 
 /// All routes.
 pub(super) fn all() -> Vec<Route> {
-    let mut routes = vec![
-        route("get", "/v1/ping", get(info::ping)),
-        route("get", "/v1/version", get(info::version)),
-        route("get", "/v1/info", get(info::info)),
-        route("get", "/v1/status", get(info::status)),
-        route("get", "/v1/clocks", get(info::clocks)),
-        route("get", "/v1/openapi.json", get(openapi::document)),
-        route("get", "/v1/paths", get(paths::list)),
-        route("get", "/v1/cluster", get(cluster::inspect)),
-        route("post", "/v1/cluster/update", post(cluster::update)),
-        route("get", "/v1/ca", get(ca::inspect)),
-        route("get", "/v1/ca/progress", get(progress::of_ca)),
-        route("post", "/v1/ca/rotate", post(ca::rotate)),
-        route("post", "/v1/leave", post(cluster::leave)),
-        route("get", "/v1/recovery", get(recovery::report)),
-        route("post", "/v1/recovery", post(recovery::recover)),
-        route("post", "/v1/backup", post(recovery::backup)),
-        route("get", "/v1/tokens/{role}", get(tokens::standing)),
-        route("post", "/v1/tokens/{role}/rotate", post(tokens::rotate)),
-        route("post", "/v1/tokens", post(tokens::create)),
-        route("get", "/v1/nodes", get(nodes::list)),
-        route("get", "/v1/nodes/{ref}", get(nodes::inspect)),
-        route("post", "/v1/nodes/{ref}/update", post(nodes::update)),
-        route("delete", "/v1/nodes/{ref}", delete(nodes::remove)),
-        route("get", "/v1/nodes/{ref}/progress", get(progress::of_node)),
-        route("post", "/v1/nodes/{ref}/upgrade", post(upgrade::upgrade)),
-        route("get", "/v1/services", get(services::list)),
-        route("post", "/v1/services/create", post(services::create)),
-        route("get", "/v1/services/{ref}", get(services::inspect)),
-        route("post", "/v1/services/{ref}/update", post(services::update)),
-        route("delete", "/v1/services/{ref}", delete(services::remove)),
-        route("post", "/v1/services/{ref}/rollback", post(updates::rollback)),
-        route("post", "/v1/services/{ref}/pause", post(updates::pause)),
-        route("post", "/v1/services/{ref}/promote", post(updates::promote)),
-        route("post", "/v1/services/{ref}/accept-loss", post(super::accepted_loss::accept)),
-        route("get", "/v1/services/{ref}/history", get(updates::history)),
-        route("get", "/v1/services/{ref}/diff", get(updates::diff)),
-        route("get", "/v1/services/{ref}/endpoints", get(endpoints::list)),
-        route("get", "/v1/services/{ref}/progress", get(progress::of_service)),
-        route("get", "/v1/services/{ref}/runs", get(runs::list)),
-        route("post", "/v1/services/{ref}/run", post(runs::start)),
-        route("post", "/v1/services/{ref}/stop-run", post(runs::stop)),
-        route("get", "/v1/services/{ref}/explain", get(explain::explain)),
-        route("get", "/v1/services/{ref}/logs", get(logs::of_service)),
-        route("post", "/v1/apply", post(apply::apply)),
-        route("post", "/v1/manifests", post(super::manifests::apply)),
-        route("post", "/v1/plan", post(plan::plan)),
-        route("post", "/v1/rebalance", post(rebalance::rebalance)),
-        route("get", "/v1/tasks", get(tasks::list)),
-        route("get", "/v1/tasks/{ref}", get(tasks::inspect)),
-        route("delete", "/v1/tasks/{ref}", delete(super::task_removal::remove)),
-        route("get", "/v1/top", get(top::of_all)),
-        route("get", "/v1/services/{ref}/top", get(top::of_service)),
-        route("get", "/v1/tasks/{ref}/top", get(top::of_task)),
-        route("get", "/v1/tasks/{ref}/logs", get(logs::of_task)),
-        route("post", "/v1/tasks/{ref}/replace", post(super::replace::replace)),
-        route("post", "/v1/tasks/{ref}/exec", post(exec::exec)),
-        route("post", "/v1/tasks/{ref}/attach", post(exec::attach_to_task)),
-        route("post", "/v1/services/{ref}/forward", post(forward::to_service)),
-        route("post", "/v1/tasks/{ref}/forward", post(forward::to_task)),
-        route("post", "/v1/tasks/{ref}/files", post(files::copy)),
-        route("get", "/v1/events", get(events::stream)),
-        route("post", "/v1/volumes/{ref}/data", post(volumes::copy)),
-        route("delete", "/v1/volumes/{ref}/data", delete(volume_deletion::delete_data)),
-        route("delete", "/v1/volumes/{ref}/local", delete(volume_deletion::remove_local)),
-    ];
-    routes.extend(of_images());
-    routes.extend(of_containers());
-    routes.extend(objects::all_routes());
-    routes
+    let groups = [of_cluster(), of_services(), of_images(), of_containers(), of_access()];
+    groups.into_iter().flatten().chain(objects::all_routes()).collect()
+}
+
+/// The method, path and rule of each route.
+pub fn needs() -> Vec<(Method, String, Need)> {
+    all().into_iter().map(|it| (it.method, it.path, it.need)).collect()
 }
 
 /// The router for all routes.
-pub(super) fn router(api: Api) -> Router {
+pub(super) fn router() -> Router {
     all()
         .into_iter()
         .map(share_with_reference)
         .fold(Router::new(), |router, route| router.route(&route.path, route.handler))
         .fallback(unknown)
         .method_not_allowed_fallback(wrong_method)
-        .with_state(api)
 }
 
 /// Serves `POST KIND/create` through the route `KIND/{ref}`. A separate route for that path would hide an object

@@ -15,18 +15,14 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::sleep;
 
-use swarm_model::actor::Actor;
 use swarm_net::task::TaskGroup;
 use swarm_node::frontend::{Frontend, Serving};
+use swarm_node::gate::Gate;
 
 use super::connection;
-use super::replica::Replica;
-use super::routes;
 use super::shutdown::Shutdown;
-use super::state::Api;
 use super::translator::{Native, Translator};
 use swarm_node::api_socket::{self as socket, BindError};
-use swarm_node::backend::Backend;
 
 /// Maximum number of connections; further clients wait in the listen backlog.
 const CONNECTIONS_MAX: u32 = 1024;
@@ -93,29 +89,15 @@ impl Server {
 
     /// Serves until the server is closed or `tasks` is shut down. Then the socket files are removed and streams
     /// end. If a pending request cannot be completed in time, its client is told to retry.
-    pub async fn run(self, backend: Arc<dyn Backend>, tasks: TaskGroup) {
+    pub async fn run(self, gate: Gate, tasks: TaskGroup) {
         let Self { sockets, closing } = self;
-        let facts = backend.facts();
-        let node = facts.node_id;
-        let api = Api::new(backend.clone(), tasks.clone(), closing.begun().clone());
-        let samples = api.disk_writes.clone().run(backend.clone());
+        let native = Native::new(gate, closing.clone(), tasks.clone());
+        let facts = native.backend().facts();
+        let samples = native.api().disk_writes.clone().run(native.backend().clone());
         tasks.spawn("disk writes", tasks.token().run_until_cancelled_owned(samples).map(drop));
-        let migration = super::migration::run(api.clone());
+        let migration = super::migration::run(native.api().clone());
         tasks.spawn("migration", tasks.token().run_until_cancelled_owned(migration).map(drop));
-        let (replica, router) = (Replica::new(api.clone()), routes::router(api));
-        let native = |caller| {
-            Native::new(
-                router.clone(),
-                backend.clone(),
-                replica.clone(),
-                caller,
-                closing.clone(),
-                tasks.clone(),
-            )
-        };
         for translator in sockets.iter().filter_map(|socket| socket.translator.as_ref()) {
-            let caller = Actor { node, uid: Some(rustix::process::geteuid().as_raw()), user: None };
-            let native = native(caller);
             let work = translator.run(native.clone(), facts.clone());
             native.spawn(
                 "another api",
@@ -125,8 +107,7 @@ impl Server {
         let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX as usize));
         let take = |socket: &Socket, stream: UnixStream, slot| match stream.peer_cred() {
             Ok(peer) => {
-                let caller = Actor { node, uid: Some(peer.uid()), user: None };
-                let native = native(caller);
+                let native = native.for_caller(Gate::local(peer.uid()));
                 let translator = socket.translator.clone();
                 tasks.spawn(
                     "api connection",
@@ -183,14 +164,7 @@ async fn serve(
 ) {
     let answer = |request: Request<Incoming>| {
         let (native, translator) = (native.clone(), translator.clone());
-        async move {
-            match translator {
-                None => native.route(request.map(axum::body::Body::new)).await,
-                Some(translator) => {
-                    translator.answer(native, request).await.map(axum::body::Body::new)
-                }
-            }
-        }
+        async move { native.answer(translator.as_deref(), request).await }
     };
     connection::serve(stream, &closing, answer).await;
     drop(slot);
@@ -201,16 +175,11 @@ async fn serve(
 pub struct Apis(pub Vec<Arc<dyn Translator>>);
 
 impl Frontend for Apis {
-    fn serve(
-        &self,
-        path: &Path,
-        backend: Arc<dyn Backend>,
-        tasks: &TaskGroup,
-    ) -> Result<Serving, BindError> {
+    fn serve(&self, path: &Path, gate: Gate, tasks: &TaskGroup) -> Result<Serving, BindError> {
         let mut server = Server::bind(path)?;
         self.0.iter().for_each(|translator| server.offer(Arc::clone(translator)));
         let (paths, closing) = (server.paths(), server.closing());
-        tasks.spawn("api", server.run(backend, tasks.clone()));
+        tasks.spawn("api", server.run(gate, tasks.clone()));
         Ok(Serving { paths, close: async move { closing.close().await }.boxed() })
     }
 }

@@ -137,6 +137,7 @@ pub(super) fn find(api: &Api, read: &Read, reference: &str) -> Result<ServiceEnt
 /// # Errors
 /// When a field is invalid; the error names the first such field.
 pub(super) fn declared(
+    api: &Api,
     view: &View,
     mut spec: ServiceSpec,
     before: Option<&Service>,
@@ -145,7 +146,8 @@ pub(super) fn declared(
         let hostname = spec.task_template.runtime.program().hostname.as_deref();
         hostname.map_or(Ok(()), check_hostname).map_err(invalid)?;
     }
-    super::ingress_ports::number(view, &mut spec, before.map(|it| &*it.spec))?;
+    api.backend.place(Kind::Service, &mut spec.namespace, before.map(|it| &it.spec.namespace))?;
+    super::ingress_ports::number(&api.backend, &mut spec, before.map(|it| &*it.spec))?;
     let default = view.cluster.as_ref().map(|it| it.spec.default_network).unwrap_or_default();
     spec.task_template.choose_network(before.map(|it| &it.spec.task_template), default);
     // In the network of the node, a target port that is no longer published would be open under its own number.
@@ -206,8 +208,8 @@ pub(super) async fn create(
     Json(spec): Json<ServiceSpec>,
 ) -> Result<Response, ApiError> {
     params.allow(&[GUARD])?;
-    let spec = declared(&api.backend.view(), spec, None)?;
-    let (spec, fallbacks) = image_pins::pin(&api, &write.caller, spec, None).await?;
+    let spec = declared(&api, &api.backend.view(), spec, None)?;
+    let (spec, fallbacks) = image_pins::pin(&api, spec, None).await?;
     let write = write.after_registry(&api);
     let spec = node_ids::complete(&api, spec, None).await?;
     let spec = ask_for_newest(&api.backend.view(), None, spec);
@@ -217,7 +219,7 @@ pub(super) async fn create(
     let applied = api.propose(&write, op).await?;
     let mut answer = write_response::of(&applied, id);
     answer.warnings.extend(of_folders);
-    warnings::add(&api, &write.caller, None, &mut answer).await;
+    warnings::add(&api, None, &mut answer).await;
     answer.warnings.extend(fallbacks);
     Ok(answer::json(StatusCode::CREATED, &answer))
 }
@@ -236,14 +238,14 @@ pub(super) async fn update(
     JsonWithFields(mut spec, fields): JsonWithFields<ServiceSpec>,
 ) -> Result<Response, ApiError> {
     let version = params.allow(&["version", GUARD])?.version()?;
-    let caller = change.write().caller.clone();
+
     let before = resolve::service(&api.backend.view(), change.reference()).ok().cloned();
     if let Some(stored) = before.as_ref().map(|before| &before.spec) {
         fields.keep_if_omitted("Failover", &mut spec.failover, &stored.failover);
         fields.keep_if_omitted("IPv4OnlyPorts", &mut spec.ipv4_only_ports, &stored.ipv4_only_ports);
     }
-    let spec = declared(&api.backend.view(), spec, before.as_deref())?;
-    let (spec, fallbacks) = image_pins::pin(&api, &caller, spec, before.as_deref()).await?;
+    let spec = declared(&api, &api.backend.view(), spec, before.as_deref())?;
+    let (spec, fallbacks) = image_pins::pin(&api, spec, before.as_deref()).await?;
     let change = change.after_registry();
     let spec = node_ids::complete(&api, spec, Some(change.reference())).await?;
     let mut spec = ask_for_newest(&api.backend.view(), Some(change.reference()), spec);
@@ -252,7 +254,7 @@ pub(super) async fn update(
     }
     let op = |id| Op::UpdateService { id, version, spec: Box::new(spec), steered: true };
     let mut answer = change.service(op).await?;
-    warnings::add(&api, &caller, before.as_deref(), &mut answer).await;
+    warnings::add(&api, before.as_deref(), &mut answer).await;
     answer.warnings.extend(fallbacks);
     Ok(answer::json(StatusCode::OK, &answer))
 }

@@ -33,13 +33,13 @@ use swarm_model::task::Task;
 use swarm_model::task_state::ObservedState;
 use swarm_model::view::View;
 use swarm_net::transport::{MessageReceiver, MessageSender, MessageStream};
+use swarm_node::gate::Pass;
 
 use super::consistency::Read;
 use super::errors::ApiError;
 use super::request::Json;
 use super::state::Api;
 use super::{resolve, tasks};
-use swarm_node::backend::Backend;
 use swarm_node::remote::PING;
 use swarm_node::remote::request::{Reach, ReachError};
 use swarm_runtime::chunk::{Chunk, ChunkReader, ChunkWriter, Ended};
@@ -110,7 +110,7 @@ impl Client {
             let carried = async {
                 match upgrade.await {
                     Ok(upgraded) => {
-                        let given_up = given_up(&*backend, place.id);
+                        let given_up = given_up(&backend, place.id);
                         carry(upgraded, stream, &place, given_up).await;
                     }
                     Err(error) => {
@@ -118,7 +118,10 @@ impl Client {
                     }
                 }
             };
-            ending.run_until_cancelled(carried).await;
+            tokio::select! {
+                _ = ending.run_until_cancelled(carried) => {}
+                () = backend.ended() => {}
+            }
             drop(slot);
         });
         let mut response = Response::new(Body::empty());
@@ -156,7 +159,7 @@ pub(super) async fn call(api: &Api, place: &NodeName, ask: Reach) -> Result<Ende
     let (_sender, mut receiver) = to_node(api, place, ask).await?.split();
     let answer = tokio::select! {
         received = receiver.recv() => received.ok().flatten().and_then(|it| Chunk::of_message(it).ok()),
-        () = given_up(&*api.backend, place.id) => None,
+        () = given_up(&api.backend, place.id) => None,
     };
     let Some(Chunk::Ended(ended)) = answer else {
         return Err(ApiError::unknown_outcome(format!(
@@ -276,7 +279,7 @@ async fn ask(mut from: ChunkReader<OwnedReadHalf>, mut to: MessageSender) {
 }
 
 /// Waits until `node` is considered lost.
-async fn given_up(backend: &dyn Backend, node: NodeId) {
+async fn given_up(backend: &Arc<Pass>, node: NodeId) {
     let me = backend.node_id();
     let mut views = backend.views();
     // While the view lists the node as down, poll gossip, because gossip may lose the node without any change of

@@ -1,19 +1,21 @@
 //! The state that all handlers share: the node, and functions for changing and reading the cluster's state.
 
-use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
+use swarm_access::{Action, Need};
 use swarm_model::command::Op;
 use swarm_model::id::{ID_LEN, NodeId, RequestId};
 use swarm_model::meta::Revision;
 use swarm_model::timing::Timing;
 use swarm_model::view::View;
 use swarm_net::task::TaskGroup;
+use swarm_node::gate::Pass;
 
 use super::admission;
 use super::disk_writes::DiskWrites;
@@ -21,7 +23,7 @@ use super::errors::ApiError;
 use super::new_subnets::Proposer;
 use super::planning::Planning;
 use super::request::Write;
-use swarm_node::backend::{Applied, Backend, PATIENCE, PROPOSE_DEADLINE, ProposeError, ReadError};
+use swarm_node::backend::{Applied, PATIENCE, PROPOSE_DEADLINE, ProposeError, ReadError};
 use swarm_node::recovery::advice::remedy_without_quorum;
 
 /// How long a read waits for a majority before it falls back to the local replica.
@@ -51,8 +53,10 @@ const SESSIONS_MAX: usize = 512;
 /// The state that all handlers share. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(super) struct Api {
-    /// The node.
-    pub(super) backend: Arc<dyn Backend>,
+    /// The node, as the request may see and use it.
+    pub(super) backend: Arc<Pass>,
+    /// The first action for which the request has asked for admission.
+    pub(super) action: Arc<OnceLock<Action>>,
     /// Cancelled when the daemon ends, which also ends streams.
     pub(super) ending: CancellationToken,
     /// The amount of data that this daemon writes.
@@ -70,20 +74,39 @@ pub(super) struct Api {
 }
 
 impl Api {
-    pub(super) fn new(
-        backend: Arc<dyn Backend>,
-        tasks: TaskGroup,
-        ending: CancellationToken,
-    ) -> Self {
+    pub(super) fn new(backend: Arc<Pass>, tasks: TaskGroup, ending: CancellationToken) -> Self {
         let sessions = Arc::new(Semaphore::new(SESSIONS_MAX));
         let commits = Arc::new(Semaphore::new(1));
         let (disk_writes, planning, turn) = Default::default();
-        Self { backend, ending, disk_writes, tasks, sessions, commits, planning, turn }
+        Self {
+            backend,
+            action: Arc::default(),
+            ending,
+            disk_writes,
+            tasks,
+            sessions,
+            commits,
+            planning,
+            turn,
+        }
+    }
+
+    /// The same request with another pass.
+    pub(super) fn with(&self, pass: Pass) -> Self {
+        Self { backend: Arc::new(pass), ..self.clone() }
+    }
+
+    /// Admits the request to a route.
+    pub(super) fn admit(&self, need: Need) -> Result<Self, ApiError> {
+        if let Some(action) = need.action(self.backend.selection()) {
+            self.action.get_or_init(|| action);
+        }
+        Ok(self.with(self.backend.admit(need)?))
     }
 
     /// Proposes `op` on behalf of the API request `write`, unless [`admission::check`] refuses it.
     pub(super) async fn propose(&self, write: &Write, op: Op) -> Result<Applied, ApiError> {
-        admission::check(&*self.backend, &op).await?;
+        admission::check(&self.backend, &op).await?;
         self.try_propose(write, write.request, op).await.map_err(|error| self.refused(error))
     }
 
@@ -97,8 +120,9 @@ impl Api {
     ) -> Result<Applied, ProposeError> {
         let silence = self.backend.consensus().leader_silent.unwrap_or_default();
         let patience = patience(silence, self.backend.timing());
-        let (guard, caller) = (write.if_revision, write.caller.clone());
-        let proposer = Proposer { backend: &*self.backend, guard, caller, request, patience };
+
+        let proposer =
+            Proposer { backend: &self.backend, guard: write.if_revision, request, patience };
         in_time(write.deadline, Box::pin(proposer.propose(op))).await
     }
 
@@ -206,9 +230,7 @@ impl Api {
     /// The local view once it contains `revision`. If the wait takes too long, returns an older view.
     pub(super) async fn view_at(&self, revision: Revision) -> Arc<View> {
         let mut views = self.backend.views();
-        // If the wait times out or the node is stopping, the newest available view is good enough. Drop the result
-        // before the next line. The result holds a read lock, and taking a second read lock could deadlock with a
-        // waiting writer.
+        // If the wait times out or the node is stopping, the newest available view is good enough.
         let patience = self.backend.timing().stretch(CATCH_UP);
         drop(timeout(patience, views.wait_for(|view| view.revision >= revision)).await);
         self.backend.view()

@@ -6,29 +6,35 @@ use std::io;
 use std::sync::Arc;
 
 use axum::Router;
+use axum::response::IntoResponse as _;
 use bytes::Bytes;
 use futures::FutureExt as _;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, select};
 use http::{Request, Response};
 use http_body_util::BodyExt as _;
 use http_body_util::combinators::UnsyncBoxBody;
-use hyper::body::Incoming;
+use hyper::body::{Body as _, Incoming};
 use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
 use tokio::net::UnixStream;
 
-use swarm_model::actor::Actor;
+use swarm_access::{Action, Caller, Need, Selection};
 use swarm_model::config::Data;
 use swarm_model::meta::Version;
 use swarm_model::name::Name;
 use swarm_model::resource::ResourceKey;
 use swarm_model::units::Timestamp;
 use swarm_net::task::TaskGroup;
+use swarm_node::gate::{Gate, Pass};
 
-use super::replica::{Reading, Refusal, Replica};
+use super::answer::revocable;
+use super::replica::{Reading, Refusal, Replica, refusal};
+use super::request::selection;
+use super::routes;
 use super::shutdown::Shutdown;
+use super::state::Api;
 use super::{connection, kube_secrets};
-use swarm_node::backend::{Backend, Facts, ProposeError};
+use swarm_node::backend::{Facts, ProposeError};
 
 /// Why a body ended early.
 pub type BodyError = Box<dyn std::error::Error + Send + Sync>;
@@ -59,23 +65,126 @@ pub trait Translator: Debug + Send + Sync + 'static {
 #[derive(Debug, Clone)]
 pub struct Native {
     router: TowerToHyperService<Router>,
-    backend: Arc<dyn Backend>,
     replica: Replica,
-    caller: Actor,
     closing: Shutdown,
-    tasks: TaskGroup,
 }
 
 impl Native {
-    pub(super) fn new(
-        router: Router,
-        backend: Arc<dyn Backend>,
-        replica: Replica,
-        caller: Actor,
-        closing: Shutdown,
-        tasks: TaskGroup,
-    ) -> Self {
-        Self { router: TowerToHyperService::new(router), backend, replica, caller, closing, tasks }
+    /// The API of a node, with the rights of the daemon's user.
+    pub fn new(gate: Gate, closing: Shutdown, tasks: TaskGroup) -> Self {
+        let api = Api::new(Arc::new(Pass::of_daemon(gate)), tasks, closing.begun().clone());
+        Self {
+            router: TowerToHyperService::new(routes::router()),
+            replica: Replica::new(api),
+            closing,
+        }
+    }
+
+    pub(super) fn api(&self) -> &Api {
+        &self.replica.api
+    }
+
+    fn with(&self, api: Api) -> Self {
+        Self {
+            router: self.router.clone(),
+            replica: Replica::new(api),
+            closing: self.closing.clone(),
+        }
+    }
+
+    /// The same API for a client that a listener has identified.
+    #[must_use]
+    pub fn for_caller(&self, caller: Caller) -> Self {
+        self.with(self.api().with(Pass::new(self.gate().clone(), caller, None)))
+    }
+
+    /// The same request in other namespaces; for `None`, in the caller's default.
+    #[must_use]
+    pub fn selecting(&self, selection: Option<Selection>) -> Self {
+        self.with(self.api().with(Pass::new(self.gate().clone(), self.caller().clone(), selection)))
+    }
+
+    /// The node, as this client may see and use it.
+    pub fn backend(&self) -> &Arc<Pass> {
+        &self.api().backend
+    }
+
+    /// The gate, which identifies clients.
+    pub fn gate(&self) -> &Gate {
+        self.backend().gate()
+    }
+
+    /// The client.
+    pub fn caller(&self) -> &Caller {
+        self.backend().caller()
+    }
+
+    /// See [`Pass::translating`].
+    #[must_use]
+    pub fn translating(&self) -> Self {
+        self.with(self.api().with(self.backend().translating()))
+    }
+
+    /// See [`Pass::ended`].
+    pub fn ended(&self) -> impl Future<Output = ()> + Send + use<> {
+        self.backend().ended()
+    }
+
+    /// Admits the request to a route of a translator.
+    ///
+    /// # Errors
+    /// Status 401 or 403.
+    pub fn admit(&self, need: Need) -> Result<Self, Refusal> {
+        Ok(self.with(self.api().admit(need).map_err(refusal)?))
+    }
+
+    /// See [`Pass::admit_named`].
+    ///
+    /// # Errors
+    /// Status 401 or 403.
+    pub fn admit_named(&self, action: &Action, spans_namespaces: bool) -> Result<Self, Refusal> {
+        self.api().action.get_or_init(|| action.clone());
+        let pass = self
+            .backend()
+            .admit_named(action, spans_namespaces)
+            .map_err(|it| refusal(it.into()))?;
+        Ok(self.with(self.api().with(pass)))
+    }
+
+    /// Answers a request from outside, in the API of `translator` or in the native one. The response has the
+    /// [`Action`] as an extension. A streamed body ends when the client loses its credential or a right.
+    pub async fn answer(
+        &self,
+        translator: Option<&dyn Translator>,
+        request: Request<Incoming>,
+    ) -> axum::response::Response {
+        let mut native = match selection(request.headers()) {
+            Ok(selection) => self.selecting(selection),
+            Err(error) => return error.into_response(),
+        };
+        native.replica.api.action = Arc::default();
+        let mut response = match translator {
+            None => native.route(request.map(axum::body::Body::new)).await,
+            Some(translator) => {
+                translator.answer(native.clone(), request).await.map(axum::body::Body::new)
+            }
+        };
+        if let Some(action) = native.api().action.get() {
+            response.extensions_mut().insert(action.clone());
+        }
+        response.map(|body| match body.size_hint().exact() {
+            Some(_) => body,
+            None => revocable(body, native.ended().boxed()),
+        })
+    }
+
+    /// Like [`Self::spawn`], for a session that also ends when the client loses its credential or a right.
+    pub fn spawn_session(
+        &self,
+        name: &'static str,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) {
+        self.spawn(name, select(task.boxed(), self.ended().boxed()).map(drop));
     }
 
     /// Direct access to the state, for reads that would be too expensive as JSON.
@@ -93,40 +202,35 @@ impl Native {
         changes: swarm_kube::Changes,
         is_dry: bool,
     ) -> Result<Vec<String>, Refusal> {
-        reading.commit(self.caller.clone(), changes, is_dry).await
+        reading.commit(self.backend().actor(), changes, is_dry).await
     }
 
     /// Whether the client is root or the daemon's user.
     pub fn is_privileged(&self) -> bool {
-        let owner = rustix::process::geteuid().as_raw();
-        self.caller.uid.is_some_and(|uid| uid == 0 || uid == owner)
+        matches!(self.caller(), Caller::Owner { .. })
     }
 
     /// The wall clock.
     pub fn now(&self) -> Timestamp {
-        self.backend.now()
+        self.backend().now()
     }
 
     /// The version and the content of the secret `name`; `None` unless the secret was created from the Kubernetes
     /// Secret `owner`, such as `Secret/default/db`.
     ///
     /// # Errors
-    /// [`ProposeError::Forbidden`] on a worker, and for a client that is not privileged. Another error if no
+    /// [`ProposeError::Forbidden`] on a worker, and for a client without the right. Another error if no
     /// reachable manager has the key that decrypts the secret.
     pub async fn kube_secret(
         &self,
         name: &Name,
         owner: &ResourceKey,
     ) -> Result<Option<(Version, Data)>, ProposeError> {
-        if !self.is_privileged() {
-            let reason = "only root and the node's own user may read secrets".to_owned();
-            return Err(ProposeError::Forbidden { reason });
-        }
-        let view = self.backend.view();
+        let view = self.backend().view();
         let Some((object, secret)) = kube_secrets::find(&view, name, owner) else {
             return Ok(None);
         };
-        let content = self.backend.unseal(object.id, secret.data.clone()).await?;
+        let content = self.backend().unseal(object.id, secret.data.clone()).await?;
         Ok(Some((object.meta.version, content)))
     }
 
@@ -143,7 +247,7 @@ impl Native {
         &self,
         mut request: Request<axum::body::Body>,
     ) -> axum::response::Response {
-        request.extensions_mut().insert(self.caller.clone());
+        request.extensions_mut().insert(self.api().clone());
         match self.router.call(request).await {
             Ok(response) => response,
             Err(never) => match never {},
@@ -152,8 +256,8 @@ impl Native {
 
     /// Runs a task that continues after the response, until the task ends or the node stops.
     pub fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
-        let stop = self.tasks.token();
-        self.tasks.spawn(name, async move {
+        let stop = self.api().tasks.token();
+        self.api().tasks.spawn(name, async move {
             let _stopped = stop.run_until_cancelled(task).await;
         });
     }
@@ -165,7 +269,7 @@ impl Native {
     pub fn connect(&self) -> io::Result<UnixStream> {
         let (client, server) = UnixStream::pair()?;
         let native = self.clone();
-        self.tasks.spawn("inner api connection", async move {
+        self.api().tasks.spawn("inner api connection", async move {
             connection::serve(server, &native.closing, |request| {
                 let native = native.clone();
                 async move { native.route(request.map(axum::body::Body::new)).await }

@@ -56,7 +56,7 @@ pub(super) async fn rollback(
     let to = params.version_of("to")?;
     let before = resolve::service(&api.backend.view(), change.reference()).ok().cloned();
     let mut done = change.service(|id| Op::RollbackService { id, version, to }).await?;
-    warnings::add(&api, &change.write().caller, before.as_deref(), &mut done).await;
+    warnings::add(&api, before.as_deref(), &mut done).await;
     Ok(answer::json(StatusCode::OK, &done))
 }
 

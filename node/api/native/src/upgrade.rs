@@ -8,8 +8,7 @@ use swarm_model::node::Role;
 
 use super::consistency::Read;
 use super::errors::ApiError;
-use super::recovery::privileged;
-use super::request::{Params, Write};
+use super::request::Params;
 use super::resolve;
 use super::session::{self, Client};
 use super::state::Api;
@@ -29,12 +28,10 @@ pub(super) async fn upgrade(
     State(api): State<Api>,
     Path(reference): Path<String>,
     params: Params,
-    write: Write,
     read: Read,
     request: Request,
 ) -> Result<Response, ApiError> {
     params.allow(&["stale"])?;
-    privileged(&write.caller, "replace the programs of nodes")?;
     let this = api.backend.node_id();
     let own = read.view.nodes.get(&this);
     if own.is_none_or(|node| node.spec.role != Role::Manager) {

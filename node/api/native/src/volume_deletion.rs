@@ -21,7 +21,7 @@ use super::errors::ApiError;
 use super::request::{Params, Write};
 use super::state::Api;
 use super::types::ErrorBody;
-use super::{accepted_loss, registry_access, resolve, session};
+use super::{accepted_loss, resolve, session};
 use swarm_node::backend::ProposeError;
 use swarm_node::remote::request::{Reach, VolumeAsk, VolumeOperation};
 use swarm_node::{lost_data, volume_users, volumes};
@@ -29,9 +29,6 @@ use swarm_node::{lost_data, volume_users, volumes};
 /// How many times a removal is evaluated again if other users change the cluster at the same time. The limit is
 /// high because Compose removes all volumes and networks of a project at once.
 const TRIES: usize = 64;
-/// The name of the action, for the permission check. If the cluster forbids changing services from workers, only
-/// root and the daemon's own user may delete a volume's data through a worker.
-const DELETE: &str = "delete the data of a volume";
 
 /// Deletes the data of a volume on one node. The volume stays, and a later task gets an empty directory.
 #[utoipa::path(delete, path = "/v1/volumes/{ref}/data", tag = "volumes",
@@ -48,7 +45,6 @@ pub(super) async fn delete_data(
     write: Write,
 ) -> Result<StatusCode, ApiError> {
     let params = params.allow(&["node", "slot", "keep"])?;
-    registry_access::check(&api, &write.caller, DELETE)?;
     let (slot, view) = (accepted_loss::slot(params.text("slot"))?, current(&api).await?);
     let operation = match (slot, params.switch("keep")?.unwrap_or(false)) {
         (Some(slot), true) => VolumeOperation::SetAside { slot },
@@ -79,7 +75,6 @@ pub(super) async fn remove_local(
     write: Write,
 ) -> Result<StatusCode, ApiError> {
     let is_pruned = params.allow(&["prune"])?.switch("prune")?.unwrap_or(false);
-    registry_access::check(&api, &write.caller, DELETE)?;
     let here = api.backend.node_id();
     for _try in 0..TRIES {
         let view = current(&api).await?;

@@ -28,20 +28,6 @@ const NOT_A_MEMBER: &str = "This node is not part of a swarm";
 const HOW_TO_JOIN: &str = "to join another cluster, export this node's volumes, then run \
      `swarm leave --force`, which erases this node, and `swarm join`";
 
-/// Routes a request below `/swarm`. `None` if there is no such route.
-pub(crate) async fn route(call: &mut Call, action: &[&str]) -> Option<Result<Reply, Error>> {
-    Some(match (call.method.clone().as_str(), action) {
-        ("GET", []) => inspect(call).await,
-        ("POST", ["init"]) => init(call).await,
-        ("POST", ["join"]) => Err(join(&call.node).await),
-        ("POST", ["leave"]) => leave(call).await,
-        ("POST", ["update"]) => update(call).await,
-        ("GET", ["unlockkey"]) => reply::ok(&json!({ "UnlockKey": "" })),
-        ("POST", ["unlock"]) => Err(Error::conflict("swarm is not locked")),
-        _ => return None,
-    })
-}
-
 fn address(info: &Info) -> Result<SocketAddr, Error> {
     let invalid = |_| Error::internal(format!("{} is not an address", info.node_addr));
     info.node_addr.parse().map_err(invalid)
@@ -75,7 +61,7 @@ pub(crate) async fn describe(node: &Node, info: &Info, stored: &Stored) -> Resul
 }
 
 /// Shows the swarm. The tokens are for `swarm join`, and are empty for a client that may not read them.
-async fn inspect(call: &Call) -> Result<Reply, Error> {
+pub(crate) async fn inspect(call: &Call) -> Result<Reply, Error> {
     let node = &call.node;
     let (stored, info) = (active(node).await?, node.get::<Info>("/v1/info", &[]).await?);
     let mut shown = describe(node, &info, &stored).await?;
@@ -95,7 +81,7 @@ async fn store(node: &Node, before: &Cluster, spec: &ClusterSpec) -> Result<(), 
 }
 
 /// `docker swarm init`: applies the settings to the existing cluster of one node. Nothing is removed.
-async fn init(call: &mut Call) -> Result<Reply, Error> {
+pub(crate) async fn init(call: &mut Call) -> Result<Reply, Error> {
     let Parsed { value: request, warnings } = call.body::<Init>().await?;
     let node = &call.node;
     retry::on_conflict(|| init_once(node, request.clone(), warnings.clone())).await
@@ -122,7 +108,7 @@ async fn init_once(node: &Node, request: Init, warnings: Vec<String>) -> Result<
 }
 
 /// The error for `join`. A node cannot take its containers and volumes to another cluster.
-async fn join(node: &Node) -> Error {
+pub(crate) async fn join(node: &Node) -> Error {
     match super::record::is_inactive(node).await {
         true => Error::unsupported("`docker swarm join`", &format!(": {HOW_TO_JOIN}")),
         false => Error::unavailable(format!("{ALREADY_A_MEMBER} Note: {HOW_TO_JOIN}.")),
@@ -130,7 +116,7 @@ async fn join(node: &Node) -> Error {
 }
 
 /// Ends the swarm of a single node. Containers, images and volumes stay.
-async fn leave(call: &Call) -> Result<Reply, Error> {
+pub(crate) async fn leave(call: &Call) -> Result<Reply, Error> {
     retry::on_conflict(|| leave_once(call)).await
 }
 
@@ -161,7 +147,7 @@ async fn leave_once(call: &Call) -> Result<Reply, Error> {
 }
 
 /// Changes the settings, and replaces tokens or the CA.
-async fn update(call: &mut Call) -> Result<Reply, Error> {
+pub(crate) async fn update(call: &mut Call) -> Result<Reply, Error> {
     let Parsed { value: wanted, warnings } = call.body::<Spec>().await?;
     // The response has no field for warnings, so a warning becomes an error.
     if let Some(warning) = warnings.into_iter().next() {
@@ -188,4 +174,12 @@ async fn update(call: &mut Call) -> Result<Reply, Error> {
     }
     stored.replace(node, &record).await?;
     Ok(reply::empty(StatusCode::OK))
+}
+
+pub(crate) fn unlock_key() -> Result<Reply, Error> {
+    reply::ok(&json!({ "UnlockKey": "" }))
+}
+
+pub(crate) fn unlock() -> Result<Reply, Error> {
+    Err(Error::conflict("swarm is not locked"))
 }

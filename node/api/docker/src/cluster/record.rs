@@ -3,20 +3,18 @@
 use std::collections::BTreeMap;
 
 use http::Method;
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use swarm_model::config::{Config, ConfigSpec};
-use swarm_model::kind::Kind;
+use swarm_model::config::ConfigSpec;
 use swarm_model::labels::Labelled as _;
 use swarm_model::meta::Meta;
-use swarm_model::object::ObjectSpec;
+use swarm_model::object::{Object, ObjectSpec};
 use swarm_model::released_labels::REGISTRY_LABEL;
-use swarm_model::view::View;
 use swarm_native::types::{Info, ServiceEntry, Written};
 
 use super::pool::Pool;
 use crate::error::Error;
-use crate::filters::Filters;
 use crate::node::{Node, path};
 
 /// The name of the config.
@@ -78,19 +76,14 @@ impl Stored {
     /// # Errors
     /// When the node refuses.
     pub(crate) async fn read(node: &Node, is_stale: bool) -> Result<Self, Error> {
-        if is_stale {
-            return Ok(Self::of_view(node.0.replica().read_local().await.view()));
+        if !is_stale {
+            // This read fails without a quorum, and otherwise brings the replica up to date.
+            node.get::<IgnoredAny>("/v1/cluster", &[("stale", "false")]).await?;
         }
-        let mut filters = Filters::one("names", NAME);
-        filters.add("label", LABEL);
-        let query = [("filters", &*filters.to_text()), ("stale", "false")];
-        let found: Vec<Config> = node.get("/v1/configs", &query).await?;
-        Ok(found.first().map_or_else(Self::default, |it| Self::of(it.meta, &it.spec)))
+        Ok(Self::of_config(node.0.backend().settings(NAME).as_deref()))
     }
 
-    fn of_view(view: &View) -> Self {
-        let name = NAME.parse().expect("it consists of letters and hyphens");
-        let config = view.object_named(Kind::Config, &name);
+    fn of_config(config: Option<&Object>) -> Self {
         match config.map(|config| (config.meta, &config.spec)) {
             Some((meta, ObjectSpec::Config(spec))) if spec.labels.contains_key(LABEL) => {
                 Self::of(meta, spec)

@@ -57,7 +57,7 @@ pub(super) fn has_range(template: &TaskTemplate) -> bool {
 /// by then.
 pub(super) async fn turn(node: &Node) -> Option<OwnedSemaphorePermit> {
     const PATIENCE: Duration = Duration::from_secs(30);
-    let permit = node.0.replica().cache::<Starts>().0.clone().acquire_owned();
+    let permit = node.0.backend().shared::<Starts>().0.clone().acquire_owned();
     tokio::time::timeout(PATIENCE, permit).await.ok()?.ok()
 }
 

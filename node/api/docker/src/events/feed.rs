@@ -95,8 +95,11 @@ impl Feed {
 
     fn read_journal(&mut self) {
         let log = self.journal.borrow_and_update();
-        self.waiting
-            .extend(log.unread(self.read).filter(|it| self.period.contains(&it.at)).cloned());
+        self.waiting.extend(
+            log.unread(self.read)
+                .filter(|it| self.period.contains(&it.at) && it.is_visible(&self.node))
+                .cloned(),
+        );
         self.read = log.written;
     }
 

@@ -7,7 +7,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use swarm_model::clock::Clock as _;
+use swarm_model::event::Subject;
 use swarm_model::meta::Revision;
+use swarm_model::place::Place;
 use swarm_model::runtime::Signal;
 use swarm_model::units::Timestamp;
 use swarm_native::types::{ContainerEntry, ContainerState};
@@ -29,6 +31,8 @@ pub(super) struct Record {
     pub(super) after: Revision,
     /// Whether the event also follows the next `die` of its container.
     pub(super) follows_exit: bool,
+    /// Where the container belongs; `None` for an image.
+    pub(super) place: Option<Place>,
 }
 
 /// The records of a node.
@@ -45,7 +49,18 @@ pub(super) struct Log {
 pub(super) type Journal = watch::Sender<Log>;
 
 pub(super) fn of(node: &Node) -> Arc<Journal> {
-    node.0.replica().cache()
+    node.0.backend().shared()
+}
+
+impl Record {
+    /// Whether the client of `node` may see the record.
+    pub(super) fn is_visible(&self, node: &Node) -> bool {
+        let pass = node.0.backend();
+        match &self.place {
+            Some(place) => pass.lens().shows(place),
+            None => self.event.kind == "image" || pass.rights().is_admin(),
+        }
+    }
 }
 
 impl Log {
@@ -73,13 +88,17 @@ impl Log {
     }
 }
 
-async fn record(node: &Node, event: Event) -> Record {
-    let after = node.0.replica().read_local().await.view().revision;
-    Record { event, at: SystemClock.now(), after, follows_exit: false }
+async fn record(node: &Node, event: Event, entry: Option<&ContainerEntry>) -> Record {
+    let view = node.0.replica().read_local().await.view().clone();
+    let (after, place) = (
+        view.revision,
+        entry.and_then(|it| Place::of_subject(&view, &Subject::Service(it.service))),
+    );
+    Record { event, at: SystemClock.now(), after, place, follows_exit: false }
 }
 
-async fn write(node: &Node, event: Event) {
-    let record = record(node, event).await;
+async fn write(node: &Node, event: Event, entry: Option<&ContainerEntry>) {
+    let record = record(node, event, entry).await;
     of(node).send_modify(|log| log.push(record));
 }
 
@@ -97,14 +116,14 @@ fn container_event(entry: &ContainerEntry, action: &str) -> Event {
 
 /// Records an event of a container.
 pub(crate) async fn container(node: &Node, entry: &ContainerEntry, action: &str) {
-    write(node, container_event(entry, action)).await;
+    write(node, container_event(entry, action), Some(entry)).await;
 }
 
 /// Records an event of an image.
 pub(crate) async fn image(node: &Node, action: &str, id: &str, name: &str) {
     let attributes = [("name".to_owned(), name.to_owned())].into();
     let (kind, action, id) = ("image".to_owned(), action.to_owned(), id.to_owned());
-    write(node, Event { kind, action, id, attributes }).await;
+    write(node, Event { kind, action, id, attributes }, None).await;
 }
 
 /// The events of a request that sends a signal. `kill` must precede `die`, but a refused request has no event. The
@@ -121,7 +140,7 @@ impl Signalling {
         if entry.state == ContainerState::Running {
             let mut event = container_event(entry, "kill");
             event.attributes.insert("signal".to_owned(), signal.number().to_string());
-            this.prepare(record(node, event).await);
+            this.prepare(record(node, event, Some(entry)).await);
         }
         this
     }
@@ -130,7 +149,7 @@ impl Signalling {
     pub(crate) async fn stop(node: &Node, entry: &ContainerEntry, signal: Signal) -> Self {
         let this = Self::kill(node, entry, signal).await;
         if entry.state.is_active() {
-            let stop = record(node, container_event(entry, "stop")).await;
+            let stop = record(node, container_event(entry, "stop"), Some(entry)).await;
             this.prepare(Record { follows_exit: entry.state == ContainerState::Running, ..stop });
         }
         this

@@ -11,7 +11,6 @@ use swarm_model::ingress::INGRESS;
 use swarm_model::kind::Kind;
 use swarm_model::name::Name;
 use swarm_model::released_labels::IPV6_LABEL;
-use swarm_model::subnet::Subnet;
 use swarm_native::types::{NodeEntry, Written};
 
 use super::name;
@@ -22,7 +21,6 @@ use crate::cluster::pool::Pool;
 use crate::cluster::record::{Stored, require_active};
 use crate::error::Error;
 use crate::node::Node;
-use crate::objects::Object;
 use crate::reply::{self, Reply};
 use crate::scope;
 
@@ -235,8 +233,8 @@ async fn create_in(node: &Node, pool: &Pool, mut native: Value) -> Result<Writte
     let addresses: Vec<_> = nodes.iter().filter_map(address).collect();
     let (mut attempts, mut failed) = (0..ATTEMPTS, None);
     loop {
-        let networks: Vec<Object> = node.get("/v1/networks", &[]).await?;
-        let taken: Vec<Subnet> = networks.iter().filter_map(Object::subnet).collect();
+        node.reading().await;
+        let taken = node.0.backend().taken_subnets();
         let subnet = pool.choose(&taken, &addresses).ok_or_else(|| {
             Error::conflict(
                 "the address pool of the swarm has no free subnet: choose one with --subnet",

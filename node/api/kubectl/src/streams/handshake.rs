@@ -92,6 +92,6 @@ pub(super) fn accept(
         }
     };
     let task = futures::future::select(serve.boxed(), revoked.boxed()).map(drop);
-    call.node.0.spawn("kubectl stream", task);
+    call.node.0.spawn_session("kubectl stream", task);
     reply.body(Empty::new().map_err(|never| match never {}).boxed_unsync()).map_err(Error::internal)
 }

@@ -3,6 +3,8 @@
 
 use axum::response::Response;
 use http::{HeaderValue, StatusCode, header};
+use swarm_access::Action;
+use swarm_access::resources::{CREATE, IMAGES};
 use swarm_build::{Commit, ContainerFiles, Error};
 use swarm_images::{Images, Reference};
 use swarm_runtime::blocking::Blocking;
@@ -105,6 +107,7 @@ pub(crate) async fn commit(
     target: Target,
     Json(request): Json<Box<CommitRequest>>,
 ) -> Result<Response, ApiError> {
+    target.api.backend.rights().check(&Action::new(CREATE, IMAGES, None))?;
     params.allow(&[])?;
     let CommitRequest { name, config, changes, author, comment, pause } = *request;
     let name =

@@ -120,13 +120,13 @@ pub(super) async fn create(
     params.allow(&[])?;
     let id = ServiceId::from_raw(api.backend.draw_id());
     let spec = job(id, &api.backend.view(), api.backend.node_id(), request)?;
-    let spec = services::declared(&api.backend.view(), spec, None)?;
+    let spec = services::declared(&api, &api.backend.view(), spec, None)?;
     let spec = node_ids::complete(&api, spec, None).await?;
-    let (spec, fallbacks) = image_pins::pin(&api, &write.caller, spec, None).await?;
+    let (spec, fallbacks) = image_pins::pin(&api, spec, None).await?;
     let (spec, write) = (Box::new(spec), write.after_registry(&api));
     let applied = api.propose(&write, Op::CreateService { id, spec }).await?;
     let mut written = write_response::of(&applied, id);
-    warnings::add(&api, &write.caller, None, &mut written).await;
+    warnings::add(&api, None, &mut written).await;
     written.warnings.extend(fallbacks);
     Ok(answer::json(StatusCode::CREATED, &written))
 }

@@ -63,7 +63,7 @@ impl Target {
     /// the events because a container may have exited and been removed between two views.
     pub(super) async fn advance(&mut self) -> Result<Vec<Arc<Event>>, ApiError> {
         let (mut views, before) = (self.api.backend.views(), self.view.revision);
-        let newer = views.wait_for(|view| view.revision > before).await.map(|view| view.clone());
+        let newer = views.wait_for(|view| view.revision > before).await;
         self.view = newer.map_err(|_closed| ApiError::unavailable("the daemon is stopping"))?;
         match self.found.again(&self.view, self.node) {
             Some(found) => self.found = found,

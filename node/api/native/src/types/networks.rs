@@ -31,6 +31,9 @@ impl NetworkAddresses {
             (of, Holder::Service(id)) if of == network => Some((id, *address)),
             _other => None,
         });
-        Some(Self { subnet, services: services.collect() })
+        Some(Self {
+            subnet,
+            services: services.filter(|(id, _)| view.services.contains_key(id)).collect(),
+        })
     }
 }

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use swarm_images::Reference;
-use swarm_model::actor::Actor;
 use swarm_model::service::ServiceSpec;
 use tokio::time::timeout;
 
@@ -21,9 +20,9 @@ const OF_DISTRIBUTIONS: [&str; 6] =
 
 /// The warning for a service whose image has file capabilities. A program that starts as root may need them, too,
 /// once it has become another user.
-pub(super) async fn warning(api: &Api, caller: &Actor, spec: &ServiceSpec) -> Option<String> {
+pub(super) async fn warning(api: &Api, spec: &ServiceSpec) -> Option<String> {
     spec.task_template.runtime.container().filter(|it| !it.new_privileges && !it.privileged)?;
-    let file = timeout(PATIENCE, Box::pin(capable_file(api, caller, spec))).await.ok()??;
+    let file = timeout(PATIENCE, Box::pin(capable_file(api, spec))).await.ok()??;
     Some(format!(
         "the image gives capabilities to {}, but they have no effect without new privileges: if the \
          service needs them, add --security-opt no-new-privileges=false",
@@ -31,13 +30,12 @@ pub(super) async fn warning(api: &Api, caller: &Actor, spec: &ServiceSpec) -> Op
     ))
 }
 
-async fn capable_file(api: &Api, caller: &Actor, spec: &ServiceSpec) -> Option<String> {
+async fn capable_file(api: &Api, spec: &ServiceSpec) -> Option<String> {
     // The images of a planned service have no digests yet.
-    let (spec, _fallbacks) =
-        Box::pin(image_pins::pin(api, caller, spec.clone(), None)).await.ok()?;
+    let (spec, _fallbacks) = Box::pin(image_pins::pin(api, spec.clone(), None)).await.ok()?;
     let container = spec.task_template.runtime.container()?;
     let (name, images) = (container.image.parse::<Reference>().ok()?, images(api).ok()?);
-    let how = Access::of(api, caller).pull(&images, &name).await;
+    let how = Access::of(api).pull(&images, &name).await;
     let user = match &container.program.user {
         Some(user) => user.clone(),
         None => Box::pin(images.here().defaults(&name, &how)).await.ok()?.user,

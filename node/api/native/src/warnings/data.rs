@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use swarm_images::Reference;
-use swarm_model::actor::Actor;
 use swarm_model::anchor::{folders, loose_binds};
 use swarm_model::companion;
 use swarm_model::mount::MountSource;
@@ -137,39 +136,29 @@ fn can_move(spec: &ServiceSpec) -> bool {
 }
 
 /// The paths that the images of a service declare as volumes (`VOLUME`), as mount targets. Images
-/// whose configuration does not arrive in time are left out. Registries get only logins that `caller` may use.
-pub(super) async fn image_volumes(
-    api: &Api,
-    caller: &Actor,
-    spec: &ServiceSpec,
-) -> BTreeSet<String> {
+/// whose configuration does not arrive in time are left out. Registries get only logins the caller may use.
+pub(super) async fn image_volumes(api: &Api, spec: &ServiceSpec) -> BTreeSet<String> {
     if spec.task_template.runtime.container().is_none() {
         return BTreeSet::new();
     }
     // The images of a planned service have no digests yet.
-    let pinned =
-        timeout(PATIENCE, Box::pin(image_pins::pin(api, caller, spec.clone(), None))).await;
+    let pinned = timeout(PATIENCE, Box::pin(image_pins::pin(api, spec.clone(), None))).await;
     let Ok(Ok((spec, _fallbacks))) = pinned else { return BTreeSet::new() };
     let mut asked = Vec::new();
     if let Some(container) = spec.task_template.runtime.container() {
-        asked.push(of_image(api, caller, &container.image, String::new()));
+        asked.push(of_image(api, &container.image, String::new()));
         for other in &container.companions {
-            asked.push(of_image(
-                api,
-                caller,
-                &other.image,
-                companion::directory(other.name.as_str()),
-            ));
+            asked.push(of_image(api, &other.image, companion::directory(other.name.as_str())));
         }
     }
     join_all(asked).await.into_iter().flatten().flatten().collect()
 }
 
 /// The volumes of `image`, each with the prefix `root`.
-async fn of_image(api: &Api, caller: &Actor, image: &str, root: String) -> Option<Vec<String>> {
+async fn of_image(api: &Api, image: &str, root: String) -> Option<Vec<String>> {
     let (name, images) = (image.parse::<Reference>().ok()?, images(api).ok()?);
     let defaults = async {
-        let how = Access::of(api, caller).pull(&images, &name).await;
+        let how = Access::of(api).pull(&images, &name).await;
         images.here().defaults(&name, &how).await
     };
     let volumes = timeout(PATIENCE, defaults).await.ok()?.ok()?.volumes;

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use swarm_control::node_names::NodeNames;
-use swarm_model::actor::Actor;
 use swarm_model::anchor::{folders, stores};
 use swarm_model::id::NodeId;
 use swarm_model::mount::MountSource;
@@ -17,7 +16,6 @@ use crate::state::Api;
 /// A warning for each new bind mount that has content on one node, if a task may start on another node.
 pub(super) async fn on_some_nodes(
     api: &Api,
-    caller: &Actor,
     view: &View,
     before: Option<&Service>,
     service: &Service,
@@ -54,7 +52,7 @@ pub(super) async fn on_some_nodes(
              {constraint}, or use `configs` for files that the tasks only read"
         ))
     };
-    let held = survey(api, caller, paths.into_iter().collect()).await.held;
+    let held = survey(api, paths.into_iter().collect()).await.held;
     held.into_iter().filter_map(warning).collect()
 }
 

@@ -11,7 +11,6 @@ mod obstacles;
 mod shell_words;
 
 use futures::future::{join, join_all};
-use swarm_model::actor::Actor;
 use swarm_model::command::Op;
 use swarm_model::edit::Edit;
 use swarm_model::id::ServiceId;
@@ -24,16 +23,16 @@ use super::types::Written;
 use super::{image_pins, published};
 
 /// Adds the warnings about the service of `answer`. `before` is the service before the change.
-pub(super) async fn add(api: &Api, caller: &Actor, before: Option<&Service>, answer: &mut Written) {
+pub(super) async fn add(api: &Api, before: Option<&Service>, answer: &mut Written) {
     let view = api.view_at(Revision(answer.version.0)).await;
     if let Some(service) = answer.id.parse().ok().and_then(|id: ServiceId| view.services.get(&id)) {
-        answer.warnings.extend(Box::pin(of_service(api, caller, &view, before, service)).await);
+        answer.warnings.extend(Box::pin(of_service(api, &view, before, service)).await);
     }
 }
 
 /// The warnings about the services that `op` creates or updates, given the views before and after `op`. If `op`
 /// can change several services, each warning names its service.
-pub(super) async fn of_op(api: &Api, caller: &Actor, views: [&View; 2], op: &Op) -> Vec<String> {
+pub(super) async fn of_op(api: &Api, views: [&View; 2], op: &Op) -> Vec<String> {
     let [before, after] = views;
     let mut asked = Vec::new();
     for id in written(op) {
@@ -44,7 +43,7 @@ pub(super) async fn of_op(api: &Api, caller: &Actor, views: [&View; 2], op: &Op)
             _ => String::new(),
         };
         asked.push(async move {
-            let found = of_service(api, caller, after, before, service).await;
+            let found = of_service(api, after, before, service).await;
             found.iter().map(|warning| format!("{prefix}{warning}")).collect::<Vec<_>>()
         });
     }
@@ -70,7 +69,6 @@ fn written(op: &Op) -> Vec<ServiceId> {
 /// template, such as scaling, does not repeat the warnings about the template.
 async fn of_service(
     api: &Api,
-    caller: &Actor,
     view: &View,
     before: Option<&Service>,
     service: &Service,
@@ -93,7 +91,7 @@ async fn of_service(
             warnings.extend(access::still_open(view, &heard, old, service));
             warnings.extend(folders::replaced(view, &previous.spec, spec));
         }
-        warnings.extend(folders::on_some_nodes(api, caller, view, previous, service).await);
+        warnings.extend(folders::on_some_nodes(api, view, previous, service).await);
     }
     // A standalone container has the image of its own node, stays on that node, and keeps its files.
     if template.standalone().is_some() {
@@ -103,8 +101,8 @@ async fn of_service(
         if !is_new {
             return Vec::new();
         }
-        let volumes = data::image_volumes(api, caller, spec);
-        let (volumes, cancelled) = join(volumes, capabilities::warning(api, caller, spec)).await;
+        let volumes = data::image_volumes(api, spec);
+        let (volumes, cancelled) = join(volumes, capabilities::warning(api, spec)).await;
         let mut found = data::at_risk(spec, &volumes);
         found.extend(cancelled);
         found.extend(shell_words::warning(spec));

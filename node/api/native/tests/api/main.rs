@@ -8,6 +8,7 @@ mod client;
 mod events;
 mod fake;
 mod folders;
+mod gate;
 mod images;
 mod input;
 mod logs;
@@ -31,6 +32,7 @@ use std::time::Duration;
 
 use swarm_native::{SOCKET_NAME, Server, Shutdown};
 use swarm_net::task::TaskGroup;
+use swarm_node::gate::Gate;
 
 use client::Client;
 use fake::Fake;
@@ -56,7 +58,7 @@ impl Fixture {
         let (backend, tasks) = (Arc::new(Fake::new(nodes)), TaskGroup::new());
         let server = Server::bind(&socket).unwrap();
         let closing = server.closing();
-        tasks.spawn("api", server.run(backend.clone(), tasks.clone()));
+        tasks.spawn("api", server.run(Gate::new(backend.clone()), tasks.clone()));
         let client = Client::new(socket.clone(), tasks.clone());
         Self { backend, client, socket, closing, tasks, _home: home }
     }

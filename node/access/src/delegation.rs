@@ -1,0 +1,197 @@
+//! Judges changes of accounts, credentials, roles and grants: nobody passes on a right that they lack.
+
+use swarm_model::access::{
+    Access, AccessEdit, Credential, CredentialKind, Grant, Grantee, RoleName, Rule,
+};
+use swarm_model::id::AccountId;
+use swarm_model::namespace::Namespace;
+
+use crate::action::Action;
+use crate::caller::Caller;
+use crate::denial::Denial;
+use crate::resources::{
+    CLUSTER_GRANTS, CLUSTER_ROLES, CREATE, CREDENTIALS, DELETE, DELETE_COLLECTION, GRANTS, PATCH,
+    ROLES, Resource, SERVICE_ACCOUNTS, SERVICE_TOKENS, UPDATE, USERS,
+};
+use crate::rights::{Granted, Rights};
+use crate::roles;
+
+/// Maximum number of combinations of verb, group, resource and name in a role. Each one is compared with the
+/// rules of a caller who stores or grants the role.
+const COMBINATIONS_MAX: usize = 20_000;
+
+impl Action {
+    /// `verb` on the service accounts of `namespace`, or on users.
+    pub fn on_accounts(verb: &'static str, namespace: Option<&Namespace>) -> Self {
+        either(verb, namespace, SERVICE_ACCOUNTS, USERS)
+    }
+
+    /// `verb` on the credentials of the service accounts of `namespace`, or on those of users.
+    pub fn on_credentials(verb: &'static str, namespace: Option<&Namespace>) -> Self {
+        either(verb, namespace, SERVICE_TOKENS, CREDENTIALS)
+    }
+
+    /// `verb` on the roles of `namespace`, or on those of the cluster.
+    pub fn on_roles(verb: &'static str, namespace: Option<&Namespace>) -> Self {
+        either(verb, namespace, ROLES, CLUSTER_ROLES)
+    }
+
+    /// `verb` on the grants in `namespace`, or on those for the whole cluster.
+    pub fn on_grants(verb: &'static str, namespace: Option<&Namespace>) -> Self {
+        either(verb, namespace, GRANTS, CLUSTER_GRANTS)
+    }
+}
+
+fn either(
+    verb: &'static str,
+    namespace: Option<&Namespace>,
+    inside: Resource,
+    outside: Resource,
+) -> Action {
+    Action::new(verb, if namespace.is_some() { inside } else { outside }, namespace)
+}
+
+/// Judges `edits` in their order.
+pub(crate) fn judge(before: &Access, rights: &Rights, edits: &[&AccessEdit]) -> Result<(), Denial> {
+    if edits.is_empty() || matches!(rights.caller(), Caller::Owner { .. }) {
+        return Ok(());
+    }
+    rights.check_place(&Action::on_credentials(UPDATE, None))?;
+    let mut access = before.clone();
+    for edit in edits {
+        Judge { access: &access, rights }.edit(edit)?;
+        access.apply(edit);
+    }
+    if has_admin(before) && !has_admin(&access) {
+        let reason = "this would remove the last administrator: first grant admin to another user, or run the \
+                      command as root on a manager";
+        return Err(Denial::Forbidden(reason.to_owned()));
+    }
+    Ok(())
+}
+
+/// Whether the socket's group or an account with a credential has all rights.
+fn has_admin(access: &Access) -> bool {
+    access.grants().values().any(|grant| {
+        let can_log_in = match grant.to {
+            Grantee::SocketGroup => true,
+            Grantee::Account(id) => access.credentials_of(id).next().is_some(),
+        };
+        let rules = roles::rules(access, &grant.role);
+        can_log_in
+            && grant.namespace.is_none()
+            && rules.is_some_and(|it| roles::allow_everything(it))
+    })
+}
+
+struct Judge<'a> {
+    access: &'a Access,
+    rights: &'a Rights,
+}
+
+impl Judge<'_> {
+    fn edit(&self, edit: &AccessEdit) -> Result<(), Denial> {
+        match edit {
+            AccessEdit::AddAccount(it) => {
+                self.rights.check(&Action::on_accounts(CREATE, it.name.namespace.as_ref()))
+            }
+            AccessEdit::RemoveAccount(id) => {
+                let name = self.access.accounts().get(id).map(|it| it.name.name.clone());
+                self.any(
+                    &Action { name, ..Action::on_accounts(DELETE, self.home(*id)) },
+                    &[DELETE_COLLECTION],
+                )
+            }
+            AccessEdit::AddCredential(new) => self.add_credential(new),
+            AccessEdit::RemoveCredential(id) => {
+                let holder = self.access.credentials().get(id).map(|it| it.account);
+                if self.rights.credential().is_some_and(|own| Some(own.account) == holder) {
+                    return Ok(());
+                }
+                self.rights
+                    .check(&Action::on_credentials(DELETE, holder.and_then(|it| self.home(it))))
+            }
+            AccessEdit::PutRole(role, rules) => {
+                match self.access.roles().contains_key(role) {
+                    true => self.any(&on_role(UPDATE, role), &[PATCH])?,
+                    false => self.rights.check(&on_role(CREATE, role))?,
+                }
+                self.holds(role.namespace.as_ref(), rules)
+            }
+            AccessEdit::RemoveRole(role) => self.any(&on_role(DELETE, role), &[DELETE_COLLECTION]),
+            AccessEdit::AddGrant(grant) => {
+                self.change_grant(CREATE, grant)?;
+                match roles::rules(self.access, &grant.role) {
+                    Some(rules) => self.holds(grant.namespace.as_ref(), rules),
+                    None if self.rights.is_admin() => Ok(()),
+                    // A stronger user could create the role later.
+                    None => Err(Denial::Forbidden(format!(
+                        "the role {} does not exist: create it first",
+                        grant.role.name
+                    ))),
+                }
+            }
+            AccessEdit::RemoveGrant(id) => match self.access.grants().get(id) {
+                Some(grant) => self.change_grant(DELETE, grant),
+                None => self.rights.check(&Action::on_grants(DELETE, None)),
+            },
+        }
+    }
+
+    fn home(&self, account: AccountId) -> Option<&Namespace> {
+        self.access.accounts().get(&account)?.name.namespace.as_ref()
+    }
+
+    /// Accepts `action` with its own verb or with one of `others`.
+    fn any(&self, action: &Action, others: &[&'static str]) -> Result<(), Denial> {
+        let is_allowed = others.iter().any(|verb| self.rights.allows(&action.with_verb(verb)));
+        if is_allowed { Ok(()) } else { self.rights.check(action) }
+    }
+
+    /// The update of a binding adds and removes grants.
+    fn change_grant(&self, verb: &'static str, grant: &Grant) -> Result<(), Denial> {
+        let others: &[_] =
+            if grant.binding.is_some() { &[UPDATE, PATCH, DELETE_COLLECTION] } else { &[] };
+        let action = Action::on_grants(verb, grant.namespace.as_ref());
+        self.any(&Action { name: grant.binding.clone(), ..action }, others)
+    }
+
+    fn add_credential(&self, new: &Credential) -> Result<(), Denial> {
+        let is_derived = self.rights.credential().is_some_and(|own| {
+            new.account == own.account
+                && new.kind != CredentialKind::Invitation
+                && new.parent == Some(own.id)
+                && own.expires_at.is_none_or(|end| new.expires_at.is_some_and(|it| it <= end))
+        });
+        if is_derived {
+            return Ok(());
+        }
+        self.rights.check(&Action::on_credentials(CREATE, self.home(new.account)))?;
+        let Granted(granted) = Granted::of(self.access, Grantee::Account(new.account));
+        granted.iter().try_for_each(|(place, rules)| self.holds(place.as_ref(), rules))
+    }
+
+    /// Checks that the caller has all of `rules` in `namespace`.
+    fn holds(&self, namespace: Option<&Namespace>, rules: &[Rule]) -> Result<(), Denial> {
+        let size = |it: &Rule| {
+            let lists = [&it.verbs, &it.groups, &it.resources, &it.names];
+            lists.iter().map(|list| list.len().max(1)).fold(1, usize::saturating_mul)
+        };
+        if !self.rights.is_admin()
+            && rules.iter().map(size).fold(0, usize::saturating_add) > COMBINATIONS_MAX
+        {
+            return Err(Denial::Forbidden(format!(
+                "the role allows over {COMBINATIONS_MAX} actions: split it"
+            )));
+        }
+        let Some(action) = self.rights.lacking(namespace, rules) else { return Ok(()) };
+        let caller = self.rights.caller();
+        Err(Denial::Forbidden(format!(
+            "{caller} may not {action}, and so cannot pass this right on"
+        )))
+    }
+}
+
+fn on_role(verb: &'static str, role: &RoleName) -> Action {
+    Action { name: Some(role.name.clone()), ..Action::on_roles(verb, role.namespace.as_ref()) }
+}

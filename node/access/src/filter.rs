@@ -1,0 +1,158 @@
+//! Filtered views. Each one is made from the previous one, at the cost of what has changed since.
+
+use std::sync::Arc;
+
+use imbl::{OrdMap, OrdSet, ordmap, ordset};
+use swarm_model::id::{ObjectId, ServiceId, TaskId};
+use swarm_model::ingress::INGRESS_ID;
+use swarm_model::object::ObjectSpec;
+use swarm_model::place::Place;
+use swarm_model::view::View;
+
+use crate::lens::Lens;
+
+/// Follows the state through one lens.
+#[derive(Debug)]
+pub struct Filter {
+    lens: Lens,
+    /// The view from which `shown` was made.
+    whole: Arc<View>,
+    shown: Arc<View>,
+}
+
+impl Filter {
+    /// A filter that has seen no state yet.
+    pub fn new(lens: Lens) -> Self {
+        Self { lens, whole: Arc::default(), shown: Arc::default() }
+    }
+
+    /// The visible part of `whole`. The same argument yields the same allocation, on which caches rely.
+    pub fn advance(&mut self, whole: Arc<View>) -> Arc<View> {
+        if !Arc::ptr_eq(&whole, &self.whole) {
+            if self.has_moves(&whole) {
+                (self.whole, self.shown) = Default::default();
+            }
+            let mut shown = with_public(&self.shown, &whole);
+            follow_services(&self.lens, &mut shown, &self.whole, &whole);
+            follow_objects(&self.lens, &mut shown, &self.whole, &whole);
+            (self.whole, self.shown) = (whole, Arc::new(shown));
+        }
+        self.shown.clone()
+    }
+
+    /// Whether an existing object has become visible or hidden. Its tasks and index entries do not change with it.
+    fn has_moves(&self, new: &View) -> bool {
+        moves(&self.whole.services, &new.services, |it| {
+            self.lens.shows(&Place::of_service(&it.spec))
+        }) || moves(&self.whole.objects, &new.objects, |it| {
+            self.lens.shows(&Place::of_object(&it.spec))
+        })
+    }
+}
+
+fn moves<K: Ord, V: PartialEq>(
+    old: &OrdMap<K, V>,
+    new: &OrdMap<K, V>,
+    shows: impl Fn(&V) -> bool,
+) -> bool {
+    old.diff(new).any(
+        |it| matches!(it, ordmap::DiffItem::Update { old, new } if shows(old.1) != shows(new.1)),
+    )
+}
+
+/// `shown` with the fields that are not filtered. A field that this file does not name stays empty.
+fn with_public(shown: &View, whole: &View) -> View {
+    View {
+        revision: whole.revision,
+        intent: whole.intent,
+        is_migrated: whole.is_migrated,
+        cluster: whole.cluster.clone(),
+        lineage: whole.lineage.clone(),
+        nodes: whole.nodes.clone(),
+        removed_nodes: whole.removed_nodes.clone(),
+        image_copies: whole.image_copies.clone(),
+        // The choice of a node or an address has to count hidden objects. These fields have no names.
+        usage: whole.usage.clone(),
+        addresses: whole.addresses.clone(),
+        taken: whole.taken.clone(),
+        ..shown.clone()
+    }
+}
+
+fn follow_services(lens: &Lens, shown: &mut View, old: &View, new: &View) {
+    map(&mut shown.services, [&old.services, &new.services], |_, it| {
+        lens.shows(&Place::of_service(&it.spec))
+    });
+    let has = |id: &ServiceId| shown.services.contains_key(id);
+    map(&mut shown.service_names, [&old.service_names, &new.service_names], |_, id| has(id));
+    map(&mut shown.histories, [&old.histories, &new.histories], |id, _| has(id));
+    map(&mut shown.runs, [&old.runs, &new.runs], |key, _| has(&key.0));
+    map(&mut shown.tasks, [&old.tasks, &new.tasks], |_, it| has(&it.service));
+    set(&mut shown.service_owners, [&old.service_owners, &new.service_owners], |it| has(&it.1));
+    set(&mut shown.dependents, [&old.dependents, &new.dependents], |it| has(&it.1));
+    set(&mut shown.service_tasks, [&old.service_tasks, &new.service_tasks], |it| has(&it.0));
+    let has = |id: &TaskId| shown.tasks.contains_key(id);
+    set(&mut shown.node_tasks, [&old.node_tasks, &new.node_tasks], |it| has(&it.1));
+    set(&mut shown.waiting, [&old.waiting, &new.waiting], has);
+    set(&mut shown.rejected, [&old.rejected, &new.rejected], has);
+    set(&mut shown.making_room, [&old.making_room, &new.making_room], |it| has(&it.1));
+}
+
+fn follow_objects(lens: &Lens, shown: &mut View, old: &View, new: &View) {
+    let shows = |spec: &ObjectSpec| lens.shows(&Place::of_object(spec));
+    // The services of all namespaces publish their ports through the ingress network.
+    map(&mut shown.objects, [&old.objects, &new.objects], |id, it| {
+        *id == INGRESS_ID || shows(&it.spec)
+    });
+    map(&mut shown.former_objects, [&old.former_objects, &new.former_objects], |_, it| shows(it));
+    let has = |id: &ObjectId| shown.objects.contains_key(id);
+    map(&mut shown.object_names, [&old.object_names, &new.object_names], |_, id| has(id));
+    set(&mut shown.object_owners, [&old.object_owners, &new.object_owners], |it| has(&it.1));
+    // The record of a folder has no object. Only the record of a removed volume has a name.
+    map(&mut shown.volume_data, [&old.volume_data, &new.volume_data], |_, data| {
+        data.removed.as_ref().is_none_or(|it| shows(&it.spec))
+    });
+    for change in old.resources.all().diff(new.resources.all()) {
+        match change {
+            ordmap::DiffItem::Add(key, it) | ordmap::DiffItem::Update { new: (key, it), .. } => {
+                if lens.shows_resource(it.spec.owner.as_ref().unwrap_or(key)) {
+                    shown.resources.put(it.clone());
+                }
+            }
+            ordmap::DiffItem::Remove(key, _) => drop(shown.resources.remove(key)),
+        }
+    }
+}
+
+fn map<K: Ord + Clone, V: PartialEq + Clone>(
+    shown: &mut OrdMap<K, V>,
+    [old, new]: [&OrdMap<K, V>; 2],
+    shows: impl Fn(&K, &V) -> bool,
+) {
+    for change in old.diff(new) {
+        let (key, value) = match change {
+            ordmap::DiffItem::Add(key, it) | ordmap::DiffItem::Update { new: (key, it), .. } => {
+                (key, Some(it))
+            }
+            ordmap::DiffItem::Remove(key, _) => (key, None),
+        };
+        if let Some(value) = value.filter(|it| shows(key, it)) {
+            shown.insert(key.clone(), value.clone());
+        } else if shown.contains_key(key) {
+            shown.remove(key);
+        }
+    }
+}
+
+fn set<T: Ord + Clone>(
+    shown: &mut OrdSet<T>,
+    [old, new]: [&OrdSet<T>; 2],
+    shows: impl Fn(&T) -> bool,
+) {
+    for change in old.diff(new) {
+        match change {
+            ordset::DiffItem::Add(it) => shown.extend(shows(it).then(|| it.clone())),
+            ordset::DiffItem::Remove(it) => drop(shown.remove(it)),
+        }
+    }
+}

@@ -1,0 +1,26 @@
+//! Decides who may do what. Pure: the state and the time are arguments.
+//!
+//! [`Rights::of`] collects the grants of a [`Caller`], and [`Rights::check`] decides one [`Action`]. A route
+//! declares a [`Need`], from which [`admit`] makes the [`Lens`] that filters the request's view. [`judge`] checks
+//! a change by the objects that it touches.
+
+mod action;
+mod caller;
+mod delegation;
+mod denial;
+mod filter;
+mod judge;
+mod lens;
+mod need;
+pub mod resources;
+mod rights;
+pub mod roles;
+
+pub use action::Action;
+pub use caller::Caller;
+pub use denial::Denial;
+pub use filter::Filter;
+pub use judge::judge;
+pub use lens::{Lens, Selection};
+pub use need::{Need, admit, admit_named};
+pub use rights::Rights;

@@ -1,0 +1,300 @@
+//! The rights of one caller, and the function that decides each action.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use swarm_model::access::{ADMIN, Access, Credential, Grantee, Rule, SOCKET_GROUP};
+use swarm_model::cluster::WorkerChanges;
+use swarm_model::id::NodeId;
+use swarm_model::namespace::Namespace;
+use swarm_model::node::Role;
+use swarm_model::units::Timestamp;
+use swarm_model::view::View;
+
+use crate::action::Action;
+use crate::caller::{Caller, valid};
+use crate::denial::Denial;
+use crate::resources::{
+    ATTACH, BACKUPS, BUILDS, CLUSTER, CREATE, DELETE, EXEC, FORWARD, IMAGES, JOIN_TOKENS, LIST,
+    LOGINS, NODES, PROGRAMS, PULL, PUSH, RECOVERY, SERVICES, VOLUME_DATA, WRITES,
+};
+use crate::roles;
+
+/// Lists of rules, each with the namespace in which it applies; `None` is the whole cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(crate) struct Granted(pub(crate) Vec<(Option<Namespace>, Arc<[Rule]>)>);
+
+impl Granted {
+    pub(crate) fn of(access: &Access, to: Grantee) -> Self {
+        let grants = access.grants_of(to);
+        Self(
+            grants
+                .filter_map(|it| {
+                    Some((it.namespace.clone(), roles::rules(access, &it.role)?.clone()))
+                })
+                .collect(),
+        )
+    }
+
+    pub(crate) fn allows(&self, action: &Action) -> bool {
+        self.0.iter().any(|(place, rules)| {
+            (place.is_none() || *place == action.namespace || action.is_shared())
+                && rules.iter().any(|rule| action.matches(rule))
+        })
+    }
+
+    /// The namespaces in which `action` is allowed; `None` for all.
+    pub(crate) fn namespaces(&self, action: &Action) -> Option<BTreeSet<Namespace>> {
+        let matching = self.0.iter().filter(|(_, rules)| rules.iter().any(|it| action.matches(it)));
+        matching.map(|(place, _)| place.clone()).collect()
+    }
+
+    pub(crate) fn is_admin(&self) -> bool {
+        self.0.iter().any(|(place, rules)| place.is_none() && roles::allow_everything(rules))
+    }
+}
+
+/// What a caller may do through one node.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Rights {
+    caller: Caller,
+    credential: Option<Arc<Credential>>,
+    pub(crate) granted: Granted,
+    /// The cluster's setting if the node is a worker; `None` on a manager.
+    worker: Option<WorkerChanges>,
+}
+
+impl Rights {
+    /// The rights of `caller` for requests to `node`.
+    ///
+    /// # Errors
+    /// When the caller's credential is no longer valid.
+    pub fn of(view: &View, node: NodeId, caller: &Caller, now: Timestamp) -> Result<Self, Denial> {
+        let access = &*view.access;
+        let (granted, credential) = match caller {
+            Caller::Anonymous => (Granted::default(), None),
+            Caller::Owner { .. } => {
+                (Granted(Vec::from_iter(roles::built_in(ADMIN).map(|it| (None, it.clone())))), None)
+            }
+            Caller::Group { .. } => (Granted::of(access, Grantee::SocketGroup), None),
+            Caller::Account(user) => {
+                let found = valid(access.credentials().get(&user.credential), now)?;
+                (
+                    Granted::of(access, Grantee::Account(found.account)),
+                    Some(Arc::new(found.clone())),
+                )
+            }
+        };
+        let is_manager = view.nodes.get(&node).is_some_and(|it| it.spec.role == Role::Manager);
+        let setting =
+            view.cluster.as_ref().map_or(WorkerChanges::Refuse, |it| it.spec.worker_changes);
+        Ok(Self {
+            caller: caller.clone(),
+            credential,
+            granted,
+            worker: (!is_manager).then_some(setting),
+        })
+    }
+
+    /// The rights that `subject` has on a manager.
+    pub fn of_subject(access: &Access, subject: Grantee) -> Self {
+        let user = swarm_model::actor::User {
+            name: access.subject(subject),
+            credential: Default::default(),
+        };
+        Self {
+            caller: Caller::Account(user),
+            granted: Granted::of(access, subject),
+            ..Self::default()
+        }
+    }
+
+    /// The caller.
+    pub fn caller(&self) -> &Caller {
+        &self.caller
+    }
+
+    /// The subject whose grants apply.
+    pub fn grantee(&self) -> Option<Grantee> {
+        let group = matches!(self.caller, Caller::Group { .. }).then_some(Grantee::SocketGroup);
+        self.credential().map(|it| Grantee::Account(it.account)).or(group)
+    }
+
+    /// The credential in use.
+    pub fn credential(&self) -> Option<&Credential> {
+        self.credential.as_deref()
+    }
+
+    /// Whether the caller has every right that can be granted.
+    pub fn is_admin(&self) -> bool {
+        self.granted.is_admin()
+    }
+
+    /// Whether the node is a worker.
+    pub fn is_on_worker(&self) -> bool {
+        self.worker.is_some()
+    }
+
+    /// The namespace of requests that name none: that of the credential, or else the one that has all grants.
+    pub fn home(&self) -> Option<&Namespace> {
+        self.credential().and_then(|it| it.namespace.as_ref()).or_else(|| {
+            let ((first, _), others) = self.granted.0.split_first()?;
+            first.as_ref().filter(|_| others.iter().all(|(place, _)| place == first))
+        })
+    }
+
+    /// The rules that apply in `namespace`; for `None`, those that apply in the whole cluster.
+    pub fn rules(&self, namespace: Option<&Namespace>) -> impl Iterator<Item = &Rule> {
+        let applying = self
+            .granted
+            .0
+            .iter()
+            .filter(move |(place, _)| place.is_none() || place.as_ref() == namespace);
+        applying.flat_map(|(_, rules)| rules.iter())
+    }
+
+    /// Decides one action.
+    ///
+    /// # Errors
+    /// A refusal that names the missing grant, or the place where the action is possible.
+    pub fn check(&self, action: &Action) -> Result<(), Denial> {
+        self.check_place(action)?;
+        if self.granted.allows(action) { Ok(()) } else { Err(self.missing(action)) }
+    }
+
+    /// Whether [`Self::check`] accepts `action`.
+    pub fn allows(&self, action: &Action) -> bool {
+        self.granted.allows(action) && self.check_place(action).is_ok()
+    }
+
+    /// The limits that no grant lifts: they depend on the node and on how the caller has reached it.
+    pub(crate) fn check_place(&self, action: &Action) -> Result<(), Denial> {
+        let is_on = |all: &[_]| all.iter().any(|it| action.is_on(*it));
+        let Action { verb, resource, .. } = action;
+        let owner = || format!("only root and the node's own user may {verb} {resource}");
+        // These actions give as much as the right to change services, and the leader never sees them.
+        let is_like_a_deploy =
+            || is_on(&[BUILDS, PUSH, LOGINS]) || action.is_on(VOLUME_DATA) && verb == DELETE;
+        let reason = match (&self.caller, self.worker) {
+            (Caller::Anonymous, _) => return Err(Denial::Anonymous),
+            (Caller::Owner { .. }, _) => return Ok(()),
+            _ if !action.is_read() && is_on(&[BACKUPS, RECOVERY, PROGRAMS]) => {
+                format!("{}, and only on the node's socket", owner())
+            }
+            (Caller::Account(_), Some(_)) if !action.is_read() => {
+                "this node is a worker, where accounts can only read: connect to a manager"
+                    .to_owned()
+            }
+            (_, Some(WorkerChanges::Refuse)) if is_like_a_deploy() => {
+                format!("{} on a worker: run the command on a manager", owner())
+            }
+            (Caller::Account(_) | Caller::Group { .. }, _) => return Ok(()),
+        };
+        Err(Denial::Forbidden(reason))
+    }
+
+    /// Answers `can-i`: [`Self::check`], and then what other nodes refuse a worker.
+    ///
+    /// # Errors
+    /// The reason why the action would be refused.
+    pub fn predict(&self, action: &Action) -> Result<(), Denial> {
+        self.check(action)?;
+        let is_on = |all: &[_]| all.iter().any(|it| action.is_on(*it));
+        let elsewhere = "this node is a worker: use a manager";
+        let reason = match self.worker {
+            _ if action.verb == "impersonate" => "impersonation is not supported",
+            None => return Ok(()),
+            Some(_) if is_on(&[EXEC, ATTACH, FORWARD]) => {
+                "this node is a worker, which only reaches its own pods"
+            }
+            Some(_) if is_on(&[JOIN_TOKENS]) => elsewhere,
+            Some(_) if action.is_read() || is_on(&[IMAGES, PULL, PUSH, BUILDS]) => return Ok(()),
+            Some(WorkerChanges::Allow) if !is_on(&[NODES, CLUSTER]) && action.resource != "*" => {
+                return Ok(());
+            }
+            Some(WorkerChanges::Allow | WorkerChanges::Refuse) => elsewhere,
+        };
+        Err(Denial::Forbidden(reason.to_owned()))
+    }
+
+    /// Decides whether the caller sees the values of the Secret that `get` names.
+    ///
+    /// # Errors
+    /// Without the right to get or list it, and always for the socket's group.
+    pub fn check_values(&self, get: &Action) -> Result<(), Denial> {
+        if matches!(self.caller, Caller::Group { .. }) {
+            return Err(Denial::Forbidden(
+                "only root and the node's own user may read secrets".to_owned(),
+            ));
+        }
+        if self.allows(&get.with_verb(LIST)) { Ok(()) } else { self.check(get) }
+    }
+
+    /// Whether a deploy to `namespace` may look for existing data in the folders of nodes.
+    pub fn may_survey(&self, namespace: &Namespace) -> bool {
+        !matches!(self.caller, Caller::Group { .. })
+            && self.allows(&Action::new(CREATE, SERVICES, Some(namespace)))
+    }
+
+    /// Whether the caller may change anything in `namespace`.
+    pub(crate) fn writes_in(&self, namespace: Option<&Namespace>) -> bool {
+        self.rules(namespace)
+            .flat_map(|it| &it.verbs)
+            .any(|it| it == "*" || WRITES.contains(&&**it))
+    }
+
+    /// Whether the caller may change anything in any namespace.
+    pub(crate) fn writes(&self) -> bool {
+        self.granted.0.iter().any(|(place, _)| self.writes_in(place.as_ref()))
+    }
+
+    /// An action that `rules` allow in `namespace`, but the caller's own rules there do not.
+    pub(crate) fn lacking(&self, namespace: Option<&Namespace>, rules: &[Rule]) -> Option<Action> {
+        let own: Vec<&Rule> = self.rules(namespace).collect();
+        for rule in rules.iter().filter(|rule| !self.is_admin() && !own.contains(rule)) {
+            let names = rule.names.iter().map(Some).chain(rule.names.is_empty().then_some(None));
+            for (verb, group) in
+                rule.verbs.iter().flat_map(|verb| rule.groups.iter().map(move |it| (verb, it)))
+            {
+                for (resource, name) in
+                    rule.resources.iter().flat_map(|it| names.clone().map(move |name| (it, name)))
+                {
+                    let [verb, group, resource] =
+                        [verb, group, resource].map(|it| it.clone().into());
+                    let action = Action {
+                        verb,
+                        group,
+                        resource,
+                        name: name.cloned(),
+                        namespace: namespace.cloned(),
+                    };
+                    if !own.iter().any(|rule| action.matches(rule)) {
+                        return Some(action);
+                    }
+                }
+            }
+        }
+        None
+    }
+
+    /// Whether these rights include all that was granted in `earlier`.
+    pub fn include(&self, earlier: &Self) -> bool {
+        earlier.granted.0.iter().all(|(place, rules)| self.lacking(place.as_ref(), rules).is_none())
+    }
+
+    /// The refusal of `action`, with the weakest built-in role that allows it.
+    pub(crate) fn missing(&self, action: &Action) -> Denial {
+        let subject = match &self.caller {
+            Caller::Anonymous => return Denial::Anonymous,
+            Caller::Account(user) => &user.name,
+            Caller::Owner { .. } | Caller::Group { .. } => SOCKET_GROUP,
+        };
+        let found =
+            roles::all().iter().find(|(_, rules)| rules.iter().any(|it| action.matches(it)));
+        let role = found.map_or(ADMIN, |(name, _)| name);
+        let place = action.namespace.as_ref().map(|it| format!(" -n {it}")).unwrap_or_default();
+        Denial::Forbidden(format!(
+            "{subject} may not {action}: this needs a grant such as `swarm grant add {role} --to {subject}{place}`"
+        ))
+    }
+}

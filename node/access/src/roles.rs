@@ -1,0 +1,135 @@
+//! The built-in roles. They are part of the program, so that an upgrade can add new resources to them.
+
+use std::sync::{Arc, LazyLock};
+
+use swarm_model::access::{ADMIN, Access, RoleName, Rule};
+
+use crate::resources::RBAC;
+
+const READ: &str = "get list watch";
+const WRITE: &str = "create update patch delete deletecollection";
+
+/// Verbs, API group and resources.
+type Row = (&'static str, &'static str, &'static str);
+
+const CORE: &str =
+    "pods configmaps services persistentvolumeclaims replicationcontrollers serviceaccounts";
+const APPS: &str = "deployments statefulsets daemonsets replicasets";
+const SCALES: &str = "deployments/scale statefulsets/scale replicasets/scale";
+const ROUTING: &str = "ingresses networkpolicies";
+
+/// Each role has its own rows and those of the roles before it.
+const LADDER: [(&str, &[Row]); 5] = [
+    (
+        "metrics",
+        &[
+            (READ, "metrics.k8s.io", "pods nodes"),
+            (READ, "", "nodes nodes/stats"),
+            (READ, "swarm", "clusters"),
+        ],
+    ),
+    (
+        "viewer",
+        &[
+            (READ, "", CORE),
+            (READ, "", "pods/log events endpoints namespaces limitranges resourcequotas"),
+            (READ, "", "persistentvolumes */status */scale"),
+            (READ, "apps", "*"),
+            (READ, "batch", "*"),
+            (READ, "autoscaling", "*"),
+            (READ, "policy", "*"),
+            (READ, "networking.k8s.io", "*"),
+            (READ, "discovery.k8s.io", "endpointslices"),
+            (READ, "storage.k8s.io", "storageclasses"),
+            (READ, "scheduling.k8s.io", "priorityclasses"),
+            (READ, "swarm", "networks images"),
+        ],
+    ),
+    (
+        "operator",
+        &[
+            ("update patch", "apps", SCALES),
+            ("update patch", "", "nodes replicationcontrollers/scale"),
+            ("update", "apps", "deployments/rollout statefulsets/rollout daemonsets/rollout"),
+            ("update", "batch", "jobs/rollout cronjobs/rollout"),
+            ("delete", "", "pods"),
+            ("create", "", "pods/eviction"),
+        ],
+    ),
+    (
+        "editor",
+        &[
+            (WRITE, "", CORE),
+            (READ, "", "secrets"),
+            (WRITE, "", "secrets persistentvolumeclaims/data"),
+            ("get create", "", "pods/exec pods/attach pods/portforward"),
+            (WRITE, "apps", APPS),
+            (WRITE, "batch", "jobs cronjobs"),
+            (WRITE, "autoscaling", "horizontalpodautoscalers"),
+            (WRITE, "policy", "poddisruptionbudgets"),
+            (WRITE, "networking.k8s.io", ROUTING),
+            (WRITE, "swarm", "networks images"),
+            ("create", "swarm", "builds images/pull images/push"),
+            ("get", "swarm", "images/data registrylogins"),
+        ],
+    ),
+    (
+        "owner",
+        &[
+            (READ, RBAC, "roles rolebindings"),
+            (WRITE, RBAC, "roles rolebindings"),
+            ("list create delete", "", "serviceaccounts/token"),
+        ],
+    ),
+];
+
+/// Kubernetes' names of built-in roles.
+const ALIASES: [(&str, &str); 3] =
+    [("view", "viewer"), ("edit", "editor"), ("cluster-admin", ADMIN)];
+
+/// A name and its rules.
+pub type BuiltIn = (&'static str, Arc<[Rule]>);
+
+static BUILT_IN: LazyLock<Vec<BuiltIn>> = LazyLock::new(|| {
+    let (mut rules, mut all) = (Vec::new(), Vec::new());
+    for (name, rows) in LADDER {
+        rules.extend(rows.iter().map(rule));
+        all.push((name, rules[..].into()));
+    }
+    all.push((ADMIN, [rule(&("*", "*", "*"))].into()));
+    all
+});
+
+fn rule((verbs, group, resources): &Row) -> Rule {
+    let words = |text: &str| text.split(' ').map(str::to_owned).collect();
+    Rule {
+        verbs: words(verbs),
+        groups: words(group),
+        resources: words(resources),
+        names: Vec::new(),
+    }
+}
+
+/// The built-in roles, weakest first.
+pub fn all() -> &'static [BuiltIn] {
+    &BUILT_IN
+}
+
+/// The rules of the built-in role `name`.
+pub fn built_in(name: &str) -> Option<&'static Arc<[Rule]>> {
+    let name = ALIASES.iter().find(|(alias, _)| *alias == name).map_or(name, |(_, own)| own);
+    all().iter().find(|(own, _)| *own == name).map(|(_, rules)| rules)
+}
+
+/// The rules of a built-in or stored role.
+pub fn rules<'a>(access: &'a Access, role: &RoleName) -> Option<&'a Arc<[Rule]>> {
+    built_in(&role.name).filter(|_| role.namespace.is_none()).or_else(|| access.roles().get(role))
+}
+
+/// Whether `rules` allow every action.
+pub(crate) fn allow_everything(rules: &[Rule]) -> bool {
+    let is_any = |list: &Vec<String>| list.iter().any(|it| it == "*");
+    rules.iter().any(|it| {
+        it.names.is_empty() && [&it.verbs, &it.groups, &it.resources].into_iter().all(is_any)
+    })
+}

@@ -1,0 +1,76 @@
+//! Admits each request as the action that its method and path name, in the way of Kubernetes. The rule follows
+//! from the path, so no handler can lack one. Only discovery, health and questions about oneself need no right.
+
+use http::Method;
+use swarm_access::Action;
+use swarm_access::resources::{
+    self, CREATE, DELETE, DELETE_COLLECTION, GET, LIST, PATCH, UPDATE, WATCH,
+};
+
+use crate::call::Call;
+use crate::reply::Error;
+
+/// The subresources that open a session, whatever the method is.
+const SESSIONS: [&str; 3] = ["exec", "attach", "portforward"];
+const ABOUT_ONESELF: [&str; 3] =
+    ["selfsubjectreviews", "selfsubjectaccessreviews", "selfsubjectrulesreviews"];
+
+/// Limits `call` to the objects that it names.
+pub(crate) fn admit(call: &mut Call) -> Result<(), Error> {
+    let path: Vec<&str> = call.path.iter().map(String::as_str).collect();
+    let (group, rest) = match &path[..] {
+        ["api", _version, rest @ ..] => ("", rest),
+        ["apis", group, _version, rest @ ..] => (*group, rest),
+        _ => return Ok(()),
+    };
+    let (namespace, plural, rest) = match rest {
+        [] => return Ok(()),
+        [plural] if ABOUT_ONESELF.contains(plural) => return Ok(()),
+        ["namespaces", namespace, plural, rest @ ..] => (*namespace, *plural, rest),
+        [plural, rest @ ..] => ("", *plural, rest),
+    };
+    let [name, part] = [0, 1].map(|at| rest.get(at).copied().unwrap_or_default());
+    let verb = match call.method {
+        _ if SESSIONS.contains(&part) => CREATE,
+        Method::GET if call.is("watch") => WATCH,
+        Method::GET if name.is_empty() => LIST,
+        Method::GET => GET,
+        Method::POST => CREATE,
+        Method::PATCH => PATCH,
+        Method::DELETE if name.is_empty() => DELETE_COLLECTION,
+        Method::DELETE => DELETE,
+        _ => UPDATE,
+    };
+    let action = action(verb, group, [namespace, plural, name, part]);
+    let spans_namespaces = action.is_read()
+        && namespace.is_empty()
+        && name.is_empty()
+        && (resources::is_namespaced(plural) || plural == "namespaces");
+    call.node.0 = call.node.0.admit_named(&action, spans_namespaces)?;
+    if !action.is_read() && !SESSIONS.contains(&part) {
+        call.node.0 = call.node.0.translating();
+    }
+    Ok(())
+}
+
+/// The action on an object. Empty texts stand for missing parts.
+pub(crate) fn action(
+    verb: &str,
+    group: &str,
+    [namespace, plural, name, part]: [&str; 4],
+) -> Action {
+    let namespace = match plural {
+        // The members of a namespace may read it, but not change it.
+        "namespaces" if resources::READS.contains(&verb) => name,
+        _ if resources::is_namespaced(plural) => namespace,
+        _ => "",
+    };
+    let slash = if part.is_empty() { "" } else { "/" };
+    Action {
+        verb: verb.to_owned().into(),
+        group: group.to_owned().into(),
+        resource: format!("{plural}{slash}{part}").into(),
+        name: (!name.is_empty()).then(|| name.to_owned()),
+        namespace: namespace.parse().ok().filter(|_| !namespace.is_empty()),
+    }
+}

@@ -1,0 +1,140 @@
+//! `/v1/grants`: who has which role, and where.
+
+use axum::extract::{Path, State};
+use axum::response::Response;
+use http::StatusCode;
+
+use swarm_access::Action;
+use swarm_access::resources::{CREATE, EXEC, LIST, SERVICES, TASKS, UPDATE};
+use swarm_access::{Rights, roles};
+use swarm_model::access::{Access, AccessEdit, Grant, RoleName};
+use swarm_model::id::GrantId;
+use swarm_model::namespace::Namespace;
+
+use super::change::{by_prefix, commit, current, grantee, missing, parse, respond};
+use crate::consistency::Read;
+use crate::errors::ApiError;
+use crate::request::{Json, Params, Write};
+use crate::state::Api;
+use crate::types::{ErrorBody, GrantEntry, GrantRequest, Written};
+use crate::{answer, migration};
+
+pub(super) fn entry(access: &Access, grant: &Grant) -> GrantEntry {
+    let kind = if grant.namespace.is_some() { "RoleBinding" } else { "ClusterRoleBinding" };
+    GrantEntry {
+        id: grant.id,
+        subject: access.subject(grant.to),
+        role: grant.role.name.clone(),
+        namespace: grant.namespace.clone(),
+        source: grant.binding.as_ref().map(|name| format!("{kind}/{name}")),
+    }
+}
+
+fn visible<'a>(access: &'a Access, rights: &Rights) -> impl Iterator<Item = &'a Grant> {
+    access.grants().values().filter(|it| {
+        rights.grantee() == Some(it.to)
+            || rights.allows(&Action::on_grants(LIST, it.namespace.as_ref()))
+    })
+}
+
+/// The action in the parameters `verb`, `resource` and `name`.
+pub(super) fn asked(params: &Params, namespace: Option<Namespace>) -> Result<Action, ApiError> {
+    let resource = params
+        .text("resource")
+        .ok_or_else(|| ApiError::invalid("the parameter resource is missing"))?;
+    let action =
+        Action::of_words(params.text("verb"), resource, namespace).map_err(ApiError::invalid)?;
+    Ok(Action { name: params.text("name").map(str::to_owned), ..action })
+}
+
+fn gives(access: &Access, grant: &Grant, action: &Action) -> bool {
+    roles::rules(access, &grant.role).is_some_and(|all| all.iter().any(|it| action.matches(it)))
+}
+
+/// Lists grants. The parameters `verb`, `resource` and `namespace` select those that allow an action.
+#[utoipa::path(get, path = "/v1/grants", tag = "access",
+    params(("stale" = Option<bool>, Query)),
+    responses((status = 200, description = "those that the caller may see", body = [GrantEntry]),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(crate) async fn list(
+    State(api): State<Api>,
+    params: Params,
+    read: Read,
+) -> Result<Response, ApiError> {
+    params.allow(&["verb", "resource", "namespace", "stale"])?;
+    let namespace: Option<Namespace> = params.text("namespace").map(parse).transpose()?;
+    let is_asked = params.text("resource").or(params.text("verb")).is_some();
+    let action = is_asked.then(|| asked(&params, Some(Namespace::default()))).transpose()?;
+    let access = api.backend.access();
+    let wanted = visible(&access, api.backend.rights()).filter(|grant| {
+        let applies =
+            |it: &Action| grant.namespace.is_none() || it.namespace.is_some() || it.is_shared();
+        (namespace.is_none() || grant.namespace.is_none() || grant.namespace == namespace)
+            && action.as_ref().is_none_or(|it| applies(it) && gives(&access, grant, it))
+    });
+    let mut entries: Vec<_> = wanted.map(|it| entry(&access, it)).collect();
+    entries.sort_by(|a, b| {
+        (&a.subject, &a.namespace, &a.role).cmp(&(&b.subject, &b.namespace, &b.role))
+    });
+    Ok(read.answer(&entries))
+}
+
+/// Gives a role to a subject. A role of the namespace wins over a stored role of the cluster with the same name.
+#[utoipa::path(post, path = "/v1/grants", tag = "access", request_body = GrantRequest,
+    responses((status = 201, description = "stored", body = Written),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(crate) async fn create(
+    State(api): State<Api>,
+    params: Params,
+    write: Write,
+    Json(request): Json<GrantRequest>,
+) -> Result<Response, ApiError> {
+    params.allow(&[])?;
+    let GrantRequest { subject, role: name, namespace } = request;
+    api.backend.rights().check(&Action::on_grants(CREATE, namespace.as_ref()))?;
+    let access = current(&api).await;
+    let own = namespace.clone().filter(|_| roles::built_in(&name).is_none());
+    let candidates = [own, None].map(|namespace| RoleName { namespace, name: name.clone() });
+    let role = candidates.into_iter().find(|it| roles::rules(&access, it).is_some());
+    let (role, to) =
+        (role.ok_or_else(|| missing(format!("role {name}")))?, grantee(&access, &subject)?);
+    let grant =
+        Grant { id: GrantId::from_raw(api.backend.draw_id()), to, role, namespace, binding: None };
+    // Until the migration, the Kubernetes objects of all namespaces are in `default`.
+    let view = api.backend.widest_view();
+    if !view.object_owners.is_empty() && migration::is_possible(&api, &view) {
+        migration::perform(&api).await?;
+    }
+    let mut written =
+        commit(&api, &write, grant.id, vec![AccessEdit::AddGrant(grant.clone())]).await?;
+    // A retry has drawn another id than the request that took effect.
+    let is_same = |it: &&Grant| **it == Grant { id: it.id, ..grant.clone() };
+    written.id =
+        api.backend.access().grants_of(to).find(is_same).map_or(grant.id, |it| it.id).to_string();
+    let runs_code = [(CREATE, SERVICES), (UPDATE, SERVICES), (CREATE, TASKS), (CREATE, EXEC)];
+    if runs_code.into_iter().any(|(verb, it)| gives(&access, &grant, &Action::new(verb, it, None)))
+    {
+        written.warnings.push(format!(
+            "every namespace is privileged: with the role {name}, {subject} can become root on all nodes"
+        ));
+    }
+    Ok(answer::json(StatusCode::CREATED, &written))
+}
+
+/// Removes a grant.
+#[utoipa::path(delete, path = "/v1/grants/{ref}", tag = "access",
+    params(("ref" = String, Path, description = "id, or unique prefix of the id")),
+    responses((status = 200, description = "removed", body = Written),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(crate) async fn remove(
+    State(api): State<Api>,
+    Path(reference): Path<String>,
+    params: Params,
+    write: Write,
+) -> Result<Response, ApiError> {
+    params.allow(&[])?;
+    let access = current(&api).await;
+    let id =
+        by_prefix("grant", &reference, visible(&access, api.backend.rights()).map(|it| it.id))?;
+    respond(&api, &write, id, AccessEdit::RemoveGrant(id)).await
+}

@@ -1,0 +1,9 @@
+//! The routes for accounts, credentials, roles and grants. A list shows the entries that the caller may list, and
+//! the gate judges each change.
+
+pub(super) mod accounts;
+mod change;
+pub(super) mod credentials;
+pub(super) mod grants;
+pub(super) mod reviews;
+pub(super) mod roles;

@@ -1,0 +1,217 @@
+//! Maps Kubernetes' service accounts, roles and bindings onto accounts, roles and grants, in the command that
+//! stores them. An object that is only stored, as by earlier versions, has no effect.
+
+use serde::Deserialize;
+
+use swarm_access::roles;
+use swarm_model::access::{
+    ADMIN, Access, AccessEdit, Account, AccountName, Grant, Grantee, RoleName, Rule,
+};
+use swarm_model::id::{AccountId, GrantId};
+use swarm_model::namespace::Namespace;
+use swarm_model::resource::{ResourceKey, ResourceSpec};
+use swarm_node::gate::Pass;
+
+use super::errors::ApiError;
+
+/// In the order of mapping: a binding needs its role.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Kind {
+    Account,
+    Role,
+    Binding,
+}
+
+impl Kind {
+    fn of(key: &ResourceKey) -> Option<Self> {
+        match &*key.kind {
+            "ServiceAccount" => Some(Self::Account),
+            "Role" | "ClusterRole" => Some(Self::Role),
+            "RoleBinding" | "ClusterRoleBinding" => Some(Self::Binding),
+            _ => None,
+        }
+    }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct Body {
+    rules: Vec<PolicyRule>,
+    subjects: Vec<Reference>,
+    role_ref: Reference,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct PolicyRule {
+    verbs: Vec<String>,
+    api_groups: Vec<String>,
+    resources: Vec<String>,
+    resource_names: Vec<String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Reference {
+    kind: String,
+    namespace: String,
+    name: String,
+}
+
+struct Mapping<'a> {
+    pass: &'a Pass,
+    /// The table after `edits`.
+    access: Access,
+    edits: Vec<AccessEdit>,
+    warnings: Vec<String>,
+}
+
+/// The edits that go with storing and removing resources, and warnings about parts without an effect.
+pub(super) fn edits<'a>(
+    pass: &Pass,
+    stored: impl Iterator<Item = &'a ResourceSpec>,
+    removed: &'a [ResourceKey],
+) -> Result<(Vec<AccessEdit>, Vec<String>), ApiError> {
+    let all =
+        stored.map(|it| (&it.key, Some(&*it.body))).chain(removed.iter().map(|it| (it, None)));
+    let mut all: Vec<_> = all.filter_map(|(key, body)| Some((Kind::of(key)?, key, body))).collect();
+    all.sort();
+    let before = pass.access();
+    let mut mapping =
+        Mapping { pass, access: Access::clone(&before), edits: Vec::new(), warnings: Vec::new() };
+    for (kind, key, body) in all {
+        let body = body.map(serde_json::from_str::<Body>).transpose();
+        let body =
+            body.map_err(|error| ApiError::invalid(format!("{} {}: {error}", key.kind, key.name)))?;
+        match kind {
+            Kind::Account => mapping.service_account(key, body.is_some()),
+            Kind::Role => mapping.role(key, body),
+            Kind::Binding => mapping.binding(key, &body.unwrap_or_default()),
+        }
+    }
+    let only_adds = mapping.edits.iter().all(|edit| {
+        matches!(edit, AccessEdit::AddAccount(_) | AccessEdit::AddGrant(_))
+            || matches!(edit, AccessEdit::PutRole(role, _) if !before.roles().contains_key(role))
+    });
+    // A worker that may deploy can still install a chart. The leader refuses it all other changes of access.
+    if pass.rights().is_on_worker() && only_adds && !mapping.edits.is_empty() {
+        let warning =
+            "accounts, roles and bindings have no effect until they are applied through a manager";
+        return Ok((Vec::new(), vec![warning.to_owned()]));
+    }
+    Ok((mapping.edits, mapping.warnings))
+}
+
+fn namespace(key: &ResourceKey) -> Option<Namespace> {
+    (!key.namespace.is_empty()).then(|| key.home())
+}
+
+/// A chart's own `ClusterRole` named `operator` must not mean the built-in role.
+fn role_name(namespace: Option<Namespace>, name: &str) -> RoleName {
+    let is_taken = namespace.is_none() && roles::built_in(name).is_some();
+    RoleName {
+        namespace,
+        name: if is_taken { format!("kubernetes:{name}") } else { name.to_owned() },
+    }
+}
+
+fn account_name(subject: &Reference, binding: &ResourceKey) -> Option<AccountName> {
+    let Reference { kind, namespace, name } = subject;
+    let text = match (&**kind, name.strip_prefix("system:serviceaccount:")) {
+        ("ServiceAccount", _) if namespace.is_empty() => {
+            format!("account:{}/{name}", binding.namespace)
+        }
+        ("ServiceAccount", _) => format!("account:{namespace}/{name}"),
+        ("User", Some(rest)) => format!("account:{}", rest.replace(':', "/")),
+        ("User", None) => format!("user:{name}"),
+        _ => return None,
+    };
+    text.parse().ok()
+}
+
+impl Mapping<'_> {
+    fn push(&mut self, edit: AccessEdit) {
+        self.access.apply(&edit);
+        self.edits.push(edit);
+    }
+
+    /// A binding may precede its subjects, so a missing account is created.
+    fn account(&mut self, name: AccountName) -> AccountId {
+        if let Some(known) = self.access.account_named(&name) {
+            return known.id;
+        }
+        let id = AccountId::from_raw(self.pass.draw_id());
+        self.push(AccessEdit::AddAccount(Account { id, name, created_at: self.pass.now() }));
+        id
+    }
+
+    fn service_account(&mut self, key: &ResourceKey, exists: bool) {
+        let name = AccountName { namespace: Some(key.home()), name: key.name.clone() };
+        if exists {
+            self.account(name);
+        } else if let Some(id) = self.access.account_named(&name).map(|it| it.id) {
+            self.push(AccessEdit::RemoveAccount(id));
+        }
+    }
+
+    fn role(&mut self, key: &ResourceKey, body: Option<Body>) {
+        let rule = |it: PolicyRule| Rule {
+            verbs: it.verbs,
+            groups: it.api_groups,
+            resources: it.resources,
+            names: it.resource_names,
+        };
+        let rules: Option<Vec<Rule>> = body.map(|it| it.rules.into_iter().map(rule).collect());
+        let name = role_name(namespace(key), &key.name);
+        if self.access.roles().get(&name).map(|it| &**it) != rules.as_deref() {
+            self.push(match rules {
+                Some(rules) => AccessEdit::PutRole(name, rules),
+                None => AccessEdit::RemoveRole(name),
+            });
+        }
+    }
+
+    fn binding(&mut self, key: &ResourceKey, body: &Body) {
+        let (namespace, binding) = (namespace(key), Some(key.name.clone()));
+        let built_in = |name: &str| RoleName { namespace: None, name: name.to_owned() };
+        let role = match (&*body.role_ref.kind, &*body.role_ref.name) {
+            ("ClusterRole", "view") => Some(built_in("viewer")),
+            ("ClusterRole", "edit") => Some(built_in("editor")),
+            ("ClusterRole", "admin") => Some(built_in("owner")),
+            ("ClusterRole", "cluster-admin") => Some(built_in(ADMIN)),
+            ("ClusterRole", name) => Some(role_name(None, name)),
+            ("Role", name) if namespace.is_some() => Some(role_name(namespace.clone(), name)),
+            _ => None,
+        };
+        let own = self
+            .access
+            .grants()
+            .values()
+            .filter(|it| it.binding == binding && it.namespace == namespace);
+        let mut outdated: Vec<Grant> = own.cloned().collect();
+        for subject in &body.subjects {
+            let Some((name, role)) = account_name(subject, key).zip(role.clone()) else {
+                let why = if role.is_some() {
+                    "it is no user or service account"
+                } else {
+                    "roleRef is invalid"
+                };
+                self.warnings.push(format!(
+                    "{} {}: {} gets no rights: {why}",
+                    key.kind, key.name, subject.name
+                ));
+                continue;
+            };
+            let (id, to) =
+                (GrantId::from_raw(self.pass.draw_id()), Grantee::Account(self.account(name)));
+            let grant =
+                Grant { id, to, role, namespace: namespace.clone(), binding: binding.clone() };
+            let is_same = |it: &Grant| Grant { id, ..it.clone() } == grant;
+            outdated.retain(|it| !is_same(it));
+            if !self.access.grants_of(to).any(is_same) {
+                self.push(AccessEdit::AddGrant(grant));
+            }
+        }
+        outdated.into_iter().for_each(|it| self.push(AccessEdit::RemoveGrant(it.id)));
+    }
+}

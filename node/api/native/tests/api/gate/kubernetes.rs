@@ -1,0 +1,116 @@
+//! Kubernetes objects at the gate, and the mapping of roles and bindings.
+
+use serde_json::{Value, json};
+use swarm_model::command::Op;
+use swarm_model::edit::Edit;
+use swarm_model::resource::{ResourceKey, ResourceSpec};
+
+use super::world::{User, token};
+
+const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1/namespaces/shop";
+const MAPS: &str = "/api/v1/namespaces/shop/configmaps";
+const APPLY: &str = "POST /v1/manifests";
+
+fn object(version: &str, kind: &str, name: &str, mut rest: Value) -> Value {
+    (rest["apiVersion"], rest["kind"], rest["metadata"]) =
+        (version.into(), kind.into(), json!({"name": name}));
+    rest
+}
+
+pub(super) fn config_map(name: &str) -> Value {
+    object("v1", "ConfigMap", name, json!({"data": {"key": name}}))
+}
+
+pub(super) fn deployment(name: &str) -> Value {
+    let container = json!({"name": "c", "image": format!("web:1@sha256:{}", "0".repeat(64))});
+    let template =
+        json!({"metadata": {"labels": {"app": name}}, "spec": {"containers": [container]}});
+    let spec = json!({"selector": {"matchLabels": {"app": name}}, "template": template});
+    object("apps/v1", "Deployment", name, json!({"spec": spec}))
+}
+
+fn binding([role_kind, role]: [&str; 2], [kind, name]: [&str; 2]) -> Value {
+    let role = json!({"apiGroup": "rbac.authorization.k8s.io", "kind": role_kind, "name": role});
+    let rest = json!({"roleRef": role, "subjects": [{"kind": kind, "name": name}]});
+    object("rbac.authorization.k8s.io/v1", "RoleBinding", "b", rest)
+}
+
+fn file(namespace: &str, object: &Value) -> Value {
+    json!({"Namespace": namespace, "Files": [{"Name": "a.json", "Text": object.to_string()}]})
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_binding_gives_its_role_until_it_is_deleted() {
+    let root = User::root();
+    let owner = root.user("o", &["owner shop"]).await;
+    let rule = json!({"apiGroups": [""], "resources": ["configmaps"], "verbs": ["get", "patch"],
+        "resourceNames": ["a", "new"]});
+    let role = object("rbac.authorization.k8s.io/v1", "Role", "r", json!({"rules": [rule]}));
+    let (bind, subject) = (format!("POST {RBAC}/rolebindings"), ["ServiceAccount", "ci"]);
+    owner.refused(&bind, &binding(["ClusterRole", "cluster-admin"], subject), "cannot pass").await;
+    owner.ok(&format!("POST {RBAC}/roles"), &role).await;
+    owner.ok(&bind, &binding(["Role", "r"], subject)).await;
+    owner.ok("POST /v1/credentials", &token(Some("account:shop/ci"), "ci")).await;
+    let ci = root.holding("ci");
+    for (name, status) in [("a", 200), ("b", 403)] {
+        owner.ok(&format!("POST {MAPS}"), &config_map(name)).await;
+        assert_eq!(
+            ci.send(&format!("PATCH {MAPS}/{name}"), &json!({"data": {"x": "y"}})).await.0,
+            status
+        );
+        let asked =
+            json!({"verb": "patch", "resource": "configmaps", "namespace": "shop", "name": name});
+        let review = json!({"spec": {"resourceAttributes": asked}});
+        let answer =
+            ci.ok("POST /apis/authorization.k8s.io/v1/selfsubjectaccessreviews", &review).await;
+        assert_eq!(answer["status"]["allowed"], status == 200);
+    }
+    ci.refused(APPLY, &file("shop", &config_map("new")), "may not create").await;
+    ci.refused(&format!("PATCH {MAPS}/a"), &json!({"metadata": {"name": "b"}}), "").await;
+    owner.delete(&format!("{RBAC}/rolebindings/b")).await;
+    ci.refused(&format!("GET {MAPS}/a"), &Value::Null, "403").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_binding_of_an_earlier_version_has_no_effect_until_it_is_applied_again() {
+    let root = User::root();
+    let (user, mut stored) =
+        (root.user("a", &[]).await, binding(["ClusterRole", "view"], ["User", "a"]));
+    stored["metadata"]["namespace"] = json!("shop");
+    let (key, body) = (ResourceKey::new("RoleBinding", "shop", "b"), stored.to_string().into());
+    let spec = Box::new(ResourceSpec { key, body, ..ResourceSpec::default() });
+    root.fake.must(Op::EditAll { edits: vec![Edit::PutResource { id: Default::default(), spec }] });
+    user.refused(&format!("GET {MAPS}"), &Value::Null, "403").await;
+    root.ok(APPLY, &file("shop", &stored)).await;
+    user.get(MAPS).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_manifest_is_authorized_as_the_objects_that_it_names() {
+    let root = User::root();
+    let editor = root.user("e", &["editor shop", "viewer blog"]).await;
+    let prune = format!("{APPLY}?set=app&prune=true");
+    root.ok(&prune, &file("other", &deployment("marker"))).await;
+    let plan = editor.ok(&format!("{prune}&dry-run=true"), &file("shop", &deployment("web"))).await;
+    assert!(!plan.to_string().contains("marker"), "{plan}");
+    editor.ok(&prune, &file("shop", &deployment("web"))).await;
+    root.get("/v1/services/marker.other").await;
+    editor.refused(APPLY, &file("blog", &deployment("web")), "403").await;
+    let mut foreign = config_map("c");
+    foreign["metadata"]["namespace"] = json!("blog");
+    editor.refused(&format!("POST {MAPS}"), &foreign, "").await;
+    editor.refused(&format!("POST {MAPS}"), &deployment("d"), "").await;
+    editor
+        .ok(APPLY, &file("shop", &object("v1", "Secret", "s", json!({"data": {"k": "eA=="}}))))
+        .await;
+    let operator = root.user("o", &["operator shop"]).await;
+    let web = "PATCH /apis/apps/v1/namespaces/shop/deployments/web";
+    operator.ok(&format!("{web}/scale"), &json!({"spec": {"replicas": 2}})).await;
+    operator.refused(web, &json!({"spec": {"replicas": 2}}), "403").await;
+    operator.refused("GET /api/v1/secrets", &Value::Null, "403").await;
+    // Rights in `default` do not extend to the objects that other namespaces show there.
+    let mixed = root.user("m", &["editor default", "viewer shop"]).await;
+    mixed.get("/v1/services/web.shop").await;
+    mixed.refused("DELETE /v1/services/web.shop", &Value::Null, "404").await;
+    mixed.refused("POST /v1/apply", &json!({"Removed": ["service/web.shop"]}), "403").await;
+}

@@ -1,0 +1,52 @@
+//! Choices that have to count hidden objects. The answers name none of them.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use swarm_control::subnets::{self, Routes};
+use swarm_model::kind::Kind;
+use swarm_model::namespace::Namespace;
+use swarm_model::object::Object;
+use swarm_model::port::HostPort;
+use swarm_model::subnet::Subnet;
+
+use super::pass::Pass;
+
+impl Pass {
+    /// The ports of all services, balancers and tasks.
+    pub fn published_ports(&self) -> BTreeSet<HostPort> {
+        let view = self.gate.backend.view();
+        let services = view.services.values().filter(|service| !service.removing);
+        let services = services.flat_map(|it| it.spec.task_template.ports.iter().copied());
+        let balancers = view.balancers().flat_map(|(_, balancer)| balancer.published());
+        let tasks = view.tasks.values().filter(|task| task.holds_node());
+        let tasks = tasks.flat_map(|task| task.ports().iter().copied());
+        services.chain(balancers).chain(tasks).map(|it| it.host()).collect()
+    }
+
+    /// The subnets of all networks.
+    pub fn taken_subnets(&self) -> Vec<Subnet> {
+        let view = self.gate.backend.view();
+        view.networks().filter_map(|(id, _)| view.subnet(id)).collect()
+    }
+
+    /// See [`subnets::choose`].
+    pub fn choose_subnet(&self, routes: &Routes, reserved: &[Subnet]) -> Option<Subnet> {
+        subnets::choose(&self.gate.backend.view(), routes, reserved)
+    }
+
+    /// The config in `default` in which an API keeps settings for all namespaces. No request can choose the name.
+    pub fn settings(&self, name: &'static str) -> Option<Arc<Object>> {
+        self.gate
+            .backend
+            .view()
+            .object_in(&Namespace::default(), Kind::Config, &name.parse().ok()?)
+            .cloned()
+    }
+
+    /// The images that are in use, and that only this node has.
+    pub async fn images_only_here(&self) -> Vec<String> {
+        let Some(images) = self.gate.backend.images() else { return Vec::new() };
+        images.only_here(self.gate.backend.views()).await
+    }
+}

@@ -1,0 +1,110 @@
+//! Turns what a client presents into a caller.
+
+use std::sync::Arc;
+
+use ring::digest::SHA256;
+use swarm_access::{Caller, Denial};
+use swarm_model::access::{AccessEdit, Credential, CredentialKind};
+use swarm_model::command::Op;
+use swarm_model::edit::Edit;
+use swarm_model::id::{CredentialId, RequestId};
+use swarm_model::meta::Revision;
+
+use super::window::Windows;
+use crate::backend::{Backend, ProposeError};
+
+/// The only way from the APIs to the node. Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct Gate {
+    pub(super) backend: Arc<dyn Backend>,
+    pub(super) windows: Arc<Windows>,
+}
+
+/// What a remote client presents.
+#[derive(Clone, Copy)]
+#[expect(missing_debug_implementations, reason = "a token must not reach the log")]
+pub enum Proof<'a> {
+    /// A bearer token.
+    Token(&'a str),
+    /// The public key of a client certificate, as `SubjectPublicKeyInfo` in DER. TLS has proved its possession.
+    Key(&'a [u8]),
+}
+
+/// SHA-256 in lower-case hex, the form in which credentials are stored.
+pub fn digest(bytes: &[u8]) -> String {
+    ring::digest::digest(&SHA256, bytes).as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// An id that only a client who knows `text` can compute.
+pub(super) fn derived_id(text: &str) -> u128 {
+    let hash = ring::digest::digest(&SHA256, text.as_bytes());
+    u128::from_le_bytes(*hash.as_ref().first_chunk().expect("SHA-256 has 32 bytes"))
+}
+
+impl Gate {
+    /// The gate of a node.
+    pub fn new(backend: Arc<dyn Backend>) -> Self {
+        Self { backend, windows: Arc::default() }
+    }
+
+    /// The user of a Unix socket.
+    pub fn local(uid: u32) -> Caller {
+        let is_owner = uid == 0 || uid == rustix::process::geteuid().as_raw();
+        if is_owner { Caller::Owner { uid } } else { Caller::Group { uid } }
+    }
+
+    /// The holder of a credential, according to the local replica.
+    ///
+    /// # Errors
+    /// When the credential is unknown or has expired.
+    pub fn identify(&self, proof: Proof<'_>) -> Result<Caller, Denial> {
+        let (kind, bytes) = match proof {
+            Proof::Token(token) => (CredentialKind::Token, token.as_bytes()),
+            Proof::Key(key) => (CredentialKind::Key, key),
+        };
+        Caller::identify(&self.backend.view().access, kind, &digest(bytes), self.backend.now())
+    }
+
+    /// Exchanges the invitation `secret` for a credential, and returns it with a revision that has it. A retry
+    /// with the same `new_digest` gets the same credential. `None` if the invitation is not valid.
+    ///
+    /// # Errors
+    /// When the change cannot be committed.
+    pub async fn redeem(
+        &self,
+        secret: &str,
+        kind: CredentialKind,
+        new_digest: String,
+        description: String,
+    ) -> Result<Option<(Credential, Revision)>, ProposeError> {
+        let (view, now) = (self.backend.view(), self.backend.now());
+        let id = CredentialId::from_raw(derived_id(&format!("redeemed {new_digest} {secret}")));
+        if let Some(known) = view.access.credentials().get(&id) {
+            return Ok(Some((known.clone(), view.revision)));
+        }
+        let is_open = |it: &&Credential| {
+            it.kind == CredentialKind::Invitation && it.expires_at.is_none_or(|end| now < end)
+        };
+        let Some(invitation) =
+            view.access.credential_with(&digest(secret.as_bytes())).filter(is_open)
+        else {
+            return Ok(None);
+        };
+        let new = Credential {
+            id,
+            kind,
+            digest: new_digest,
+            created_at: now,
+            expires_at: None,
+            description,
+            ..invitation.clone()
+        };
+        // The removal fails if another client was faster, and then nothing changes.
+        let edits =
+            [AccessEdit::RemoveCredential(invitation.id), AccessEdit::AddCredential(new.clone())];
+        let op = Op::EditAll { edits: edits.map(|it| Edit::Access(Box::new(it))).into() };
+        let actor = Caller::Anonymous.actor(self.backend.node_id());
+        let applied = self.backend.propose(actor, RequestId::from_raw(id.raw()), op).await?;
+        Ok(Some((new, applied.revision)))
+    }
+}

@@ -1,0 +1,16 @@
+//! The gate between the APIs and the node. The APIs hold a [`Gate`], never the [`Backend`], and each request
+//! works through a [`Pass`] for its caller. The crate `swarm-access` makes the decisions.
+
+mod choices;
+mod entrance;
+mod node_calls;
+mod pass;
+mod proposal;
+mod views;
+mod window;
+
+#[cfg(doc)]
+use crate::backend::Backend;
+pub use entrance::{Gate, Proof, digest};
+pub use pass::Pass;
+pub use views::Views;

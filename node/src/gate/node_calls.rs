@@ -1,0 +1,172 @@
+//! The calls of a pass that do not return replicated objects. Most depend only on the route's rule; those about
+//! tasks, volumes and secrets also check their object.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use futures::stream::BoxStream;
+use swarm_access::Action;
+use swarm_access::resources::{GET, PATCH, SECRETS, UPDATE};
+use swarm_control::subnets::Routes;
+use swarm_model::actor::Actor;
+use swarm_model::config::Data;
+use swarm_model::id::{NodeId, ObjectId, RequestId, TaskId};
+use swarm_model::meta::Revision;
+use swarm_model::node::Role;
+use swarm_model::port::HostPort;
+use swarm_model::timing::Timing;
+use swarm_model::units::Timestamp;
+use swarm_model::view::View;
+use swarm_net::transport::MessageStream;
+use swarm_network::control::PeerStatus;
+use swarm_runtime::logs::LogQuery;
+
+use super::pass::Pass;
+use crate::backend::{
+    Applied, Consensus, Contents, Facts, LogsError, ProposeError, ReadError, RecoveryReport,
+    TaskLine, TokenRequest, Traffic,
+};
+use crate::doctor::peer_clocks::PeerClock;
+use crate::images::NodeImages;
+use crate::remote::cpu_use::TaskTop;
+use crate::remote::request::{EnterAsk, ExecAsk, FilesAsk, ForwardAsk, Reach, ReachError};
+use crate::standalone::LocalContainers;
+
+type Proposed<'a, T> = BoxFuture<'a, Result<T, ProposeError>>;
+
+macro_rules! unfiltered {
+    ($($name:ident($($argument:ident: $type:ty),*) -> $output:ty;)*) => {$(
+        #[doc = concat!("See [`crate::backend::Backend::", stringify!($name), "`].")]
+        pub fn $name(&self, $($argument: $type),*) -> $output {
+            self.gate.backend.$name($($argument),*)
+        }
+    )*};
+}
+
+impl Pass {
+    unfiltered! {
+        node_id() -> NodeId;
+        facts() -> Facts;
+        images() -> Option<NodeImages>;
+        containers() -> Option<LocalContainers>;
+        now() -> Timestamp;
+        draw_id() -> u128;
+        consensus() -> Consensus;
+        timing() -> Timing;
+        heard() -> BTreeSet<NodeId>;
+        with_own_statuses(view: Arc<View>) -> Arc<View>;
+        quarantined() -> BTreeMap<NodeId, String>;
+        full_disks() -> BTreeMap<NodeId, String>;
+        taken_ports() -> BTreeMap<NodeId, String>;
+        first_taken_port(ports: Vec<HostPort>) -> BoxFuture<'_, Option<(HostPort, String)>>;
+        routes() -> BoxFuture<'_, Routes>;
+        lag() -> BoxFuture<'_, BTreeMap<NodeId, u64>>;
+        port_obstacle() -> BoxFuture<'_, Option<String>>;
+        firewall_obstacles(node: NodeId, traffic: Traffic) -> BoxFuture<'_, Vec<String>>;
+        begin_volume(id: ObjectId, name: String) -> BoxFuture<'_, bool>;
+        folder_content(node: NodeId, paths: Vec<String>) -> BoxFuture<'_, Option<Contents>>;
+        clocks() -> BoxFuture<'_, Vec<PeerClock>>;
+        paths() -> BoxFuture<'_, Result<BTreeMap<NodeId, PeerStatus>, String>>;
+        read_barrier() -> BoxFuture<'_, Result<Revision, ReadError>>;
+        join_token(role: Role) -> Proposed<'_, String>;
+        replace_ca(caller: Actor, request: RequestId) -> Proposed<'_, Applied>;
+        limited_token(caller: Actor, id: RequestId, limits: TokenRequest) -> Proposed<'_, String>;
+        leave(caller: Actor, force: bool) -> Proposed<'_, ()>;
+        recovery() -> Proposed<'_, RecoveryReport>;
+        recover(lost: BTreeSet<NodeId>) -> Proposed<'_, ()>;
+        backup(stale: bool) -> Proposed<'_, Vec<u8>>;
+    }
+
+    /// See [`crate::backend::Backend::draw_token`].
+    pub fn draw_token<'a>(
+        &'a self,
+        caller: &'a Actor,
+        role: Role,
+        rotation: u64,
+    ) -> Proposed<'a, ()> {
+        self.gate.backend.draw_token(caller, role, rotation)
+    }
+
+    /// `verb` on the secret with this id, if it exists.
+    fn on_secret(&self, verb: &'static str, id: ObjectId) -> Option<Action> {
+        let view = self.gate.backend.view();
+        let spec = &view.objects.get(&id)?.spec;
+        let name = spec.owner().resource.as_ref().map(|it| it.name.clone());
+        Some(Action { name, ..Action::new(verb, SECRETS, Some(spec.namespace())) })
+    }
+
+    /// Encrypts the content of a secret.
+    ///
+    /// # Errors
+    /// Also if the caller may not change the secret. A dry run would otherwise confirm a guess of its content.
+    pub async fn seal(&self, secret: ObjectId, data: Data) -> Result<Data, ProposeError> {
+        if let Some(action) = self.on_secret(UPDATE, secret)
+            && !self.rights().allows(&action.with_verb(PATCH))
+        {
+            self.rights().check(&action)?;
+        }
+        self.gate.backend.seal(secret, data).await
+    }
+
+    /// Decrypts the content of a secret.
+    ///
+    /// # Errors
+    /// Also if the caller may not read its values.
+    pub async fn unseal(&self, secret: ObjectId, sealed: Data) -> Result<Data, ProposeError> {
+        let action = self.on_secret(GET, secret).unwrap_or_else(|| Action::new(GET, SECRETS, None));
+        self.current_rights()?.check_values(&action)?;
+        self.gate.backend.unseal(secret, sealed).await
+    }
+
+    fn without_hidden(&self, mut tasks: Vec<TaskId>) -> Vec<TaskId> {
+        let (whole, shown) = (self.gate.backend.view(), self.view());
+        tasks.retain(|id| shown.tasks.contains_key(id) || !whole.tasks.contains_key(id));
+        tasks
+    }
+
+    /// See [`crate::backend::Backend::reach`].
+    ///
+    /// # Errors
+    /// Also if the task or the volume is hidden.
+    pub async fn reach(&self, node: NodeId, ask: Reach) -> Result<MessageStream, ReachError> {
+        let is_hidden = match &ask {
+            Reach::Exec(ExecAsk { task, .. })
+            | Reach::Enter(EnterAsk { task, .. })
+            | Reach::Files(FilesAsk { task, .. })
+            | Reach::Forward(ForwardAsk { task, .. }) => {
+                self.without_hidden(vec![*task]).is_empty()
+            }
+            Reach::Volume(ask) => {
+                let has = |view: Arc<View>| view.objects.contains_key(&ask.volume);
+                has(self.gate.backend.view()) && !has(self.view())
+            }
+            Reach::Upgrade(_) => false,
+        };
+        if is_hidden {
+            return Err(ReachError::Unreachable {
+                reason: "it has no such task or volume".to_owned(),
+            });
+        }
+        self.gate.backend.reach(node, ask).await
+    }
+
+    /// See [`crate::backend::Backend::top`]. Hidden tasks are left out.
+    pub fn top(
+        &self,
+        node: NodeId,
+        tasks: Vec<TaskId>,
+    ) -> BoxFuture<'_, Result<Vec<TaskTop>, ReachError>> {
+        self.gate.backend.top(node, self.without_hidden(tasks))
+    }
+
+    /// See [`crate::backend::Backend::logs`]. Hidden tasks are left out.
+    pub fn logs(
+        &self,
+        node: NodeId,
+        tasks: Vec<TaskId>,
+        query: LogQuery,
+    ) -> BoxStream<'static, Result<TaskLine, LogsError>> {
+        self.gate.backend.logs(node, self.without_hidden(tasks), query)
+    }
+}
