@@ -175,7 +175,7 @@ pub fn plural(kind: &str) -> String {
 }
 
 /// The built-in kinds of Kubernetes: the API group, the plurals with namespaces, and those without.
-const KUBERNETES: [(&str, &str, &str); 12] = [
+const KUBERNETES: [(&str, &str, &str); 16] = [
     ("*", "*", ""),
     ("", "pods services configmaps secrets persistentvolumeclaims serviceaccounts", "nodes"),
     (
@@ -189,7 +189,15 @@ const KUBERNETES: [(&str, &str, &str); 12] = [
     ("policy", "poddisruptionbudgets", ""),
     ("networking.k8s.io", "ingresses networkpolicies", "ingressclasses"),
     ("discovery.k8s.io", "endpointslices", ""),
-    ("storage.k8s.io", "", "storageclasses"),
+    ("storage.k8s.io", "", "storageclasses csidrivers"),
+    ("node.k8s.io", "", "runtimeclasses"),
+    ("apiextensions.k8s.io", "", "customresourcedefinitions"),
+    ("apiregistration.k8s.io", "", "apiservices"),
+    (
+        "admissionregistration.k8s.io",
+        "",
+        "mutatingwebhookconfigurations validatingwebhookconfigurations",
+    ),
     ("scheduling.k8s.io", "", "priorityclasses"),
     (RBAC, "roles rolebindings", "clusterroles clusterrolebindings"),
 ];

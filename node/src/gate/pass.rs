@@ -86,6 +86,10 @@ impl Pass {
     }
 
     pub(super) fn current_rights(&self) -> Result<Rights, Denial> {
+        // The rights of root depend on no grant.
+        if matches!(self.caller, Caller::Owner { .. }) {
+            return Ok(self.rights.clone());
+        }
         rights_now(&self.gate, &self.caller)
     }
 

@@ -97,11 +97,11 @@ impl Api {
     }
 
     /// Admits the request to a route.
-    pub(super) fn admit(&self, need: Need) -> Result<Self, ApiError> {
+    pub(super) fn admit(self, need: Need) -> Result<Self, ApiError> {
         if let Some(action) = need.action(self.backend.selection()) {
             self.action.get_or_init(|| action);
         }
-        Ok(self.with(self.backend.admit(need)?))
+        Ok(Self { backend: Arc::new(self.backend.admit(need)?), ..self })
     }
 
     /// Proposes `op` on behalf of the API request `write`, unless [`admission::check`] refuses it.

@@ -135,7 +135,7 @@ impl Native {
     /// # Errors
     /// Status 401 or 403.
     pub fn admit(&self, need: Need) -> Result<Self, Refusal> {
-        Ok(self.with(self.api().admit(need).map_err(refusal)?))
+        Ok(self.with(self.api().clone().admit(need).map_err(refusal)?))
     }
 
     /// See [`Pass::admit_named`].

@@ -61,6 +61,8 @@ async fn kubernetes_routes(root: &User) -> Vec<String> {
         for resource in items(&root.get(&base).await["resources"]) {
             let name = resource["name"].as_str().unwrap();
             let (plural, part) = name.split_at(name.find('/').unwrap_or(name.len()));
+            let is_known = resource["namespaced"] == swarm_access::resources::is_namespaced(plural);
+            assert!(is_known || plural.starts_with("selfsubject"), "the gate misplaces {plural}");
             let place = if resource["namespaced"] == true { "/namespaces/shop" } else { "" };
             let (all, one) =
                 (format!("{base}{place}/{plural}"), format!("{base}{place}/{plural}/*{part}"));
