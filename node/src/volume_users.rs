@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use swarm_model::edit::Edit;
+use swarm_model::feature::Feature;
 use swarm_model::id::ObjectId;
 use swarm_model::kind::Kind;
 use swarm_model::mount::VolumeSource;
@@ -20,7 +21,7 @@ use crate::volumes;
 
 /// The services that mount a volume, excluding services that are being removed.
 pub fn services(view: &View, volume: ObjectId) -> impl Iterator<Item = &Arc<Service>> {
-    view.services.values().filter(move |service| {
+    view.services_with(Feature::Uses(volume)).filter(move |service| {
         let mut volumes = service.template.runtime.program().volumes();
         !service.removing && volumes.any(|it| it.volume == Some(volume))
     })

@@ -75,6 +75,8 @@ fn with_public(shown: &View, whole: &View) -> View {
         usage: whole.usage.clone(),
         addresses: whole.addresses.clone(),
         taken: whole.taken.clone(),
+        // A lookup by feature yields only what the view holds.
+        features: whole.features.clone(),
         ..shown.clone()
     }
 }

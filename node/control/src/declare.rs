@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use swarm_model::balancer::BalancerSpec;
 use swarm_model::edit::Edit;
+use swarm_model::feature::Feature;
 use swarm_model::id::{IdSource, ObjectId, ServiceId};
 use swarm_model::ingress::{INGRESS, INGRESS_ID};
 use swarm_model::kind::Kind;
@@ -382,7 +383,8 @@ impl Planner<'_> {
 
     /// Whether any task that has not ended is attached to the network.
     fn is_joined(&self, network: ObjectId) -> bool {
-        let mut tasks = self.view.tasks.values().filter(|task| task.holds_node());
+        let mut tasks =
+            self.view.tasks_with(Feature::Uses(network)).filter(|task| task.holds_node());
         tasks.any(|task| task.template.runtime.program().uses().any(|it| it.id == network))
     }
 
@@ -392,7 +394,7 @@ impl Planner<'_> {
         let uses =
             |template: &TaskTemplate| template.runtime.program().uses().any(|it| it.id == id);
         let declared = self.templates.values().find(|(_, template)| uses(template));
-        let others = self.view.services.values().filter(|service| {
+        let others = self.view.services_with(Feature::Uses(id)).filter(|service| {
             let stays = !service.removing && ended.iter().all(|ended| ended.id != service.id);
             stays && !self.templates.contains_key(&service.id)
         });

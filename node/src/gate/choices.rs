@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use swarm_control::subnets::{self, Routes};
+use swarm_model::feature::Feature;
 use swarm_model::kind::Kind;
 use swarm_model::namespace::Namespace;
 use swarm_model::object::Object;
@@ -13,15 +14,17 @@ use swarm_model::subnet::Subnet;
 use super::pass::Pass;
 
 impl Pass {
-    /// The ports of all services, balancers and tasks.
-    pub fn published_ports(&self) -> BTreeSet<HostPort> {
+    /// The ports with this number that any service, balancer or task publishes.
+    pub fn published_at(&self, number: u16) -> BTreeSet<HostPort> {
         let view = self.gate.backend.view();
-        let services = view.services.values().filter(|service| !service.removing);
+        let services =
+            view.services_with(Feature::Port(number)).filter(|service| !service.removing);
         let services = services.flat_map(|it| it.spec.task_template.ports.iter().copied());
-        let balancers = view.balancers().flat_map(|(_, balancer)| balancer.published());
-        let tasks = view.tasks.values().filter(|task| task.holds_node());
+        let balancers = view.balancers_at(number).flat_map(|(_, balancer)| balancer.published());
+        let tasks = view.tasks_with(Feature::Port(number)).filter(|task| task.holds_node());
         let tasks = tasks.flat_map(|task| task.ports().iter().copied());
-        services.chain(balancers).chain(tasks).map(|it| it.host()).collect()
+        let all = services.chain(balancers).chain(tasks);
+        all.filter(|it| it.published == number).map(|it| it.host()).collect()
     }
 
     /// The subnets of all networks.

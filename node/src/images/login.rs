@@ -9,6 +9,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use swarm_images::{Credentials, Reference};
 use swarm_model::config::Data;
+use swarm_model::feature::Feature;
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::node::Role;
 use swarm_model::object::Declaration as _;
@@ -53,7 +54,7 @@ pub(super) async fn find(core: &Core, image: &Reference) -> Option<Credentials> 
 fn stored(view: &View, registry: &str) -> Option<(ObjectId, Data)> {
     // Avoids the search in clusters without secrets.
     view.cluster.as_ref()?.sealing_key?;
-    view.objects.values().find_map(|object| {
+    view.objects_with(Feature::Registry(registry)).find_map(|object| {
         let secret = SecretSpec::of(&object.spec)?;
         let is_it = secret.registry.as_deref() == Some(registry);
         is_it.then(|| (object.id, secret.data.clone()))

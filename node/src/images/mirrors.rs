@@ -4,6 +4,7 @@ use std::sync::Weak;
 
 use swarm_images::Mirrors;
 use swarm_model::config::ConfigSpec;
+use swarm_model::feature::Feature;
 use swarm_model::object::Declaration as _;
 use swarm_model::view::View;
 
@@ -20,7 +21,9 @@ pub(super) fn of(cluster: Connection) -> Mirrors {
 
 /// The mirrors of a registry. The config that is labelled with the registry lists one mirror per line.
 fn declared(view: &View, registry: &str) -> Vec<String> {
-    let configs = view.objects.values().filter_map(|object| ConfigSpec::of(&object.spec));
+    let configs = view
+        .objects_with(Feature::Registry(registry))
+        .filter_map(|object| ConfigSpec::of(&object.spec));
     let mut its = configs.filter(|config| config.mirror_of.as_deref() == Some(registry));
     let Some(config) = its.next() else { return Vec::new() };
     let text = String::from_utf8_lossy(config.data.as_slice());

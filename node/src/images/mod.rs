@@ -37,6 +37,7 @@ use swarm_build::Builder;
 use swarm_images::{
     Credentials, Digest, Error, Images, Login, Proxies, Pull, Reference, Settings, Source,
 };
+use swarm_model::feature::{Feature, base_name};
 use swarm_model::id::NodeId;
 use swarm_model::meta::Version;
 use swarm_model::node::Role;
@@ -241,7 +242,7 @@ impl NodeImages {
     /// The image that a service of the cluster runs under this name.
     fn in_services(&self, name: &Reference) -> Option<Digest> {
         let view = self.cluster()?.view();
-        let services = view.services.values();
+        let services = view.services_with(Feature::Image(base_name(&name.to_string())));
         in_templates(services.map(|it| (it.template_version, &it.template.runtime)), name)
     }
 

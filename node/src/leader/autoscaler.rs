@@ -12,6 +12,7 @@ use swarm_control::{CHANGES_MAX, autoscale};
 use swarm_model::autoscale::{Autoscale, ScaleStep};
 use swarm_model::command::Op;
 use swarm_model::event::Subject;
+use swarm_model::feature::Feature;
 use swarm_model::id::{NodeId, ServiceId, TaskId};
 use swarm_model::meta::Term;
 use swarm_model::node::Reachability;
@@ -40,7 +41,7 @@ pub(super) async fn run(core: &Core, term: Term) {
         let view = core.consensus.view();
         let scaled = |id: &ServiceId| view.services.get(id).and_then(|it| bounds(it)).is_some();
         meters.retain(|id, _| scaled(id));
-        for id in view.services.keys().filter(|id| scaled(id)) {
+        for id in view.services_with(Feature::Autoscaled).map(|it| &it.id).filter(|id| scaled(id)) {
             meters.entry(*id).or_insert_with(Meter::new);
         }
         let Some(next) = meters.values().map(|meter| meter.due).min() else {

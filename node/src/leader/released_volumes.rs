@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use swarm_model::command::Op;
 use swarm_model::edit::Edit;
+use swarm_model::feature::Feature;
 use swarm_model::kind::Kind;
 use swarm_model::object::Declaration as _;
 use swarm_model::object::Object;
@@ -59,9 +60,9 @@ fn next_removal(view: &View) -> Option<Op> {
     let is_due = |volume: &Object| {
         VolumeSpec::of(&volume.spec).is_some_and(is_released)
             && volume_users::services(view, volume.id).next().is_none()
-            && !view.tasks.values().any(|task| volumes::uses(task, volume.id))
+            && !view.tasks_with(Feature::Uses(volume.id)).any(|task| volumes::uses(task, volume.id))
     };
-    let volume = view.objects_of(Kind::Volume).find(|it| is_due(it))?;
+    let volume = view.objects_with(Feature::Released).find(|it| is_due(it))?;
     let own =
         Edit::RemoveObject { kind: Kind::Volume, id: volume.id, version: volume.meta.version };
     let edits = volume_users::claim_removal(view, volume).into_iter().chain([own]);

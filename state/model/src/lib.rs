@@ -24,6 +24,8 @@ pub mod epoch;
 pub mod event;
 pub mod explanation;
 pub mod failover;
+pub mod feature;
+mod feature_lookup;
 pub mod file_system;
 pub mod fnv;
 pub mod forecast;

@@ -9,6 +9,7 @@ use imbl::{OrdMap, OrdSet};
 use crate::access::Access;
 use crate::address::Holder;
 use crate::cluster::Cluster;
+use crate::feature::{Feature, Features};
 use crate::history::History;
 use crate::id::{NodeId, ObjectId, ServiceId, TaskId};
 use crate::job::{Run, RunPhase};
@@ -102,6 +103,8 @@ pub struct View {
     pub object_owners: OrdSet<(Box<ResourceKey>, ObjectId)>,
     /// Index: the ids of the services and objects that a request sees only if it names their namespace.
     pub confined: OrdSet<u128>,
+    /// Index: services, tasks and objects by their ports, labels and references.
+    pub features: Features,
     /// Index: tasks of a service by slot.
     pub service_tasks: OrdSet<(ServiceId, Slot, TaskId)>,
     /// Index: the tasks that may still have a process on a node (see [`Task::holds_node`]).
@@ -184,7 +187,7 @@ impl View {
     /// task may still be running, and cannot be stopped until its node returns.
     pub fn held_by_down_nodes(&self, id: ObjectId) -> Option<String> {
         let mut names = BTreeSet::new();
-        for task in self.tasks.values().filter(|task| task.holds_node()) {
+        for task in self.tasks_with(Feature::Uses(id)).filter(|task| task.holds_node()) {
             if task.template.runtime.program().uses().any(|it| it.id == id) {
                 let node = self.nodes.get(&task.node?)?;
                 if node.status.reachability != Reachability::Down {
@@ -297,6 +300,7 @@ impl View {
         self.service_tasks.insert((task.service, task.slot, task.id));
         let task = Arc::new(task);
         let before = self.tasks.insert(task.id, Arc::clone(&task));
+        self.features.update_task(task.id, [before.as_deref(), Some(&task)]);
         self.count(before.as_deref(), Some(&task));
     }
 
@@ -342,6 +346,7 @@ impl View {
         if let Some(node) = task.node {
             self.node_tasks.remove(&(node, id));
         }
+        self.features.update_task(id, [Some(&task), None]);
         self.count(Some(&task), None);
         Some(task)
     }
@@ -362,13 +367,22 @@ impl View {
             }
         }
         self.confine(service.id.raw(), !service.spec.is_global());
+        let before = self.services.get(&service.id).map(|it| &**it);
+        self.features.update_service(service.id, [before, Some(&service)]);
         self.services.insert(service.id, Arc::new(service));
+    }
+
+    /// Stores the history of a service and updates the indexes.
+    pub fn put_history(&mut self, id: ServiceId, history: Arc<History>) {
+        let before = self.histories.insert(id, history.clone());
+        self.features.update_history(id, [before.as_deref(), Some(&history)]);
     }
 
     /// Removes a service with its history and its runs, and updates the indexes.
     pub fn remove_service(&mut self, id: ServiceId) -> Option<Arc<Service>> {
         let service = self.services.remove(&id)?;
-        self.histories.remove(&id);
+        self.features.update_service(id, [Some(&service), None]);
+        self.features.update_history(id, [self.histories.remove(&id).as_deref(), None]);
         self.confine(id.raw(), false);
         let runs: Vec<_> = self.runs_of(id).map(|run| run.number).collect();
         runs.into_iter().for_each(|run| drop(self.runs.remove(&(id, run))));
@@ -407,12 +421,14 @@ impl View {
             .insert((spec.kind(), spec.name().clone(), spec.namespace().clone()), object.id);
         self.object_owners.extend(spec.owner().resource.clone().map(|it| (it, object.id)));
         self.confine(object.id.raw(), !spec.is_global());
+        self.features.update_object(object.id, [None, Some(&object)]);
         self.objects.insert(object.id, Arc::new(object));
     }
 
     /// Removes an object and updates the indexes.
     pub fn remove_object(&mut self, id: ObjectId) -> Option<Arc<Object>> {
         let object = self.objects.remove(&id)?;
+        self.features.update_object(id, [Some(&object), None]);
         self.confine(id.raw(), false);
         let spec = &object.spec;
         self.object_names.remove(&(spec.kind(), spec.name().clone(), spec.namespace().clone()));

@@ -43,7 +43,8 @@ impl Change<'_> {
         ports: &[Port],
     ) -> Result<(), Rejection> {
         for port in ports {
-            let mut others = self.view.balancers().filter(|(id, _)| Some(*id) != own);
+            let mut others =
+                self.view.balancers_at(port.published).filter(|(id, _)| Some(*id) != own);
             if let Some((_, other)) =
                 others.find(|(_, it)| it.published().any(|it| port.excludes(&it)))
             {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use swarm_model::address::Holder;
 use swarm_model::event::{Action, Subject};
+use swarm_model::feature::Feature;
 use swarm_model::id::ObjectId;
 use swarm_model::ingress::INGRESS_ID;
 use swarm_model::meta::Version;
@@ -114,14 +115,8 @@ impl Change<'_> {
                 && template.on_change == OnChange::Restart
                 && uses.any(|it| it.version.is_some_and(|version| version != newest))
         };
-        let users: Vec<_> = self
-            .view
-            .services
-            .values()
-            .take_while(|_| !ids.is_empty())
-            .filter(wants)
-            .cloned()
-            .collect();
+        let users = self.view.services_with_any(ids.iter().copied().map(Feature::Uses));
+        let users: Vec<_> = users.into_iter().filter(wants).cloned().collect();
         for user in users {
             let mut service = Service::clone(&user);
             let mut spec = ServiceSpec::clone(&service.spec);
@@ -137,7 +132,7 @@ impl Change<'_> {
     pub(super) fn remove_object(&mut self, kind: Kind, id: ObjectId) -> Outcome {
         let object = self.object(kind, id)?;
         let name = object.spec.name().to_string();
-        let services = self.view.services.values().filter(|service| !service.removing);
+        let services = self.view.services_with(Feature::Uses(id)).filter(|it| !it.removing);
         let mut users: Vec<String> = services
             .filter(|service| service.template.runtime.program().uses().any(|it| it.id == id))
             .map(|service| format!("service {}", service.spec.name))
@@ -215,22 +210,10 @@ impl Change<'_> {
     /// Drops each earlier version of an object once that version is unused. A version is in use if a service, a
     /// spec in a service's history, or a task that has not ended refers to it.
     pub(super) fn forget_former_objects(&mut self) {
-        if self.view.former_objects.is_empty() {
-            return;
+        for &(id, version) in self.view.former_objects.clone().keys() {
+            if !self.view.is_version_used(id, version) {
+                self.view.former_objects.remove(&(id, version));
+            }
         }
-        let view = &self.view;
-        let current = view.services.values().flat_map(|service| {
-            let specs = [Some(&service.spec), service.previous_spec.as_ref()];
-            let specs = specs.into_iter().flatten().map(|spec| &spec.task_template);
-            specs.chain([&*service.template])
-        });
-        let kept = view.histories.values().flat_map(|history| history.records());
-        let kept = kept.map(|record| &record.spec.task_template);
-        let tasks = view.tasks.values().filter(|task| !task.status.state.is_terminal());
-        let templates = current.chain(kept).chain(tasks.map(|task| &*task.template));
-        let uses = templates.flat_map(|template| template.runtime.program().uses());
-        let used: BTreeSet<_> = uses.filter_map(|it| Some((it.id, it.version?))).collect();
-        let kept = view.former_objects.iter().filter(|(key, _)| used.contains(*key));
-        self.view.former_objects = kept.map(|(key, spec)| (*key, spec.clone())).collect();
     }
 }

@@ -239,7 +239,7 @@ impl Change<'_> {
         // started, the run does not prove that the new template works.
         let proves = service.as_ref().is_some_and(|service| service.template_version == version);
         if run.phase == RunPhase::Complete && proves && self.view.histories.contains_key(&id) {
-            self.history(id).note_proven(version);
+            self.edit_history(id, |it| it.note_proven(version));
         }
         self.emit_run(&run);
         self.view.runs.insert((id, run.number), Arc::new(run));

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use swarm_model::autoscale::ScaleState;
 use swarm_model::event::{Action, Subject};
+use swarm_model::feature::Feature;
 use swarm_model::id::ServiceId;
 use swarm_model::meta::Version;
 use swarm_model::outcome::{Done, Kind, Outcome, Rejection};
@@ -54,11 +55,9 @@ impl Change<'_> {
         own: Option<ServiceId>,
         ports: &[Port],
     ) -> Result<(), Rejection> {
-        if ports.is_empty() {
-            return Ok(());
-        }
-        let others = self.view.services.values().filter(|it| Some(it.id) != own && !it.removing);
-        for other in others {
+        let numbers = ports.iter().filter(|it| !it.is_free()).map(|it| Feature::Port(it.published));
+        let others = self.view.services_with_any(numbers);
+        for other in others.iter().filter(|it| Some(it.id) != own && !it.removing) {
             let taken = &other.spec.task_template.ports;
             if let Some(port) = ports.iter().find(|port| taken.iter().any(|it| port.excludes(it))) {
                 let (port, service) = (port.host().to_string(), other.spec.name.to_string());

@@ -225,7 +225,6 @@ impl Machine {
             cluster: stored.cluster.map(Arc::new),
             nodes: stored.nodes.into_iter().map(|node| (node.id, node)).collect(),
             removed_nodes: stored.removed_nodes.into_iter().collect(),
-            histories: stored.histories.into_iter().collect(),
             intent: stored.intent,
             is_migrated: stored.is_migrated,
             lineage: stored.lineage,
@@ -236,6 +235,7 @@ impl Machine {
             runs: stored.runs.into_iter().map(|run| ((run.service, run.number), run)).collect(),
             ..View::default()
         };
+        stored.histories.into_iter().for_each(|(id, it)| view.put_history(id, it));
         for service in stored.services {
             // Share the templates again: a service and all its tasks that have the current template use a single
             // copy of that template.

@@ -142,7 +142,7 @@ impl Change<'_> {
                 update.ended_at = Some(self.now);
                 if reason.is_empty() {
                     let stands = update.to;
-                    self.history(id).note_proven(stands);
+                    self.edit_history(id, |it| it.note_proven(stands));
                 } else {
                     let before = if update.reason.is_empty() { "" } else { "; " };
                     update.reason = format!("{}{before}{reason}", update.reason);
@@ -286,11 +286,12 @@ impl Change<'_> {
         let by = Some(self.actor.clone());
         let (spec, template_version) = (service.spec.clone(), service.template_version);
         let (version, at) = (service.meta.version, self.now);
-        let history = self.history(service.id);
-        let mut records = history.records().iter();
-        let proven =
-            records.any(|record| record.proven && record.template_version == template_version);
-        history.push(SpecRecord { version, template_version, spec, at, by, cause, proven });
+        self.edit_history(service.id, |history| {
+            let mut records = history.records().iter();
+            let proven =
+                records.any(|record| record.proven && record.template_version == template_version);
+            history.push(SpecRecord { version, template_version, spec, at, by, cause, proven });
+        });
     }
 
     /// Called before the spec changes. If the service has no history yet, starts the history with the current
@@ -298,15 +299,17 @@ impl Change<'_> {
     fn note_proven_template(&mut self, service: &Service) {
         let runs = self.view.is_proven(service);
         if !self.view.histories.contains_key(&service.id) {
-            self.history(service.id).push(SpecRecord::of_creation(service));
+            self.edit_history(service.id, |it| it.push(SpecRecord::of_creation(service)));
         }
         if runs {
-            self.history(service.id).note_proven(service.template_version);
+            self.edit_history(service.id, |it| it.note_proven(service.template_version));
         }
     }
 
-    pub(super) fn history(&mut self, id: ServiceId) -> &mut History {
-        Arc::make_mut(self.view.histories.entry(id).or_default())
+    pub(super) fn edit_history(&mut self, id: ServiceId, edit: impl FnOnce(&mut History)) {
+        let mut history = self.view.histories.get(&id).cloned().unwrap_or_default();
+        edit(Arc::make_mut(&mut history));
+        self.view.put_history(id, history);
     }
 }
 

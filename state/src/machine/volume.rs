@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use swarm_model::event::{Action, Subject};
+use swarm_model::feature::Feature;
 use swarm_model::fnv;
 use swarm_model::id::{NodeId, ObjectId, ServiceId};
 use swarm_model::kind::Kind;
@@ -249,7 +250,7 @@ impl Change<'_> {
         let uses = |task: &&Arc<Task>| {
             task.holds_node() && task.template.runtime.program().uses().any(|it| it.id == id)
         };
-        let tasks = self.view.tasks.values().filter(uses);
+        let tasks = self.view.tasks_with(Feature::Uses(id)).filter(uses);
         tasks.map(|task| format!("{TASK}{}", self.task_name(task))).collect()
     }
 }

@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use swarm_model::balancer::{BalancerPort, BalancerSpec};
 use swarm_model::endpoint::{Balance, EndpointMode};
+use swarm_model::feature::Feature;
 use swarm_model::port::{HostPort, Protocol};
 
 use crate::cursor::Cursor;
@@ -130,10 +131,11 @@ fn other_service(world: &ObjectIndex<'_>, own: &Key, wanted: HostPort) -> Option
 
 /// The service or balancer of the cluster that publishes `wanted`, apart from the balancer of `own`.
 fn native_user(world: &ObjectIndex<'_>, own: &Key, wanted: HostPort) -> Option<String> {
-    let mut balancers = world.view.balancers().map(|(_, it)| it);
+    let mut balancers = world.view.balancers_at(wanted.number).map(|(_, it)| it);
     let balancer =
         balancers.find(|it| !it.owner.is(own) && it.published().any(|it| it.host() == wanted));
-    let mut services = world.view.services.values().filter(|it| !it.removing).map(|it| &it.spec);
+    let services = world.view.services_with(Feature::Port(wanted.number));
+    let mut services = services.filter(|it| !it.removing).map(|it| &it.spec);
     let service = services.find(|it| it.task_template.ports.iter().any(|it| it.host() == wanted));
     let balancer = balancer.map(|it| format!("balancer {}", it.name));
     balancer.or_else(|| service.map(|it| format!("service {}", it.name)))
@@ -265,30 +267,24 @@ fn node_port(
     port: (Protocol, u16),
     chosen: &mut BTreeSet<u16>,
 ) -> Option<u16> {
-    let balancers = || world.view.balancers().map(|(_, it)| it);
-    let own = balancers().filter(|it| it.owner.is(root.key())).flat_map(|it| &it.ports);
+    let own = world.view.objects_owned_by(root.key()).filter_map(|it| world.view.balancer(it.id));
+    let own = own.flat_map(|it| &it.ports);
     let mut own =
         own.filter(|it| (it.protocol, it.port) == port).filter_map(|it| it.published_port);
     if let Some(kept) = own.find(|it| NODE_PORTS.contains(it)) {
         return Some(kept);
     }
-    let mut taken = chosen.clone();
-    taken.extend(balancers().flat_map(BalancerSpec::published).map(|it| it.published));
-    taken.extend(
-        world
-            .view
-            .services
-            .values()
-            .filter(|it| !it.removing)
-            .map(|it| &it.spec)
-            .flat_map(|it| &it.task_template.ports)
-            .map(|it| it.published),
-    );
+    let is_taken = |number: u16| {
+        let services = world.view.services_with(Feature::Port(number)).filter(|it| !it.removing);
+        let of_services = services.flat_map(|it| it.spec.task_template.ports.iter().copied());
+        let of_balancers = world.view.balancers_at(number).flat_map(|(_, it)| it.published());
+        chosen.contains(&number) || of_services.chain(of_balancers).any(|it| it.published == number)
+    };
     let start = hash(&format!("{}:{}", root.key(), port.1)) % NODE_PORTS.len() as u64;
     let all = NODE_PORTS.cycle().skip(usize::try_from(start).unwrap_or_default());
     let free = all
         .take(NODE_PORTS.len())
-        .find(|it| !taken.contains(it) && world.linked(&links::publishes(*it)).is_empty());
+        .find(|it| !is_taken(*it) && world.linked(&links::publishes(*it)).is_empty());
     match free {
         Some(free) => root.warn(format!("port {} has no nodePort: it gets {free}", port.1)),
         None => root.refuse("no node port is free"),

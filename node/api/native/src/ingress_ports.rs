@@ -53,14 +53,12 @@ struct Numbers<'a> {
     backend: &'a Pass,
     /// The numbers that the request publishes.
     planned: BTreeSet<u16>,
-    /// The numbers that the cluster has; `None` until a port needs a new number.
-    taken: Option<BTreeSet<u16>>,
 }
 
 impl<'a> Numbers<'a> {
     fn new(backend: &'a Pass, specs: &[ServiceSpec]) -> Self {
         let ports = specs.iter().flat_map(|spec| &spec.task_template.ports);
-        Self { backend, planned: ports.map(|port| port.published).collect(), taken: None }
+        Self { backend, planned: ports.map(|port| port.published).collect() }
     }
 
     fn complete(
@@ -98,13 +96,10 @@ impl<'a> Numbers<'a> {
 
     /// A number that is neither taken nor planned. The search starts at a hash of the service's name, so that
     /// concurrent requests rarely choose the same number.
-    fn free(&mut self, spec: &ServiceSpec) -> Option<u16> {
-        let taken = self.taken.get_or_insert_with(|| {
-            self.backend.published_ports().iter().map(|it| it.number).collect()
-        });
+    fn free(&self, spec: &ServiceSpec) -> Option<u16> {
         let hash = usize::try_from(fnv::hash32(spec.name.as_str().bytes())).unwrap_or_default();
         let mut all = NUMBERS.cycle().skip(hash % NUMBERS.len()).take(NUMBERS.len());
-        all.find(|it| !taken.contains(it) && !self.planned.contains(it))
+        all.find(|it| self.backend.published_at(*it).is_empty() && !self.planned.contains(it))
     }
 }
 

@@ -28,7 +28,8 @@ pub(super) async fn check(backend: &Pass, op: &Op) -> Result<(), ApiError> {
     }
     let view = backend.view();
     // The cluster itself listens on the ports that it knows, and the state machine reports their conflicts.
-    let new = Vec::from_iter(&declared - &backend.published_ports());
+    let mut new = Vec::from_iter(declared);
+    new.retain(|port| !backend.published_at(port.number).contains(port));
     if new.is_empty() {
         return Ok(());
     }

@@ -52,7 +52,8 @@ pub(crate) fn at_risk(spec: &ServiceSpec, image_volumes: &BTreeSet<String>) -> V
 
 /// A warning for each service that shares a folder with `spec`, but may not be placed on the same node.
 pub(super) fn split_folders(view: &View, spec: &ServiceSpec) -> Vec<String> {
-    if view.nodes.len() < 2 {
+    let mut mounts = spec.task_template.runtime.program().mounts.iter();
+    if view.nodes.len() < 2 || !mounts.any(|it| matches!(it.source, MountSource::Bind(_))) {
         return Vec::new();
     }
     let others = view.services.values().filter(|it| !it.removing && it.spec.name != spec.name);

@@ -2,13 +2,16 @@
 //!
 //! Aliases are not checked, because services share an alias on purpose.
 
+use swarm_model::feature::{Feature, stems};
 use swarm_model::ingress::INGRESS;
 use swarm_model::service::{Service, ServiceMode, ServiceSpec};
 use swarm_model::view::View;
 
 /// A warning for each other service that shares a DNS name with `service` in one of its networks.
 pub(super) fn warnings(view: &View, service: &Service) -> Vec<String> {
-    let others = view.services.values().filter(|it| it.id != service.id && !it.removing);
+    let stems = stems(service.spec.name.as_str());
+    let similar = view.services_with_any(stems.iter().map(|it| Feature::Stem(it)));
+    let others = similar.iter().filter(|it| it.id != service.id && !it.removing);
     others.filter_map(|other| warning(&service.spec, &other.spec)).collect()
 }
 
