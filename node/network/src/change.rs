@@ -1,6 +1,6 @@
-//! The difference between two topologies when tasks start or end. A topology is everything that the data plane of
-//! a node needs to know. The time to apply a change depends on the changed services, not on the size of the
-//! cluster. This module does no I/O.
+//! The difference between two topologies when services or tasks change. A topology is everything that the data
+//! plane of a node needs to know. The time to apply a change depends on the changed services, not on the size of
+//! the cluster. This module does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -8,55 +8,58 @@ use std::net::Ipv4Addr;
 use serde::{Deserialize, Serialize};
 use swarm_model::id::{NodeId, ObjectId, TaskId};
 
-use crate::topology::{LocalTask, Network, PublishedPort, Service, Topology};
+use crate::topology::{LocalTask, Network, PublishedPort, Service, ServiceKey, Services, Topology};
 
-/// The difference to the next topology. A changed entry of a topology's list is identified by its position. A
-/// changed entry of a map is identified by its key, and the value `None` removes the entry.
+/// The changed entries of a map. The value `None` removes the entry.
+type Entries<K, V> = Vec<(K, Option<V>)>;
+
+/// The difference to the next topology.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Change {
-    services: BTreeMap<ObjectId, Vec<(usize, Service)>>,
-    ports: Vec<(usize, PublishedPort)>,
-    forwards: Vec<(usize, (Ipv4Addr, PublishedPort))>,
-    tasks: Vec<(TaskId, Option<LocalTask>)>,
-    remote: Vec<(Ipv4Addr, Option<NodeId>)>,
-}
-
-/// The entries of `new` that differ from `old`; `None` if the lists have different lengths.
-fn replaced<T: Clone + PartialEq>(old: &[T], new: &[T]) -> Option<Vec<(usize, T)>> {
-    let differing = new.iter().enumerate().filter(|(at, new)| old.get(*at) != Some(new));
-    (old.len() == new.len()).then(|| differing.map(|(at, new)| (at, new.clone())).collect())
+    services: BTreeMap<ObjectId, Entries<ServiceKey, Service>>,
+    /// Each of these replaces the port with the same protocol and number.
+    ports: Vec<PublishedPort>,
+    forwards: Entries<Ipv4Addr, Vec<PublishedPort>>,
+    tasks: Entries<TaskId, LocalTask>,
+    remote: Entries<Ipv4Addr, NodeId>,
 }
 
 fn differing<K: Ord + Copy, V: Clone + PartialEq>(
     old: &BTreeMap<K, V>,
     new: &BTreeMap<K, V>,
-) -> Vec<(K, Option<V>)> {
+) -> Entries<K, V> {
     let removed = old.keys().filter(|key| !new.contains_key(key)).map(|key| (*key, None));
     let set = new.iter().filter(|(key, value)| old.get(key) != Some(value));
     removed.chain(set.map(|(key, value)| (*key, Some(value.clone())))).collect()
 }
 
-fn replace<T>(list: &mut [T], entries: Vec<(usize, T)>) {
-    for (at, new) in entries {
-        if let Some(old) = list.get_mut(at) {
-            *old = new;
-        }
+fn replace<K: Ord + Copy, V: Clone>(map: &mut BTreeMap<K, V>, entries: &[(K, Option<V>)]) {
+    for (key, value) in entries {
+        map.remove(key);
+        map.extend(value.clone().map(|value| (*key, value)));
     }
 }
 
-fn picked<T: Clone>(list: &[T], entries: &[(usize, T)]) -> Vec<T> {
-    entries.iter().filter_map(|(at, _)| list.get(*at).cloned()).collect()
+fn picked<K: Ord + Copy, V: Clone>(
+    map: &BTreeMap<K, V>,
+    entries: &[(K, Option<V>)],
+) -> BTreeMap<K, V> {
+    entries.iter().filter_map(|(key, _)| Some((*key, map.get(key)?.clone()))).collect()
+}
+
+fn position(ports: &[PublishedPort], port: &PublishedPort) -> Option<usize> {
+    ports.iter().position(|it| (it.protocol, it.published) == (port.protocol, port.published))
 }
 
 /// A copy of `network` with these services.
-fn with(network: &Network, services: Vec<Service>) -> Network {
+fn with(network: &Network, services: Services) -> Network {
     let Network { ref name, subnet, is_internal, is_isolated, services: _ } = *network;
     Network { name: name.clone(), subnet, is_internal, is_isolated, services }
 }
 
 impl Change {
     /// The change from `old` to `new`; `None` if the two topologies differ in their networks, peers, host ports or
-    /// IPv6 settings, or in the number of services or forwards.
+    /// IPv6 settings. Both may be the same part of two larger topologies.
     pub fn between(old: &Topology, new: &Topology) -> Option<Self> {
         let Topology { networks, tasks, remote, peers, ports, forwards, closed, ipv6, lans } = new;
         let on_host =
@@ -66,37 +69,36 @@ impl Change {
             && networks.keys().eq(old.networks.keys())
             && ports.iter().map(on_host).eq(old.ports.iter().map(on_host));
         let of_network = |(old, (id, new)): (&Network, (&ObjectId, &Network))| {
-            let is_same = with(old, Vec::new()) == with(new, Vec::new());
-            Some((*id, replaced(&old.services, &new.services).filter(|_| is_same)?))
+            let is_same = with(old, Services::new()) == with(new, Services::new());
+            is_same.then(|| (*id, differing(&old.services, &new.services)))
         };
         let both = is_alike.then(|| old.networks.values().zip(networks))?;
+        let mut services: BTreeMap<_, _> = both.map(of_network).collect::<Option<_>>()?;
+        services.retain(|_, changed| !changed.is_empty());
+        let ports = old.ports.iter().zip(ports).filter(|(old, new)| old != new);
         Some(Self {
-            services: both.map(of_network).collect::<Option<_>>()?,
-            ports: replaced(&old.ports, ports)?,
-            forwards: replaced(&old.forwards, forwards)?,
+            services,
+            ports: ports.map(|(_, new)| new.clone()).collect(),
+            forwards: differing(&old.forwards, forwards),
             tasks: differing(&old.tasks, tasks),
             remote: differing(&old.remote, remote),
         })
     }
 
-    /// The positions of the changed services in a network.
-    pub(crate) fn positions(&self, network: ObjectId) -> impl Iterator<Item = usize> {
-        self.services.get(&network).into_iter().flatten().map(|(at, _)| *at)
-    }
-
     /// Applies the change. Returns two partial topologies, one from before the change and one from after it. Each
     /// partial topology has all networks, but only the services, ports and tasks that this change affects.
-    pub(crate) fn apply(&self, topology: &mut Topology) -> [Topology; 2] {
+    pub fn apply(&self, topology: &mut Topology) -> [Topology; 2] {
         let mut before = self.part(topology);
         for (id, network) in &mut topology.networks {
-            replace(&mut network.services, self.services.get(id).cloned().unwrap_or_default());
+            replace(&mut network.services, self.services.get(id).map_or(&[], Vec::as_slice));
         }
-        replace(&mut topology.ports, self.ports.clone());
-        replace(&mut topology.forwards, self.forwards.clone());
-        for (id, task) in &self.tasks {
-            topology.tasks.remove(id);
-            topology.tasks.extend(task.clone().map(|task| (*id, task)));
+        for port in &self.ports {
+            if let Some(at) = position(&topology.ports, port) {
+                topology.ports[at].clone_from(port);
+            }
         }
+        replace(&mut topology.forwards, &self.forwards);
+        replace(&mut topology.tasks, &self.tasks);
         let mut after = self.part(topology);
         // Balancing depends on the node of every task of a service, so both partial topologies also need the nodes
         // of unchanged tasks.
@@ -107,10 +109,7 @@ impl Change {
             addresses.iter().filter_map(|address| Some((*address, *all.get(address)?))).collect()
         };
         before.remote = nodes(&topology.remote);
-        for (address, node) in &self.remote {
-            topology.remote.remove(address);
-            topology.remote.extend(node.map(|node| (*address, node)));
-        }
+        replace(&mut topology.remote, &self.remote);
         after.remote = nodes(&topology.remote);
         [before, after]
     }
@@ -120,11 +119,11 @@ impl Change {
             let changed = self.services.get(id).map_or(&[][..], Vec::as_slice);
             (*id, with(network, picked(&network.services, changed)))
         };
-        let task = |(id, _): &(TaskId, _)| Some((*id, of.tasks.get(id)?.clone()));
+        let ports = self.ports.iter().filter_map(|port| position(&of.ports, port));
         Topology {
             networks: of.networks.iter().map(network).collect(),
-            tasks: self.tasks.iter().filter_map(task).collect(),
-            ports: picked(&of.ports, &self.ports),
+            tasks: picked(&of.tasks, &self.tasks),
+            ports: ports.map(|at| of.ports[at].clone()).collect(),
             forwards: picked(&of.forwards, &self.forwards),
             ipv6: of.ipv6.clone(),
             ..Topology::default()
@@ -134,8 +133,8 @@ impl Change {
 
 /// The task addresses that services and ports forward to.
 fn targets(of: &Topology) -> impl Iterator<Item = Ipv4Addr> {
-    let services = of.networks.values().flat_map(|network| &network.services);
-    let ports = of.ports.iter().chain(of.forwards.iter().map(|(_, port)| port));
+    let services = of.networks.values().flat_map(|network| network.services.values());
+    let ports = of.ports.iter().chain(of.forwards.values().flatten());
     let of_ports = ports.flat_map(|port| &port.targets).map(|target| *target.ip());
     services.flat_map(|service| &service.tasks).map(|task| task.address).chain(of_ports)
 }

@@ -93,12 +93,17 @@ pub enum Response {
     Failed(String),
 }
 
+/// The revision of the messages that describe a topology. It tells apart builds with the same version.
+pub const PROTOCOL: u32 = 1;
+
 /// The state of a data plane.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Status {
     /// The version of its program.
     pub version: String,
+    /// The [`PROTOCOL`] of its program.
+    pub protocol: u32,
     /// The UDP port for frames.
     pub port: u16,
     /// The nodes that this data plane exchanges frames with.

@@ -1,7 +1,7 @@
 //! The state that the threads of a data plane share: the DNS names and resolvers of the newest topology. A
 //! topology is the desired state of this node's networks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem::replace;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -11,7 +11,6 @@ use std::time::Duration;
 use swarm_model::id::TaskId;
 use swarm_model::subnet::Subnet;
 
-use crate::Change;
 use crate::dns::Zone;
 use crate::topology::Topology;
 
@@ -30,8 +29,8 @@ struct Current {
 #[derive(Debug, Default)]
 pub(crate) struct Shared {
     current: RwLock<Current>,
-    /// The local tasks in the newest topology. A starting container waits until its task is in this list.
-    known: Mutex<Vec<TaskId>>,
+    /// The local tasks in the newest topology. A starting container waits until its task is in this set.
+    known: Mutex<BTreeSet<TaskId>>,
     changed: Condvar,
     turns: AtomicUsize,
 }
@@ -63,14 +62,16 @@ impl Shared {
     }
 
     /// Applies a change. `before` and `after` are the affected part of the topology before and after the change.
-    pub(crate) fn change(&self, change: &Change, [before, after]: [&Topology; 2]) {
+    pub(crate) fn change(&self, [before, after]: [&Topology; 2]) {
         let mut current = self.current.write().unwrap_or_else(PoisonError::into_inner);
-        Arc::make_mut(&mut current.zone).change(change, [before, after]);
+        Arc::make_mut(&mut current.zone).change([before, after]);
         before.addresses().for_each(|address| drop(current.resolvers.remove(&address)));
         current.resolvers.extend(resolvers(after));
         drop(current);
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        known.retain(|task| !before.tasks.contains_key(task));
+        for task in before.tasks.keys() {
+            known.remove(task);
+        }
         known.extend(after.tasks.keys());
         self.changed.notify_all();
     }
@@ -83,7 +84,7 @@ impl Shared {
     /// Like [`Self::zone`], but first waits up to `timeout` until a local container has the address `asker`.
     pub(crate) fn zone_for(&self, asker: Ipv4Addr, timeout: Duration) -> Arc<Zone> {
         let known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_missing = |_: &mut Vec<TaskId>| !self.zone().knows(asker);
+        let is_missing = |_: &mut BTreeSet<TaskId>| !self.zone().knows(asker);
         drop(self.changed.wait_timeout_while(known, timeout, is_missing));
         self.zone()
     }
@@ -107,7 +108,7 @@ impl Shared {
     /// Waits up to `timeout` until the topology contains `task`. Returns whether the task was found.
     pub(crate) fn wait_for(&self, task: TaskId, timeout: Duration) -> bool {
         let known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_missing = |known: &mut Vec<TaskId>| !known.contains(&task);
+        let is_missing = |known: &mut BTreeSet<TaskId>| !known.contains(&task);
         let waited = self.changed.wait_timeout_while(known, timeout, is_missing);
         !waited.unwrap_or_else(PoisonError::into_inner).1.timed_out()
     }

@@ -7,7 +7,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
 
 use serde::{Deserialize, Serialize};
 use swarm_model::endpoint::Balance;
-use swarm_model::id::{NodeId, ObjectId, TaskId};
+use swarm_model::id::{NodeId, ObjectId, ServiceId, TaskId};
 use swarm_model::port::Protocol;
 use swarm_model::subnet::Subnet;
 
@@ -29,7 +29,7 @@ pub struct Topology {
     /// The published ports of this node. Each pair of protocol and port occurs once.
     pub ports: Vec<PublishedPort>,
     /// Port mappings at virtual addresses. `published` is the port at the virtual address.
-    pub forwards: Vec<(Ipv4Addr, PublishedPort)>,
+    pub forwards: BTreeMap<Ipv4Addr, Vec<PublishedPort>>,
     /// Ports that containers cannot reach.
     pub closed: Closed,
     /// The networks that also have IPv6; `None` if there are none.
@@ -75,7 +75,8 @@ impl Topology {
         tasks.values_mut().for_each(|it| it.addresses.retain(|id, _| networks.contains_key(id)));
         let remote = self.remote.iter().filter(|(address, _)| is_inside(**address));
         let remote = remote.map(|(address, node)| (*address, *node)).collect();
-        let forwards = self.forwards.iter().filter(|it| is_inside(it.0)).cloned().collect();
+        let forwards = self.forwards.iter().filter(|it| is_inside(*it.0));
+        let forwards = forwards.map(|(address, ports)| (*address, ports.clone())).collect();
         let mut ports: Vec<_> =
             self.ports.iter().filter(|it| it.addresses.is_empty()).cloned().collect();
         ports.iter_mut().for_each(|port| port.targets.retain(|target| is_inside(*target.ip())));
@@ -100,14 +101,15 @@ impl Topology {
         let is_there =
             |task: &Ipv4Addr| self.remote.get(task).is_some_and(|node| nodes.contains(node));
         let mut topology = self.clone();
-        let services = topology.networks.values_mut().flat_map(|network| &mut network.services);
+        let services =
+            topology.networks.values_mut().flat_map(|network| network.services.values_mut());
         for Service { tasks, .. } in services {
             let has_ready = tasks.iter().any(|task| task.is_ready && !is_there(&task.address));
             for task in tasks {
                 task.is_ready = (task.is_ready || !has_ready) && !is_there(&task.address);
             }
         }
-        let forwards = topology.forwards.iter_mut().map(|(_, port)| port);
+        let forwards = topology.forwards.values_mut().flatten();
         for port in topology.ports.iter_mut().chain(forwards) {
             let answers = |target: &SocketAddrV4| !is_there(target.ip());
             if port.targets.iter().any(answers) {
@@ -132,8 +134,40 @@ pub struct Network {
     #[serde(default)]
     pub is_isolated: bool,
     /// The services in the network.
-    #[serde(default)]
-    pub services: Vec<Service>,
+    #[serde(default, serialize_with = "to_pairs", deserialize_with = "from_pairs")]
+    pub services: Services,
+}
+
+/// The services of a network.
+pub type Services = BTreeMap<ServiceKey, Service>;
+
+/// Identifies a [`Service`] in its network. Balancers sort first: a reverse DNS lookup of a task's address uses
+/// the last entry that lists the task, and that entry must be the task's own service.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum ServiceKey {
+    /// A balancer, and the number of one of its names.
+    Balancer(ObjectId, usize),
+    /// A service of the cluster.
+    Service(ServiceId),
+}
+
+impl ServiceKey {
+    pub(crate) const MIN: Self = Self::Balancer(ObjectId::from_raw(0), 0);
+    pub(crate) const MAX: Self = Self::Service(ServiceId::from_raw(u128::MAX));
+}
+
+/// Gives ascending keys to services that do not come from a cluster, as in tests and benchmarks.
+pub fn numbered(services: impl IntoIterator<Item = Service>) -> Services {
+    (0..).map(|id| ServiceKey::Service(ServiceId::from_raw(id))).zip(services).collect()
+}
+
+/// JSON has only strings as keys.
+fn to_pairs<S: serde::Serializer>(services: &Services, to: S) -> Result<S::Ok, S::Error> {
+    to.collect_seq(services)
+}
+
+fn from_pairs<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Services, D::Error> {
+    Vec::deserialize(from).map(Services::from_iter)
 }
 
 /// A service in a network.
@@ -268,14 +302,16 @@ mod tests {
             };
             let (name, aliases, balance, ports) = Default::default();
             let tasks = tasks.iter().map(endpoint).collect();
-            let services = vec![Service { name, address: None, aliases, balance, tasks, ports }];
+            let services =
+                numbered([Service { name, address: None, aliases, balance, tasks, ports }]);
             let (name, subnet) = (String::new(), Subnet::ALL);
             let network =
                 Network { name, subnet, is_internal: false, is_isolated: false, services };
             let (networks, remote) = ([(id, network)].into(), [(address(1), silent)].into());
             let topology = Topology { networks, remote, ..Topology::default() };
             let avoiding = topology.avoiding(&[silent].into());
-            avoiding.networks[&id].services[0].ready().map(|it| it.octets()[3]).collect::<Vec<_>>()
+            let ready = avoiding.networks[&id].services.values().flat_map(Service::ready);
+            ready.map(|it| it.octets()[3]).collect::<Vec<_>>()
         };
         assert_eq!(chosen(&[(1, true), (2, true), (3, false)]), [2]);
         assert_eq!(chosen(&[(1, true), (2, false), (3, false)]), [2, 3]);

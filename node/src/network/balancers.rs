@@ -1,6 +1,5 @@
 //! The names, virtual addresses and published ports of balancers, computed from the replica. Pure.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddrV4;
 
 use swarm_model::address::Holder;
@@ -10,15 +9,21 @@ use swarm_model::id::{ObjectId, TaskId};
 use swarm_model::task::Task;
 use swarm_model::task_state::ObservedState;
 use swarm_model::view::View;
-use swarm_network::topology::{Endpoint, PublishedPort, Service, Topology};
+use swarm_network::topology::{Endpoint, PublishedPort, Service, ServiceKey, Topology};
 
 use super::hostname;
+use super::scope::Scope;
 
-/// Adds the balancers to a topology that already contains the networks and tasks. `is_ready` says whether a task
-/// can serve requests.
-pub(super) fn add(topology: &mut Topology, view: &View, is_ready: &dyn Fn(&Task) -> bool) {
-    let mut names: BTreeMap<ObjectId, Vec<Service>> = BTreeMap::new();
-    for (id, spec) in view.balancers() {
+/// Adds the balancers of `scope` to a topology that already contains the networks and tasks. `is_ready` says
+/// whether a task can serve requests.
+pub(super) fn add(
+    topology: &mut Topology,
+    view: &View,
+    scope: &Scope,
+    is_ready: &dyn Fn(&Task) -> bool,
+) {
+    for &id in &scope.balancers {
+        let Some(spec) = view.balancer(id) else { continue };
         let network = view.network_of(spec);
         let Some(network) = network else { continue };
         let members = members(view, network, spec, is_ready);
@@ -38,10 +43,8 @@ pub(super) fn add(topology: &mut Topology, view: &View, is_ready: &dyn Fn(&Task)
         };
         let address = view.addresses.get(&(network, Holder::Balancer(id))).copied();
         let address = address.filter(|_address| spec.mode == EndpointMode::Vip);
-        for port in &spec.ports {
-            let forward = lead(port.protocol, port.port, port.target_port);
-            topology.forwards.extend(address.map(|address| (address, forward)));
-        }
+        let forwards = spec.ports.iter().map(|it| lead(it.protocol, it.port, it.target_port));
+        topology.forwards.extend(address.map(|address| (address, forwards.collect())));
         for port in spec.published() {
             // The balancer's port replaces an existing entry for the same port. Such an entry can exist if a
             // service has stopped publishing the port, but its stopping tasks still hold the port.
@@ -55,12 +58,10 @@ pub(super) fn add(topology: &mut Topology, view: &View, is_ready: &dyn Fn(&Task)
             }
         }
         let tasks = members.into_iter().map(|(_, task)| task).collect();
-        names.entry(network).or_default().extend(names_of(spec, address, tasks));
-    }
-    for (id, network) in &mut topology.networks {
-        // Balancers go first in the list. A reverse DNS lookup of a task's address uses the last entry that lists
-        // the task, and that entry must be the task's own service.
-        network.services.splice(..0, names.remove(id).unwrap_or_default());
+        if let Some(network) = topology.networks.get_mut(&network) {
+            let keys = (0..).map(|number| ServiceKey::Balancer(id, number));
+            network.services.extend(keys.zip(names_of(spec, address, tasks)));
+        }
     }
 }
 
@@ -81,8 +82,7 @@ fn members(
     spec: &BalancerSpec,
     is_ready: &dyn Fn(&Task) -> bool,
 ) -> Vec<(TaskId, Endpoint)> {
-    let tasks =
-        view.tasks.values().filter(|task| is_listed(spec, task) && spec.selects(&task.template));
+    let tasks = view.tasks_selected_by(spec).into_iter().filter(|task| is_listed(spec, task));
     let member = |task: &Task| {
         let endpoint = Endpoint {
             slot: task.slot.to_string(),

@@ -16,8 +16,12 @@ mod ports;
 mod reconnect;
 pub(crate) mod relay;
 pub(crate) mod routes;
+mod scope;
 mod taken_ports;
 mod topology;
+mod tracker;
+#[cfg(test)]
+mod tracker_tests;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -29,9 +33,8 @@ use std::time::Duration;
 use futures::future::join3;
 use swarm_model::id::NodeId;
 use swarm_model::view::View;
-use swarm_network::control::{Client, Error, PeerStatus, Request, Response, Status};
-use swarm_network::topology::Topology;
-use swarm_network::{Change, FAILURE, Started};
+use swarm_network::control::{Client, Error, PROTOCOL, PeerStatus, Request, Response, Status};
+use swarm_network::{FAILURE, Started};
 use swarm_runtime::process::DATA_PLANE as DIR;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::UnixStream;
@@ -137,7 +140,7 @@ async fn follow(core: &Core, listen: SocketAddr, told: watch::Sender<u64>) {
             }
         };
         let mut earliest_end = pin!(tokio::time::sleep(RETRY));
-        let mut last = None;
+        let mut tracker = tracker::Tracker::new(core.id, listen);
         let mut interfaces = reconnect::Interfaces::default();
         loop {
             let view = views.borrow_and_update().clone();
@@ -147,16 +150,11 @@ async fn follow(core: &Core, listen: SocketAddr, told: watch::Sender<u64>) {
                 taken_ports::tell(core, &[], &mut reported);
                 break;
             }
-            let topology = Topology {
-                closed: blocked_ports::of(&view, listen),
-                ..topology::of(&core.with_own_statuses(&view), core.id, &core.heard())
-            };
-            if last.as_ref() != Some(&topology) {
-                if !set(core, last.as_ref(), &topology).await {
+            if let Some(request) = tracker.advance(core.with_own_statuses(&view), core.heard()) {
+                if !set(core, request).await {
                     break;
                 }
                 told.send_modify(|count| *count += 1);
-                last = Some(topology);
             }
             interfaces.follow(core, &view).await;
             tokio::select! {
@@ -181,13 +179,8 @@ async fn follow(core: &Core, listen: SocketAddr, told: watch::Sender<u64>) {
     }
 }
 
-/// Sends the new topology to the data plane, as a change to `last` if possible. Returns whether the data plane
-/// answers.
-async fn set(core: &Core, last: Option<&Topology>, topology: &Topology) -> bool {
-    let request = match last.and_then(|last| Change::between(last, topology)) {
-        Some(change) => Request::Change(Box::new(change)),
-        None => Request::Set(Box::new(topology.clone())),
-    };
+/// Sends a topology or a change to the data plane. Returns whether the data plane answers.
+async fn set(core: &Core, request: Request) -> bool {
     match ask(core, request).await {
         Ok(Response::Done(problems)) => {
             for problem in problems {
@@ -217,7 +210,11 @@ async fn start(core: &Core, listen: SocketAddr) -> Result<UnixStream, String> {
     let mut started: Option<Started> = None;
     let port = loop {
         match status(core).await {
-            Some(status) if status.version == env!("CARGO_PKG_VERSION") => break status.port,
+            Some(status)
+                if status.version == env!("CARGO_PKG_VERSION") && status.protocol == PROTOCOL =>
+            {
+                break status.port;
+            }
             // Stop the data plane of the other version. The new data plane takes over the network devices, so
             // existing connections survive.
             Some(_older) => drop(ask(core, Request::End).await),

@@ -15,6 +15,7 @@ use swarm_model::task_template::TaskTemplate;
 use swarm_model::view::View;
 use swarm_network::topology::PublishedPort;
 
+use super::scope::Scope;
 use super::topology::{addresses, takes_connections};
 use crate::standalone_options::StandaloneOptions;
 
@@ -45,7 +46,17 @@ struct Targets {
 /// publishes. `heard` has the other nodes that gossip can reach. A task on an unreachable node does not count as
 /// ready.
 pub(crate) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Vec<PublishedPort> {
-    let services = view.services.values().filter(|service| !service.removing);
+    within(view, &Scope::all(view), own, heard)
+}
+
+/// Like [`of`], for the services of `scope`.
+pub(super) fn within(
+    view: &View,
+    scope: &Scope,
+    own: NodeId,
+    heard: &BTreeSet<NodeId>,
+) -> Vec<PublishedPort> {
+    let services = scope.services(view).filter(|service| !service.removing);
     let declared = services.flat_map(|service| {
         let ports = service.spec.task_template.ports.iter().filter(|port| port.is_ingress());
         ports.map(move |port| (key(port), service))
@@ -66,7 +77,7 @@ pub(crate) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Vec<Publ
         owner.map_or_else(|| !is_removed(view, task), |owner| owner.id == task.service)
     };
     let with_ipv6 = super::ipv6::of(view).map(|ipv6| ipv6.networks).unwrap_or_default();
-    for task in view.tasks.values().filter(|task| task.holds_node() && !task.ports().is_empty()) {
+    for task in scope.tasks(view).into_iter().filter(|task| !task.ports().is_empty()) {
         // TCP is forwarded to the task's address in its first network with IPv6. If no network has IPv6, the
         // target is the address in the task's first network, which is the value of `{{.Task.Address}}`.
         let tcp = addresses(view, task).min_by_key(|(id, _)| !with_ipv6.contains(id));

@@ -13,9 +13,10 @@ use swarm_model::service::Service;
 use swarm_model::task::Task;
 use swarm_model::task_template::TaskTemplate;
 use swarm_model::view::View;
-use swarm_network::topology::{self, Endpoint, LocalTask, Network, Topology};
+use swarm_network::topology::{self, Endpoint, LocalTask, Network, ServiceKey, Services, Topology};
 
 use super::frames_port::for_frames;
+use super::scope::Scope;
 use super::{balancers, hostname, ipv6, lans, ports};
 use crate::proxy::{is_proxied, is_rootless};
 use crate::standalone_options::StandaloneOptions;
@@ -26,8 +27,17 @@ const POD_NETWORK: &str = "cluster.local";
 /// The networks as node `own` needs them. `heard` is the set of other nodes that gossip can reach. Tasks on
 /// unreachable nodes get no connections, even if there is no leader to declare those nodes down.
 pub(super) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Topology {
+    let others = view.nodes.values().filter(|node| node.id != own && !is_rootless(node));
+    let place = |addr: &str| addr.parse::<SocketAddr>().ok().map(for_frames);
+    let peers = others.filter_map(|it| Some((it.id, place(&it.status.addr)?))).collect();
+    Topology { peers, ..part(view, &Scope::all(view), own, heard) }
+}
+
+/// Like [`of`], but without peers, and only with the entries of `scope`. [`Scope::between`] has to notice a change
+/// of anything that this function reads.
+pub(super) fn part(view: &View, scope: &Scope, own: NodeId, heard: &BTreeSet<NodeId>) -> Topology {
     let mut topology = Topology { ipv6: ipv6::of(view), ..Topology::default() };
-    let mut by_network = services(view, own, heard);
+    let mut by_network = services(view, scope, own, heard);
     for (id, spec) in view.networks() {
         let Some(subnet) = view.subnet(id) else { continue };
         // Containers join the ingress network only to publish ports, so they are isolated from each other in it.
@@ -42,7 +52,7 @@ pub(super) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Topology
         topology.networks.insert(id, network);
         topology.lans.extend((!is_isolated && lans::is_lan(view, id)).then_some(id));
     }
-    for task in view.tasks.values().filter(|task| task.holds_node() && !waits(view, task)) {
+    for task in scope.tasks(view).into_iter().filter(|task| !waits(view, task)) {
         let addresses: BTreeMap<_, _> = addresses(view, task).collect();
         match task.node {
             _ if addresses.is_empty() => {}
@@ -55,11 +65,9 @@ pub(super) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Topology
             None => {}
         }
     }
-    let others = view.nodes.values().filter(|node| node.id != own && !is_rootless(node));
-    let place = |addr: &str| addr.parse::<SocketAddr>().ok().map(for_frames);
-    topology.peers = others.filter_map(|it| Some((it.id, place(&it.status.addr)?))).collect();
-    topology.ports = ports::of(view, own, heard);
-    balancers::add(&mut topology, view, &|task| takes_connections(task, own, heard));
+    topology.ports = ports::within(view, scope, own, heard);
+    balancers::add(&mut topology, view, scope, &|task| takes_connections(task, own, heard));
+    topology.ports.sort_unstable_by_key(|it| (it.protocol, it.published));
     topology
 }
 
@@ -134,11 +142,12 @@ pub(crate) fn templates_in_use<'a>(
 /// The services of each network.
 fn services(
     view: &View,
+    scope: &Scope,
     own: NodeId,
     heard: &BTreeSet<NodeId>,
-) -> BTreeMap<ObjectId, Vec<topology::Service>> {
-    let mut all: BTreeMap<ObjectId, Vec<topology::Service>> = BTreeMap::new();
-    for service in view.services.values() {
+) -> BTreeMap<ObjectId, Services> {
+    let mut all: BTreeMap<ObjectId, Services> = BTreeMap::new();
+    for service in scope.services(view) {
         let mut entries: BTreeMap<ObjectId, topology::Service> = BTreeMap::new();
         for template in templates_in_use(view, service) {
             for joined in &template.runtime.program().networks {
@@ -153,7 +162,7 @@ fn services(
             }
         }
         for (network, found) in entries {
-            all.entry(network).or_default().push(found);
+            all.entry(network).or_default().insert(ServiceKey::Service(service.id), found);
         }
     }
     all
@@ -268,7 +277,8 @@ mod tests {
         view.set_address(SHOP, Holder::Service(task.service), Some([10, 0, 0, 1].into()));
         view.set_address(SHOP, Holder::Task(task.id), Some([10, 0, 0, 2].into()));
         view.put_task(task);
-        services(&view, testing::NODE, &BTreeSet::new()).remove(&SHOP).unwrap_or_default()
+        let mut all = services(&view, &Scope::all(&view), testing::NODE, &BTreeSet::new());
+        all.remove(&SHOP).unwrap_or_default().into_values().collect()
     }
 
     #[test]

@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use swarm_model::id::{NodeId, ObjectId, TaskId};
 use swarm_model::subnet::Subnet;
 use swarm_network::control::{Client, Hello, Request, Response};
-use swarm_network::topology::{Endpoint, LocalTask, Network, Service, Topology};
+use swarm_network::topology::{Endpoint, LocalTask, Network, Service, Topology, numbered};
 
 use crate::real::site::ip;
 use crate::real::{Stopwatch, swarm};
@@ -123,7 +123,7 @@ impl Host {
             Service { name, address: Some(address(number)), aliases, balance, tasks, ports }
         };
         let (name, subnet) = ("shop".to_owned(), Subnet::around(address(0), 16));
-        let services = (0..count).map(service).collect();
+        let services = numbered((0..count).map(service));
         let network = Network { name, subnet, is_internal: false, is_isolated: false, services };
         let remote =
             (count..count + count * each).map(address).chain([other.address(Way::Overlay)]);

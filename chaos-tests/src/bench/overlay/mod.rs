@@ -105,7 +105,7 @@ fn balancing([a, b]: [&Host; 2], runs: usize, report: &mut Report) -> Result<()>
     }
     for number in 1..=40 {
         let (mut next, new) = (now.clone(), Ipv4Addr::new(10, 77, 1, number));
-        let mut services = next.networks.values_mut().flat_map(|network| &mut network.services);
+        let mut services = next.networks.values_mut().flat_map(|it| it.services.values_mut());
         let tasks = &mut services.nth(number.into()).context("there is no service")?.tasks;
         let old = std::mem::replace(&mut tasks[0].address, new);
         let node = next.remote.remove(&old).context("the task has no node")?;

@@ -1,8 +1,7 @@
 //! The names of one network, and their records. Pure.
 //!
-//! Several services may share a name or a task. The keys of the maps therefore end with the service's position in
-//! the network's list of services, so that the entries of one service can be replaced without affecting other
-//! services.
+//! Several services may share a name or a task. The keys of the maps therefore end with the service's key, so
+//! that the entries of one service can be replaced without affecting other services.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -12,14 +11,14 @@ use swarm_model::port::Protocol;
 use super::answer::Record;
 use super::message::Wanted;
 use crate::ipv6::Prefix;
-use crate::topology::{Network, Service, hostname as hostname_of};
+use crate::topology::{Network, Service, ServiceKey, hostname as hostname_of};
 
 /// The domain of all names. Queries may omit it.
 pub(super) const DOMAIN: &str = "swarm.internal";
 /// The prefix of the names that resolve to all tasks of a service.
 const TASKS: &str = "tasks.";
 
-type Addresses = BTreeMap<(String, usize), BTreeSet<Ipv4Addr>>;
+type Addresses = BTreeMap<(String, ServiceKey), BTreeSet<Ipv4Addr>>;
 
 /// The forward and reverse records of one network.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -32,7 +31,7 @@ pub(super) struct Names {
     idle: Addresses,
     /// The addresses of tasks, by host name. A service with the same name takes precedence.
     hostnames: Addresses,
-    hosts: BTreeMap<(Ipv4Addr, usize), Host>,
+    hosts: BTreeMap<(Ipv4Addr, ServiceKey), Host>,
 }
 
 /// The service or task that has an address.
@@ -45,17 +44,19 @@ pub(super) struct Host {
 
 /// The addresses for `name`, collected from all services; `None` if no service has the name.
 fn find(all: &Addresses, name: &str) -> Option<BTreeSet<Ipv4Addr>> {
-    let mut found = all.range((name.to_owned(), 0)..=(name.to_owned(), usize::MAX)).peekable();
+    let mut found = all
+        .range((name.to_owned(), ServiceKey::MIN)..=(name.to_owned(), ServiceKey::MAX))
+        .peekable();
     found.peek()?;
     Some(found.flat_map(|(_, addresses)| addresses).copied().collect())
 }
 
 impl Names {
-    /// The names of the services of `network`. `positions` yields the position of each service.
-    pub(super) fn new(network: &Network, positions: impl Iterator<Item = usize>) -> Self {
+    /// The names of the services of `network`.
+    pub(super) fn new(network: &Network) -> Self {
         let mut names = Self::default();
         let domain = format!("{}.{DOMAIN}", network.name.to_ascii_lowercase());
-        for (at, service) in positions.zip(&network.services) {
+        for (&at, service) in &network.services {
             add(&mut names, &domain, at, service);
         }
         names
@@ -75,7 +76,10 @@ impl Names {
 
     /// The owner of an address. If several services have the address, the last service is returned.
     pub(super) fn host(&self, address: Ipv4Addr) -> Option<&Host> {
-        self.hosts.range((address, 0)..=(address, usize::MAX)).next_back().map(|(_, host)| host)
+        self.hosts
+            .range((address, ServiceKey::MIN)..=(address, ServiceKey::MAX))
+            .next_back()
+            .map(|(_, host)| host)
     }
 
     /// The records of a name; `None` if it does not exist.
@@ -112,8 +116,8 @@ impl Names {
     }
 }
 
-/// Adds the names of the service at a position.
-fn add(names: &mut Names, domain: &str, at: usize, service: &Service) {
+/// Adds the names of the service with the key `at`.
+fn add(names: &mut Names, domain: &str, at: ServiceKey, service: &Service) {
     let full = |name: &str| format!("{name}.{domain}");
     let name = service.name.to_ascii_lowercase();
     let ready: BTreeSet<Ipv4Addr> = service.ready().collect();

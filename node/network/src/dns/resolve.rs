@@ -9,7 +9,6 @@ use swarm_model::subnet::Subnet;
 use super::answer::{Answer, Record};
 use super::message::{Question, Wanted};
 use super::records::{DOMAIN, Host, Names};
-use crate::Change;
 use crate::ipv6::Prefix;
 use crate::topology::{Network, Topology};
 
@@ -51,7 +50,7 @@ pub(super) enum Source {
 impl Zone {
     pub(crate) fn new(topology: &Topology) -> Self {
         let names = |id: ObjectId, network: &Network| {
-            let mut names = Names::new(network, 0..);
+            let mut names = Names::new(network);
             names.prefix = topology.prefix(id);
             (network.name.to_ascii_lowercase(), names)
         };
@@ -64,10 +63,10 @@ impl Zone {
     }
 
     /// Applies a change. `before` and `after` are the affected part of the topology before and after the change.
-    pub(crate) fn change(&mut self, change: &Change, [before, after]: [&Topology; 2]) {
+    pub(crate) fn change(&mut self, [before, after]: [&Topology; 2]) {
         let both = before.networks.values().zip(after.networks.values());
-        for ((id, (_, names)), (before, after)) in self.networks.iter_mut().zip(both) {
-            let [before, after] = [before, after].map(|it| Names::new(it, change.positions(*id)));
+        for ((_, names), (before, after)) in self.networks.values_mut().zip(both) {
+            let [before, after] = [before, after].map(Names::new);
             names.replace(&before, after);
         }
         members(before).keys().for_each(|address| drop(self.members.remove(address)));
@@ -221,7 +220,7 @@ mod tests {
     };
     use super::*;
     use crate::ipv6::Ipv6;
-    use crate::topology::{Endpoint, LocalTask, Service};
+    use crate::topology::{Endpoint, LocalTask, Service, ServiceKey, numbered};
 
     const INSIDE: Ipv4Addr = Ipv4Addr::new(10, 0, 1, 250);
     const OUTSIDE: Ipv4Addr = Ipv4Addr::new(10, 0, 2, 250);
@@ -267,7 +266,8 @@ mod tests {
             };
             let subnet = Subnet::around(address, 24);
             let (name, is_internal, is_isolated) = (name.to_owned(), number == 1, false);
-            let network = Network { name, subnet, is_internal, is_isolated, services };
+            let network =
+                Network { name, subnet, is_internal, is_isolated, services: numbered(services) };
             topology.networks.insert(id, network);
             let task =
                 LocalTask { addresses: BTreeMap::from([(id, address)]), ..LocalTask::default() };
@@ -294,7 +294,7 @@ mod tests {
         let check = |order: &[ObjectId], name: &str| {
             let mut topology = topology();
             let own = service("db", Some([10, 0, 1, 1]), &[]);
-            topology.networks.get_mut(&back).unwrap().services.push(own);
+            topology.networks.get_mut(&back).unwrap().services.insert(ServiceKey::MAX, own);
             let task = topology.tasks.get_mut(&TaskId::from_raw(1)).unwrap();
             task.addresses.insert(shop, [10, 0, 2, 251].into());
             task.order = order.to_vec();
@@ -316,7 +316,7 @@ mod tests {
             };
             let mut topology = topology();
             topology.networks.get_mut(&ObjectId::from_raw(2)).unwrap().services =
-                vec![colour("blue", 1, blue_runs), colour("green", 2, green_runs)];
+                numbered([colour("blue", 1, blue_runs), colour("green", 2, green_runs)]);
             ask_in(&Zone::new(&topology), OUTSIDE, name, TYPE_A)
         };
         assert_eq!(check(true, true, "site"), "10.0.2.1 10.0.2.2");
@@ -463,7 +463,8 @@ mod tests {
     #[test]
     fn a_port_that_is_listed_twice_has_one_record() {
         let mut topology = topology();
-        let web = &mut topology.networks.get_mut(&ObjectId::from_raw(2)).unwrap().services[0];
+        let shop = topology.networks.get_mut(&ObjectId::from_raw(2)).unwrap();
+        let web = shop.services.values_mut().next().unwrap();
         web.ports = vec![(Protocol::Tcp, 80), (Protocol::Udp, 80), (Protocol::Tcp, 80)];
         for name in ["web", "_80._tcp.web", "_80._udp.web"] {
             let found = ask_in(&Zone::new(&topology), OUTSIDE, name, TYPE_SERVICE);

@@ -13,7 +13,7 @@ use super::rules::{Interfaces, inside, ipv6};
 use crate::Change;
 use crate::dns::Zone;
 use crate::ipv6::{Ipv6, Prefix};
-use crate::topology::{Endpoint, LocalTask, Network, PublishedPort, Service, Topology};
+use crate::topology::{Endpoint, LocalTask, Network, PublishedPort, Service, Topology, numbered};
 
 const NETWORK: ObjectId = ObjectId::from_raw(1);
 
@@ -63,10 +63,15 @@ fn topology(tasks: &[(u8, u8, bool)]) -> Topology {
             balance,
             targets,
         };
-        topology.forwards.push((address(200), port.clone()));
+        if !service.tasks.is_empty() {
+            topology.forwards.entry(address(200 + at / 2)).or_default().push(port.clone());
+        }
         topology.ports.push(port);
         services.push(service);
     }
+    // Services and forwards come and go with their tasks, except for the first service.
+    let mut services = numbered(services);
+    services.retain(|_, it| it.name == "s0" || !it.tasks.is_empty());
     let (name, subnet) = ("shop".to_owned(), "10.0.0.0/24".parse().unwrap());
     let network = Network { name, subnet, is_internal: false, is_isolated: false, services };
     topology.networks.insert(NETWORK, network);
@@ -100,18 +105,17 @@ proptest! {
         let expected = rules(&next);
         prop_assert_eq!(&table.maps, &expected.maps);
         prop_assert!(expected.chains.iter().all(|chain| table.chains.contains(chain)));
-        zone.change(&change, [&before.avoiding(&silent), &after.avoiding(&silent)]);
+        zone.change([&before.avoiding(&silent), &after.avoiding(&silent)]);
         prop_assert_eq!(zone, Zone::new(&next.avoiding(&silent)));
     }
 }
 
 #[test]
-fn other_networks_ports_and_services_need_the_whole_topology() {
+fn other_networks_and_ports_need_the_whole_topology() {
     let old = topology(&[]);
-    let edits: [fn(&mut Topology); 5] = [
+    let edits: [fn(&mut Topology); 4] = [
         |it| it.ipv6 = None,
         |it| it.networks.values_mut().for_each(|network| network.is_internal = true),
-        |it| it.networks.values_mut().for_each(|network| drop(network.services.pop())),
         |it| it.ports[0].published = 99,
         |it| it.closed.own = [1].into(),
     ];

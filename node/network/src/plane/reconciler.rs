@@ -231,7 +231,7 @@ impl Reconciler {
             && network.change(parts).is_ok()
             && forwarding.set(needs_forwarding(topology)).is_ok();
         if is_done {
-            self.shared.change(change, parts);
+            self.shared.change(parts);
             self.sweeper.change(parts);
             self.sweeper.avoid(&after, avoided);
         } else {

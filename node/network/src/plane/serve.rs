@@ -75,6 +75,7 @@ impl Plane {
         let (problems, taken_ports) = self.reconciler.problems();
         Ok(Status {
             version: env!("CARGO_PKG_VERSION").to_owned(),
+            protocol: crate::control::PROTOCOL,
             port: self.forwarder.port()?,
             peers: self.peers.status(),
             lost_packets: self.forwarder.lost(),

@@ -15,7 +15,7 @@ use swarm_model::endpoint::Balance;
 use swarm_model::id::{NodeId, ObjectId, TaskId};
 use swarm_model::port::Protocol;
 use swarm_network::control::{Client, Request, Response};
-use swarm_network::topology::{Closed, Endpoint, LocalTask, Network, Service, Topology};
+use swarm_network::topology::{Closed, Endpoint, LocalTask, Network, Service, Topology, numbered};
 use tempfile::TempDir;
 
 use super::PATIENCE;
@@ -244,10 +244,10 @@ fn topology() -> Topology {
         subnet: "10.77.0.0/20".parse().unwrap(),
         is_internal: false,
         is_isolated: false,
-        services: vec![
+        services: numbered([
             service("web", Some(Ipv4Addr::new(10, 77, 0, 200)), 0, 2),
             service("many", None, 2, MANY),
-        ],
+        ]),
     };
     let mut back = shop.clone();
     (back.name, back.is_internal) = ("back".to_owned(), true);

@@ -12,7 +12,9 @@ use swarm_model::endpoint::Balance;
 use swarm_model::id::{NodeId, ObjectId, TaskId};
 use swarm_model::port::Protocol;
 use swarm_network::control::{Client, Request, Response, Status};
-use swarm_network::topology::{Endpoint, LocalTask, Network, PublishedPort, Service, Topology};
+use swarm_network::topology::{
+    Endpoint, LocalTask, Network, PublishedPort, Service, Topology, numbered,
+};
 
 use crate::sockets::ip;
 
@@ -273,7 +275,7 @@ impl Plan {
             subnet: "10.77.0.0/24".parse().unwrap(),
             is_internal: false,
             is_isolated: false,
-            services: vec![web],
+            services: numbered([web]),
         };
         // Both hosts forward port 81 to all serving tasks. The host of the third task also forwards port 8080 to
         // that task.

@@ -11,7 +11,7 @@ use swarm_model::id::{ClusterId, ObjectId, TaskId};
 use swarm_network::Change;
 use swarm_network::control::{Request, Response};
 use swarm_network::ipv6::{Ipv6, Prefix};
-use swarm_network::topology::{LocalTask, Network, PublishedPort, Topology};
+use swarm_network::topology::{LocalTask, Network, PublishedPort, Topology, numbered};
 
 use crate::hosts::{
     BUSYBOX, Host, PATIENCE, Plan, eventually, exchange_keys, is_able, network, on, program,
@@ -49,7 +49,7 @@ pub(crate) fn topology(plan: &Plan, host: &Host, other: &Host, serving: &[usize]
     for number in [OTHER, PLAIN] {
         let id = ObjectId::from_raw(number.into());
         let subnet = format!("10.{number}.0.0/24").parse().unwrap();
-        let (name, services) = (format!("net{number}"), Vec::new());
+        let (name, services) = (format!("net{number}"), numbered([]));
         let shop = topology.networks[&network()].clone();
         topology.networks.insert(id, Network { name, subnet, services, ..shop });
         let is_first = host.address < other.address;
@@ -61,7 +61,7 @@ pub(crate) fn topology(plan: &Plan, host: &Host, other: &Host, serving: &[usize]
     }
     let targets = serving.iter().map(|at| SocketAddrV4::new(plan.tasks[*at].1, 80)).collect();
     let forward = PublishedPort { targets, ..topology.ports[0].clone() };
-    topology.forwards.push((task(SHOP, BALANCER).1, forward));
+    topology.forwards.insert(task(SHOP, BALANCER).1, vec![forward]);
     let networks = [SHOP, OTHER].map(|number| ObjectId::from_raw(number.into())).into();
     Topology { ipv6: Some(Ipv6 { prefix: prefix(), networks }), ..topology }
 }

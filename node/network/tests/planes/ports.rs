@@ -234,7 +234,7 @@ fn two_hundred_services_leave_nothing_behind() {
     for number in 0..200_u8 {
         let network = many.networks[&network()].clone();
         let mut services = network.services.clone();
-        services[0].address = Some(Ipv4Addr::new(10, 78, number, 2));
+        services.values_mut().next().unwrap().address = Some(Ipv4Addr::new(10, 78, number, 2));
         let subnet = format!("10.78.{number}.0/24").parse().unwrap();
         let id = ObjectId::from_raw(100 + u128::from(number));
         many.networks.insert(id, Network { subnet, services, ..network });

@@ -128,7 +128,7 @@ pub(super) fn balance(
         maps.put(chains, key, Value::Chain(origin.chain(choice)));
         choices.insert((origin, choice));
     };
-    for service in topology.networks.values().flat_map(|network| &network.services) {
+    for service in topology.networks.values().flat_map(|network| network.services.values()) {
         if let Some(address) = service.address {
             let tasks = service.ready().map(|task| SocketAddrV4::new(task, 0)).collect();
             lead(Origin::Address, bytes(address), service.balance, tasks);
@@ -138,9 +138,11 @@ pub(super) fn balance(
         let key = port(it.protocol, it.published);
         lead(Origin::Port, key, it.balance, it.targets.clone());
     }
-    for (address, it) in &topology.forwards {
-        let key = [bytes(*address), port(it.protocol, it.published)].concat();
-        lead(Origin::Forward, key, it.balance, it.targets.clone());
+    for (address, ports) in &topology.forwards {
+        for it in ports {
+            let key = [bytes(*address), port(it.protocol, it.published)].concat();
+            lead(Origin::Forward, key, it.balance, it.targets.clone());
+        }
     }
     let go = |origin: Origin, start: [Expression; 2]| {
         let map = origin.maps()[0].to_owned();

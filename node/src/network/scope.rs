@@ -1,0 +1,162 @@
+//! Finds the services and balancers whose part of the topology may differ between two views. Pure.
+//!
+//! Several of them can contribute to one entry of a topology, such as a port. A scope holds either all of these or
+//! none, so each entry that is computed from a scope is the same as in the whole topology.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use imbl::OrdMap;
+use imbl::ordmap::DiffItem;
+use swarm_model::address::Holder;
+use swarm_model::feature::Feature;
+use swarm_model::id::{ObjectId, ServiceId};
+use swarm_model::kind::Kind;
+use swarm_model::port::Port;
+use swarm_model::service::Service;
+use swarm_model::task::Task;
+use swarm_model::view::View;
+
+/// Some services with all their tasks, and some balancers. A view may lack any of them.
+#[derive(Debug, Default)]
+pub(super) struct Scope {
+    pub(super) services: BTreeSet<ServiceId>,
+    pub(super) balancers: BTreeSet<ObjectId>,
+}
+
+/// A step in the search for a scope.
+#[derive(Clone, Copy)]
+enum Item {
+    Service(ServiceId),
+    Balancer(ObjectId),
+    Port(u16),
+}
+
+/// The old and the new entries that differ. The parts that both maps share are skipped.
+fn changed<'a, K: Ord, V: PartialEq>(
+    old: &'a OrdMap<K, V>,
+    new: &'a OrdMap<K, V>,
+) -> impl Iterator<Item = (&'a K, &'a V)> {
+    let entries = old.diff(new).flat_map(|it| match it {
+        DiffItem::Add(key, value) | DiffItem::Remove(key, value) => [Some((key, value)), None],
+        DiffItem::Update { old, new } => [Some(old), Some(new)],
+    });
+    entries.flatten()
+}
+
+impl Scope {
+    /// Everything in `view`.
+    pub(super) fn all(view: &View) -> Self {
+        let of_tasks = view.service_tasks.iter().map(|it| it.0);
+        Self {
+            services: view.services.keys().copied().chain(of_tasks).collect(),
+            balancers: view.balancers().map(|(id, _)| id).collect(),
+        }
+    }
+
+    /// The scope of the differences between two views; `None` if a node or a network has changed, which may affect
+    /// everything.
+    pub(super) fn between(old: &View, new: &View) -> Option<Self> {
+        let cluster = |view: &View| view.cluster.as_ref().map(|it| it.id);
+        if cluster(old) != cluster(new) || old.nodes.diff(&new.nodes).next().is_some() {
+            return None;
+        }
+        let mut open = Vec::new();
+        open.extend(changed(&old.services, &new.services).map(|(id, _)| Item::Service(*id)));
+        open.extend(changed(&old.tasks, &new.tasks).map(|(_, task)| Item::Service(task.service)));
+        for (id, object) in changed(&old.objects, &new.objects) {
+            if object.spec.kind() == Kind::Network {
+                return None;
+            }
+            open.extend((object.spec.kind() == Kind::Balancer).then_some(Item::Balancer(*id)));
+            // The entry of a local task lists the ports that balancers publish for it.
+            for view in [old, new] {
+                let publisher = view.balancer(*id).filter(|it| it.published().next().is_some());
+                let tasks = publisher.into_iter().flat_map(|it| view.tasks_selected_by(it));
+                open.extend(tasks.map(|task| Item::Service(task.service)));
+            }
+        }
+        for (&(network, holder), _) in changed(&old.addresses, &new.addresses) {
+            if holder == Holder::Last && old.subnet(network) != new.subnet(network) {
+                return None;
+            }
+            open.extend(owner(new, holder));
+        }
+        Some(Self::around(open, [old, new]))
+    }
+
+    /// The items in `open`, and all items that share an entry with them in one of the views.
+    fn around(mut open: Vec<Item>, views: [&View; 2]) -> Self {
+        let (mut scope, mut ports) = (Self::default(), BTreeSet::new());
+        while let Some(item) = open.pop() {
+            let is_new = match item {
+                Item::Service(id) => scope.services.insert(id),
+                Item::Balancer(id) => scope.balancers.insert(id),
+                Item::Port(number) => ports.insert(number),
+            };
+            if is_new {
+                for view in views {
+                    add_related(view, item, &mut open);
+                }
+            }
+        }
+        scope
+    }
+
+    /// Its services in `view`, by id.
+    pub(super) fn services<'a>(&self, view: &'a View) -> impl Iterator<Item = &'a Arc<Service>> {
+        self.services.iter().filter_map(|id| view.services.get(id))
+    }
+
+    /// Its tasks that may have a process on a node, by id.
+    pub(super) fn tasks<'a>(&self, view: &'a View) -> Vec<&'a Arc<Task>> {
+        let tasks = self.services.iter().flat_map(|id| view.tasks_of(*id));
+        let mut tasks: Vec<_> = tasks.filter(|task| task.holds_node()).collect();
+        tasks.sort_unstable_by_key(|task| task.id);
+        tasks
+    }
+}
+
+fn owner(view: &View, holder: Holder) -> Option<Item> {
+    match holder {
+        Holder::Last => None,
+        Holder::Service(id) => Some(Item::Service(id)),
+        Holder::Task(id) => view.tasks.get(&id).map(|task| Item::Service(task.service)),
+        Holder::Balancer(id) => Some(Item::Balancer(id)),
+    }
+}
+
+fn add_related(view: &View, item: Item, open: &mut Vec<Item>) {
+    let port = |it: &Port| (it.is_ingress() || !it.is_free()).then_some(Item::Port(it.published));
+    match item {
+        Item::Service(id) => {
+            let service = view.services.get(&id).into_iter();
+            open.extend(service.flat_map(|it| &it.spec.task_template.ports).filter_map(port));
+            let mut templates = BTreeSet::new();
+            for task in view.tasks_of(id).filter(|task| !task.status.state.is_terminal()) {
+                open.extend(task.ports().iter().filter_map(port));
+                if templates.insert(Arc::as_ptr(&task.template)) {
+                    open.extend(
+                        view.balancers_selecting(&task.template).into_iter().map(Item::Balancer),
+                    );
+                }
+                // An address that a user has chosen can have several holders.
+                let own = Holder::Task(task.id);
+                let networks = task.template.runtime.program().networks.iter().map(|it| it.network);
+                for (network, address) in view.addresses_of(own, networks) {
+                    let others = view.holders(network, address).filter(|it| *it != own);
+                    open.extend(others.filter_map(|it| owner(view, it)));
+                }
+            }
+        }
+        Item::Balancer(id) => {
+            let ports = view.balancer(id).into_iter().flat_map(|it| it.published());
+            open.extend(ports.filter_map(|it| port(&it)));
+        }
+        Item::Port(number) => {
+            open.extend(view.services_with(Feature::Port(number)).map(|it| Item::Service(it.id)));
+            open.extend(view.tasks_with(Feature::Port(number)).map(|it| Item::Service(it.service)));
+            open.extend(view.balancers_at(number).map(|(id, _)| Item::Balancer(id)));
+        }
+    }
+}

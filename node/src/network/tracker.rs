@@ -1,0 +1,69 @@
+//! Turns a sequence of views into the requests that keep one data plane up to date. Pure.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use swarm_model::id::NodeId;
+use swarm_model::view::View;
+use swarm_network::Change;
+use swarm_network::control::Request;
+use swarm_network::topology::Topology;
+
+use super::scope::Scope;
+use super::{blocked_ports, topology};
+
+/// Remembers what a data plane has been told. After a failed request, the caller starts with a new tracker.
+#[derive(Debug)]
+pub(super) struct Tracker {
+    own: NodeId,
+    listen: SocketAddr,
+    last: Option<Told>,
+}
+
+/// A topology and its inputs.
+#[derive(Debug)]
+struct Told {
+    view: Arc<View>,
+    heard: BTreeSet<NodeId>,
+    topology: Topology,
+}
+
+impl Tracker {
+    /// A tracker for node `own`, whose mesh listens at `listen`.
+    pub(super) fn new(own: NodeId, listen: SocketAddr) -> Self {
+        Self { own, listen, last: None }
+    }
+
+    /// The request that leads to the topology of `view`; `None` if the data plane has that topology. `heard` has
+    /// the other nodes that gossip can reach.
+    pub(super) fn advance(&mut self, view: Arc<View>, heard: BTreeSet<NodeId>) -> Option<Request> {
+        let request = |it: Change| (it != Change::default()).then(|| Request::Change(Box::new(it)));
+        if let Some(last) = self.last.as_mut().filter(|last| last.heard == heard)
+            && let Some(change) = change([&last.view, &view], self.own, &heard)
+        {
+            change.apply(&mut last.topology);
+            last.view = view;
+            return request(change);
+        }
+        let closed = blocked_ports::of(&view, self.listen);
+        let topology = Topology { closed, ..topology::of(&view, self.own, &heard) };
+        let request =
+            match self.last.take().and_then(|last| Change::between(&last.topology, &topology)) {
+                Some(change) => request(change),
+                None => Some(Request::Set(Box::new(topology.clone()))),
+            };
+        self.last = Some(Told { view, heard, topology });
+        request
+    }
+}
+
+/// The change between the topologies of two views; `None` if the whole topology has to be computed.
+fn change(views: [&View; 2], own: NodeId, heard: &BTreeSet<NodeId>) -> Option<Change> {
+    let scope = Scope::between(views[0], views[1])?;
+    if scope.services.is_empty() && scope.balancers.is_empty() {
+        return Some(Change::default());
+    }
+    let [before, after] = views.map(|view| topology::part(view, &scope, own, heard));
+    Change::between(&before, &after)
+}

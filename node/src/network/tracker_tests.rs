@@ -1,0 +1,239 @@
+//! Tests that the tracker's changes add up to the whole topology, and that they cost what they touch.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+
+use proptest::prelude::*;
+use serde_json::{from_value, json};
+use swarm_model::address::Holder;
+use swarm_model::container::ContainerSpec;
+use swarm_model::feature::Feature;
+use swarm_model::id::{NodeId, ObjectId, ServiceId, TaskId};
+use swarm_model::meta::{Meta, Version};
+use swarm_model::object::{Object, ObjectSpec};
+use swarm_model::port::{Port, Protocol, PublishMode};
+use swarm_model::reference::NetworkReference;
+use swarm_model::runtime::RuntimeSpec;
+use swarm_model::service::{Service, ServiceMode, ServiceSpec};
+use swarm_model::task::Task;
+use swarm_model::task_state::ObservedState;
+use swarm_model::task_template::TaskTemplate;
+use swarm_model::view::View;
+use swarm_network::control::Request;
+use swarm_network::topology::Topology;
+
+use super::scope::Scope;
+use super::tracker::Tracker;
+use super::{blocked_ports, topology};
+use crate::dispatch::assignments::testing::{self, NODE};
+
+const NETWORK: ObjectId = ObjectId::from_raw(1 << 20);
+const OTHER: NodeId = NodeId::from_raw(2);
+
+fn listen() -> SocketAddr {
+    (Ipv4Addr::LOCALHOST, 2377).into()
+}
+
+fn address(block: u8, number: u16) -> Ipv4Addr {
+    let [high, low] = number.to_be_bytes();
+    Ipv4Addr::new(10, block, high, low)
+}
+
+/// The digits of a number as a source of choices. Zero always chooses the first option.
+struct Choices(usize);
+
+impl Choices {
+    fn of<T: Copy, const N: usize>(&mut self, options: [T; N]) -> T {
+        let chosen = options[self.0 % N];
+        self.0 /= N;
+        chosen
+    }
+
+    fn labels(&mut self, app: u16) -> BTreeMap<String, String> {
+        let all = [("all", 0), ("app", app), ("tier", app % 2)];
+        let (from, to) = self.of([(0, 2), (0, 3), (1, 2), (2, 3)]);
+        all[from..to].iter().map(|(key, value)| ((*key).to_owned(), value.to_string())).collect()
+    }
+
+    fn template(&mut self, app: u16) -> TaskTemplate {
+        let mut container = ContainerSpec { labels: self.labels(app), ..ContainerSpec::default() };
+        let (name, aliases) = ("shop".to_owned(), Vec::new());
+        container.program.networks =
+            vec![NetworkReference { network: NETWORK, name, aliases, address: None }];
+        let mode = self.of([PublishMode::Ingress, PublishMode::Host]);
+        let port = |published| Port { protocol: Protocol::Tcp, target: 80, published, mode };
+        let ports =
+            Vec::from_iter(self.of([None, None, None, Some(0), Some(1), Some(2)]).map(port));
+        TaskTemplate {
+            runtime: RuntimeSpec::Container(Box::new(container)),
+            ports,
+            ..TaskTemplate::default()
+        }
+    }
+}
+
+fn put_network(view: &mut View, is_internal: bool) {
+    let spec =
+        ObjectSpec::Network(from_value(json!({"Name": "shop", "Internal": is_internal})).unwrap());
+    view.put_object(Object { id: NETWORK, meta: Meta::default(), spec });
+    view.set_address(NETWORK, Holder::Last, Some(address(0, 1)));
+}
+
+fn put_service(view: &mut View, app: u16, choices: &mut Choices) {
+    let (id, template) = (ServiceId::from_raw(app.into()), choices.template(app));
+    let spec = ServiceSpec::new(
+        format!("s{app}").parse().unwrap(),
+        ServiceMode::Global {},
+        template.clone(),
+    );
+    view.put_service(Service {
+        id,
+        meta: Meta::default(),
+        spec: Arc::new(spec),
+        previous_spec: None,
+        template_version: Version(1),
+        template: Arc::new(template),
+        removing: choices.of([false, false, true]),
+        update: None,
+        schedule: None,
+        scaling: None,
+        created_by: None,
+    });
+    view.set_address(NETWORK, Holder::Service(id), Some(address(1, app)));
+}
+
+/// An application has two tasks.
+fn put_task(view: &mut View, number: u16, choices: &mut Choices) {
+    use ObservedState::{Failed, Running, Starting};
+    let new = Task {
+        service: ServiceId::from_raw((number / 2).into()),
+        template: Arc::new(choices.template(number / 2)),
+        node: Some(choices.of([OTHER, NODE])),
+        ..testing::task(number.into(), "app")
+    };
+    let mut task = view.tasks.get(&new.id).map_or(new, |it| Task::clone(it));
+    task.status.state = choices.of([Running, Running, Starting, Failed]);
+    let free = task.template.ports.iter().filter(|it| it.is_free());
+    task.status.ports = free.map(|it| Port { published: choices.of([2, 3]), ..*it }).collect();
+    view.set_address(
+        NETWORK,
+        Holder::Task(task.id),
+        Some(address(2, choices.of([number, number, 0]))),
+    );
+    view.put_task(task);
+}
+
+fn put_balancer(view: &mut View, app: u16, choices: &mut Choices) {
+    let port = json!({"Port": 80, "TargetPort": choices.of([80, 81]), "PublishedPort": choices.of([None, Some(1), Some(4)])});
+    let spec = json!({
+        "Name": format!("b{app}"), "Network": "shop", "Selector": choices.labels(app), "Ports": [port],
+        "Mode": choices.of(["vip", "dnsrr"]), "IncludeUnready": choices.of([false, true]),
+    });
+    let (id, spec) =
+        (ObjectId::from_raw(app.into()), ObjectSpec::Balancer(from_value(spec).unwrap()));
+    view.put_object(Object { id, meta: Meta::default(), spec });
+    view.set_address(NETWORK, Holder::Balancer(id), Some(address(3, app)));
+}
+
+fn put_application(view: &mut View, app: u16) {
+    put_service(view, app, &mut Choices(0));
+    put_task(view, app * 2, &mut Choices(0));
+    put_balancer(view, app, &mut Choices(0));
+}
+
+fn cluster(applications: u16) -> View {
+    let mut view = View::default();
+    put_network(&mut view, false);
+    (0..applications).for_each(|app| put_application(&mut view, app));
+    view
+}
+
+fn edit(view: &mut View, heard: &mut BTreeSet<NodeId>, (kind, number, choices): (u8, u16, usize)) {
+    let (app, choices) = (number / 2, &mut Choices(choices));
+    let (service, balancer) = (ServiceId::from_raw(app.into()), ObjectId::from_raw(app.into()));
+    let task = TaskId::from_raw(number.into());
+    let holder =
+        choices.of([Holder::Task(task), Holder::Service(service), Holder::Balancer(balancer)]);
+    match kind {
+        0 => put_network(view, choices.of([false, true])),
+        1 => view.set_address(NETWORK, Holder::Last, Some(address(choices.of([0, 9]), number))),
+        2 => *heard = choices.of([None, Some(OTHER)]).into_iter().collect(),
+        3..5 => view.set_address(NETWORK, holder, None),
+        5..7 => drop(view.remove_service(service)),
+        7..9 => drop(view.remove_object(balancer)),
+        9..14 => drop(view.remove_task(task)),
+        14..19 => put_service(view, app, choices),
+        19..24 => put_balancer(view, app, choices),
+        _ => put_task(view, number, choices),
+    }
+}
+
+/// The whole topology also relies on the view's index, so the index is compared with scans.
+fn check_index(view: &View) {
+    let live = || view.tasks.values().filter(|it| !it.status.state.is_terminal());
+    for (_, balancer) in view.balancers() {
+        assert!(
+            live().filter(|it| balancer.selects(&it.template)).eq(view.tasks_selected_by(balancer))
+        );
+    }
+    for number in 0..5 {
+        let has = |ports: &[Port]| ports.iter().any(|it| it.published == number);
+        assert!(live().filter(|it| has(it.ports())).eq(view.tasks_with(Feature::Port(number))));
+        let services = view.services.values().filter(|it| has(&it.spec.task_template.ports));
+        assert!(services.eq(view.services_with(Feature::Port(number))));
+    }
+}
+
+proptest! {
+    #[test]
+    fn the_changes_add_up_to_the_whole_topology(
+        applications in 0..24_u16,
+        steps in prop::collection::vec(prop::collection::vec((0..36_u8, 0..10_u16, any::<usize>()), 1..4), 1..40),
+    ) {
+        let (mut view, mut heard) = (cluster(applications), BTreeSet::from([OTHER]));
+        let (mut tracker, mut plane) = (Tracker::new(NODE, listen()), Topology::default());
+        for edits in steps {
+            edits.into_iter().for_each(|it| edit(&mut view, &mut heard, it));
+            check_index(&view);
+            match tracker.advance(Arc::new(view.clone()), heard.clone()) {
+                Some(Request::Set(whole)) => plane = *whole,
+                Some(Request::Change(change)) => drop(change.apply(&mut plane)),
+                other => prop_assert!(other.is_none()),
+            }
+            let closed = blocked_ports::of(&view, listen());
+            prop_assert_eq!(&plane, &Topology { closed, ..topology::of(&view, NODE, &heard) });
+        }
+    }
+}
+
+#[test]
+fn a_change_visits_one_application_among_20_and_among_2000() {
+    let edits: [fn(&mut View); 3] = [
+        |view| put_application(view, 5000),
+        |view| {
+            view.remove_task(TaskId::from_raw(6));
+            put_task(view, 7, &mut Choices(0));
+        },
+        |view| {
+            drop((
+                view.remove_service(ServiceId::from_raw(5)),
+                view.remove_object(ObjectId::from_raw(5)),
+            ))
+        },
+    ];
+    let [few, many] = [20, 2000].map(|applications| {
+        let (mut view, mut tracker) = (cluster(applications), Tracker::new(NODE, listen()));
+        tracker.advance(Arc::new(view.clone()), [OTHER].into());
+        edits.map(|edit| {
+            let old = view.clone();
+            edit(&mut view);
+            let scope = Scope::between(&old, &view).unwrap();
+            assert_eq!((scope.services.len(), scope.balancers.len()), (1, 1));
+            let request = tracker.advance(Arc::new(view.clone()), [OTHER].into());
+            assert!(matches!(request, Some(Request::Change(_))));
+            serde_json::to_string(&request).unwrap()
+        })
+    });
+    assert_eq!(few, many);
+}
