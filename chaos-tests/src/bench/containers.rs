@@ -25,7 +25,7 @@ use super::runc;
 use super::samples::Samples;
 use crate::real::{BUSYBOX, Cluster, Stopwatch, Swarm, busybox, processes, spec};
 
-const IMAGE: &str = "bench:1";
+pub(super) const IMAGE: &str = "bench:1";
 /// Maximum time until one replica runs, as a multiple of the time to start a container without a cluster.
 const ONE: u32 = 5;
 /// A number of replicas that is large enough for each node to get some.

@@ -11,7 +11,9 @@ mod failover;
 mod idle;
 mod load;
 mod lost;
+mod manifests;
 mod overlay;
+mod processor_time;
 mod pull;
 mod raw;
 mod report;
@@ -31,7 +33,7 @@ pub use samples::Samples;
 use anyhow::{Result, bail};
 
 /// All benchmarks, in the order in which they run.
-pub const NAMES: [&str; 19] = [
+pub const NAMES: [&str; 20] = [
     "size",
     "view",
     "scheduler",
@@ -42,6 +44,7 @@ pub const NAMES: [&str; 19] = [
     "sharing",
     "build",
     "docker",
+    "manifests",
     "overlay",
     "endpoints",
     "crash",
@@ -70,6 +73,7 @@ pub async fn run(name: &str, runs: usize, report: &mut Report) -> Result<()> {
         "sharing" => Box::pin(sharing::run(report)).await,
         "build" => Box::pin(build::run(runs, report)).await,
         "docker" => Box::pin(docker::run(runs, report)).await,
+        "manifests" => Box::pin(manifests::run(report)).await,
         "overlay" => overlay::run(runs, report),
         "endpoints" => Box::pin(endpoints::run(runs, report)).await,
         "crash" => Box::pin(crash::run(runs, report)).await,

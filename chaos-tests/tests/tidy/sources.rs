@@ -22,9 +22,12 @@ const OWNED: [(&[&str], &[&str]); 11] = [
     // comparison.
     (&["sled::"], &["node/images/src/store/index.rs", "state/examples/"]),
     (&["axum::"], &["node/api/native/"]),
-    (&["libc::"], &["node/runtime/src/", "node/network/src/"]),
-    // Only two test programs may use unsafe code. The fuzzer needs it to replace the system's randomness, and the
-    // decoder tests need it for an allocator that measures memory use.
+    (
+        &["libc::"],
+        &["chaos-tests/src/bench/processor_time.rs", "node/runtime/src/", "node/network/src/"],
+    ),
+    // Only three test programs may use unsafe code: the fuzzer to replace the system's randomness, the decoder
+    // tests for an allocator that measures memory use, and the benchmarks to read the clock of a process.
     (
         &["unsafe {", "unsafe fn", "unsafe impl"],
         &[
@@ -32,6 +35,7 @@ const OWNED: [(&[&str], &[&str]); 11] = [
             "node/runtime/src/bpf/kernel.rs",
             "node/runtime/src/container/kernel.rs",
             "node/network/src/kernel/",
+            "chaos-tests/src/bench/processor_time.rs",
             "chaos-tests/src/bin/fuzz/",
             "chaos-tests/src/decoders/meter.rs",
         ],
