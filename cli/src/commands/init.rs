@@ -92,6 +92,7 @@ impl Init {
                 worker_changes: self.worker_changes,
                 timing: None,
                 default_network: self.default_network,
+                api_listen: false,
             },
             labels: self.node.labels(),
             offers: self.node.offers.offers(),

@@ -106,6 +106,7 @@ impl Changes {
             worker_changes: self.worker_changes.unwrap_or(old.worker_changes),
             timing: self.timing.map_or(old.timing, |pinned| pinned.0),
             default_network: self.default_network.unwrap_or(old.default_network),
+            api_listen: old.api_listen,
         };
         if spec == *old {
             let message = "nothing to change: the cluster already has these settings; `swarm update \

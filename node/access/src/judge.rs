@@ -89,6 +89,7 @@ pub fn judge(view: &View, rights: &Rights, op: &Op) -> Verdict {
         | Op::PinKey { .. }
         | Op::ReportCertificate { .. }
         | Op::RetireCa { .. }
+        | Op::SetPortAuthority(_)
         | Op::Migrate { .. }
         | Op::MarkLineage { .. } => judge.admin("make this change"),
     }

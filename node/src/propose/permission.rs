@@ -82,6 +82,7 @@ fn askers(op: &Op) -> Askers {
         | Op::PinKey { .. }
         | Op::ReportCertificate { .. }
         | Op::RetireCa { .. }
+        | Op::SetPortAuthority(_)
         | Op::MarkLineage { .. } => Askers::Nobody,
     }
 }

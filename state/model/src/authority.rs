@@ -3,7 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::LimitedToken;
-use crate::id::{NodeId, TokenId};
+use crate::config::Data;
+use crate::id::{NodeId, ObjectId, TokenId};
 
 /// The earlier CAs of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -43,6 +44,28 @@ pub struct NewAuthority {
     pub holders: Vec<NodeId>,
     /// The new join tokens. All earlier tokens become invalid.
     pub tokens: Vec<(TokenId, LimitedToken)>,
+}
+
+/// The CA of the API's port.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(rename_all = "PascalCase")]
+pub struct PortAuthority {
+    /// The number that the cluster's CA had when this CA was created.
+    pub number: u64,
+    /// The certificate, DER.
+    pub certificate: Vec<u8>,
+    /// The private key, encrypted as the secret [`Self::SECRET`]. The API leaves it empty.
+    pub sealed_key: Data,
+    /// The certificates of the earlier CAs, the newest first.
+    pub former: Vec<Vec<u8>>,
+    /// For each earlier CA, the certificate that it has signed for its successor.
+    pub bridges: Vec<Vec<u8>>,
+}
+
+impl PortAuthority {
+    /// An id that no object has.
+    pub const SECRET: ObjectId = ObjectId::from_raw(0);
 }
 
 impl Authority {

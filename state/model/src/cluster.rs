@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::authority::Authority;
+use crate::authority::{Authority, PortAuthority};
 use crate::epoch::Epoch;
 use crate::id::{ClusterId, NodeId, SealingKeyId, TokenId};
 use crate::meta::Meta;
@@ -82,6 +82,8 @@ pub struct ClusterSpec {
     pub timing: Option<Timing>,
     /// The network of a new service whose containers name no network.
     pub default_network: DefaultNetwork,
+    /// Whether the managers serve the APIs on a TCP port, which has the number of their cluster port.
+    pub api_listen: bool,
 }
 
 impl Default for ClusterSpec {
@@ -94,6 +96,7 @@ impl Default for ClusterSpec {
             worker_changes: WorkerChanges::Allow,
             timing: None,
             default_network: DefaultNetwork::Host,
+            api_listen: false,
         }
     }
 }
@@ -205,4 +208,7 @@ pub struct Cluster {
     /// The CAs before the current one.
     #[serde(default)]
     pub authority: Authority,
+    /// The CA of the API's port; `None` until the port is first opened.
+    #[serde(default)]
+    pub port_authority: Option<PortAuthority>,
 }

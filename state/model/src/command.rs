@@ -6,7 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::actor::Actor;
-use crate::authority::NewAuthority;
+use crate::authority::{NewAuthority, PortAuthority};
 use crate::cluster::{ClusterSpec, LimitedToken};
 use crate::config::ConfigSpec;
 use crate::edit::Edit;
@@ -371,6 +371,8 @@ pub enum Op {
         /// Whether further commands follow, because one cannot hold all resources.
         has_more: bool,
     },
+    /// Sets the CA of the API's port, unless that CA already has this number or a higher one.
+    SetPortAuthority(Box<PortAuthority>),
 }
 
 /// Configs have operations of their own, which predate the generic operations for objects. The older operations

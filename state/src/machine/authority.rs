@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use swarm_model::authority::{FormerAuthority, NewAuthority};
+use swarm_model::authority::{FormerAuthority, NewAuthority, PortAuthority};
 use swarm_model::event::Action;
 use swarm_model::id::NodeId;
 use swarm_model::node::{Node, Reachability, Role};
@@ -20,6 +20,16 @@ fn refused(field: &'static str, why: impl Into<String>) -> Rejection {
 }
 
 impl Change<'_> {
+    /// Two leaders may each create a CA. The first one stays, because clients may already trust it.
+    pub(super) fn set_port_authority(&mut self, new: &PortAuthority) -> Outcome {
+        self.with_cluster(|cluster| {
+            if cluster.port_authority.as_ref().is_none_or(|old| old.number < new.number) {
+                cluster.port_authority = Some(new.clone());
+            }
+            DONE
+        })
+    }
+
     /// Begins to replace the CA: new certificates come from `new`.
     pub(super) fn replace_ca(&mut self, new: &NewAuthority) -> Outcome {
         let is_manager = |node: &NodeId| {

@@ -41,6 +41,7 @@ impl Change<'_> {
             epoch: Epoch::FIRST,
             left_out: BTreeMap::new(),
             sealing_key: None,
+            port_authority: None,
             authority: Default::default(),
         };
         let added = self.add_node(node)?;

@@ -81,6 +81,7 @@ impl Change<'_> {
             | Op::ReplaceCa(_)
             | Op::ReportCertificate { .. }
             | Op::RetireCa { .. }
+            | Op::SetPortAuthority(_)
             | Op::MarkLineage { .. }
             | Op::ReportStatus { .. }
             | Op::ReportVolume { .. }

@@ -177,6 +177,7 @@ impl Change<'_> {
             Op::ReplaceCa(new) => self.replace_ca(new),
             Op::ReportCertificate { id, ca } => self.report_certificate(*id, *ca),
             Op::RetireCa { ca } => self.retire_ca(*ca),
+            Op::SetPortAuthority(new) => self.set_port_authority(new),
             Op::MarkLineage { mark } => {
                 self.view.lineage.push(self.at, *mark);
                 DONE

@@ -114,6 +114,7 @@ impl Trace {
             | Op::ReplaceCa(_)
             | Op::ReportCertificate { .. }
             | Op::RetireCa { .. }
+            | Op::SetPortAuthority(_)
             | Op::MarkLineage { .. }
             | Op::ReportStatus { .. }
             | Op::ReportVolume { .. }

@@ -64,6 +64,7 @@ pub fn cluster() -> Cluster {
         epoch: Epoch::default(),
         left_out: BTreeMap::new(),
         sealing_key: None,
+        port_authority: None,
         authority: Authority::default(),
     }
 }
