@@ -74,6 +74,11 @@ pub(crate) enum Command {
     Status(commands::status::Status),
     Info(commands::info::Info),
     Doctor(commands::doctor::Doctor),
+    #[command(subcommand)]
+    Context(commands::context::ContextCommand),
+    #[command(flatten)]
+    Access(commands::access::Access),
+    Audit(commands::audit::Audit),
     DockerEnv(commands::docker_env::DockerEnv),
     Kubeconfig(commands::kubeconfig::Kubeconfig),
     Version(commands::version::Version),
@@ -120,6 +125,25 @@ mod tests {
         let mut all = String::new();
         texts(&mut Cli::command(), &mut all);
         assert!(!all.contains("autolock"), "--help mentions autolock");
+    }
+
+    #[test]
+    fn the_namespace_is_global_but_logs_and_programs_keep_their_n() {
+        for (line, want) in [
+            ("-n shop service ls", Some("shop")),
+            ("service ls -n shop", Some("shop")),
+            ("apply -n shop -f x", Some("shop")),
+            ("-n shop service logs -n 5 web", Some("shop")),
+            ("stack logs -n 5 --namespace shop web", Some("shop")),
+            ("service logs -n 5 web", None),
+            ("exec web head -n 5", None),
+            ("service create --name a image head -n 5", None),
+            ("service create --name a image -n 5", None),
+        ] {
+            let cli = Cli::try_parse_from(format!("swarm {line}").split(' ')).expect(line);
+            let namespace = cli.global.namespace().expect(line).map(|it| it.to_string());
+            assert_eq!(namespace.as_deref(), want, "{line}");
+        }
     }
 
     #[test]

@@ -1,10 +1,12 @@
-//! The global options, which select the node that a command talks to.
+//! The global options, which select the node or cluster that a command talks to, and the namespace.
 
 use std::path::{Path, PathBuf};
 
 use clap::builder::{OsStringValueParser, TypedValueParser as _};
+use swarm_model::namespace::Namespace;
 
-use crate::client::{Client, Endpoint};
+use crate::client::{Client, Endpoint, Remote};
+use crate::context::{self, Context, LOCAL};
 use crate::data_dir::{SYSTEM_DATA_DIR, users_data_dir};
 use crate::exit::Failure;
 
@@ -12,7 +14,7 @@ use crate::exit::Failure;
 const DATA_DIR: &str = "SWARM_DATA_DIR";
 
 /// Options of every command.
-#[derive(Debug, Clone, clap::Args)]
+#[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct Global {
     /// The node's data directory [default: /var/lib/swarm for root, else ~/.local/share/swarm]
     #[arg(long, env = DATA_DIR, hide_env_values = true, global = true, value_name = "DIR")]
@@ -23,6 +25,13 @@ pub(crate) struct Global {
     #[arg(long, env = "SWARM_HOST", hide_env_values = true, global = true, value_name = "HOST")]
     #[arg(help_heading = "Global options")]
     host: Option<String>,
+    /// The remote cluster to talk to, or `local` [default: that of `swarm context use`] [env: SWARM_CONTEXT]
+    #[arg(long = "context", global = true, value_name = "NAME", help_heading = "Global options")]
+    context_name: Option<String>,
+    /// The namespace of the objects [default: that of your credential]
+    #[arg(short, long, env = "SWARM_NAMESPACE", hide_env_values = true, global = true)]
+    #[arg(value_name = "NAME", help_heading = "Global options")]
+    namespace: Option<String>,
 }
 
 impl Global {
@@ -69,9 +78,75 @@ impl Global {
     /// A client of the node that the command talks to.
     ///
     /// # Errors
-    /// The same as for [`Self::endpoint`].
+    /// When the options are invalid, or the context cannot be read.
     pub(crate) fn client(&self) -> Result<Client, Failure> {
-        self.endpoint().map(Client::new)
+        let client = match self.context()? {
+            Some(context) => Client::remote(Remote::open(context)?),
+            None => Client::new(self.endpoint()?),
+        };
+        Ok(client.within(self.namespace()?.as_ref()))
+    }
+
+    /// The namespace from the option or the variable. An empty variable counts as unset.
+    ///
+    /// # Errors
+    /// When the name is invalid. An empty option is invalid too, since a grant would then cover the cluster.
+    pub(crate) fn namespace(&self) -> Result<Option<Namespace>, Failure> {
+        match self.namespace.as_deref() {
+            None => Ok(None),
+            Some("") if std::env::var_os("SWARM_NAMESPACE").is_some_and(|it| it.is_empty()) => {
+                Ok(None)
+            }
+            Some("") => Err(Failure::usage("--namespace is empty: name a namespace")),
+            Some(name) => name
+                .parse()
+                .map(Some)
+                .map_err(|error| Failure::usage(format!("--namespace: {error}"))),
+        }
+    }
+
+    /// The context that the command talks to; `None` for a local node. Options come before variables, and
+    /// variables before `swarm context use`.
+    ///
+    /// # Errors
+    /// When two options, or two variables, name both a context and a node.
+    pub(crate) fn context(&self) -> Result<Option<Context>, Failure> {
+        let names_node = self.names_host() || self.given_dir().is_some();
+        let by_option = names_node
+            && (self.host != std::env::var("SWARM_HOST").ok()
+                || self.data_dir != std::env::var_os(DATA_DIR).map(PathBuf::from));
+        let variable =
+            std::env::var("SWARM_CONTEXT").ok().filter(|it| !it.is_empty() && !by_option);
+        let (name, clashes) = match (&self.context_name, variable) {
+            (Some(name), _) => (Some(name.clone()), by_option),
+            (None, Some(name)) => (Some(name), names_node),
+            (None, None) if names_node => (None, false),
+            (None, None) => (context::current(), false),
+        };
+        match name.filter(|it| it != LOCAL) {
+            Some(name) if clashes => Err(Failure::usage(format!(
+                "both the context {name} and a node (--host, --data-dir or their variables) are \
+                 selected: choose one"
+            ))),
+            name => name.as_deref().map(Context::named).transpose(),
+        }
+    }
+
+    /// Refuses a context, for a command that needs a node's socket.
+    ///
+    /// # Errors
+    /// When a context is selected.
+    pub(crate) fn require_local(&self) -> Result<(), Failure> {
+        let Some(Context { name, .. }) = self.context()? else { return Ok(()) };
+        Err(Failure::usage(format!(
+            "this command does not work through the context {name}: run it on the node, with --context {LOCAL}"
+        )))
+    }
+
+    /// The options for a command that is always about this machine, and so ignores the default context.
+    pub(crate) fn for_this_machine(mut self) -> Self {
+        self.context_name.get_or_insert_with(|| LOCAL.to_owned());
+        self
     }
 
     /// Whether `--host` or `SWARM_HOST` names a node. An empty value counts as unset.
@@ -93,7 +168,7 @@ mod tests {
     #[test]
     fn a_file_is_refused_as_data_directory() {
         let file = tempfile::NamedTempFile::new().expect("is made");
-        let global = Global { data_dir: Some(file.path().to_owned()), host: None };
+        let global = Global { data_dir: Some(file.path().to_owned()), ..Global::default() };
         let failure = global.data_dir().expect_err("is a file");
         assert!(failure.message.contains("is not a directory"), "{failure}");
     }

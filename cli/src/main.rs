@@ -4,6 +4,7 @@ mod args;
 mod client;
 mod clock;
 mod commands;
+mod context;
 mod data_dir;
 #[cfg(test)]
 mod documents;

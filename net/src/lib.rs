@@ -15,6 +15,7 @@ pub mod frame;
 pub mod fuzz;
 pub mod gossip;
 pub mod late;
+pub mod port;
 pub mod quic;
 pub mod rpc;
 mod silence;

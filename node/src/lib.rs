@@ -3,6 +3,7 @@
 pub mod agent;
 pub mod api_socket;
 pub mod assembly;
+pub mod audit;
 pub mod backend;
 pub mod backup;
 pub mod clock;

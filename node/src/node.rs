@@ -29,6 +29,7 @@ use swarm_network::control::PeerStatus;
 use swarm_state::feed::Gone;
 use tokio::sync::watch;
 
+use crate::audit::{AuditEntry, AuditQuery};
 use crate::backend::{
     Applied, Backend, Consensus, Facts, LogsError, ProposeError, ReadError, TaskLine,
 };
@@ -231,6 +232,14 @@ impl Backend for Node {
 
     fn folder_content(&self, node: NodeId, paths: Vec<String>) -> BoxFuture<'_, Option<Contents>> {
         content::ask(&self.core, node, paths).boxed()
+    }
+
+    fn audit(
+        &self,
+        node: NodeId,
+        query: AuditQuery,
+    ) -> BoxFuture<'_, Result<Vec<AuditEntry>, String>> {
+        remote::audit::ask(&self.core, node, query).boxed()
     }
 
     fn clocks(&self) -> BoxFuture<'_, Vec<PeerClock>> {

@@ -145,6 +145,7 @@ fn member(core: Arc<Core>, peer: Peer, method: Method, body: Bytes) -> Answer {
         Method::TaskTop => top::serve(core, body).boxed(),
         Method::FolderContent => async move { folders::content::serve(&body).await }.boxed(),
         Method::Firewalls => async move { network::firewalls::serve(&core, &body).await }.boxed(),
+        Method::Audit => async move { remote::audit::serve(&core, &body).await }.boxed(),
         Method::TaskLoad => load::serve(core, body).boxed(),
         Method::GossipSync => async move { core.gossip.handle_sync(peer, &body) }.boxed(),
         Method::Join

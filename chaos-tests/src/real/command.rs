@@ -122,5 +122,6 @@ fn interruptible(program: &Path) -> Command {
 /// The settings for every `swarm` process in tests: no colours, no systemd, and no use of the caller's own node.
 pub(super) fn settings(command: &mut std::process::Command) {
     command.env("NO_COLOR", "1").env("SWARM_SYSTEMD", "0");
-    command.env_remove("SWARM_DATA_DIR").env_remove("SWARM_HOST");
+    command.env_remove("SWARM_DATA_DIR").env_remove("SWARM_HOST").env_remove("SWARM_NAMESPACE");
+    command.env("SWARM_CONTEXT", "local");
 }

@@ -9,6 +9,7 @@ mod addresses;
 mod adoption;
 mod all_simulated;
 mod ansible;
+mod api_port;
 mod authority;
 mod bad_builds;
 mod bad_configuration;

@@ -58,7 +58,7 @@ impl Client {
         let request = http::Request::post(path).header(header::HOST, "swarm").body(body);
         let request = request
             .map_err(|error| Failure::failed(format!("cannot write the request: {error}")))?;
-        let answer = connection::send(&self.endpoint, request, &self.tasks).await;
+        let answer = connection::send(&self.destination, request, &self.tasks).await;
         if let Ok(failure) = failed.try_recv() {
             return Err(failure);
         }

@@ -9,11 +9,12 @@ use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
 use hyper::body::{Body, Incoming};
 use hyper_util::rt::TokioIo;
 use swarm_model::id::RequestId;
+use swarm_native::types::ErrorBody;
 use swarm_net::task::TaskGroup;
 use swarm_node::config::CONFIG_FILE;
 use swarm_node::recovery::quarantine;
 
-use super::Endpoint;
+use super::destination::{Destination, Server};
 use crate::data_dir::{SYSTEM_DATA_DIR, needs_sudo};
 use crate::exit::{Exit, Failure};
 
@@ -88,26 +89,26 @@ pub(super) enum SendError {
 
 /// Sends `request` and returns the head of the response.
 pub(super) async fn open(
-    endpoint: &Endpoint,
+    destination: &Destination,
     request: &Request,
     tasks: &TaskGroup,
 ) -> Result<http::Response<Incoming>, SendError> {
     let request = request.to_http().map_err(|error| SendError::Broken(error.to_string()))?;
-    send(endpoint, request, tasks).await
+    send(destination, request, tasks).await
 }
 
 /// Sends a request with any type of body. Returns the head of the response, which may arrive before the whole
 /// request is sent.
 pub(super) async fn send<B>(
-    endpoint: &Endpoint,
-    request: http::Request<B>,
+    destination: &Destination,
+    mut request: http::Request<B>,
     tasks: &TaskGroup,
 ) -> Result<http::Response<Incoming>, SendError>
 where
     B: Body<Data = Bytes> + Send + 'static,
     B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
 {
-    let stream = endpoint.connect().await.map_err(SendError::Connect)?;
+    let stream = destination.connect(request.headers_mut()).await.map_err(SendError::Connect)?;
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
         .await
         .map_err(|error| SendError::Lost(error.to_string()))?;
@@ -116,7 +117,12 @@ where
             tracing::debug!(%error, "api connection ended");
         }
     });
-    sender.send_request(request).await.map_err(|error| SendError::Lost(error.to_string()))
+    let answer =
+        sender.send_request(request).await.map_err(|error| SendError::Lost(error.to_string()))?;
+    if let Some(remote) = destination.remote() {
+        remote.learn(answer.headers());
+    }
+    Ok(answer)
 }
 
 /// Reads the body of a response.
@@ -134,14 +140,21 @@ pub(super) async fn collect(answer: http::Response<Incoming>) -> Result<Reply, S
 
 /// Sends `request` and reads the complete response.
 pub(super) async fn exchange(
-    endpoint: &Endpoint,
+    destination: &Destination,
     request: &Request,
     tasks: &TaskGroup,
 ) -> Result<Reply, SendError> {
-    collect(open(endpoint, request, tasks).await?).await
+    collect(open(destination, request, tasks).await?).await
 }
 
 impl Reply {
+    /// Whether the node has no quorum: it refused the request, or answered from its local state.
+    pub(super) fn lacks_quorum(&self, request: &Request) -> bool {
+        let error = || serde_json::from_slice::<ErrorBody>(&self.body);
+        self.headers.contains_key("swarm-stale") && !request.target.contains("stale=")
+            || self.status.is_server_error() && error().is_ok_and(|it| it.code == "no_quorum")
+    }
+
     /// Whether the daemon is stopping and asks for a retry.
     pub(super) fn is_shutdown_notice(&self) -> bool {
         self.status == StatusCode::SERVICE_UNAVAILABLE
@@ -162,8 +175,29 @@ impl SendError {
         if self.is_absence() { Self::Gone(lost.to_owned()) } else { self }
     }
 
+    fn into_remote_failure(self, context: &str) -> Failure {
+        let message = match self {
+            Self::Connect(error) => format!(
+                "cannot reach a manager of the context {context} ({error}); the port must be open: \
+                 `swarm update --api-listen on`"
+            ),
+            Self::Lost(reason) | Self::Gone(reason) => format!(
+                "the connection to the context {context} was lost ({reason}); if the command changes \
+                 something, check whether it was applied before you repeat it"
+            ),
+            Self::Broken(reason) => {
+                return Failure::failed(format!("cannot talk to the context {context}: {reason}"));
+            }
+        };
+        Failure::new(Exit::Unreachable, message)
+    }
+
     /// The message for the user.
-    pub(super) fn into_failure(self, endpoint: &Endpoint) -> Failure {
+    pub(super) fn into_failure(self, destination: &Destination) -> Failure {
+        let endpoint = match &destination.server {
+            Server::Local(endpoint) => endpoint,
+            Server::Remote(remote) => return self.into_remote_failure(&remote.context.name),
+        };
         let socket = endpoint.socket().display();
         let dir = endpoint.socket().parent().unwrap_or(endpoint.socket());
         let data_dir = dir.display();

@@ -1,19 +1,22 @@
-//! Client for the API on the node's Unix socket; each HTTP/1.1 request has its own connection.
+//! Client for the API on a node's socket or a manager's port; each HTTP/1.1 request has its own connection.
 //!
 //! Writes carry an idempotency key. After a lost connection, a write is sent again but is still applied only once.
 
 mod build;
 mod connection;
+mod destination;
 mod endpoint;
 mod feed;
 mod refusal;
 mod relay;
+mod remote;
 mod session;
 mod stream;
 mod transfer;
 
 pub(crate) use build::Producer;
 pub(crate) use endpoint::Endpoint;
+pub(crate) use remote::Remote;
 pub(crate) use session::{Session, lost};
 pub(crate) use stream::Lines;
 pub(crate) use swarm_model::percent::encode;
@@ -29,6 +32,7 @@ use hyper::body::Incoming;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use swarm_model::id::RequestId;
+use swarm_model::namespace::Namespace;
 use swarm_native::json;
 use swarm_native::types::Written;
 use swarm_net::task::TaskGroup;
@@ -37,6 +41,7 @@ use tokio::time::{Instant, sleep};
 use crate::exit::{Exit, Failure};
 use crate::output;
 use connection::{Reply, SendError};
+use destination::{Destination, Server};
 
 /// Maximum time for a request, retries included. The daemon reports a missing quorum earlier, even if the voters
 /// are far away: this limit is only for a daemon that hangs.
@@ -54,7 +59,7 @@ pub(crate) type Query<'a> = &'a [(&'a str, &'a str)];
 /// A client of one node.
 #[derive(Debug, Clone)]
 pub(crate) struct Client {
-    endpoint: Endpoint,
+    destination: Destination,
     tasks: TaskGroup,
     /// Whether a warning about a stale response was printed. A command with several requests warns only once.
     has_warned: Arc<AtomicBool>,
@@ -63,12 +68,29 @@ pub(crate) struct Client {
 impl Client {
     /// A client of the node at `endpoint`. It does not connect until the first request.
     pub(crate) fn new(endpoint: Endpoint) -> Self {
-        Self { endpoint, tasks: TaskGroup::new(), has_warned: Arc::default() }
+        Self::of(Server::Local(endpoint))
+    }
+
+    /// A client of the managers of a context.
+    pub(crate) fn remote(remote: impl Into<Arc<Remote>>) -> Self {
+        Self::of(Server::Remote(remote.into()))
+    }
+
+    fn of(server: Server) -> Self {
+        let destination = Destination { server, namespace: None };
+        Self { destination, tasks: TaskGroup::new(), has_warned: Arc::default() }
+    }
+
+    /// The same client for the objects of `namespace`.
+    pub(crate) fn within(mut self, namespace: Option<&Namespace>) -> Self {
+        let value = |it: &Namespace| it.to_string().parse().expect("a namespace is ASCII");
+        self.destination.namespace = namespace.map(value);
+        self
     }
 
     /// The address of the node.
-    pub(crate) fn endpoint(&self) -> &Endpoint {
-        &self.endpoint
+    pub(crate) fn destination(&self) -> &Destination {
+        &self.destination
     }
 
     /// Reads an object. Prints a warning if the response may be stale.
@@ -193,24 +215,42 @@ impl Client {
         &self,
         request: &connection::Request,
     ) -> Result<http::Response<Incoming>, Failure> {
-        let open = connection::open(&self.endpoint, request, &self.tasks);
+        let open = connection::open(&self.destination, request, &self.tasks);
         let answer = tokio::time::timeout(DEADLINE, open)
             .await
-            .map_err(|_elapsed| too_slow(&self.endpoint))?
-            .map_err(|error| error.into_failure(&self.endpoint))?;
+            .map_err(|_elapsed| too_slow(&self.destination))?
+            .map_err(|error| error.into_failure(&self.destination))?;
         if answer.status().is_success() {
             return Ok(answer);
         }
         let reply = connection::collect(answer)
             .await
-            .map_err(|error| error.into_failure(&self.endpoint))?;
+            .map_err(|error| error.into_failure(&self.destination))?;
         Err(refusal::failure(reply.status, &reply.body))
+    }
+
+    /// Returns the successful response to a request. A manager without a quorum may be cut off from the others, so
+    /// a context then asks one other manager.
+    async fn send(
+        &self,
+        request: &connection::Request,
+        deadline: Duration,
+    ) -> Result<Reply, Failure> {
+        let mut reply = self.exchange(request, deadline).await?;
+        if reply.lacks_quorum(request) && self.destination.remote().is_some_and(Remote::pass_over) {
+            let other = self.exchange(request, deadline).await.ok();
+            reply = other.filter(|it| !it.lacks_quorum(request)).unwrap_or(reply);
+        }
+        match reply.status.is_success() {
+            true => Ok(reply),
+            false => Err(refusal::failure(reply.status, &reply.body)),
+        }
     }
 
     /// Sends a request, and retries after a lost connection. Fails at once if the first connection cannot be made,
     /// or if nothing listens on the socket any more. However, if the daemon has announced that it is stopping, the
     /// client waits for the daemon to restart.
-    async fn send(
+    async fn exchange(
         &self,
         request: &connection::Request,
         deadline: Duration,
@@ -220,16 +260,15 @@ impl Client {
         let mut lost: Option<String> = None;
         let mut back_by: Option<Instant> = None;
         loop {
-            let attempt = connection::exchange(&self.endpoint, request, &self.tasks);
+            let attempt = connection::exchange(&self.destination, request, &self.tasks);
             let error = match tokio::time::timeout_at(end, attempt).await {
-                Ok(Ok(reply)) if reply.status.is_success() => return Ok(reply),
                 Ok(Ok(reply)) if reply.is_shutdown_notice() => {
                     let reason = "it was stopped".to_owned();
                     back_by = Some(Instant::now() + RESTART);
                     lost = Some(reason.clone());
                     SendError::Lost(reason)
                 }
-                Ok(Ok(reply)) => return Err(refusal::failure(reply.status, &reply.body)),
+                Ok(Ok(reply)) => return Ok(reply),
                 Ok(Err(SendError::Lost(reason))) => {
                     lost = Some(reason.clone());
                     SendError::Lost(reason)
@@ -243,11 +282,11 @@ impl Client {
                     Some(reason) => error.after(reason),
                     None => error,
                 },
-                Err(_elapsed) => return Err(too_slow(&self.endpoint)),
+                Err(_elapsed) => return Err(too_slow(&self.destination)),
             };
             let is_final = lost.is_none() || matches!(error, SendError::Gone(_));
             if is_final || Instant::now() + pause >= end {
-                return Err(error.into_failure(&self.endpoint));
+                return Err(error.into_failure(&self.destination));
             }
             sleep(pause).await;
             pause = (pause * 2).min(RETRY_PAUSE_MAX);
@@ -296,9 +335,9 @@ fn decode<T: DeserializeOwned>(body: &Bytes) -> Result<T, Failure> {
     })
 }
 
-fn too_slow(endpoint: &Endpoint) -> Failure {
+fn too_slow(destination: &Destination) -> Failure {
     let message = format!(
-        "the node at {endpoint} did not answer in time: see its log (daemon.log), or try again"
+        "the node at {destination} did not answer in time: see its log (daemon.log), or try again"
     );
     Failure::new(Exit::Unreachable, message)
 }

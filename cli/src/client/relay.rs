@@ -26,7 +26,7 @@ impl Client {
         let request = request.header(header::HOST, "swarm").body(body);
         let request = request
             .map_err(|error| Failure::failed(format!("cannot write the request: {error}")))?;
-        let answer = connection::send(&self.endpoint, request, &self.tasks).await;
+        let answer = connection::send(&self.destination, request, &self.tasks).await;
         self.accepted(answer).await
     }
 
@@ -35,12 +35,12 @@ impl Client {
         &self,
         answer: Result<Response<Incoming>, connection::SendError>,
     ) -> Result<Response<Incoming>, Failure> {
-        let answer = answer.map_err(|error| error.into_failure(&self.endpoint))?;
+        let answer = answer.map_err(|error| error.into_failure(&self.destination))?;
         if answer.status().is_success() {
             return Ok(answer);
         }
         let reply = connection::collect(answer).await;
-        Err(match reply.map_err(|error| error.into_failure(&self.endpoint))? {
+        Err(match reply.map_err(|error| error.into_failure(&self.destination))? {
             // The response to HEAD has no body.
             reply if reply.status == StatusCode::NOT_FOUND && reply.body.is_empty() => {
                 Failure::new(Exit::NotFound, "it does not exist")

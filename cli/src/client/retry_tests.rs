@@ -107,7 +107,8 @@ async fn a_request_is_not_retried_if_the_node_ends_before_it_answers() {
     let server = async {
         let (mut stream, _) = listener.accept().await.expect("a client");
         head(&mut stream).await;
-        std::fs::remove_file(client.endpoint().socket()).expect("the socket exists");
+        std::fs::remove_file(Endpoint::of_data_dir(dir.path()).socket())
+            .expect("the socket exists");
         drop((stream, listener));
     };
     let (began, body) = (Instant::now(), json!({}));
@@ -124,7 +125,7 @@ async fn a_request_is_not_retried_if_the_node_ends_before_it_answers() {
 async fn a_change_that_a_stopping_daemon_did_not_answer_is_retried_after_its_restart() {
     let dir = tempfile::tempdir().expect("a directory");
     let (client, listener) = client(dir.path());
-    let socket = client.endpoint().socket().to_owned();
+    let socket = Endpoint::of_data_dir(dir.path()).socket().to_owned();
     let server = async {
         let (mut first, _) = listener.accept().await.expect("a client");
         let asked = head(&mut first).await;

@@ -35,15 +35,15 @@ impl Client {
             .map_err(|error| Failure::failed(format!("cannot write the request: {error}")))?;
         let request = connection::Request::new(Method::POST, target(path, query), None, Some(body))
             .upgrade(PROTOCOL);
-        let open = connection::open(&self.endpoint, &request, &self.tasks);
+        let open = connection::open(&self.destination, &request, &self.tasks);
         let answer = tokio::time::timeout(DEADLINE, open)
             .await
-            .map_err(|_elapsed| too_slow(&self.endpoint))?
-            .map_err(|error| error.into_failure(&self.endpoint))?;
+            .map_err(|_elapsed| too_slow(&self.destination))?
+            .map_err(|error| error.into_failure(&self.destination))?;
         if answer.status() != StatusCode::SWITCHING_PROTOCOLS {
             let reply = connection::collect(answer)
                 .await
-                .map_err(|error| error.into_failure(&self.endpoint))?;
+                .map_err(|error| error.into_failure(&self.destination))?;
             return Err(refusal::failure(reply.status, &reply.body));
         }
         if answer.headers().get(header::UPGRADE).is_none_or(|name| name != PROTOCOL) {

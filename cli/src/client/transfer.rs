@@ -112,14 +112,14 @@ impl Client {
             .body(body)
             .map_err(|error| Failure::failed(format!("cannot write the request: {error}")))?;
         let exchange = async {
-            let answer = connection::send(&self.endpoint, request, &self.tasks).await?;
+            let answer = connection::send(&self.destination, request, &self.tasks).await?;
             connection::collect(answer).await
         };
         let reply = exchange.await;
         if let Some(why) = failure.get() {
             return Err(Failure::failed(why.clone()));
         }
-        let reply = reply.map_err(|error| error.into_failure(&self.endpoint))?;
+        let reply = reply.map_err(|error| error.into_failure(&self.destination))?;
         match reply.status.is_success() {
             true => decode(&reply.body),
             false => Err(refusal::failure(reply.status, &reply.body)),

@@ -2,15 +2,17 @@
 
 use clap::Args;
 use swarm_docker::SOCKET_NAME;
+use swarm_native::types::Identity;
 
 use crate::args::Global;
 use crate::exit::Failure;
 use crate::output::line;
 
-/// Show the variables that point Docker's client at this node
+/// Show the variables that point Docker's client at this node, or at the context's cluster
 ///
 /// The node serves Docker's API on the socket docker.sock in its data directory. With these variables, `docker
-/// service`, `docker stack`, `docker node` and others work with the cluster.
+/// service`, `docker stack`, `docker node` and others work with the cluster. With a context, Docker gets its
+/// identity and a manager that answers now. --namespace and contexts with a token need Docker 27.1 or later.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     eval \"$(swarm docker-env)\"\n  \
@@ -21,14 +23,35 @@ impl DockerEnv {
     /// Prints the commands for a shell.
     ///
     /// # Errors
-    /// When the node's socket cannot be determined, or stdout is closed.
-    pub(crate) fn run(self, global: &Global) -> Result<(), Failure> {
-        let socket = global.endpoint()?.served_socket().with_file_name(SOCKET_NAME);
-        let path = socket.display().to_string().replace('\'', r"'\''");
-        line(&format!("export DOCKER_HOST='unix://{path}'"))?;
+    /// When the node's socket cannot be determined, the context does not work, or stdout is closed.
+    pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
+        let client = global.client()?;
+        let mut headers: Vec<_> =
+            global.namespace()?.iter().map(|it| format!("Swarm-Namespace={it}")).collect();
+        // These variables would take precedence over `DOCKER_HOST`, or make the client use TLS on the socket.
+        let mut unset = "DOCKER_CONTEXT DOCKER_TLS_VERIFY DOCKER_CERT_PATH";
+        if let Some(remote) = client.destination().remote() {
+            client.get::<Identity>("/v1/whoami", &[]).await?;
+            export("DOCKER_HOST", &format!("tcp://{}", client.destination()))?;
+            export("DOCKER_CERT_PATH", &remote.context.dir.to_string_lossy())?;
+            line("export DOCKER_TLS_VERIFY=1")?;
+            headers.extend(remote.settings().token.map(|it| format!("Authorization=Bearer {it}")));
+            unset = "DOCKER_CONTEXT";
+        } else {
+            let socket = global.endpoint()?.served_socket().with_file_name(SOCKET_NAME);
+            export("DOCKER_HOST", &format!("unix://{}", socket.display()))?;
+        }
         // Disable BuildKit, because the node serves only the API of Docker's classic builder.
         line("export DOCKER_BUILDKIT=0")?;
-        // These variables would take precedence over `DOCKER_HOST`, or make the client use TLS on the socket.
-        line("unset DOCKER_CONTEXT DOCKER_TLS_VERIFY DOCKER_CERT_PATH")
+        line(&format!("unset {unset} DOCKER_CUSTOM_HEADERS"))?;
+        if headers.is_empty() {
+            Ok(())
+        } else {
+            export("DOCKER_CUSTOM_HEADERS", &headers.join(","))
+        }
     }
+}
+
+fn export(name: &str, value: &str) -> Result<(), Failure> {
+    line(&format!("export {name}='{}'", value.replace('\'', r"'\''")))
 }

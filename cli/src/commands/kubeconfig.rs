@@ -1,22 +1,27 @@
-//! `swarm kubeconfig`: opens the port for kubectl, and prints a kubeconfig for it.
+//! `swarm kubeconfig`: prints a kubeconfig for a context, or for the node's own port for kubectl.
 
 use std::net::{Ipv4Addr, SocketAddr};
 
 use clap::Args;
 use serde_json::{Value, json};
-use swarm_kubectl::{Access, PORT_PATH, SOCKET_NAME};
+use swarm_kubectl::SOCKET_NAME;
 use swarm_model::config::Data;
+use swarm_model::namespace::Namespace;
+use swarm_native::types::{Identity, KUBECONFIG_PATH, KubeconfigAccess};
+use swarm_net::port::SERVER_NAME;
 
 use crate::args::Global;
-use crate::client::{Client, Endpoint};
+use crate::client::{Client, Endpoint, Remote};
 use crate::exit::Failure;
 use crate::output;
 
-/// Open this node's port for kubectl, and print the kubeconfig for it
+/// Print a kubeconfig for the context, or open this node's port for kubectl
 ///
-/// The port is closed until this command opens it, and then stays open across restarts. The output contains a
-/// private key with all rights in the cluster, so only root and the daemon's user can get it. The key is the same
-/// each time. --off closes the port and revokes the key.
+/// With a context, kubectl gets its identity and a manager that answers now.
+///
+/// On a node, the command opens a port, which then stays open across restarts. The output contains a private key
+/// with all rights in the cluster, so only root and the daemon's user can get it. The key is the same each time.
+/// --off closes the port and revokes the key.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     (umask 077; swarm kubeconfig > ~/.kube/config)\n  \
@@ -38,13 +43,21 @@ impl Kubeconfig {
     /// # Errors
     /// When the user is not an administrator, or the address cannot be used.
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
+        if self.off || self.listen.is_some() {
+            global.require_local()?;
+        }
+        let client = global.client()?;
+        if let Some(remote) = client.destination().remote() {
+            return of_context(&client, remote, global.namespace()?).await;
+        }
         let socket = global.endpoint()?.socket().with_file_name(SOCKET_NAME);
         let client = Client::new(Endpoint::parse(&format!("unix://{}", socket.display()))?);
         if self.off {
-            return client.remove::<Value>(PORT_PATH, &[]).await.map(drop);
+            return client.remove::<Value>(KUBECONFIG_PATH, &[]).await.map(drop);
         }
         let listen = self.listen.map(|it| it.to_string()).unwrap_or_default();
-        let access: Access = client.post(PORT_PATH, &[("listen", &listen)], &Value::Null).await?;
+        let access: KubeconfigAccess =
+            client.post(KUBECONFIG_PATH, &[("listen", &listen)], &Value::Null).await?;
         let mut server = access.listen;
         if server.ip().is_unspecified() {
             output::note(
@@ -52,19 +65,54 @@ impl Kubeconfig {
             );
             server.set_ip(Ipv4Addr::LOCALHOST.into());
         }
-        let [authority, certificate, key] = [access.authority, access.certificate, access.key]
-            .map(|pem| Data::from(pem.into_bytes()));
-        let config = json!({
-            "apiVersion": "v1", "kind": "Config", "current-context": "swarm",
-            "contexts": [{"name": "swarm", "context": {"cluster": "swarm", "user": "swarm-admin"}}],
-            "clusters": [{"name": "swarm", "cluster": {
-                "server": format!("https://{server}"), "tls-server-name": access.server_name,
-                "certificate-authority-data": authority,
-            }}],
-            "users": [{"name": "swarm-admin", "user": {
-                "client-certificate-data": certificate, "client-key-data": key,
-            }}],
-        });
-        output::line(&format!("{config:#}"))
+        let cluster = cluster(&server, &access.server_name, access.authority);
+        let user = key_user(access.certificate, access.key);
+        print(("swarm", &cluster), ("swarm-admin", &user), global.namespace()?)
     }
+}
+
+async fn of_context(
+    client: &Client,
+    remote: &Remote,
+    namespace: Option<Namespace>,
+) -> Result<(), Failure> {
+    let identity: Identity = client.get("/v1/whoami", &[]).await?;
+    let (settings, own) = (remote.settings(), remote.context.key()?);
+    let user = match settings.token {
+        Some(token) => json!({"token": token}),
+        None => key_user(own.certificate, own.key),
+    };
+    let cluster = cluster(client.destination(), SERVER_NAME, settings.port.certificate);
+    let name = &remote.context.name;
+    print((name, &cluster), (name, &user), namespace.or(identity.namespace))
+}
+
+fn cluster(address: &impl std::fmt::Display, name: &str, authority: String) -> Value {
+    json!({
+        "server": format!("https://{address}"), "tls-server-name": name,
+        "certificate-authority-data": Data::from(authority.into_bytes()),
+    })
+}
+
+fn key_user(certificate: String, key: String) -> Value {
+    let [certificate, key] = [certificate, key].map(|pem| Data::from(pem.into_bytes()));
+    json!({"client-certificate-data": certificate, "client-key-data": key})
+}
+
+fn print(
+    (name, cluster): (&str, &Value),
+    (user_name, user): (&str, &Value),
+    namespace: Option<Namespace>,
+) -> Result<(), Failure> {
+    let mut context = json!({"cluster": name, "user": user_name});
+    if let Some(namespace) = namespace {
+        context["namespace"] = namespace.to_string().into();
+    }
+    let config = json!({
+        "apiVersion": "v1", "kind": "Config", "current-context": name,
+        "contexts": [{"name": name, "context": context}],
+        "clusters": [{"name": name, "cluster": cluster}],
+        "users": [{"name": user_name, "user": user}],
+    });
+    output::line(&format!("{config:#}"))
 }

@@ -64,7 +64,8 @@ impl Leave {
             answer => answer?,
         };
         let request = LeaveRequest { force: self.force };
-        let socket = client.endpoint().socket();
+        let endpoint = global.endpoint()?;
+        let socket = endpoint.socket();
         let data_dir = socket.parent().unwrap_or(socket);
         let left = client.post_within::<_, Value>("/v1/leave", &[], &request, LEAVE_DEADLINE);
         let asked = interrupt::watch(left, REST).await?;

@@ -1,10 +1,13 @@
 //! The commands: a folder for each noun, a file for each verb. The module `shared` has the parts that several
 //! commands use.
 
+pub(crate) mod access;
 pub(crate) mod apply;
+pub(crate) mod audit;
 pub(crate) mod backup;
 pub(crate) mod ca;
 pub(crate) mod completion;
+pub(crate) mod context;
 pub(crate) mod cp;
 pub(crate) mod daemon;
 pub(crate) mod dev;
@@ -67,6 +70,7 @@ const DAEMON_STACK: usize = 1 << 20;
 /// The failure with its exit code.
 pub(crate) fn run(cli: Cli) -> Result<(), Failure> {
     let Cli { global, command } = cli;
+    let global = settled(global, &command)?;
     if matches!(command, Command::Daemon(_)) {
         // Only `daemon` closes inherited file descriptors. Other commands that become a daemon may still have to
         // read a file that they inherited from the shell, like `<(…)`.
@@ -99,6 +103,24 @@ pub(crate) fn run(cli: Cli) -> Result<(), Failure> {
     // Do not wait for threads that are still blocked: their results are not needed.
     runtime.shutdown_background();
     result
+}
+
+/// Keeps the commands that need this machine's node away from contexts.
+fn settled(global: Global, command: &Command) -> Result<Global, Failure> {
+    let global = match command {
+        Command::Init(_)
+        | Command::Join(_)
+        | Command::Daemon(_)
+        | Command::Start(_)
+        | Command::Dev(_)
+        | Command::Doctor(_) => global.for_this_machine(),
+        Command::Upgrade(command) if command.is_worker() => global.for_this_machine(),
+        Command::Leave(_) | Command::Recover(_) | Command::Backup(_) | Command::Upgrade(_) => {
+            global
+        }
+        _ => return Ok(global),
+    };
+    global.require_local().map(|()| global)
 }
 
 async fn dispatch(global: &Global, command: Command) -> Result<(), Failure> {
@@ -136,7 +158,10 @@ async fn dispatch(global: &Global, command: Command) -> Result<(), Failure> {
         Command::Status(command) => command.run(&global.client()?).await,
         Command::Info(command) => command.run(&global.client()?).await,
         Command::Doctor(command) => command.run(global).await,
-        Command::DockerEnv(command) => command.run(global),
+        Command::Context(command) => Box::pin(command.run(global)).await,
+        Command::Access(command) => Box::pin(command.run(global)).await,
+        Command::Audit(command) => Box::pin(command.run(global)).await,
+        Command::DockerEnv(command) => Box::pin(command.run(global)).await,
         Command::Kubeconfig(command) => Box::pin(command.run(global)).await,
         Command::Version(command) => command.run(&global.client()?).await,
     }

@@ -8,7 +8,7 @@ use swarm_manifest::duration;
 use swarm_model::cluster::{Cluster, ClusterSpec, DefaultNetwork, WorkerChanges};
 use swarm_model::timing::Timing;
 use swarm_model::unknown_variant::UnknownVariant;
-use swarm_native::types::Written;
+use swarm_native::types::{PortInfo, Written};
 
 use crate::client::Client;
 use crate::commands::guard::Guard;
@@ -22,6 +22,7 @@ use crate::output;
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm update --max-voters 3\n  \
+    swarm update --api-listen on\n  \
     swarm update --default-network isolated\n  \
     swarm update --task-history-limit 2 --cert-expiry 720h")]
 pub(crate) struct Update {
@@ -45,6 +46,9 @@ struct Changes {
     /// Network of new services without --network: host (that of their node) or isolated (one of their own)
     #[arg(long, value_name = "WORD")]
     default_network: Option<DefaultNetwork>,
+    /// Whether managers serve the APIs to remote users, on the cluster port's number over TCP: on or off
+    #[arg(long, value_name = "WORD", value_parser = switch)]
+    api_listen: Option<bool>,
     /// Number of ended tasks kept in each slot
     #[arg(long, value_name = "N")]
     task_history_limit: Option<u32>,
@@ -59,6 +63,14 @@ struct Changes {
 /// The value of `--timing`; `None` stands for `auto`.
 #[derive(Debug, Clone, Copy)]
 struct PinnedTiming(Option<Timing>);
+
+fn switch(text: &str) -> Result<bool, UnknownVariant> {
+    match text {
+        "on" => Ok(true),
+        "off" => Ok(false),
+        _ => Err(UnknownVariant { given: text.to_owned(), allowed: "on, off" }),
+    }
+}
 
 fn pinned_timing(text: &str) -> Result<PinnedTiming, UnknownVariant> {
     if text == "auto" {
@@ -80,7 +92,12 @@ impl Update {
         let query = self.guard.query(&[("version", &version)]);
         let body = body(&cluster.spec, &spec);
         let written: Written = client.post("/v1/cluster/update", &query, &body).await?;
-        output::line(&written.id)
+        output::line(&written.id)?;
+        if self.changes.api_listen == Some(true) {
+            let port: PortInfo = client.get("/v1/port", &[]).await?;
+            output::note(&format!("the APIs are served on {} (TCP)", port.managers.join(", ")));
+        }
+        Ok(())
     }
 }
 
@@ -89,7 +106,7 @@ impl Update {
 fn body(old: &ClusterSpec, spec: &ClusterSpec) -> Value {
     let (mut body, old) = (json!(spec), json!(old));
     if let Some(fields) = body.as_object_mut() {
-        let is_newer = |name: &str| matches!(name, "Timing" | "DefaultNetwork");
+        let is_newer = |name: &str| matches!(name, "Timing" | "DefaultNetwork" | "ApiListen");
         fields.retain(|name, value| !is_newer(name) || *value != old[name.as_str()]);
     }
     body
@@ -106,7 +123,7 @@ impl Changes {
             worker_changes: self.worker_changes.unwrap_or(old.worker_changes),
             timing: self.timing.map_or(old.timing, |pinned| pinned.0),
             default_network: self.default_network.unwrap_or(old.default_network),
-            api_listen: old.api_listen,
+            api_listen: self.api_listen.unwrap_or(old.api_listen),
         };
         if spec == *old {
             let message = "nothing to change: the cluster already has these settings; `swarm update \
@@ -142,7 +159,8 @@ mod tests {
         };
         assert_eq!(newer("update --max-voters 3"), [false, false]);
         assert_eq!(newer("update --timing wan --default-network isolated"), [true, true]);
-        let set = applied("update --timing wan --default-network isolated").expect("valid");
+        let set = applied("update --timing wan --default-network isolated --api-listen on")
+            .expect("valid");
         assert_eq!(body(&set, &ClusterSpec::default()), json!(ClusterSpec::default()));
     }
 

@@ -203,6 +203,8 @@ methods! {
     FolderContent = 51, Rpc Unary Manager;
     /// Asks which firewalls of the callee are in the way of published ports.
     Firewalls = 52, Rpc Unary Manager;
+    /// Searches the callee's audit log.
+    Audit = 53, Rpc Unary Manager;
     /// The caller and the callee exchange the node statuses that they know (gossip's push/pull).
     GossipSync = 40, Gossip Unary Certified;
 }
@@ -270,6 +272,7 @@ mod tests {
             Method::TaskLoad,
             Method::FolderContent,
             Method::Firewalls,
+            Method::Audit,
         ];
         let managers = [&reach[..], &asked].concat();
         for method in Method::ALL {

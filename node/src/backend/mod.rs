@@ -36,6 +36,7 @@ use swarm_state::feed::Gone;
 
 pub use self::recovery::{BackupAnswer, RecoverRequest, RecoveryMember, RecoveryReport};
 pub use self::tokens::{TokenAnswer, TokenRequest};
+use crate::audit::{AuditEntry, AuditQuery};
 use crate::doctor::peer_clocks::PeerClock;
 pub use crate::folders::content::{Content, Contents};
 use crate::images::NodeImages;
@@ -141,6 +142,15 @@ pub trait Backend: Debug + Send + Sync + 'static {
 
     /// The content of the folders `paths` on another node; `None` without an answer in about two seconds.
     fn folder_content(&self, node: NodeId, paths: Vec<String>) -> BoxFuture<'_, Option<Contents>>;
+
+    /// Searches the audit log of `node`.
+    fn audit(
+        &self,
+        _node: NodeId,
+        _query: AuditQuery,
+    ) -> BoxFuture<'_, Result<Vec<AuditEntry>, String>> {
+        async { Ok(Vec::new()) }.boxed()
+    }
 
     /// The wall clocks of the other members that respond. The call takes at most about two seconds.
     fn clocks(&self) -> BoxFuture<'_, Vec<PeerClock>> {

@@ -103,6 +103,7 @@ impl Gate {
         let edits =
             [AccessEdit::RemoveCredential(invitation.id), AccessEdit::AddCredential(new.clone())];
         let op = Op::EditAll { edits: edits.map(|it| Edit::Access(Box::new(it))).into() };
+        crate::audit::note(&view, &op);
         let actor = Caller::Anonymous.actor(self.backend.node_id());
         let applied = self.backend.propose(actor, RequestId::from_raw(id.raw()), op).await?;
         Ok(Some((new, applied.revision)))

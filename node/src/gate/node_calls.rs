@@ -23,6 +23,7 @@ use swarm_network::control::PeerStatus;
 use swarm_runtime::logs::LogQuery;
 
 use super::pass::Pass;
+use crate::audit::{AuditEntry, AuditQuery};
 use crate::backend::{
     Applied, Consensus, Contents, Facts, LogsError, ProposeError, ReadError, RecoveryReport,
     TaskLine, TokenRequest, Traffic,
@@ -66,6 +67,7 @@ impl Pass {
         firewall_obstacles(node: NodeId, traffic: Traffic) -> BoxFuture<'_, Vec<String>>;
         begin_volume(id: ObjectId, name: String) -> BoxFuture<'_, bool>;
         folder_content(node: NodeId, paths: Vec<String>) -> BoxFuture<'_, Option<Contents>>;
+        audit(node: NodeId, query: AuditQuery) -> BoxFuture<'_, Result<Vec<AuditEntry>, String>>;
         clocks() -> BoxFuture<'_, Vec<PeerClock>>;
         paths() -> BoxFuture<'_, Result<BTreeMap<NodeId, PeerStatus>, String>>;
         read_barrier() -> BoxFuture<'_, Result<Revision, ReadError>>;

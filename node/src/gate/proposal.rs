@@ -113,6 +113,7 @@ impl Pass {
         patience: Duration,
     ) -> Result<Applied, ProposeError> {
         self.place_all(&mut op)?;
+        crate::audit::note(&self.gate.backend.view(), &op);
         self.judge(&op)?;
         match self.gate.backend.propose_if(if_revision, self.actor(), request, op, patience).await {
             Err(ProposeError::Rejected(rejection)) => Err(self.redacted(rejection).into()),

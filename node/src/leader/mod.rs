@@ -24,7 +24,7 @@ use tokio::sync::mpsc;
 use crate::core::Core;
 use crate::leader::leadership::Leadership;
 use crate::membership::departure_tracker::DepartureTracker;
-use crate::membership::{authority, sealing};
+use crate::membership::{authority, port_authority, sealing};
 
 pub(crate) use voters::hand_over;
 
@@ -70,6 +70,7 @@ pub async fn run(core: Arc<Core>) {
                 () = autoscaler::run(&core, term) => {}
                 () = sealing::run(&core) => {}
                 () = authority::run(&core) => {}
+                () = port_authority::run(&core) => {}
                 () = lineage::run(&core) => {}
                 () = released_volumes::run(&core) => {}
             }

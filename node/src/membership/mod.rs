@@ -16,6 +16,7 @@ pub(crate) mod maintenance;
 pub mod members;
 pub(crate) mod nearest_peers;
 pub(crate) mod node_key;
+pub(crate) mod port_authority;
 pub(crate) mod removal_notice;
 pub(crate) mod sealing;
 pub(crate) mod tokens;

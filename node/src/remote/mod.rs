@@ -3,6 +3,7 @@
 //! A request is a stream of [chunks](swarm_runtime::chunk), whether the task is here or on another node. The API
 //! chooses the node and the task.
 
+pub(crate) mod audit;
 pub mod cpu_use;
 pub(crate) mod enter;
 pub mod exec;

@@ -22,7 +22,7 @@ pub(super) struct Sources {
     /// Also read subdirectories
     #[arg(short = 'R', long)]
     recursive: bool,
-    /// Namespace for Kubernetes objects that have none [default: default]
+    /// Namespace for objects that have none [default: that of your credential]
     #[arg(short, long, value_name = "NAME")]
     namespace: Option<String>,
 }
@@ -48,7 +48,7 @@ impl Sources {
             }
         }
         match &texts[..] {
-            [(path, text)] if !is_manifest(text) && self.namespace.is_none() => {
+            [(path, text)] if !is_manifest(text) => {
                 Ok(Content::Native(Box::new(manifest::of_text(path, text)?)))
             }
             _ => {

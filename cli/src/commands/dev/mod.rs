@@ -125,7 +125,7 @@ async fn live(
     let wait = WaitOptions::at_most(RUN_WITHIN);
     for object in answer.objects.iter().filter(|object| object.kind == "service") {
         let (id, name) = (&object.id, &object.name);
-        let hint = format!("see `swarm --host {} service ps {name}`", client.endpoint());
+        let hint = format!("see `swarm --host {} service ps {name}`", client.destination());
         match watch(&client, &hint, id, &wait).await {
             Ok(()) => {}
             Err(failure) if failure.exit == Exit::TimedOut => {

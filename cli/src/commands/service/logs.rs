@@ -54,6 +54,15 @@ pub(crate) struct LogOptions {
     /// Show only the last N lines [default: all]
     #[arg(short = 'n', long, value_name = "N|all", value_parser = tail)]
     tail: Option<Tail>,
+    // Replaces the global option, whose short form is taken here. `Global` gets the value.
+    /// The namespace of the objects [default: that of your credential]
+    #[arg(
+        id = "namespace",
+        long = "namespace",
+        value_name = "NAME",
+        help_heading = "Global options"
+    )]
+    _namespace: Option<String>,
     /// Show the time of each line
     #[arg(short, long)]
     timestamps: bool,
@@ -244,6 +253,7 @@ mod tests {
 
     fn logs(raw: bool, timestamps: bool) -> LogOptions {
         LogOptions {
+            _namespace: None,
             follow: false,
             since: None,
             until: None,

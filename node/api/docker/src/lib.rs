@@ -51,7 +51,7 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use http::{Request, Response};
 use hyper::body::Incoming;
-use swarm_native::{Body, Native, Translator};
+use swarm_native::{Body, Dialect, Native, Translator};
 
 pub use routes::needs;
 
@@ -67,6 +67,14 @@ pub struct Docker {
 impl Translator for Docker {
     fn socket_name(&self) -> &'static str {
         SOCKET_NAME
+    }
+
+    fn dialect(&self) -> Dialect {
+        Dialect::Docker
+    }
+
+    fn version(&self) -> serde_json::Value {
+        system::version_fields(env!("CARGO_PKG_VERSION"))
     }
 
     fn answer(

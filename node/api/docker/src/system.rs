@@ -53,9 +53,14 @@ pub(crate) async fn ping(call: &Call) -> Result<Reply, Error> {
 /// The versions of the API and of the daemon.
 pub(crate) async fn version(call: &Call) -> Result<Reply, Error> {
     let info: Info = call.node.get("/v1/info", &[]).await?;
-    reply::ok(&json!({
-        "Platform": { "Name": format!("swarm {}", info.version) },
-        "Components": [{ "Name": "swarm", "Version": info.version, "Details": {} }],
+    reply::ok(&version_fields(&info.version))
+}
+
+/// The answer to `/version` for this version of swarm.
+pub(crate) fn version_fields(version: &str) -> Value {
+    json!({
+        "Platform": { "Name": format!("swarm {version}") },
+        "Components": [{ "Name": "swarm", "Version": version, "Details": {} }],
         "Version": ENGINE,
         "ApiVersion": NEWEST.to_string(),
         "MinAPIVersion": OLDEST.to_string(),
@@ -66,7 +71,7 @@ pub(crate) async fn version(call: &Call) -> Result<Reply, Error> {
         "KernelVersion": "",
         "BuildTime": "",
         "Experimental": true,
-    }))
+    })
 }
 
 /// The state of a node after `docker swarm leave`.

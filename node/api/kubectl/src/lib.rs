@@ -1,8 +1,7 @@
 //! The subset of the Kubernetes API that the everyday commands of kubectl need.
 //!
 //! This crate only translates: `swarm_kube` turns objects into changes, and the native API applies the changes.
-//! The Kubernetes API is served on a socket beside the native socket. kubectl needs a TCP port. The module
-//! `listener` opens that port when an administrator asks for it.
+//! The Kubernetes API is served on a socket beside the native socket. The TCP ports pass requests on to it.
 
 mod access;
 mod body_fields;
@@ -12,7 +11,6 @@ mod call;
 mod claim_deletion;
 mod claims;
 mod collection;
-mod connection_lease;
 mod derived_workloads;
 mod discovery;
 mod edit;
@@ -24,7 +22,6 @@ mod field_managers;
 mod fields;
 mod filter;
 mod generated_name;
-mod listener;
 mod logs;
 mod metrics;
 mod node;
@@ -55,15 +52,11 @@ mod write;
 
 use std::sync::Arc;
 
-use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use http::{Request, Response};
 use hyper::body::Incoming;
-use swarm_native::{Body, Native, Translator};
-use swarm_node::backend::Facts;
+use swarm_native::{Body, Dialect, Native, Translator};
 use tokio::sync::Semaphore;
-
-pub use listener::{Access, PORT_PATH};
 
 /// The name of the socket in a data directory.
 pub const SOCKET_NAME: &str = "kube.sock";
@@ -71,14 +64,13 @@ pub const SOCKET_NAME: &str = "kube.sock";
 /// The API of Kubernetes.
 #[derive(Debug, Clone)]
 pub struct Kubernetes {
-    listener: Arc<listener::ListenerHandle>,
     /// Allows only one change at a time through this node, because each change is a read-modify-write.
     write_lock: Arc<Semaphore>,
 }
 
 impl Default for Kubernetes {
     fn default() -> Self {
-        Self { listener: Arc::default(), write_lock: Arc::new(Semaphore::new(1)) }
+        Self { write_lock: Arc::new(Semaphore::new(1)) }
     }
 }
 
@@ -92,13 +84,14 @@ impl Translator for Kubernetes {
         native: Native,
         request: Request<Incoming>,
     ) -> BoxFuture<'static, Response<Body>> {
-        match request.uri().path() {
-            PORT_PATH => self.listener.clone().answer(native, request).boxed(),
-            _ => routes::answer(native, self.write_lock.clone(), request),
-        }
+        routes::answer(native, self.write_lock.clone(), request)
     }
 
-    fn run(&self, native: Native, facts: Facts) -> BoxFuture<'static, ()> {
-        self.listener.clone().run(native, facts, self.write_lock.clone()).boxed()
+    fn dialect(&self) -> Dialect {
+        Dialect::Kubernetes
+    }
+
+    fn version(&self) -> serde_json::Value {
+        discovery::document(&["version"]).unwrap_or_default()
     }
 }

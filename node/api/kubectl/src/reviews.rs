@@ -8,14 +8,13 @@ use swarm_model::access::Rule;
 
 use crate::body_fields::Sent;
 use crate::call::Call;
-use crate::connection_lease::Lease;
 use crate::reply::{self, Error, Reply};
 use crate::resource::Resource;
 
 pub(crate) const AUTHENTICATION: &str = "authentication.k8s.io/v1";
 pub(crate) const AUTHORIZATION: &str = "authorization.k8s.io/v1";
-/// The user name in the client certificate, which all clients of the TCP port share.
-pub(crate) const ADMIN: &str = "admin";
+/// The user name of the kubeconfig that a node has issued.
+const ADMIN: &str = "admin";
 
 fn review(version: &str, kind: &str, status: &Value) -> Reply {
     let review =
@@ -31,7 +30,12 @@ pub(crate) fn user(call: &Call) -> Reply {
             None => user.name.trim_start_matches("user:").to_owned(),
         },
         Caller::Anonymous | Caller::Owner { .. } | Caller::Group { .. } => {
-            if call.head.extensions.get::<Lease>().is_some() { ADMIN } else { "local" }.to_owned()
+            if call.head.extensions.get::<swarm_native::ViaKubeconfig>().is_some() {
+                ADMIN
+            } else {
+                "local"
+            }
+            .to_owned()
         }
     };
     let status = json!({"userInfo": {"username": name, "groups": ["system:authenticated"]}});

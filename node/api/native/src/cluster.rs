@@ -32,7 +32,9 @@ fn cluster(view: &View) -> Result<&Cluster, ApiError> {
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(super) async fn inspect(read: Read, params: Params) -> Result<Response, ApiError> {
     params.allow(&["stale"])?;
-    Ok(read.answer(cluster(&read.view)?))
+    let mut cluster = cluster(&read.view)?.clone();
+    cluster.port_authority.iter_mut().for_each(|it| it.sealed_key = Default::default());
+    Ok(read.answer(&cluster))
 }
 
 /// Changes the cluster's settings. `Timing` and `DefaultNetwork` keep their values if they are omitted.
@@ -50,6 +52,7 @@ pub(super) async fn update(
     let stored = cluster(&api.backend.view())?.spec.clone();
     fields.keep_if_omitted("Timing", &mut spec.timing, &stored.timing);
     fields.keep_if_omitted("DefaultNetwork", &mut spec.default_network, &stored.default_network);
+    fields.keep_if_omitted("ApiListen", &mut spec.api_listen, &stored.api_listen);
     let invalid = |error| ApiError::from(Rejection::Invalid { kind: Kind::Cluster, error });
     spec.validate().map_err(invalid)?;
     let applied = api.propose(&write, Op::UpdateCluster { version, spec }).await?;

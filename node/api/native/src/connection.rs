@@ -23,10 +23,25 @@ const SLOW: Duration = Duration::from_secs(5);
 /// Time limit for the first request of a client that connected just before the server's shutdown.
 const FIRST_REQUEST: Duration = Duration::from_millis(50);
 
+/// Pause after a failed `accept`, for example when the system has no free file descriptors.
+pub(super) const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+
 /// Serves a connection until the client closes it, or the server ends.
 pub(super) async fn serve<F>(
     stream: UnixStream,
     closing: &Shutdown,
+    answer: impl Fn(Request<Incoming>) -> F,
+) where
+    F: Future<Output = Response>,
+{
+    serve_limited(stream, closing, None, answer).await;
+}
+
+/// Like [`serve`], with a limit for the size of a request's head in place of hyper's.
+pub(super) async fn serve_limited<F>(
+    stream: UnixStream,
+    closing: &Shutdown,
+    head_max: Option<usize>,
     answer: impl Fn(Request<Incoming>) -> F,
 ) where
     F: Future<Output = Response>,
@@ -40,7 +55,11 @@ pub(super) async fn serve<F>(
         let answer = async { Ok::<_, Infallible>(answer.await) };
         noted(asked_for, closing.answer(is_read, answer))
     });
-    let connection = http1::Builder::new()
+    let mut builder = http1::Builder::new();
+    if let Some(bytes) = head_max {
+        builder.max_buf_size(bytes);
+    }
+    let connection = builder
         .timer(TokioTimer::new())
         .header_read_timeout(HEADER_PATIENCE)
         .serve_connection(TokioIo::new(stream), service)

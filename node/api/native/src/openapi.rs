@@ -36,6 +36,8 @@ use super::{
         recovery::backup,
         ca::inspect,
         ca::rotate,
+        super::port_info::port,
+        super::audit_search::audit,
         tokens::standing,
         tokens::rotate,
         tokens::create,

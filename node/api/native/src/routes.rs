@@ -88,6 +88,8 @@ fn of_cluster() -> Vec<Route> {
         get("/v1/ca", Right(GET, CLUSTER), ca::inspect),
         get("/v1/ca/progress", Right(GET, CLUSTER), progress::of_ca),
         post("/v1/ca/rotate", Right(UPDATE, CLUSTER), ca::rotate),
+        get("/v1/port", Login, super::port_info::port),
+        get("/v1/audit", Right(LIST, AUDIT), super::audit_search::audit),
         post("/v1/leave", Right(DELETE, NODES), cluster::leave),
         get("/v1/recovery", Right(GET, RECOVERY), recovery::report),
         post("/v1/recovery", Right(CREATE, RECOVERY), recovery::recover),

@@ -5,8 +5,8 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
+use axum::response::IntoResponse as _;
 use futures::FutureExt as _;
 use futures::future::join_all;
 use http::Request;
@@ -16,18 +16,21 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::sleep;
 
 use swarm_net::task::TaskGroup;
+use swarm_node::audit::AuditLog;
 use swarm_node::frontend::{Frontend, Serving};
 use swarm_node::gate::Gate;
 
-use super::connection;
+use super::audit::{Origin, Recording};
+use super::connection::{self, ACCEPT_PAUSE};
+use super::dialect::Dialect;
+use super::port::{Served, kubeconfig, managers};
 use super::shutdown::Shutdown;
 use super::translator::{Native, Translator};
+use super::types::KUBECONFIG_PATH;
 use swarm_node::api_socket::{self as socket, BindError};
 
 /// Maximum number of connections; further clients wait in the listen backlog.
 const CONNECTIONS_MAX: u32 = 1024;
-/// Pause after a failed `accept`, for example when the system has no free file descriptors.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// The API's server: bound, but not serving yet.
 #[derive(Debug)]
@@ -97,21 +100,31 @@ impl Server {
         tasks.spawn("disk writes", tasks.token().run_until_cancelled_owned(samples).map(drop));
         let migration = super::migration::run(native.api().clone());
         tasks.spawn("migration", tasks.token().run_until_cancelled_owned(migration).map(drop));
-        for translator in sockets.iter().filter_map(|socket| socket.translator.as_ref()) {
-            let work = translator.run(native.clone(), facts.clone());
-            native.spawn(
-                "another api",
-                closing.begun().clone().run_until_cancelled_owned(work).map(drop),
+        let (audit, writer) = AuditLog::new(facts.data_dir, facts.hostname, tasks.token());
+        tasks.spawn("audit log", writer);
+        let translators = sockets.iter().filter_map(|it| it.translator.clone()).collect();
+        let served = Served {
+            native,
+            translators,
+            audit,
+            closing: closing.clone(),
+            state: Default::default(),
+        };
+        let (kubeconfig, own_port) = kubeconfig::Handle::new(served.clone());
+        for port in [own_port.boxed(), managers::run(served.clone()).boxed()] {
+            served.native.spawn(
+                "api port",
+                closing.begun().clone().run_until_cancelled_owned(port).map(drop),
             );
         }
         let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX as usize));
         let take = |socket: &Socket, stream: UnixStream, slot| match stream.peer_cred() {
             Ok(peer) => {
-                let native = native.for_caller(Gate::local(peer.uid()));
+                let native = served.native.for_caller(Gate::local(peer.uid()));
                 let translator = socket.translator.clone();
                 tasks.spawn(
                     "api connection",
-                    serve(stream, native, translator, closing.clone(), slot),
+                    serve(stream, native, translator, served.clone(), kubeconfig.clone(), slot),
                 );
             }
             Err(error) => tracing::warn!(%error, "cannot identify an API client"),
@@ -159,14 +172,24 @@ async fn serve(
     stream: UnixStream,
     native: Native,
     translator: Option<Arc<dyn Translator>>,
-    closing: Shutdown,
+    served: Served,
+    kubeconfig: kubeconfig::Handle,
     slot: OwnedSemaphorePermit,
 ) {
+    let (native, served, kubeconfig, translator) =
+        (&native, &served, &kubeconfig, translator.as_deref());
+    let is_kubernetes = translator.is_some_and(|it| it.dialect() == Dialect::Kubernetes);
     let answer = |request: Request<Incoming>| {
-        let (native, translator) = (native.clone(), translator.clone());
-        async move { native.answer(translator.as_deref(), request).await }
+        let recording = Recording::new(&served.audit, native, Origin::Socket, &request);
+        recording.of(if is_kubernetes && request.uri().path() == KUBECONFIG_PATH {
+            let answer =
+                kubeconfig.answer(native.caller(), request.method().clone(), request.uri().clone());
+            answer.map(|it| it.into_response()).boxed()
+        } else {
+            native.answer(translator, served.with_state(request)).boxed()
+        })
     };
-    connection::serve(stream, &closing, answer).await;
+    connection::serve(stream, &served.closing, answer).await;
     drop(slot);
 }
 

@@ -28,13 +28,14 @@ use swarm_net::task::TaskGroup;
 use swarm_node::gate::{Gate, Pass};
 
 use super::answer::revocable;
+use super::dialect::Dialect;
 use super::replica::{Reading, Refusal, Replica, refusal};
 use super::request::selection;
 use super::routes;
 use super::shutdown::Shutdown;
 use super::state::Api;
 use super::{connection, kube_secrets};
-use swarm_node::backend::{Facts, ProposeError};
+use swarm_node::backend::ProposeError;
 
 /// Why a body ended early.
 pub type BodyError = Box<dyn std::error::Error + Send + Sync>;
@@ -54,11 +55,11 @@ pub trait Translator: Debug + Send + Sync + 'static {
         request: Request<Incoming>,
     ) -> BoxFuture<'static, Response<Body>>;
 
-    /// The translator's background work while the node runs. Calls through `native` are made with the rights of
-    /// the daemon's user.
-    fn run(&self, _native: Native, _facts: Facts) -> BoxFuture<'static, ()> {
-        Box::pin(async {})
-    }
+    /// The API, which decides the paths that it has on the port.
+    fn dialect(&self) -> Dialect;
+
+    /// The API's fields of `/version`.
+    fn version(&self) -> serde_json::Value;
 }
 
 /// The native API, with the rights of one client. Cheap to clone.
@@ -203,11 +204,6 @@ impl Native {
         is_dry: bool,
     ) -> Result<Vec<String>, Refusal> {
         reading.commit(self.backend().actor(), changes, is_dry).await
-    }
-
-    /// Whether the client is root or the daemon's user.
-    pub fn is_privileged(&self) -> bool {
-        matches!(self.caller(), Caller::Owner { .. })
     }
 
     /// The wall clock.

@@ -13,6 +13,7 @@ mod fields;
 mod images;
 mod networks;
 mod plan;
+mod port;
 mod progress;
 mod risks;
 mod runs;
@@ -52,6 +53,7 @@ pub use images::{
 };
 pub use networks::NetworkAddresses;
 pub use plan::{PlanRequest, Planned, Rebalanced};
+pub use port::*;
 pub use progress::{ProgressEntry, ProgressReason, ProgressState};
 pub use risks::{Risk, RiskKind};
 pub use runs::RunEntry;

@@ -63,9 +63,14 @@ pub(super) async fn clear(node: &Node, info: &Info) -> Result<(), Error> {
     }
     reset_node(node, info).await?;
     let Cluster { spec, meta, .. } = node.get("/v1/cluster", &[]).await?;
-    let ClusterSpec { max_voters, worker_changes, default_network, .. } = spec;
-    let spec =
-        ClusterSpec { max_voters, worker_changes, default_network, ..ClusterSpec::default() };
+    let ClusterSpec { max_voters, worker_changes, default_network, api_listen, .. } = spec;
+    let spec = ClusterSpec {
+        max_voters,
+        worker_changes,
+        default_network,
+        api_listen,
+        ..ClusterSpec::default()
+    };
     let query = [("version", &*meta.version.to_string())];
     node.post::<Written>("/v1/cluster/update", &query, &spec).await.map(drop)
 }

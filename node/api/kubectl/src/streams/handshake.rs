@@ -2,8 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use futures::FutureExt as _;
-use futures::future::{BoxFuture, pending};
+use futures::future::BoxFuture;
 use http::{HeaderMap, Response, StatusCode, header};
 use http_body_util::{BodyExt as _, Empty};
 use hyper::upgrade::OnUpgrade;
@@ -12,7 +11,6 @@ use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 
 use super::link::{self, Reader, Transport};
 use crate::call::Call;
-use crate::connection_lease::Lease;
 use crate::reply::{Error, Reply};
 
 /// The text that is appended to the client's key to compute `Sec-WebSocket-Accept` (RFC 6455, section 1.3).
@@ -84,14 +82,6 @@ pub(super) fn accept(
             link::serve(TokioIo::new(io), transport, session).await;
         }
     };
-    let lease = call.head.extensions.get::<Lease>().cloned();
-    let revoked = async move {
-        match lease {
-            Some(lease) => lease.revoked().await,
-            None => pending().await,
-        }
-    };
-    let task = futures::future::select(serve.boxed(), revoked.boxed()).map(drop);
-    call.node.0.spawn_session("kubectl stream", task);
+    call.node.0.spawn_session("kubectl stream", serve);
     reply.body(Empty::new().map_err(|never| match never {}).boxed_unsync()).map_err(Error::internal)
 }

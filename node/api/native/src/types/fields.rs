@@ -4,7 +4,7 @@ use serde_json::Value;
 use swarm_model::kind::Kind;
 
 /// The fields that are not specific to one kind of object.
-const COMMON: [&str; 3] = ["Name", "Labels", "Data"];
+const COMMON: [&str; 4] = ["Name", "Namespace", "Labels", "Data"];
 
 /// A field of a spec.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -356,7 +356,7 @@ impl Backend for Fake {
             addr: "127.0.0.1:2377".into(),
             hostname: "n1".into(),
             role: Role::Manager,
-            data_dir: "/data".into(),
+            data_dir: "/nonexistent".into(),
             certificate_expires_at: Timestamp::from_millis(1),
             cgroup: "none".into(),
             rival: None,

@@ -1,0 +1,115 @@
+//! `swarm context add`: logs in to a remote cluster with a code.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use clap::Args;
+use swarm_model::access::CredentialKind;
+use swarm_native::types::{AUTHORITIES_PATH, CredentialEntry, Identity, PortInfo, RedeemRequest};
+use swarm_net::port::{Connector, public_key};
+use swarm_node::config::CONFIG_FILE;
+use swarm_node::gate::digest;
+
+use crate::client::{Client, Remote};
+use crate::commands::text_file;
+use crate::context::{self, Code, Context, Settings};
+use crate::exit::{Exit, Failure};
+use crate::global::Global;
+use crate::output;
+
+/// Log in to a cluster with a code
+///
+/// An invitation is exchanged for a key that never leaves this machine. The first context of a user without a node
+/// is used by later commands.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:\n  \
+    swarm context add prod SWMCTX-1-...\n  \
+    swarm context add prod - --address swarm.example.com:2377 <code.txt")]
+pub(crate) struct Add {
+    /// A name for the context
+    name: String,
+    /// The code from `swarm user invite` or `swarm access-token create --code`; - is stdin
+    code: String,
+    /// Use this address instead of those of the managers, as for a tunnel; may be repeated
+    #[arg(long = "address", value_name = "HOST:PORT", value_parser = address)]
+    addresses: Vec<String>,
+}
+
+fn address(text: &str) -> Result<String, &'static str> {
+    let is_valid = text
+        .rsplit_once(':')
+        .is_some_and(|(host, port)| !host.contains('/') && port.parse::<u16>().is_ok());
+    is_valid.then(|| text.to_owned()).ok_or("write HOST:PORT")
+}
+
+fn failed(error: impl ToString) -> Failure {
+    Failure::failed(error.to_string())
+}
+
+impl Add {
+    pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
+        let (context, name) = (Context::named(&self.name)?, &self.name);
+        if context.exists() {
+            let message = format!(
+                "the context {name} exists: choose another name, or use `swarm context rm`"
+            );
+            return Err(Failure::new(Exit::Conflict, message));
+        }
+        let code: Code =
+            if self.code == "-" { text_file::read(Path::new("-"))? } else { self.code }.parse()?;
+        let port = PortInfo { managers: code.addresses.clone(), ..PortInfo::default() };
+        let mut settings = Settings {
+            subject: String::new(),
+            addresses: self.addresses,
+            preferred: None,
+            token: None,
+            port,
+        };
+        settings.port.certificate = authority(&context, settings.clone(), &code).await?;
+        settings.token = (!code.is_invitation()).then(|| code.secret.clone());
+        // The key is stored first, so that an unwritable disk does not use up the invitation. If an earlier
+        // attempt has lost its answer, its key is registered already.
+        let own = context.key().or_else(|_none| context.create_key())?;
+        let tls = context.connector(&settings)?;
+        let remote = Arc::new(Remote::new(context.clone(), settings, tls));
+        let client = Client::remote(remote.clone());
+        let subject = if code.is_invitation() {
+            let request = RedeemRequest {
+                secret: code.secret,
+                kind: CredentialKind::Key,
+                digest: digest(&public_key(&own.certificate).map_err(failed)?),
+                description: rustix::system::uname().nodename().to_string_lossy().into_owned(),
+            };
+            client
+                .post::<_, CredentialEntry>("/v1/invitations/redeem", &[], &request)
+                .await?
+                .subject
+        } else {
+            client.get::<Identity>("/v1/whoami", &[]).await?.subject
+        };
+        context.save(&Settings { subject: subject.clone(), ..remote.settings() })?;
+        let has_node = global.data_dir().is_ok_and(|dir| dir.join(CONFIG_FILE).exists());
+        if context::current().is_none() && !has_node {
+            context::set_current(name)?;
+            output::note(&format!("logged in as {subject}; commands now go to {name}"));
+        } else {
+            output::note(&format!(
+                "logged in as {subject}; select it with --context or `swarm context use`"
+            ));
+        }
+        output::line(name)
+    }
+}
+
+/// Fetches the certificate of the CA whose digest is in the code. `settings` must have no token.
+async fn authority(context: &Context, settings: Settings, code: &Code) -> Result<String, Failure> {
+    let tls = Connector::unverified().map_err(failed)?;
+    let client = Client::remote(Remote::new(context.clone(), settings, tls));
+    let all: Vec<String> = client.get(AUTHORITIES_PATH, &[]).await?;
+    all.into_iter().find(|it| code.trusts(it)).ok_or_else(|| {
+        failed(format!(
+            "{} is not a manager of the cluster that made this code",
+            client.destination()
+        ))
+    })
+}

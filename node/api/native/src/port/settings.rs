@@ -1,0 +1,64 @@
+//! What the connections of a port share.
+
+use std::sync::Arc;
+
+use swarm_net::port::Acceptor;
+use swarm_node::audit::AuditLog;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+use super::limits::Limits;
+use crate::port_info;
+use crate::shutdown::Shutdown;
+use crate::translator::{Native, Translator};
+
+/// The APIs behind the node's ports.
+#[derive(Debug, Clone)]
+pub(crate) struct Served {
+    /// With the rights of the daemon's user.
+    pub(crate) native: Native,
+    pub(crate) translators: Arc<[Arc<dyn Translator>]>,
+    pub(crate) audit: AuditLog,
+    pub(crate) closing: Shutdown,
+    /// The state of the managers' port on this node.
+    pub(crate) state: watch::Sender<port_info::State>,
+}
+
+impl Served {
+    /// Gives the state of the port to the one route that reports it.
+    pub(crate) fn with_state<B>(&self, mut request: http::Request<B>) -> http::Request<B> {
+        if request.uri().path() == port_info::PATH {
+            request.extensions_mut().insert(self.state.subscribe());
+        }
+        request
+    }
+}
+
+/// The extension of a request that came through the node's port for kubectl.
+#[derive(Debug, Clone, Copy)]
+pub struct ViaKubeconfig;
+
+/// Who may use a port.
+#[derive(Debug)]
+pub(super) enum Users {
+    /// The cluster's accounts, with all APIs.
+    Accounts,
+    /// The holder of this public key, with the Kubernetes API and the rights of the daemon's user.
+    Kubeconfig(Vec<u8>),
+}
+
+#[derive(Debug)]
+pub(super) struct Port {
+    pub(super) served: Served,
+    pub(super) users: Users,
+    pub(super) tls: watch::Sender<Arc<Acceptor>>,
+    pub(super) limits: Arc<Limits>,
+    pub(super) closed: CancellationToken,
+}
+
+impl Port {
+    pub(super) fn new(served: Served, users: Users, tls: Acceptor) -> Arc<Self> {
+        let (limits, closed) = Default::default();
+        Arc::new(Self { served, users, tls: watch::Sender::new(tls.into()), limits, closed })
+    }
+}

@@ -1,0 +1,16 @@
+//! The audit log: who did what through this node's APIs.
+//!
+//! Each node has its own log, which is not replicated. The API decides which requests are recorded.
+
+mod changes;
+mod entry;
+mod files;
+mod repeats;
+mod writer;
+
+pub(crate) use changes::note;
+pub use changes::{Changed, Changes};
+pub use entry::{AuditEntry, AuditQuery, AuditResult, ENTRIES_MAX, LOGIN};
+pub(crate) use files::{ACTIONS, OVERFLOW, REFUSALS};
+pub use writer::AuditLog;
+pub(crate) use writer::BATCH;
