@@ -1,13 +1,12 @@
 //! Judges changes of accounts, credentials, roles and grants: nobody passes on a right that they lack.
 
-use swarm_model::access::{
-    Access, AccessEdit, Credential, CredentialKind, Grant, Grantee, RoleName, Rule,
-};
+use swarm_model::access::{Access, AccessEdit, Credential, Grant, Grantee, RoleName, Rule};
 use swarm_model::id::AccountId;
 use swarm_model::namespace::Namespace;
+use swarm_model::units::Timestamp;
 
 use crate::action::Action;
-use crate::caller::Caller;
+use crate::caller::{Caller, valid};
 use crate::denial::Denial;
 use crate::resources::{
     CLUSTER_GRANTS, CLUSTER_ROLES, CREATE, CREDENTIALS, DELETE, DELETE_COLLECTION, GRANTS, PATCH,
@@ -62,7 +61,7 @@ pub(crate) fn judge(before: &Access, rights: &Rights, edits: &[&AccessEdit]) -> 
         Judge { access: &access, rights }.edit(edit)?;
         access.apply(edit);
     }
-    if has_admin(before) && !has_admin(&access) {
+    if has_admin(before, rights.at) && !has_admin(&access, rights.at) {
         let reason = "this would remove the last administrator: first grant admin to another user, or run the \
                       command as root on a manager";
         return Err(Denial::Forbidden(reason.to_owned()));
@@ -70,12 +69,14 @@ pub(crate) fn judge(before: &Access, rights: &Rights, edits: &[&AccessEdit]) -> 
     Ok(())
 }
 
-/// Whether the socket's group or an account with a credential has all rights.
-fn has_admin(access: &Access) -> bool {
+/// Whether the socket's group or an account with a valid credential has all rights.
+fn has_admin(access: &Access, now: Timestamp) -> bool {
     access.grants().values().any(|grant| {
         let can_log_in = match grant.to {
             Grantee::SocketGroup => true,
-            Grantee::Account(id) => access.credentials_of(id).next().is_some(),
+            Grantee::Account(id) => {
+                access.credentials_of(id).any(|it| valid(Some(it), now).is_ok())
+            }
         };
         let rules = roles::rules(access, &grant.role);
         can_log_in
@@ -105,7 +106,20 @@ impl Judge<'_> {
             AccessEdit::AddCredential(new) => self.add_credential(new),
             AccessEdit::RemoveCredential(id) => {
                 let holder = self.access.credentials().get(id).map(|it| it.account);
-                if self.rights.credential().is_some_and(|own| Some(own.account) == holder) {
+                // A short-lived or derived credential must not lock its holder out.
+                let mut ancestors = std::iter::successors(Some(*id), |it| {
+                    self.access.credentials().get(it)?.parent
+                });
+                let is_above = |own: &Credential| {
+                    own.parent.is_none() && own.expires_at.is_none()
+                        || ancestors.any(|it| it == own.id)
+                };
+                if self
+                    .rights
+                    .credential()
+                    .filter(|own| Some(own.account) == holder)
+                    .is_some_and(is_above)
+                {
                     return Ok(());
                 }
                 self.rights
@@ -159,7 +173,6 @@ impl Judge<'_> {
     fn add_credential(&self, new: &Credential) -> Result<(), Denial> {
         let is_derived = self.rights.credential().is_some_and(|own| {
             new.account == own.account
-                && new.kind != CredentialKind::Invitation
                 && new.parent == Some(own.id)
                 && own.expires_at.is_none_or(|end| new.expires_at.is_some_and(|it| it <= end))
         });

@@ -4,7 +4,7 @@ use crate::action::Action;
 use crate::caller::Caller;
 use crate::denial::Denial;
 use crate::lens::{Lens, Selection};
-use crate::resources::{CREATE, OBJECTS, Resource, SERVICES, TASKS, UPDATE};
+use crate::resources::{CREATE, DELETE, OBJECTS, Resource, SERVICES, TASKS, UPDATE};
 use crate::rights::Rights;
 
 /// What a route demands of its caller. In addition, each change is judged by the objects that it touches.
@@ -69,7 +69,8 @@ pub fn admit(rights: &Rights, need: Need, selection: &Selection) -> Result<Lens,
         // A drain or a report about a node concerns the objects of all namespaces.
         Need::Right(verb, resource) if !resource.is_namespaced => {
             rights.check(&Action::new(verb, resource, None))?;
-            Ok(Lens::readable(rights, Selection::All))
+            // The removal of a node or an image must know everything that depends on it.
+            Ok(if verb == DELETE { Lens::WHOLE } else { Lens::readable(rights, Selection::All) })
         }
         Need::Right(verb, resource) => {
             let action = Action::new(verb, resource, selection.namespace().as_ref());

@@ -15,8 +15,9 @@ use crate::action::Action;
 use crate::caller::{Caller, valid};
 use crate::denial::Denial;
 use crate::resources::{
-    ATTACH, BACKUPS, BUILDS, CLUSTER, CREATE, DELETE, EXEC, FORWARD, IMAGES, JOIN_TOKENS, LIST,
-    LOGINS, NODES, PROGRAMS, PULL, PUSH, RECOVERY, SERVICES, VOLUME_DATA, WRITES,
+    ATTACH, BACKUPS, BUILDS, CLUSTER, CREATE, DELETE, EXEC, FORWARD, GET, IMAGES, JOIN_TOKENS,
+    LIST, LOGINS, NODES, PATCH, PROGRAMS, PULL, PUSH, RECOVERY, SERVICES, UPDATE, VOLUME_DATA,
+    WRITES,
 };
 use crate::roles;
 
@@ -60,6 +61,8 @@ pub struct Rights {
     caller: Caller,
     credential: Option<Arc<Credential>>,
     pub(crate) granted: Granted,
+    /// When the rights were looked up.
+    pub(crate) at: Timestamp,
     /// The cluster's setting if the node is a worker; `None` on a manager.
     worker: Option<WorkerChanges>,
 }
@@ -92,6 +95,7 @@ impl Rights {
             caller: caller.clone(),
             credential,
             granted,
+            at: now,
             worker: (!is_manager).then_some(setting),
         })
     }
@@ -230,6 +234,19 @@ impl Rights {
         if self.allows(&get.with_verb(LIST)) { Ok(()) } else { self.check(get) }
     }
 
+    /// Whether requests to registries may use the logins of the cluster. A caller who may deploy could read any
+    /// image by running it.
+    pub fn may_use_logins(&self) -> bool {
+        let logins = Action::new(GET, LOGINS, None);
+        let deploys = |verb| {
+            self.granted
+                .namespaces(&Action::new(verb, SERVICES, None))
+                .is_none_or(|it| !it.is_empty())
+        };
+        self.check_place(&logins).is_ok()
+            && (self.granted.allows(&logins) || [CREATE, UPDATE, PATCH].into_iter().any(deploys))
+    }
+
     /// Whether a deploy to `namespace` may look for existing data in the folders of nodes.
     pub fn may_survey(&self, namespace: &Namespace) -> bool {
         !matches!(self.caller, Caller::Group { .. })
@@ -279,7 +296,12 @@ impl Rights {
 
     /// Whether these rights include all that was granted in `earlier`.
     pub fn include(&self, earlier: &Self) -> bool {
-        earlier.granted.0.iter().all(|(place, rules)| self.lacking(place.as_ref(), rules).is_none())
+        self.granted == earlier.granted
+            || earlier
+                .granted
+                .0
+                .iter()
+                .all(|(place, rules)| self.lacking(place.as_ref(), rules).is_none())
     }
 
     /// The refusal of `action`, with the weakest built-in role that allows it.

@@ -95,7 +95,9 @@ impl Gate {
             kind,
             digest: new_digest,
             created_at: now,
-            expires_at: None,
+            expires_at: invitation
+                .parent
+                .and_then(|it| view.access.credentials().get(&it)?.expires_at),
             description,
             ..invitation.clone()
         };

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
@@ -21,6 +22,7 @@ use swarm_model::view::View;
 use swarm_net::transport::MessageStream;
 use swarm_network::control::PeerStatus;
 use swarm_runtime::logs::LogQuery;
+use tokio::time::timeout;
 
 use super::pass::Pass;
 use crate::audit::{AuditEntry, AuditQuery};
@@ -30,9 +32,15 @@ use crate::backend::{
 };
 use crate::doctor::peer_clocks::PeerClock;
 use crate::images::NodeImages;
+use crate::propose::READ_PATIENCE;
 use crate::remote::cpu_use::TaskTop;
-use crate::remote::request::{EnterAsk, ExecAsk, FilesAsk, ForwardAsk, Reach, ReachError};
+use crate::remote::request::{
+    EnterAsk, ExecAsk, FilesAsk, ForwardAsk, Reach, ReachError, VolumeOperation,
+};
 use crate::standalone::LocalContainers;
+
+/// A leader that is silent for this long is not just being elected.
+const CUT_OFF: Duration = Duration::from_secs(10);
 
 type Proposed<'a, T> = BoxFuture<'a, Result<T, ProposeError>>;
 
@@ -71,7 +79,6 @@ impl Pass {
         clocks() -> BoxFuture<'_, Vec<PeerClock>>;
         paths() -> BoxFuture<'_, Result<BTreeMap<NodeId, PeerStatus>, String>>;
         read_barrier() -> BoxFuture<'_, Result<Revision, ReadError>>;
-        join_token(role: Role) -> Proposed<'_, String>;
         replace_ca(caller: Actor, request: RequestId) -> Proposed<'_, Applied>;
         limited_token(caller: Actor, id: RequestId, limits: TokenRequest) -> Proposed<'_, String>;
         leave(caller: Actor, force: bool) -> Proposed<'_, ()>;
@@ -121,6 +128,11 @@ impl Pass {
         self.gate.backend.unseal(secret, sealed).await
     }
 
+    fn has_hidden_user(&self, volume: ObjectId) -> bool {
+        let (whole, shown) = (self.gate.backend.view(), self.view());
+        crate::volume_users::services(&whole, volume).any(|it| !shown.services.contains_key(&it.id))
+    }
+
     fn without_hidden(&self, mut tasks: Vec<TaskId>) -> Vec<TaskId> {
         let (whole, shown) = (self.gate.backend.view(), self.view());
         tasks.retain(|id| shown.tasks.contains_key(id) || !whole.tasks.contains_key(id));
@@ -132,6 +144,17 @@ impl Pass {
     /// # Errors
     /// Also if the task or the volume is hidden.
     pub async fn reach(&self, node: NodeId, ask: Reach) -> Result<MessageStream, ReachError> {
+        self.check_contact().await.map_err(|reason| ReachError::Forbidden { reason })?;
+        if let Reach::Volume(ask) = &ask
+            && !matches!(ask.transfer, VolumeOperation::Export)
+            && self.has_hidden_user(ask.volume)
+        {
+            let reason = format!(
+                "volume {} is in use by a service that this request does not see",
+                ask.name
+            );
+            return Err(ReachError::Forbidden { reason });
+        }
         let is_hidden = match &ask {
             Reach::Exec(ExecAsk { task, .. })
             | Reach::Enter(EnterAsk { task, .. })
@@ -154,12 +177,51 @@ impl Pass {
     }
 
     /// See [`crate::backend::Backend::top`]. Hidden tasks are left out.
-    pub fn top(
-        &self,
-        node: NodeId,
-        tasks: Vec<TaskId>,
-    ) -> BoxFuture<'_, Result<Vec<TaskTop>, ReachError>> {
-        self.gate.backend.top(node, self.without_hidden(tasks))
+    ///
+    /// # Errors
+    /// The reason why the node does not respond.
+    pub async fn top(&self, node: NodeId, tasks: Vec<TaskId>) -> Result<Vec<TaskTop>, ReachError> {
+        let mut all = self.gate.backend.top(node, self.without_hidden(tasks)).await?;
+        let view = self.view();
+        for top in &mut all {
+            let service = view.tasks.get(&top.task).and_then(|it| view.services.get(&it.service));
+            // Arguments can hold expanded secrets.
+            if !self.rights().allows(&Action::new(
+                GET,
+                SECRETS,
+                service.map(|it| &it.spec.namespace),
+            )) {
+                for command in top.processes.iter_mut().map(|it| &mut it.process.command) {
+                    command.truncate(command.find(' ').unwrap_or(command.len()));
+                }
+            }
+        }
+        Ok(all)
+    }
+
+    /// Refuses an account on a node that may have missed its revocation. The leader checks only changes.
+    async fn check_contact(&self) -> Result<(), String> {
+        let Consensus { leader, leader_silent, .. } = self.consensus();
+        let is_cut_off =
+            leader_silent.map_or(leader.is_none(), |it| it > self.timing().stretch(CUT_OFF));
+        if !is_cut_off || self.rights().credential().is_none() {
+            return Ok(());
+        }
+        match timeout(self.timing().stretch(READ_PATIENCE), self.read_barrier()).await {
+            Ok(Ok(_revision)) => Ok(()),
+            Ok(Err(_)) | Err(_) => {
+                Err("no leader can confirm your rights: use another manager".to_owned())
+            }
+        }
+    }
+
+    /// See [`crate::backend::Backend::join_token`].
+    ///
+    /// # Errors
+    /// Also for an account, if the node is cut off.
+    pub async fn join_token(&self, role: Role) -> Result<String, ProposeError> {
+        self.check_contact().await.map_err(|reason| ProposeError::Unavailable { reason })?;
+        self.gate.backend.join_token(role).await
     }
 
     /// See [`crate::backend::Backend::logs`]. Hidden tasks are left out.

@@ -179,9 +179,7 @@ impl Pass {
                 return std::future::pending().await;
             }
             loop {
-                let now = rights_now(&gate, &caller)
-                    .ok()
-                    .filter(|it| *it == earlier || it.include(&earlier));
+                let now = rights_now(&gate, &caller).ok().filter(|it| it.include(&earlier));
                 // The pause also lets a caller who removes their own credential receive the answer.
                 sleep(RECHECK).await;
                 let Some(now) = now else { return };

@@ -18,6 +18,10 @@ const ABOUT_ONESELF: [&str; 3] =
 /// Limits `call` to the objects that it names.
 pub(crate) fn admit(call: &mut Call) -> Result<(), Error> {
     let path: Vec<&str> = call.path.iter().map(String::as_str).collect();
+    // With an encoded slash, the router would read another API group from the path than this function does.
+    if path.iter().any(|it| it.contains('/')) {
+        return Err(Error::bad("a segment of the path contains a slash"));
+    }
     let (group, rest) = match &path[..] {
         ["api", _version, rest @ ..] => ("", rest),
         ["apis", group, _version, rest @ ..] => (*group, rest),
@@ -47,6 +51,10 @@ pub(crate) fn admit(call: &mut Call) -> Result<(), Error> {
         && name.is_empty()
         && (resources::is_namespaced(plural) || plural == "namespaces");
     call.node.0 = call.node.0.admit_named(&action, spans_namespaces)?;
+    // The handlers would apply these verbs to the whole object.
+    if !part.is_empty() && (verb == WATCH || verb == DELETE) {
+        return Err(Error::unsupported(format!("the subresource {part} has no verb {verb}")));
+    }
     if !action.is_read() && !SESSIONS.contains(&part) {
         call.node.0 = call.node.0.translating();
     }

@@ -18,7 +18,6 @@ use swarm_model::name::Name;
 use swarm_model::object::Object;
 use swarm_model::object::ObjectSpec;
 use swarm_model::outcome::Rejection;
-use swarm_model::resource::ResourceKey;
 use swarm_model::secret::SecretSpec;
 use swarm_model::service::ServiceSpec;
 use swarm_model::spec_error::SpecError;
@@ -35,7 +34,7 @@ use super::request::{GUARD, Json, Params, Write};
 use super::state::Api;
 use super::types::{ApplyAnswer, ApplyRequest, ErrorBody};
 use super::{
-    admission, existing_folders, image_pins, new_subnets, node_ids, plan, services, warnings,
+    admission, existing_folders, image_pins, new_subnets, node_ids, plan, services, sets, warnings,
 };
 use swarm_node::backend::ProposeError;
 use swarm_node::clock::RandomIds;
@@ -95,7 +94,13 @@ pub(super) async fn apply(
         check_compose_networks(&read.view, stack, &request)?;
     }
     let mut complete = complete(&api, &read.view, request, pull).await?;
-    complete.records.removed = members(&read.view, set.as_ref().filter(|_| prune));
+    let pruned = set.as_ref().filter(|_| prune);
+    complete.records.removed = sets::resources(&api.backend, &read.view, pruned);
+    let shared = pruned.filter(|it| sets::has_namesake(&api.backend, &read.view, it));
+    if let Some(set) = shared {
+        complete.declared.removed_ids.extend(sets::natives(&api.backend, &read.view, set)?);
+    }
+    let prune = prune && shared.is_none();
     (complete.declared.set, complete.declared.prune) = (set, prune);
     let answer = finish(&api, write, &read, complete, is_dry).await?;
     Ok(if is_dry { read.answer(&answer) } else { answer::json(StatusCode::OK, &answer) })
@@ -131,15 +136,6 @@ impl Options {
         }
         Ok(Self { set, prune, pull: is_asked("pull")?, is_dry: is_asked("dry-run")? })
     }
-}
-
-/// The resources in a set.
-pub(super) fn members(view: &View, set: Option<&Set>) -> Vec<ResourceKey> {
-    let Some(Set::Named(set)) = set else { return Vec::new() };
-    view.resources
-        .linked(&swarm_kube::links::member_of(set.as_str()))
-        .map(|it| it.spec.key.clone())
-        .collect()
 }
 
 /// Makes the changes, or only plans them.

@@ -80,6 +80,7 @@ mod runs;
 mod server;
 mod services;
 mod session;
+mod sets;
 mod shutdown;
 mod state;
 mod task_removal;

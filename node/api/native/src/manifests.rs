@@ -8,11 +8,9 @@ use swarm_access::resources::{CREATE, DELETE, PATCH, UPDATE};
 use swarm_access::{Action, Denial, Rights};
 use swarm_control::declare::Set;
 use swarm_kube::{Changes, Finding, Request};
-use swarm_model::id::{ObjectId, RequestId, ServiceId};
+use swarm_model::id::{ObjectId, RequestId};
 use swarm_model::outcome::Rejection;
-use swarm_model::place::Place;
 use swarm_model::view::View;
-use swarm_node::gate::Pass;
 
 use super::applied::Records;
 use super::apply::{self, BODY_MAX, Options};
@@ -22,7 +20,7 @@ use super::guards::IfRevision;
 use super::request::{GUARD, Json, Params, Write};
 use super::state::Api;
 use super::types::{ApplyAnswer, ApplyRequest, ErrorBody, ManifestRequest};
-use super::{answer, migration};
+use super::{answer, migration, sets};
 
 /// How often a request is translated again because what it read has changed.
 const TRIES: usize = 8;
@@ -60,12 +58,12 @@ pub(super) async fn apply(
         let mut read = Read::new(&api, None).await?;
         read.view = migration::preview(read.view);
         let pruned = options.set.as_ref().filter(|_| options.prune);
-        request.members = apply::members(&read.view, pruned);
-        request.members.retain(|it| own.lens().shows_resource(it));
+        request.members = sets::resources(own, &read.view, pruned);
         authorize(own.rights(), &request, &read.view)?;
         let mut changes = swarm_kube::translate(&request, &read.view).map_err(|it| refused(&it))?;
+        sets::mark(&read.view, &home, &mut changes.resources);
         if let Some(set) = pruned {
-            changes.removed.extend(removable(own, set, &read.view)?);
+            changes.removed.extend(sets::natives(own, &read.view, set)?);
         }
         let warnings: Vec<String> = changes.warnings.iter().map(ToString::to_string).collect();
         match Box::pin(commit(&api, write.clone(), read.clone(), changes, &options)).await {
@@ -103,22 +101,6 @@ fn authorize(rights: &Rights, request: &Request, view: &View) -> Result<(), Deni
     pruned.try_for_each(|key| rights.check(&Action::on_key(DELETE, key)))
 }
 
-/// The native members of `set` that the request sees. Another namespace may have a set with the same name.
-fn removable(pass: &Pass, set: &Set, view: &View) -> Result<Vec<u128>, Denial> {
-    let mut ids = Vec::new();
-    for id in set.members(view) {
-        let service =
-            view.services.get(&ServiceId::from_raw(id)).map(|it| Place::of_service(&it.spec));
-        let place = service
-            .or_else(|| Some(Place::of_object(&view.objects.get(&ObjectId::from_raw(id))?.spec)));
-        if let Some(place) = place.filter(|it| pass.lens().shows(it)) {
-            pass.rights().check(&Action::on_place(DELETE, &place))?;
-            ids.push(id);
-        }
-    }
-    Ok(ids)
-}
-
 fn refused(mistakes: &[Finding]) -> ApiError {
     let lines: Vec<String> = mistakes.iter().map(ToString::to_string).collect();
     ApiError::invalid(lines.join("\n"))
@@ -132,6 +114,7 @@ pub(super) async fn commit(
     mut changes: Changes,
     options: &Options,
 ) -> Result<ApplyAnswer, ApiError> {
+    sets::mark(&read.view, &Default::default(), &mut changes.resources);
     let (now, is_guarded) = (api.backend.view(), write.if_revision.is_some());
     if !now.is_migrated && !options.is_dry {
         if migration::is_possible(api, &now) {

@@ -4,8 +4,6 @@
 //! give those users no additional access, because they could already read any image of a registry by running it as
 //! a service.
 
-use swarm_access::Action;
-use swarm_access::resources::{GET, LOGINS};
 use swarm_images::{Error, Login, Pull, Reference};
 
 use super::errors::ApiError;
@@ -25,11 +23,7 @@ pub(super) enum Access {
 impl Access {
     /// The access of the caller.
     pub(super) fn of(api: &Api) -> Self {
-        if api.backend.rights().allows(&Action::new(GET, LOGINS, None)) {
-            Self::Logins
-        } else {
-            Self::Public
-        }
+        if api.backend.rights().may_use_logins() { Self::Logins } else { Self::Public }
     }
 
     /// The settings for requests about `image`.

@@ -108,7 +108,7 @@ fn long_expired(access: &Access, account: AccountId, now: Timestamp) -> Option<A
     (old.len() > EXPIRED_KEPT).then(|| AccessEdit::RemoveCredential(old[turn].id))
 }
 
-/// Registers a token, a key or an invitation. A token or key for oneself ends with the credential in use.
+/// Registers a token, a key or an invitation. One for oneself ends with the credential in use.
 #[utoipa::path(post, path = "/v1/credentials", tag = "access", request_body = CredentialRequest,
     responses((status = 201, description = "stored", body = CredentialEntry),
         (status = "default", description = "failed", body = ErrorBody)))]
@@ -127,8 +127,7 @@ pub(crate) async fn create(
     let (access, now) = (current(&api).await, api.backend.now());
     let (account, creation) = holder(&api, &access, subject.as_deref())?;
     let is_invitation = kind == CredentialKind::Invitation;
-    let parent =
-        api.backend.rights().credential().filter(|it| it.account == account && !is_invitation);
+    let parent = api.backend.rights().credential().filter(|it| it.account == account);
     let end = ttl_ms
         .or(is_invitation.then_some(DAY_MS))
         .map(|it| Timestamp::from_millis(now.as_millis() + it));
@@ -143,7 +142,8 @@ pub(crate) async fn create(
         description,
         parent: parent.map(|it| it.id),
     };
-    let may_tidy = parent.is_some() || api.backend.rights().is_admin();
+    let may_tidy = parent.is_some_and(|it| it.parent.is_none() && it.expires_at.is_none())
+        || api.backend.rights().is_admin();
     let tidied = long_expired(&access, account, now).filter(|_| may_tidy);
     let edits = creation
         .into_iter()

@@ -62,7 +62,18 @@ async fn a_credential_for_oneself_ends_with_the_one_in_use() {
     let second = root.holding("first").ok(REGISTER, &token(None, "second")).await;
     assert_eq!(first["ExpiresAt"], second["ExpiresAt"]);
     let user = root.holding("second");
-    user.refused(REGISTER, &json!({"Kind": "invitation", "Digest": digest(b"x")}), "403").await;
+    user.ok(REGISTER, &json!({"Kind": "invitation", "Digest": digest(b"x")})).await;
+    let redeem = json!({"Secret": "x", "Kind": "token", "Digest": digest(b"third")});
+    assert_eq!(
+        user.ok("POST /v1/invitations/redeem", &redeem).await["ExpiresAt"],
+        first["ExpiresAt"]
+    );
+    user.refused(
+        &format!("DELETE /v1/credentials/{}", first["ID"].as_str().unwrap()),
+        &Value::Null,
+        "403",
+    )
+    .await;
     root.fake.set_clock(2_000_000);
     user.refused("GET /v1/whoami", &Value::Null, "expired").await;
     root.delete(&format!("/v1/credentials/{}", first["ID"].as_str().unwrap())).await;
@@ -127,4 +138,15 @@ async fn streams_end_with_their_account_credential_or_grant() {
             assert!(timeout(Duration::from_secs(1), body).await.is_ok(), "{path} outlives {kind}");
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_is_cut_off_gives_an_account_reads_but_no_join_token() {
+    let root = User::root();
+    let admin = root.user("a", &["admin"]).await;
+    root.fake.set_quorum(false);
+    root.fake.set_silence(Duration::from_secs(60));
+    admin.get("/v1/services").await;
+    admin.refused("GET /v1/tokens/manager", &Value::Null, "confirm your rights").await;
+    root.get("/v1/tokens/manager").await;
 }

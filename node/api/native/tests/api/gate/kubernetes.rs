@@ -114,3 +114,40 @@ async fn a_manifest_is_authorized_as_the_objects_that_it_names() {
     mixed.refused("DELETE /v1/services/web.shop", &Value::Null, "404").await;
     mixed.refused("POST /v1/apply", &json!({"Removed": ["service/web.shop"]}), "403").await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_rule_reaches_no_other_group_and_no_more_than_its_subresource() {
+    let root = User::root();
+    root.ok(APPLY, &file("shop", &deployment("web"))).await;
+    let rule =
+        |group, resource| json!({"Verbs": ["*"], "Groups": [group], "Resources": [resource]});
+    root.ok(
+        "POST /v1/roles",
+        &json!({"Name": "r", "Rules": [rule("", "*"), rule("*", "*/scale")]}),
+    )
+    .await;
+    let (user, web) = (root.user("a", &["r shop"]).await, "namespaces/shop/deployments/web");
+    user.refused(&format!("GET /api/apps%2Fv1/{web}"), &Value::Null, "slash").await;
+    user.refused(&format!("DELETE /apis/apps/v1/{web}/scale"), &Value::Null, "405").await;
+    user.refused(&format!("GET /apis/apps/v1/{web}/scale?watch=1"), &Value::Null, "405").await;
+    user.get(&format!("/apis/apps/v1/{web}/scale")).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn pruning_spares_the_set_of_the_same_name_in_another_namespace() {
+    let (root, prune) = (User::root(), format!("{APPLY}?set=app&prune=true"));
+    let role = object("rbac.authorization.k8s.io/v1", "ClusterRole", "r", json!({}));
+    let web = "/apis/apps/v1/namespaces/shop/deployments/web";
+    root.within("blog").ok(&prune, &file("blog", &role)).await;
+    root.within("shop").ok(&prune, &file("shop", &deployment("web"))).await;
+    root.ok(&format!("PATCH {web}"), &json!({"spec": {"replicas": 2}})).await;
+    root.ok(&prune, &file("default", &deployment("own"))).await;
+    root.ok("POST /v1/apply?set=app&prune=true", &json!({})).await;
+    root.refused("GET /v1/services/own", &Value::Null, "404").await;
+    for path in [web, "/v1/services/web.shop", "/apis/rbac.authorization.k8s.io/v1/clusterroles/r"]
+    {
+        root.get(path).await;
+    }
+    root.within("shop").ok(&prune, &file("shop", &config_map("c"))).await;
+    root.refused("GET /v1/services/web.shop", &Value::Null, "404").await;
+}
