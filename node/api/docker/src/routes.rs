@@ -186,11 +186,18 @@ async fn route(call: &mut Call) -> Result<Reply, Error> {
         let path: Vec<&str> = call.path.iter().map(String::as_str).collect();
         return Err(unknown(call.method.as_str(), &path));
     };
+    let is_confined =
+        call.node.0.backend().selection().namespace().is_some_and(|it| !it.is_default());
     // The settings of the swarm are stored in `default`, whatever the client's namespace is.
     if call.path[0] == "swarm" {
         call.node.0 = call.node.0.selecting(Some(Selection::Global));
     }
     call.node.0 = call.node.0.admit(*need)?;
+    if is_confined && call.path == ["swarm", "leave"] {
+        return Err(Error::invalid(
+            "leaving erases the namespace default: run it without a namespace",
+        ));
+    }
     if let "configs" | "nodes" | "secrets" | "services" | "tasks" = &*call.path[0] {
         Box::pin(record::require_active(&call.node, &call.method)).await?;
     }

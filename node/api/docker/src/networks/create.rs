@@ -259,6 +259,7 @@ async fn create_in(node: &Node, pool: &Pool, mut native: Value) -> Result<Writte
 mod tests {
     use super::*;
     use crate::body::parse;
+    use crate::objects::Object;
     use swarm_model::meta::{Meta, Revision};
     use swarm_model::units::Timestamp;
 
