@@ -5,6 +5,7 @@ use std::{fmt, io};
 
 use http::{HeaderMap, HeaderValue};
 use swarm_net::port::Duplex;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::endpoint::Endpoint;
 use super::remote::Remote;
@@ -35,7 +36,12 @@ impl Destination {
             headers.insert("swarm-namespace", namespace.clone());
         }
         match &self.server {
-            Server::Local(endpoint) => Ok(Box::new(endpoint.connect().await?)),
+            Server::Local(endpoint) => {
+                if self.namespace.is_some() {
+                    require_namespaces(endpoint.connect().await?).await?;
+                }
+                Ok(Box::new(endpoint.connect().await?))
+            }
             Server::Remote(remote) => {
                 remote.prepare(headers);
                 Box::pin(remote.connect()).await
@@ -49,6 +55,31 @@ impl fmt::Display for Destination {
         match &self.server {
             Server::Local(endpoint) => endpoint.fmt(f),
             Server::Remote(remote) => remote.settings().preferred.unwrap_or_default().fmt(f),
+        }
+    }
+}
+
+/// Fails for a node before version 0.8.0. It would ignore the namespace, and act on other objects.
+async fn require_namespaces(mut node: impl Duplex) -> io::Result<()> {
+    node.write_all(b"GET /v1/whoami HTTP/1.1\r\nHost: swarm\r\n\r\n").await?;
+    let mut status = [0; 12];
+    node.read_exact(&mut status).await?;
+    if status.ends_with(b"404") {
+        return Err(io::Error::other("the node runs a version without namespaces: upgrade it"));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_namespace_is_not_sent_to_a_node_that_would_ignore_it() {
+        for (answer, is_sent) in [("HTTP/1.1 404 Not Found", false), ("HTTP/1.1 200 OK", true)] {
+            let (client, mut node) = tokio::io::duplex(256);
+            node.write_all(answer.as_bytes()).await.expect("fits");
+            assert_eq!(require_namespaces(client).await.is_ok(), is_sent);
         }
     }
 }

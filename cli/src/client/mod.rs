@@ -81,6 +81,12 @@ impl Client {
         Self { destination, tasks: TaskGroup::new(), has_warned: Arc::default() }
     }
 
+    /// The same client for the objects of all namespaces.
+    pub(crate) fn everywhere(mut self) -> Self {
+        self.destination.namespace = Some(http::HeaderValue::from_static("*"));
+        self
+    }
+
     /// The same client for the objects of `namespace`.
     pub(crate) fn within(mut self, namespace: Option<&Namespace>) -> Self {
         let value = |it: &Namespace| it.to_string().parse().expect("a namespace is ASCII");

@@ -67,7 +67,7 @@ impl Audit {
             ("since", time(self.since)?),
             ("until", time(self.until)?),
             ("denied", self.denied.then(|| "true".to_owned())),
-            ("caller", self.caller),
+            ("caller", self.caller.map(caller)),
             ("namespace", global.namespace()?.map(|it| it.to_string())),
         ];
         let query: Vec<_> =
@@ -82,4 +82,9 @@ impl Audit {
         }
         Ok(())
     }
+}
+
+/// A bare name means a user, as in `swarm grant add`. Other callers are like `uid 0`.
+fn caller(text: String) -> String {
+    if text.contains([':', ' ']) || text == "anonymous" { text } else { format!("user:{text}") }
 }

@@ -89,9 +89,13 @@ pub(crate) async fn post(
     request: &ManifestRequest,
 ) -> Result<serde_json::Value, Failure> {
     client.post("/v1/manifests", query, request).await.map_err(|failure| match failure.exit {
-crate::exit::Exit::Usage => refused(&failure.message.lines().collect::<Vec<_>>()),
-_ if failure.message.contains("there is no POST /v1/manifests") => Failure::failed("the node runs an older version, which cannot translate manifests: upgrade it, or use kubectl"),
-_ => failure })
+        crate::exit::Exit::Usage => refused(&failure.message.lines().collect::<Vec<_>>()),
+        _ if failure.message.contains("there is no POST /v1/manifests") => Failure::failed(
+            "the node runs an older version, which cannot translate manifests: \
+                 upgrade it, or use kubectl",
+        ),
+        _ => failure,
+    })
 }
 
 fn refused(mistakes: &[impl ToString]) -> Failure {

@@ -15,6 +15,7 @@ fn objects_are_resources_of_their_namespace_that_the_node_translates() -> Result
         let apply = "swarm apply -n shop --set site --prune -f web.yaml";
         node.says(&format!("{apply} -f settings.yaml"), "ConfigMap/shop/settings +created")?;
         node.has_no_native("config")?;
+        node.says("swarm namespace ls", "shop +1 +0")?;
         node.says_all(apply, &["ConfigMap/shop/settings +removed", "web.shop +unchanged"])?;
 
         // A name in `default` does not block that of another namespace, and wins without a namespace.
@@ -33,7 +34,7 @@ fn objects_are_resources_of_their_namespace_that_the_node_translates() -> Result
         node.run("swarm apply --set site -f settings.yaml")?;
         node.run("kubectl label configmap settings swarm.set=other")?;
         node.says(
-            "echo '{}' | swarm apply --set other --prune -",
+            "echo 'Services: []' | swarm apply --set other --prune -",
             "ConfigMap/default/settings +removed",
         )
     })

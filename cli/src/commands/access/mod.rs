@@ -1,6 +1,7 @@
 //! The commands that decide who may do what. Their verbs are short, so each noun has one file.
 
 mod grant;
+mod namespace;
 mod review;
 mod role;
 mod shared;
@@ -22,6 +23,8 @@ pub(crate) enum Access {
     Role(role::Role),
     #[command(subcommand, name = "access-token")]
     Token(token::Token),
+    #[command(subcommand)]
+    Namespace(namespace::Namespace),
     CanI(review::CanI),
     Whoami(review::Whoami),
 }
@@ -34,6 +37,7 @@ impl Access {
             Self::Grant(command) => command.run(client, namespace).await,
             Self::Role(command) => command.run(client, namespace).await,
             Self::Token(command) => command.run(client, namespace).await,
+            Self::Namespace(command) => command.run(&global.client()?.everywhere()).await,
             Self::CanI(command) => command.run(client).await,
             Self::Whoami(command) => command.run(client).await,
         }

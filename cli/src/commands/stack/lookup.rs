@@ -11,7 +11,8 @@ use crate::output::list::filters_json;
 
 /// The error for a stack without objects.
 pub(super) fn unknown(stack: &Name) -> Failure {
-    let message = format!("there is no stack {stack}: see `swarm stack ls`");
+    let message =
+        format!("there is no stack {stack}: see `swarm stack ls`, or name its namespace with -n");
     Failure::new(Exit::NotFound, message)
 }
 
