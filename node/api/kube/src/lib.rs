@@ -1,8 +1,8 @@
 //! Objects of Kubernetes, translated into services, balancers, configs, secrets and volumes.
 //!
 //! [`read`] finds the objects in a file. [`translate`] checks them against the table of fields, and returns the
-//! changes for the state of a cluster. Both functions are pure. The cluster stores each applied object as a resource,
-//! called its record, so that a Service, ConfigMap or autoscaler that is applied later can find its workloads.
+//! changes for the state of a cluster. Both functions are pure. The cluster stores each applied object as a
+//! resource, called its record, so that objects that are applied later can find their workloads.
 
 mod affected;
 mod bare_pod;

@@ -12,6 +12,7 @@ use crate::names::Key;
 
 /// A service, or any other object of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(clippy::large_enum_variant, reason = "a translation makes few of them")]
 pub(crate) enum Native {
     Object(ObjectSpec),
     Service(Box<ServiceSpec>),

@@ -120,10 +120,13 @@ fn store(request: &Request, before: &ObjectIndex<'_>, after: &mut ObjectIndex<'_
             .or(set)
             .filter(|it| !it.is_empty());
         match (&set, wanted) {
-            (Some(own), Some(other)) if *own != other => root
-                .refuse(format!("belongs to the set {own}: declare it there, or give it another label {SET_LABEL}")),
+            (Some(own), Some(other)) if *own != other => root.refuse(format!(
+                "belongs to the set {own}: declare it there, \
+                 or give it another label {SET_LABEL}"
+            )),
             (None, Some(set)) => root.warn(format!(
-                "was created outside of the set {set}, so --prune will not remove it: give it the label {SET_LABEL}={set}"
+                "was created outside of the set {set}, so --prune will not remove it: \
+                 give it the label {SET_LABEL}={set}"
             )),
             _ => {}
         }

@@ -370,6 +370,7 @@ fn changes() -> Vec<Change> {
 }
 
 /// Many kinds of operations, ordered so that each one finds the objects that it needs.
+#[expect(clippy::too_many_lines, reason = "a list of samples")]
 pub fn ops() -> Vec<Op> {
     let describe = |id, incarnation| Op::DescribeNode {
         id,

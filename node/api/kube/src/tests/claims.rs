@@ -55,7 +55,7 @@ fn released_volume_returns_to_its_claim_but_never_goes_to_a_new_one() {
             .expect_err("a workload cannot use a released volume")
             .contains("is still being deleted")
     );
-    let is_released = |state: &State| state.objects.iter().any(|it| is_being_deleted(it));
+    let is_released = |state: &State| state.objects.iter().any(is_being_deleted);
     apply(&mut state, &object("ConfigMap", "other", "data: {}"));
     assert!(is_released(&state));
     assert!(apply(&mut state, &claim()).warnings[0].reason.contains("cancelled"));

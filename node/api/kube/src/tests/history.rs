@@ -2,7 +2,6 @@
 //! from *native* changes, which are made with `swarm service`.
 
 use serde_json::{Value as Json, json};
-use swarm_model::config::ConfigSpec;
 use swarm_model::mount::{BindSource, Mount, MountSource, VolumeSource};
 use swarm_model::port::{Port, Protocol, PublishMode};
 use swarm_model::probe::{Check, Probe};
