@@ -40,7 +40,14 @@ pub(crate) fn by(world: &ObjectIndex<'_>, key: &Key) -> BTreeSet<Key> {
             found.extend(world.of_kind(CLAIM, None))
         }
         kind if WORKLOADS.contains(&kind) => {
-            found.extend(world.selecting(&key.namespace, &pod_labels(&root)));
+            let labels = pod_labels(&root);
+            let may_select = |it: &Cursor<'_>| {
+                links::required_labels(it)
+                    .iter()
+                    .flatten()
+                    .all(|(key, value)| labels.get(key) == Some(value))
+            };
+            found.extend(world.selecting(&key.namespace, &labels).into_iter().filter(may_select));
             found.extend(links::of_claim_templates(&root).iter().flat_map(|it| world.linked(it)));
         }
         _ => {}

@@ -55,7 +55,7 @@ pub(crate) fn publishes(port: u16) -> String {
     format!("port {port}")
 }
 
-/// The claims that are named `STEM-NUMBER`, and the StatefulSets that make such claims.
+/// The claims that are named `STEM-NUMBER`, their users, and the StatefulSets that make such claims.
 pub(crate) fn claims(namespace: &str, stem: &str) -> String {
     format!("claims {namespace} {stem}")
 }
@@ -130,7 +130,10 @@ pub(crate) fn of_claim_templates(root: &Cursor<'_>) -> Vec<String> {
 /// The links that follow from the object at `root`. `resources` only decides among the labels of a selector.
 pub(crate) fn of(root: &Cursor<'_>, resources: &Resources) -> BTreeSet<String> {
     let Key { kind, namespace, name } = root.key();
-    let mut links: BTreeSet<String> = references(root).iter().map(uses).collect();
+    let named = references(root);
+    let mut links: BTreeSet<String> = named.iter().map(uses).collect();
+    let mounted = named.iter().filter(|it| it.kind == "PersistentVolumeClaim");
+    links.extend(mounted.filter_map(|it| stem(&it.name)).map(|it| claims(namespace, it)));
     links.insert(inside(namespace));
     links.extend(of_claim_templates(root));
     if let Some(labels) = required_labels(root) {

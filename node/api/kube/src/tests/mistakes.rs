@@ -106,7 +106,7 @@ fn fields_without_effect_get_a_warning_unless_they_are_empty() {
 #[test]
 fn a_service_that_is_not_from_a_manifest_is_not_taken_over() {
     let mut own = service(&web("", ""));
-    own.labels.clear();
+    own.owner.resource = None;
     let mut state = State { services: vec![own], ..State::default() };
     let refused = change(&mut state, &request(&web("", "")).expect("is read"))
         .expect_err("the name is taken");
@@ -116,7 +116,7 @@ fn a_service_that_is_not_from_a_manifest_is_not_taken_over() {
 #[test]
 fn objects_that_aim_at_a_service_without_a_manifest_name_the_command_to_use() {
     let mut own = service(&web("", ""));
-    own.labels.clear();
+    own.owner.resource = None;
     let mut state = State { services: vec![own], ..State::default() };
     let front = |labels: &str| {
         object("Service", "a", &format!("spec: {{selector: {{{labels}}}, ports: [{{port: 80}}]}}"))
