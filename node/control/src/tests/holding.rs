@@ -170,7 +170,7 @@ fn an_update_waits_for_a_tainted_node_beyond_its_time_out_and_then_continues() {
     assert!(has_overdue_task(&cluster, web));
     assert_eq!(phase(&cluster, web), Some(UpdatePhase::Rolling));
     assert_eq!(programs(&cluster, web), ["old"; 2]);
-    cluster.update_node(node, |spec| spec.labels.clear());
+    cluster.update_node(node, |spec| spec.set_labels(Default::default()));
     cluster.settle();
     assert_eq!(programs(&cluster, web), ["new"; 2]);
     assert_eq!(phase(&cluster, web), Some(UpdatePhase::Completed));
@@ -217,7 +217,7 @@ fn a_global_service_is_updated_on_a_tainted_node_when_the_taint_is_removed() {
         old.retain(|it| program(it) == "old");
         assert_eq!(old.iter().map(|it| it.node).collect::<Vec<_>>(), [Some(node)]);
         assert_eq!(cluster.running(web).len(), nodes);
-        cluster.update_node(node, |spec| spec.labels.clear());
+        cluster.update_node(node, |spec| spec.set_labels(Default::default()));
         cluster.settle();
         assert_eq!(programs(&cluster, web), vec!["new"; nodes]);
     }

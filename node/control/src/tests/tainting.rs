@@ -92,7 +92,7 @@ fn a_waiting_task_names_the_taint_and_starts_when_it_is_removed() {
     cluster.settle();
     let waiting = format!("{:?}", cluster.active(web));
     assert!(waiting.contains("1 node: taint gpu=big:NoSchedule not tolerated"), "{waiting}");
-    cluster.update_node(node, |spec| spec.labels.clear());
+    cluster.update_node(node, |spec| spec.set_labels(Default::default()));
     cluster.settle();
     assert_eq!(cluster.running_on(web, node), 1);
 }
