@@ -183,7 +183,7 @@ pub trait Backend: Debug + Send + Sync + 'static {
         request: RequestId,
         op: Op,
     ) -> BoxFuture<'_, Result<Applied, ProposeError>> {
-        self.propose_if(None, caller, request, op, self.timing().stretch(PATIENCE))
+        self.propose_if(None, caller, request, op, write_limit(self.timing(), PATIENCE))
     }
 
     /// Waits until [`Backend::view`] contains everything that was committed before this call. The caller limits
@@ -450,4 +450,10 @@ pub struct TaskLine {
 pub struct LogsError {
     /// The reason as text, for example that the node cannot be reached or its disk fails.
     pub reason: String,
+}
+
+/// Lengthens the time limit of a write for distant voters. The write must outlast the old leader's lease, and
+/// then an election and a commit in which lost packets are sent again.
+pub fn write_limit(timing: Timing, limit: Duration) -> Duration {
+    timing.stretch(timing.stretch(limit))
 }

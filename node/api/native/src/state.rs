@@ -15,6 +15,7 @@ use swarm_model::meta::Revision;
 use swarm_model::timing::Timing;
 use swarm_model::view::View;
 use swarm_net::task::TaskGroup;
+use swarm_node::backend::write_limit;
 use swarm_node::gate::Pass;
 
 use super::admission;
@@ -147,7 +148,7 @@ impl Api {
 
     /// The deadline for the response to a write that starts now.
     pub(super) fn write_deadline(&self) -> Instant {
-        Instant::now() + self.backend.timing().stretch(PROPOSE_DEADLINE)
+        Instant::now() + write_limit(self.backend.timing(), PROPOSE_DEADLINE)
     }
 
     /// Describes which voters are reachable.
@@ -250,10 +251,9 @@ pub(super) async fn in_time<T>(
 /// How long to keep trying a change when the leader has been silent for `silence`. `silence` is deducted from the
 /// budget, because the caller has probably spent that time waiting for reads.
 fn patience(silence: Duration, timing: Timing) -> Duration {
-    timing
-        .stretch(WRITE_BUDGET)
+    write_limit(timing, WRITE_BUDGET)
         .saturating_sub(silence)
-        .clamp(WRITE_LEAST, timing.stretch(PATIENCE))
+        .clamp(WRITE_LEAST, write_limit(timing, PATIENCE))
 }
 
 #[cfg(test)]
