@@ -173,7 +173,7 @@ async fn a_cluster_of_0_6_opens_whole_and_is_upgraded_without_a_restart() -> Res
     let versions =
         "swarm service inspect front.till ledger.till migrate.till --format '{{.TemplateVersion}}'";
     let templates = sample.ask(versions).await?;
-    sample.ask("kubectl -n till annotate deploy/front statefulset/ledger job/migrate secret/key note=again").await?;
+    sample.ask("kubectl -n till annotate deploy/front statefulset/ledger job/migrate secret/key round=two").await?;
     assert_eq!(sample.ask(versions).await?, templates);
     let after = sample.programs()?;
     ensure!(after.is_superset(&before), "programs were restarted: {before:?}, then {after:?}");
