@@ -23,11 +23,14 @@ pub enum Format {
     Eighth,
     /// Since 0.8.0: namespaces, resources and accounts.
     Ninth,
+    /// Since 0.9.0: tenants, identities of tasks and groups.
+    Tenth,
 }
 
 /// The formats from the third onwards, newest first. Each format is paired with the first release that can read
 /// it.
-const SINCE: [(Release, Format); 7] = [
+const SINCE: [(Release, Format); 8] = [
+    (Release(0, 9), Format::Tenth),
     (Release(0, 8), Format::Ninth),
     (Release(0, 7), Format::Eighth),
     (Release(0, 6), Format::Seventh),
@@ -39,7 +42,7 @@ const SINCE: [(Release, Format); 7] = [
 
 impl Format {
     /// All formats, oldest first.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::First,
         Self::Second,
         Self::Third,
@@ -49,9 +52,10 @@ impl Format {
         Self::Seventh,
         Self::Eighth,
         Self::Ninth,
+        Self::Tenth,
     ];
     /// The newest format, which can express every value.
-    pub const NEWEST: Self = Self::Ninth;
+    pub const NEWEST: Self = Self::Tenth;
 
     /// The version byte of this format. `first` is the version byte of the first format.
     pub const fn version(self, first: u8) -> u8 {
@@ -88,7 +92,8 @@ mod tests {
         assert_eq!(Format::of_program("0.5.2"), Format::Sixth);
         assert_eq!(Format::of_program("0.6.0"), Format::Seventh);
         assert_eq!(Format::of_program("0.7.0"), Format::Eighth);
-        for new in ["0.8.0", "0.10.0-rc.1", "1.0.0", env!("CARGO_PKG_VERSION")] {
+        assert_eq!(Format::of_program("0.8.0"), Format::Ninth);
+        for new in ["0.9.0", "0.10.0-rc.1", "1.0.0", env!("CARGO_PKG_VERSION")] {
             assert_eq!(Format::of_program(new), Format::NEWEST, "{new}");
         }
     }

@@ -98,7 +98,8 @@ impl<'de> Reader<'de> {
             | Format::Sixth
             | Format::Seventh
             | Format::Eighth
-            | Format::Ninth => {
+            | Format::Ninth
+            | Format::Tenth => {
                 let outer = self.named;
                 self.named |= is_declaration(owner.0);
                 if self.named {

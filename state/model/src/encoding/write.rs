@@ -85,7 +85,8 @@ impl Writer {
             | Format::Sixth
             | Format::Seventh
             | Format::Eighth
-            | Format::Ninth => {
+            | Format::Ninth
+            | Format::Tenth => {
                 self.named |= is_declaration(owner.0);
                 if self.named {
                     Layout::Named
