@@ -221,11 +221,25 @@ impl Core {
     /// Creates a command that the cluster issues itself, not on behalf of a user.
     pub fn own_command(&self, op: Op) -> Command {
         let actor = Actor { node: self.id, uid: None, user: None };
-        Command { request: None, at: self.clock.now(), actor, op, if_revision: None }
+        Command {
+            request: None,
+            at: self.clock.now(),
+            actor,
+            op,
+            if_revision: None,
+            admission: None,
+        }
     }
 
     /// Creates a command for a request of `actor`.
     pub fn command_of(&self, actor: Actor, request: RequestId, op: Op) -> Command {
-        Command { request: Some(request), at: self.clock.now(), actor, op, if_revision: None }
+        Command {
+            request: Some(request),
+            at: self.clock.now(),
+            actor,
+            op,
+            if_revision: None,
+            admission: None,
+        }
     }
 }

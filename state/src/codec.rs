@@ -149,6 +149,7 @@ mod tests {
             actor: Actor { node: NodeId::from_raw(3), uid: Some(0), user: None },
             op: Op::RemoveService { id: ServiceId::from_raw(9) },
             if_revision: None,
+            admission: None,
         }
     }
 

@@ -42,7 +42,7 @@ fn begin_replacement(file: &Path, has: Keys) -> Result<()> {
     }));
     let at = Position { index: made.manifest.index + 1, term: made.manifest.term.0 };
     let actor = Actor { node: made.manifest.node_id, uid: None, user: None };
-    let command = Command { request: None, at: now, actor, op, if_revision: None };
+    let command = Command { request: None, at: now, actor, op, if_revision: None, admission: None };
     machine.apply(Revision(at.index), made.manifest.term, &command).0?;
     let next: Vec<Root> = (has == Keys::Both).then_some(new).into_iter().collect();
     let keys = ManagerKeys { next, ..made.keys };

@@ -68,6 +68,8 @@ fn with_public(shown: &View, whole: &View) -> View {
         is_migrated: whole.is_migrated,
         cluster: whole.cluster.clone(),
         lineage: whole.lineage.clone(),
+        // Handlers look up the settings of the namespace in which they work.
+        namespaces: whole.namespaces.clone(),
         nodes: whole.nodes.clone(),
         removed_nodes: whole.removed_nodes.clone(),
         image_copies: whole.image_copies.clone(),

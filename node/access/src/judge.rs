@@ -145,6 +145,7 @@ impl Judge<'_> {
                 Edit::PutResource { spec, .. } => self.check(&Action::on_key(UPDATE, &spec.key))?,
                 Edit::RemoveResource { key } => self.check(&Action::on_key(DELETE, key))?,
                 Edit::Require { .. } => self.writer()?,
+                Edit::Namespace(_) => self.admin("change the settings of a namespace")?,
                 Edit::CreateObject { id, spec, .. } | Edit::UpdateObject { id, spec, .. }
                     if is_translated =>
                 {

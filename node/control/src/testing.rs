@@ -202,8 +202,14 @@ impl Cluster {
     /// Applies one command, and adds the affected objects to the scope of the next round.
     pub(crate) fn apply(&mut self, op: Op) -> Outcome {
         self.revision.0 += 1;
-        let command =
-            Command { request: None, at: self.now, actor: Actor::default(), op, if_revision: None };
+        let command = Command {
+            request: None,
+            at: self.now,
+            actor: Actor::default(),
+            op,
+            if_revision: None,
+            admission: None,
+        };
         let (outcome, events): (Outcome, Vec<Event>) =
             self.machine.apply(self.revision, TERM, &command);
         self.scope.merge(Scope::from(events.as_slice()));
@@ -375,6 +381,7 @@ impl Cluster {
                 actor: Actor::default(),
                 op,
                 if_revision: None,
+                admission: None,
             };
             let at = Revision(self.revision.0 + 1);
             drop(machine.apply(at, TERM, &command));

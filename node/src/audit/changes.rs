@@ -11,6 +11,7 @@ use swarm_model::kind::ObjectSpec;
 use swarm_model::namespace::Namespace;
 use swarm_model::resource::ResourceKey;
 use swarm_model::service::ServiceSpec;
+use swarm_model::tenant::NamespaceEdit;
 use swarm_model::view::View;
 
 tokio::task_local! {
@@ -119,6 +120,18 @@ fn of_edit(view: &View, access: &mut Arc<Access>, edit: &Edit) -> Option<Changed
         Edit::PutResource { spec, .. } => resource("apply", &spec.key)?,
         Edit::RemoveResource { key } => resource(DELETE, key)?,
         Edit::Require { .. } => return None,
+        Edit::Namespace(edit) => {
+            let verb = match **edit {
+                NamespaceEdit::Create(_) => CREATE,
+                NamespaceEdit::Update(..) => UPDATE,
+                NamespaceEdit::Remove(_) => DELETE,
+            };
+            Changed {
+                verb,
+                namespace: Some(edit.name().clone()),
+                object: format!("namespace {}", edit.name()),
+            }
+        }
         Edit::Access(edit) => {
             let change = of_access(access, edit);
             Arc::make_mut(access).apply(edit);

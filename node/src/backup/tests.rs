@@ -38,6 +38,7 @@ fn sample() -> (Machine, ManagerKeys) {
         actor: Actor::default(),
         op,
         if_revision: None,
+        admission: None,
     };
     machine.apply(Revision(3), Term(1), &command).0.expect("the first command");
     let root = Root::create(id, Timestamp::default()).expect("a CA");

@@ -37,6 +37,7 @@ pub(crate) fn is_cleanup(view: &View, op: &Op) -> bool {
             Edit::CreateObject { .. }
             | Edit::CreateService { .. }
             | Edit::PutResource { .. }
+            | Edit::Namespace(_)
             | Edit::Require { .. } => false,
         };
         let creates = |edit: &Edit| matches!(edit, Edit::CreateService { .. });

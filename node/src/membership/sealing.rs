@@ -221,6 +221,7 @@ pub(crate) fn name_key(core: &Core, mut op: Op) -> Op {
             Edit::RemoveObject { .. }
             | Edit::PutResource { .. }
             | Edit::RemoveResource { .. }
+            | Edit::Namespace(_)
             | Edit::Require { .. }
             | Edit::CreateService { .. }
             | Edit::UpdateService { .. }

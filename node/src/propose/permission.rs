@@ -40,7 +40,9 @@ fn askers(op: &Op) -> Askers {
         {
             Askers::Members
         }
-        Op::EditAll { edits } if edits.iter().any(|it| matches!(it, Edit::Access(_))) => {
+        Op::EditAll { edits }
+            if edits.iter().any(|it| matches!(it, Edit::Access(_) | Edit::Namespace(_))) =>
+        {
             Askers::Managers
         }
         Op::CreateService { .. }

@@ -130,6 +130,7 @@ pub(crate) fn config(number: u128, size: usize) -> Command {
         actor: Actor::default(),
         op: Op::CreateConfig { id: ObjectId::from_raw(number), spec },
         if_revision: None,
+        admission: None,
     }
 }
 

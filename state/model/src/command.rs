@@ -23,6 +23,7 @@ use crate::public_key::PublicKey;
 use crate::resource::ResourceSpec;
 use crate::service::ServiceSpec;
 use crate::task::TaskStatus;
+use crate::tenant::Admission;
 use crate::units::Timestamp;
 
 /// One change of the replicated state.
@@ -40,6 +41,9 @@ pub struct Command {
     /// decision was then based on outdated data. Changes of tasks do not count.
     #[serde(default)]
     pub if_revision: Option<Revision>,
+    /// The verdict of the leader, if the change touches a namespace that has settings.
+    #[serde(default)]
+    pub admission: Option<Box<Admission>>,
 }
 
 /// Maximum number of status reports in one command.

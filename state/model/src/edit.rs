@@ -9,6 +9,7 @@ use crate::meta::Version;
 use crate::object::ObjectSpec;
 use crate::resource::{ResourceKey, ResourceSpec};
 use crate::service::ServiceSpec;
+use crate::tenant::NamespaceEdit;
 
 /// Maximum number of changes in one command.
 pub const EDITS_MAX: usize = 1000;
@@ -98,6 +99,8 @@ pub enum Edit {
         /// Each search that was made, with its [digest](crate::view::View::digest).
         premises: Vec<(Query, u64)>,
     },
+    /// Creates, changes or removes a namespace.
+    Namespace(Box<NamespaceEdit>),
 }
 
 /// A search for objects.
@@ -124,7 +127,7 @@ impl Edit {
     /// The raw id of the edited object or service.
     pub fn subject(&self) -> Option<u128> {
         match self {
-            Self::Access(_) => None,
+            Self::Access(_) | Self::Namespace(_) => None,
             Self::PutResource { .. } | Self::RemoveResource { .. } | Self::Require { .. } => None,
             Self::CreateObject { id, .. }
             | Self::UpdateObject { id, .. }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::actor::Actor;
 use crate::meta::Version;
-use crate::service::{Service, ServiceSpec};
+use crate::service::{Service, ServiceMode, ServiceSpec};
 use crate::units::Timestamp;
 
 /// Maximum number of specs that are kept for one service.
@@ -150,6 +150,15 @@ impl History {
         for record in &mut self.0 {
             record.proven |= record.template_version == template_version;
         }
+    }
+}
+
+impl History {
+    /// The mode after the last change of scale since `version`, unless that change also replaced the template.
+    pub fn scaled_since(&self, version: Version) -> Option<ServiceMode> {
+        let since: Vec<_> = self.0.iter().filter(|it| it.version >= version).collect();
+        let pair = since.windows(2).rev().find(|pair| pair[0].spec.mode != pair[1].spec.mode)?;
+        (pair[0].template_version == pair[1].template_version).then_some(pair[1].spec.mode)
     }
 }
 

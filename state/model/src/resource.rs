@@ -78,9 +78,19 @@ pub struct Resources {
     by_key: OrdMap<Arc<ResourceKey>, Arc<Resource>>,
     links: OrdSet<(Arc<str>, Arc<ResourceKey>)>,
     parts: OrdSet<(ResourceKey, Arc<ResourceKey>)>,
+    bytes: OrdMap<String, u64>,
+}
+
+fn size(spec: &ResourceSpec) -> u64 {
+    (512 + spec.body.len() + spec.links.iter().map(|it| it.len() + 64).sum::<usize>()) as u64
 }
 
 impl Resources {
+    /// The estimated size of the resources of a namespace.
+    pub fn bytes_in(&self, namespace: &Namespace) -> u64 {
+        self.bytes.get(namespace.as_str()).copied().unwrap_or(0)
+    }
+
     /// All resources, by kind, namespace and name.
     pub fn all(&self) -> &OrdMap<Arc<ResourceKey>, Arc<Resource>> {
         &self.by_key
@@ -128,12 +138,16 @@ impl Resources {
         self.remove(&key);
         self.links.extend(resource.spec.links.iter().map(|it| (Arc::from(&**it), key.clone())));
         self.parts.extend(resource.spec.owner.clone().map(|it| (it, key.clone())));
+        *self.bytes.entry(key.namespace.clone()).or_default() += size(&resource.spec);
         self.by_key.insert(key, resource);
     }
 
     /// Removes a resource, but not its parts.
     pub fn remove(&mut self, key: &ResourceKey) -> Option<Arc<Resource>> {
         let (key, resource) = self.by_key.remove_with_key(key)?;
+        let left =
+            self.bytes.remove(&key.namespace).unwrap_or(0).saturating_sub(size(&resource.spec));
+        self.bytes.extend((left > 0).then(|| (key.namespace.clone(), left)));
         for link in &resource.spec.links {
             self.links.remove(&(Arc::from(&**link), key.clone()));
         }

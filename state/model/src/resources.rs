@@ -152,3 +152,17 @@ pub struct ResourceRequirements {
     /// Enforced by the runtime.
     pub limits: Limits,
 }
+
+impl ResourceRequirements {
+    /// The limits, with `defaults` in place of the missing ones. A default is raised to the reservation.
+    pub fn limits_or(&self, defaults: Limits) -> Limits {
+        Limits {
+            cpu: self.limits.cpu.or(defaults.cpu.map(|it| it.max(self.reservations.cpu))),
+            memory: self
+                .limits
+                .memory
+                .or(defaults.memory.map(|it| it.max(self.reservations.memory))),
+            pids: self.limits.pids.or(defaults.pids),
+        }
+    }
+}

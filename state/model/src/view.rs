@@ -29,6 +29,7 @@ use crate::slot::Slot;
 use crate::task::Task;
 use crate::task_state::{DesiredState, ObservedState};
 use crate::task_template::TaskTemplate;
+use crate::tenant::Namespaces;
 use crate::update::UpdateState;
 use crate::volume_data::VolumeData;
 
@@ -56,6 +57,8 @@ pub struct View {
     pub nodes: Nodes,
     /// Accounts, credentials, roles and grants.
     pub access: Arc<Access>,
+    /// The settings of namespaces.
+    pub namespaces: Namespaces,
     /// By id.
     pub services: OrdMap<ServiceId, Arc<Service>>,
     /// By id.
@@ -314,6 +317,9 @@ impl View {
         // Comparing node and ports is enough. A task's node never changes once it is set, and a task gets another
         // template only by being removed and added again. But the node may choose the task's ports again.
         if was != is {
+            if let Some(service) = before.or(after).and_then(|it| self.services.get(&it.service)) {
+                self.namespaces.count_task(&service.spec.namespace, [before, after]);
+            }
             if let (Some((node, _)), Some(task)) = (was, before) {
                 let usage = self.usage.entry(node).or_default();
                 usage.reserved.subtract(&task.needs());
@@ -368,6 +374,7 @@ impl View {
         }
         self.confine(service.id.raw(), !service.spec.is_global());
         let before = self.services.get(&service.id).map(|it| &**it);
+        self.namespaces.count_service([before, Some(&service)]);
         self.features.update_service(service.id, [before, Some(&service)]);
         self.services.insert(service.id, Arc::new(service));
     }
@@ -381,6 +388,7 @@ impl View {
     /// Removes a service with its history and its runs, and updates the indexes.
     pub fn remove_service(&mut self, id: ServiceId) -> Option<Arc<Service>> {
         let service = self.services.remove(&id)?;
+        self.namespaces.count_service([Some(&service), None]);
         self.features.update_service(id, [Some(&service), None]);
         self.features.update_history(id, [self.histories.remove(&id).as_deref(), None]);
         self.confine(id.raw(), false);
@@ -421,6 +429,7 @@ impl View {
             .insert((spec.kind(), spec.name().clone(), spec.namespace().clone()), object.id);
         self.object_owners.extend(spec.owner().resource.clone().map(|it| (it, object.id)));
         self.confine(object.id.raw(), !spec.is_global());
+        self.namespaces.count_object([None, Some(spec)]);
         self.features.update_object(object.id, [None, Some(&object)]);
         self.objects.insert(object.id, Arc::new(object));
     }
@@ -428,6 +437,7 @@ impl View {
     /// Removes an object and updates the indexes.
     pub fn remove_object(&mut self, id: ObjectId) -> Option<Arc<Object>> {
         let object = self.objects.remove(&id)?;
+        self.namespaces.count_object([Some(&object.spec), None]);
         self.features.update_object(id, [Some(&object), None]);
         self.confine(id.raw(), false);
         let spec = &object.spec;

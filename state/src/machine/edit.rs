@@ -31,6 +31,7 @@ impl Change<'_> {
                     | Edit::RemoveService { .. }
                     | Edit::PutResource { .. }
                     | Edit::RemoveResource { .. }
+                    | Edit::Namespace(_)
                     | Edit::Require { .. } => None,
                 });
                 self.update_users(&renewed.collect());
@@ -47,6 +48,7 @@ impl Change<'_> {
     fn edit(&mut self, edit: &Edit) -> Outcome {
         match edit {
             Edit::Access(edit) => self.edit_access(edit),
+            Edit::Namespace(edit) => self.edit_namespace(edit),
             Edit::CreateObject { id, spec, key } => {
                 self.check_key(*key, *id, spec)?;
                 self.create_object(*id, spec).map_err(|refused| of(spec.name(), refused))

@@ -6,6 +6,7 @@
 //! write the same texts.
 
 mod access;
+mod admission;
 mod authority;
 mod autoscale;
 mod balancer;
@@ -17,6 +18,7 @@ mod due;
 mod edit;
 mod guard;
 mod image_copies;
+mod namespace;
 mod network;
 mod node;
 mod object;
@@ -43,6 +45,7 @@ use swarm_model::place::Place;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 
+pub use self::admission::governed;
 use self::requests::Requests;
 pub use self::snapshot::RestoreError;
 use crate::mistake::{Mistake, plant};
@@ -52,6 +55,8 @@ use crate::mistake::{Mistake, plant};
 pub struct Machine {
     view: View,
     requests: Requests,
+    /// Whether commands need no admission.
+    is_trial: bool,
 }
 
 /// A command that is being applied, with the view that it changes and the events that it emits.
@@ -89,11 +94,15 @@ impl Machine {
         }
         let (now, actor, events) = (command.at, &command.actor, Vec::new());
         let mut change = Change { view: &mut self.view, at, now, actor, events };
-        let outcome = change.guarded(term, command);
+        let outcome = if self.is_trial {
+            change.guarded(term, command)
+        } else {
+            change.admitted(term, command)
+        };
         let events = change.events;
         // `KeyReplaced` means that a secret was encrypted with an outdated key. This rejection is not remembered,
         // because the node will repeat the same request with the new key.
-        let is_final = !matches!(outcome, Err(Rejection::KeyReplaced));
+        let is_final = !matches!(outcome, Err(Rejection::KeyReplaced | Rejection::NotAdmitted));
         if let Some(request) = command.request.filter(|_request| is_final) {
             self.requests.remember(request, command.at, at, outcome.clone());
         }
@@ -109,7 +118,7 @@ impl Machine {
     /// A machine with a copy of `view`, for dry runs of commands. The new machine starts without the stored
     /// answers to earlier requests, so its snapshot differs from the original machine's snapshot.
     pub fn trial(view: View) -> Self {
-        Self { view, requests: Requests::default() }
+        Self { view, requests: Requests::default(), is_trial: true }
     }
 
     /// Sets the view's revision for a log entry without a command.

@@ -125,6 +125,7 @@ mod tests {
                 actor: Actor::default(),
                 op,
                 if_revision: None,
+                admission: None,
             };
             machine.apply(Revision(at), Term(1), &command).0.expect("valid");
         }

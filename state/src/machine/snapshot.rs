@@ -17,6 +17,7 @@ use swarm_model::job::Run;
 use swarm_model::kind::Kind;
 use swarm_model::lineage::Lineage;
 use swarm_model::meta::{Meta, Revision, Version};
+use swarm_model::namespace::Namespace;
 use swarm_model::node::Node;
 use swarm_model::object::{Declaration as _, Object, ObjectSpec};
 use swarm_model::resource::Resource;
@@ -26,6 +27,7 @@ use swarm_model::slot::Slot;
 use swarm_model::task::{Eviction, Task, TaskStatus};
 use swarm_model::task_state::DesiredState;
 use swarm_model::task_template::TaskTemplate;
+use swarm_model::tenant::{Amounts, NamespaceRecord};
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 use swarm_model::volume_data::VolumeData;
@@ -83,6 +85,12 @@ struct Stored {
     resources: Vec<Arc<Resource>>,
     #[serde(default)]
     is_migrated: bool,
+    #[serde(default)]
+    namespaces: Vec<Arc<NamespaceRecord>>,
+    #[serde(default)]
+    last_tenant: u32,
+    #[serde(default)]
+    charged: Vec<(Namespace, Amounts)>,
 }
 
 /// Converts `object` to a config; `None` for other kinds of objects.
@@ -189,12 +197,17 @@ impl Machine {
             access: view.access.edits(),
             resources: view.resources.all().values().cloned().collect(),
             is_migrated: view.is_migrated,
+            namespaces: view.namespaces.all().values().cloned().collect(),
+            last_tenant: view.namespaces.last_tenant,
+            charged: view.namespaces.charged.clone().into_iter().collect(),
         };
         // Choose the oldest format that knows all fields in use. `encode_snapshot` would find that format too, but
         // only after a costly failed attempt in each older format.
         let is_first = stored.histories.is_empty() && stored.runs.is_empty();
         let has_objects = !stored.objects.is_empty() || !stored.former_objects.is_empty();
-        let oldest = if stored.is_migrated {
+        let oldest = if !stored.namespaces.is_empty() {
+            Format::Tenth
+        } else if stored.is_migrated {
             Format::Ninth
         } else if !stored.addresses.is_empty() {
             Format::Sixth
@@ -235,6 +248,9 @@ impl Machine {
             runs: stored.runs.into_iter().map(|run| ((run.service, run.number), run)).collect(),
             ..View::default()
         };
+        stored.namespaces.into_iter().for_each(|it| view.put_namespace(Arc::unwrap_or_clone(it)));
+        view.namespaces.last_tenant = stored.last_tenant;
+        view.namespaces.charged = stored.charged.into_iter().collect();
         stored.histories.into_iter().for_each(|(id, it)| view.put_history(id, it));
         for service in stored.services {
             // Share the templates again: a service and all its tasks that have the current template use a single
@@ -259,6 +275,6 @@ impl Machine {
             let template = template.ok_or(RestoreError::NoTemplate(task.id))?.clone();
             view.put_task(task.with_template(template));
         }
-        Ok(Self { view, requests: Requests::from_entries(stored.requests) })
+        Ok(Self { view, requests: Requests::from_entries(stored.requests), is_trial: false })
     }
 }

@@ -74,7 +74,14 @@ impl Log {
     fn command(&mut self, request: Option<RequestId>, op: Op) -> Outcome {
         self.next += 1;
         let at = Timestamp::from_millis(1000 * self.next);
-        let command = Command { request, at, actor: self.actor.clone(), op, if_revision: None };
+        let command = Command {
+            request,
+            at,
+            actor: self.actor.clone(),
+            op,
+            if_revision: None,
+            admission: None,
+        };
         let (outcome, events) = self.machine.apply(Revision(self.next), TERM, &command);
         self.events.extend(events);
         outcome
@@ -164,6 +171,7 @@ fn issue_3_a_repeated_request_is_answered_with_the_revision_of_its_change() {
         actor: Actor::default(),
         op: create(7, "web"),
         if_revision: None,
+        admission: None,
     };
     log.machine.apply(Revision(5), TERM, &command).0.expect("a new name");
     log.machine.apply(Revision(9), TERM, &command).0.expect("the same answer");
@@ -187,6 +195,7 @@ fn issue_3_retry_is_recognized_with_wrong_clocks() {
             actor: Actor::default(),
             op: Op::RemoveConfig { id: ObjectId::from_raw(1) },
             if_revision: None,
+            admission: None,
         };
         log.next += 1;
         drop(log.machine.apply(Revision(log.next), TERM, &command));

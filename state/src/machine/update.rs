@@ -192,13 +192,10 @@ impl Change<'_> {
     /// last changed separately from the template, the rollback keeps the current number, because that number is
     /// unrelated to the failed version.
     fn keep_number(&self, id: ServiceId, back: &mut SpecRecord) {
-        let records = self.view.histories.get(&id).map(|history| history.records());
-        let since = records.unwrap_or_default().iter().filter(|it| it.version >= back.version);
-        let since: Vec<_> = since.collect();
-        let changed = since.windows(2).rev().find(|pair| pair[0].spec.mode != pair[1].spec.mode);
-        let alone = |pair: &&[&SpecRecord]| pair[0].template_version == pair[1].template_version;
-        if let Some(pair) = changed.filter(alone) {
-            Arc::make_mut(&mut back.spec).mode = pair[1].spec.mode;
+        if let Some(mode) =
+            self.view.histories.get(&id).and_then(|it| it.scaled_since(back.version))
+        {
+            Arc::make_mut(&mut back.spec).mode = mode;
         }
     }
 

@@ -253,6 +253,7 @@ async fn make(
 fn check_size(api: &Api, write: &Write, op: Option<Op>, omitted: usize) -> Result<(), ApiError> {
     let Some(op) = op else { return Ok(()) };
     let command = Command {
+        admission: None,
         request: Some(write.request),
         at: api.backend.now(),
         actor: write.caller.clone(),

@@ -147,7 +147,7 @@ impl From<Rejection> for ApiError {
             | Rejection::RunActive { .. }
             | Rejection::Access { .. }
             | Rejection::AlreadyInitialised => (StatusCode::CONFLICT, "conflict"),
-            Rejection::Outdated => (StatusCode::CONFLICT, OUTDATED),
+            Rejection::Outdated | Rejection::NotAdmitted => (StatusCode::CONFLICT, OUTDATED),
             Rejection::KeyReplaced => (StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
             Rejection::TokenExpired => (StatusCode::FORBIDDEN, "forbidden"),
             // Only plans of the leader can be refused because of their term, so this is an internal error.

@@ -141,7 +141,7 @@ pub(super) fn trial<'o>(
     let mut machine = Machine::trial(view.clone());
     for op in ops.into_iter().cloned() {
         let (at, actor) = (api.backend.now(), api.backend.actor());
-        let command = Command { request: None, at, actor, op, if_revision: None };
+        let command = Command { request: None, at, actor, op, if_revision: None, admission: None };
         machine.apply(Revision(machine.view().revision.0 + 1), Term::default(), &command).0.ok()?;
     }
     Some(machine)

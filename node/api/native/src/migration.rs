@@ -35,6 +35,7 @@ pub(super) fn preview(view: Arc<View>) -> Arc<View> {
         actor: Actor { node, uid: None, user: None },
         op,
         if_revision: None,
+        admission: None,
     };
     let mut machine = Machine::trial(View::clone(&view));
     let _done = machine.apply(Revision(view.revision.0 + 1), Term::default(), &command);

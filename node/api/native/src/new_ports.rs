@@ -75,6 +75,7 @@ fn declared(op: &Op) -> BTreeSet<HostPort> {
         | Edit::RemoveObject { .. }
         | Edit::PutResource { .. }
         | Edit::RemoveResource { .. }
+        | Edit::Namespace(_)
         | Edit::Require { .. } => BTreeSet::new(),
     };
     match op {

@@ -53,7 +53,7 @@ impl World for Trial {
     fn apply(&mut self, at: Timestamp, op: Op) -> (Outcome, Vec<Event>) {
         let next = Revision(self.view().revision.0 + 1);
         let actor = Actor::default();
-        let command = Command { request: None, at, actor, op, if_revision: None };
+        let command = Command { request: None, at, actor, op, if_revision: None, admission: None };
         self.machine.apply(next, Term::default(), &command)
     }
 

@@ -89,6 +89,7 @@ impl Trace {
                     | Edit::RemoveObject { .. }
                     | Edit::PutResource { .. }
                     | Edit::RemoveResource { .. }
+                    | Edit::Namespace(_)
                     | Edit::Require { .. } => None,
                 }));
             }

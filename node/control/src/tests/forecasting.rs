@@ -41,7 +41,7 @@ impl World for Copy {
     fn apply(&mut self, at: Timestamp, op: Op) -> (Outcome, Vec<Event>) {
         let next = Revision(self.0.view().revision.0 + 1);
         let actor = Actor::default();
-        let command = Command { request: None, at, actor, op, if_revision: None };
+        let command = Command { request: None, at, actor, op, if_revision: None, admission: None };
         self.0.apply(next, Term::default(), &command)
     }
 }

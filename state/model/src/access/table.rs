@@ -9,6 +9,7 @@ use super::{
     SOCKET_GROUP,
 };
 use crate::id::{AccountId, CredentialId, GrantId};
+use crate::namespace::Namespace;
 
 /// The grant with which every cluster begins.
 const SOCKET_GRANT: GrantId = GrantId::from_raw(0);
@@ -142,6 +143,24 @@ impl Access {
                 self.granted.remove(&(grant.to, *id));
             }
         }
+    }
+
+    /// The edits that remove the grants, roles and accounts of a namespace.
+    pub fn removals_in(&self, namespace: &Namespace) -> Vec<AccessEdit> {
+        let is_in = |it: &Option<Namespace>| it.as_ref() == Some(namespace);
+        let grants = self
+            .grants
+            .values()
+            .filter(|it| is_in(&it.namespace))
+            .map(|it| AccessEdit::RemoveGrant(it.id));
+        let roles = self
+            .roles
+            .keys()
+            .filter(|it| is_in(&it.namespace))
+            .cloned()
+            .map(AccessEdit::RemoveRole);
+        let accounts = self.accounts.values().filter(|it| is_in(&it.name.namespace));
+        grants.chain(roles).chain(accounts.map(|it| AccessEdit::RemoveAccount(it.id))).collect()
     }
 
     /// The edits that turn the default into this table. Snapshots store them, so a cluster that has never changed

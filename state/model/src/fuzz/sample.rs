@@ -481,5 +481,6 @@ pub fn command(op: Op) -> Command {
         actor: Actor { node: NODE, uid: Some(0), user: None },
         op,
         if_revision: None,
+        admission: None,
     }
 }

@@ -13,7 +13,8 @@ fn guarded(log: &mut Log, revision: u64, op: Op) -> Outcome {
     log.next += 1;
     let at = Timestamp::from_millis(1000 * log.next);
     let if_revision = Some(Revision(revision));
-    let command = Command { request: None, at, actor: Actor::default(), op, if_revision };
+    let command =
+        Command { request: None, at, actor: Actor::default(), op, if_revision, admission: None };
     log.machine.apply(Revision(log.next), TERM, &command).0
 }
 
