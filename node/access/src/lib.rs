@@ -12,6 +12,7 @@ mod filter;
 mod judge;
 mod lens;
 mod need;
+pub mod policy;
 pub mod resources;
 mod rights;
 pub mod roles;
