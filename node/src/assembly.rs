@@ -183,7 +183,7 @@ async fn start_parts(mut parts: Parts) -> Result<Node, AssemblyError> {
         logs: parts.logs,
         runtimes: parts.runtimes,
         proxy: Proxy::default(),
-        relay: Relay::default(),
+        relay: Relay::default(), sandbox: Default::default(),
         images: parts.images,
         simulated_images: parts.simulated_images,
         upgrader: parts.upgrader,

@@ -24,6 +24,7 @@ use swarm_volumes::Volumes;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use crate::network::sandbox::Sandbox;
 use crate::agent::container::ImageProvider;
 use crate::agent::status_table::StatusTable;
 use crate::config::Peers;
@@ -86,6 +87,8 @@ pub struct Core {
     pub(crate) proxy: Proxy,
     /// Carries the traffic of containers through the mesh where the direct path does not work.
     pub(crate) relay: Relay,
+/// The addresses that sandboxed tenants must not reach, and their containers that are not tasks.
+pub(crate) sandbox: Sandbox,
     /// The images of this node's containers; `None` if there is no disk to store images on.
     pub images: Option<NodeImages>,
     /// The source of images in a simulation, which has no image store.

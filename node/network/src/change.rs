@@ -3,12 +3,15 @@
 //! the cluster. This module does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddrV4};
 
 use serde::{Deserialize, Serialize};
 use swarm_model::id::{NodeId, ObjectId, TaskId};
+use swarm_model::port::Protocol;
 
-use crate::topology::{LocalTask, Network, PublishedPort, Service, ServiceKey, Services, Topology};
+use crate::topology::{
+    LocalTask, Network, PublishedPort, Sandbox, Service, ServiceKey, Services, Topology,
+};
 
 /// The changed entries of a map. The value `None` removes the entry.
 type Entries<K, V> = Vec<(K, Option<V>)>;
@@ -22,6 +25,7 @@ pub struct Change {
     forwards: Entries<Ipv4Addr, Vec<PublishedPort>>,
     tasks: Entries<TaskId, LocalTask>,
     remote: Entries<Ipv4Addr, NodeId>,
+    exposed: Entries<SocketAddrV4, BTreeSet<Protocol>>,
 }
 
 fn differing<K: Ord + Copy, V: Clone + PartialEq>(
@@ -61,11 +65,25 @@ impl Change {
     /// The change from `old` to `new`; `None` if the two topologies differ in their networks, peers, host ports or
     /// IPv6 settings. Both may be the same part of two larger topologies.
     pub fn between(old: &Topology, new: &Topology) -> Option<Self> {
-        let Topology { networks, tasks, remote, peers, ports, forwards, closed, ipv6, lans } = new;
+        let Topology {
+            networks,
+            tasks,
+            remote,
+            peers,
+            ports,
+            forwards,
+            closed,
+            ipv6,
+            lans,
+            tenants,
+            sandbox,
+            exposed,
+        } = new;
         let on_host =
             |it: &PublishedPort| (it.protocol, it.published, it.is_reserved, it.addresses.clone());
         let is_alike = (peers, closed, ipv6, lans)
             == (&old.peers, &old.closed, &old.ipv6, &old.lans)
+            && (tenants, sandbox) == (&old.tenants, &old.sandbox)
             && networks.keys().eq(old.networks.keys())
             && ports.iter().map(on_host).eq(old.ports.iter().map(on_host));
         let of_network = |(old, (id, new)): (&Network, (&ObjectId, &Network))| {
@@ -82,6 +100,7 @@ impl Change {
             forwards: differing(&old.forwards, forwards),
             tasks: differing(&old.tasks, tasks),
             remote: differing(&old.remote, remote),
+            exposed: differing(&old.exposed, exposed),
         })
     }
 
@@ -99,6 +118,7 @@ impl Change {
         }
         replace(&mut topology.forwards, &self.forwards);
         replace(&mut topology.tasks, &self.tasks);
+        replace(&mut topology.exposed, &self.exposed);
         let mut after = self.part(topology);
         // Balancing depends on the node of every task of a service, so both partial topologies also need the nodes
         // of unchanged tasks.
@@ -126,6 +146,8 @@ impl Change {
             ports: ports.map(|at| of.ports[at].clone()).collect(),
             forwards: picked(&of.forwards, &self.forwards),
             ipv6: of.ipv6.clone(),
+            sandbox: of.sandbox.as_ref().map(|_| Sandbox::default()),
+            exposed: picked(&of.exposed, &self.exposed),
             ..Topology::default()
         }
     }

@@ -37,6 +37,22 @@ pub struct Topology {
     /// The networks that are LANs: their containers on this node get each other's multicast and broadcast packets,
     /// and can use a [router](LocalTask::is_router) as a next hop.
     pub lans: BTreeSet<ObjectId>,
+    /// The networks that belong to a tenant, with the tenant's name. Their names also work with that suffix.
+    pub tenants: BTreeMap<ObjectId, String>,
+    /// What [sandboxed](LocalTask::is_sandboxed) containers must not reach; `None` if there can be none.
+    pub sandbox: Option<Sandbox>,
+    /// The published ports of all nodes, if there is a sandbox. The address 0.0.0.0 stands for every node.
+    pub exposed: BTreeMap<SocketAddrV4, BTreeSet<Protocol>>,
+}
+
+/// The addresses at which sandboxed containers reach only published ports.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Sandbox {
+    /// The addresses of this machine.
+    pub own: BTreeSet<Ipv4Addr>,
+    /// The addresses of the other nodes' machines.
+    pub others: BTreeSet<Ipv4Addr>,
 }
 
 /// The UDP ports of nodes, which containers must not reach.
@@ -234,6 +250,8 @@ pub struct LocalTask {
     /// Whether the container may carry packets between the other containers of its LANs and addresses outside of
     /// the cluster's networks, as a VPN does.
     pub is_router: bool,
+    /// Whether the container reaches neither programs of nodes nor link-local addresses.
+    pub is_sandboxed: bool,
 }
 
 impl LocalTask {

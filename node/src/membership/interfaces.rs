@@ -49,7 +49,14 @@ const PART: usize = 64 * 1024;
 ///
 /// # Errors
 /// The system's error.
-pub fn list() -> io::Result<Vec<InterfaceAddress>> {
+pub fn list() -> io::Result<Vec<InterfaceAddress>> { list_with(interface_name) }
+
+/// All addresses of this machine, including those of interfaces that `/sys` does not show.
+pub(crate) fn addresses() -> io::Result<Vec<IpAddr>> {
+Ok(list_with(|_| Some(String::new()))?.into_iter().map(|it| it.ip).collect())
+}
+
+fn list_with(name: fn(u32) -> Option<String>) -> io::Result<Vec<InterfaceAddress>> {
     let route = socket(AddressFamily::NETLINK, SocketType::RAW, None)?; // protocol 0 is NETLINK_ROUTE
     send(&route, &request(), SendFlags::empty())?;
     let mut addresses = Vec::new();
@@ -57,7 +64,7 @@ pub fn list() -> io::Result<Vec<InterfaceAddress>> {
     loop {
         let (length, _) = recv(&route, &mut part[..], RecvFlags::empty())?;
         let datagram = part.get(..length).unwrap_or(&part);
-        if read_part(datagram, interface_name, &mut addresses)? {
+        if read_part(datagram, name, &mut addresses)? {
             return Ok(addresses);
         }
     }

@@ -8,16 +8,20 @@ mod balancers;
 mod blocked_ports;
 pub(crate) mod firewalls;
 mod frames_port;
+pub(crate) mod guests;
 mod hostname;
 mod ipv6;
 mod keys;
 mod lans;
+pub(crate) mod node_addresses;
 mod ports;
 mod reconnect;
 pub(crate) mod relay;
 pub(crate) mod routes;
+pub(crate) mod sandbox;
 mod scope;
 mod taken_ports;
+mod tenants;
 mod topology;
 mod tracker;
 #[cfg(test)]
@@ -116,14 +120,15 @@ pub(crate) async fn run(core: Arc<Core>, listen: SocketAddr) {
 }
 
 fn has_networks(view: &Arc<View>) -> bool {
-    view.networks().next().is_some()
+    // The builds of a sandboxed tenant need the data plane, too.
+    view.networks().next().is_some() || tenants::has_sandbox(view)
 }
 
 /// Keeps a data plane running while the cluster has networks. Increments the counter in `told` each time the data
 /// plane receives a new topology.
 async fn follow(core: &Core, listen: SocketAddr, told: watch::Sender<u64>) {
     let mut views = core.consensus.views();
-    let mut members = core.gossip.members();
+    let (mut members, mut facts) = (core.gossip.members(), core.sandbox.0.subscribe());
     let mut posts = core.board.get().map(|board| board.posts());
     // The ports that other programs occupy, as last reported to the other nodes.
     let mut reported = String::new();
@@ -145,6 +150,7 @@ async fn follow(core: &Core, listen: SocketAddr, told: watch::Sender<u64>) {
         loop {
             let view = views.borrow_and_update().clone();
             members.borrow_and_update();
+            tracker.learn(&facts.borrow_and_update());
             if !has_networks(&view) {
                 remove(core).await;
                 taken_ports::tell(core, &[], &mut reported);
@@ -160,6 +166,7 @@ async fn follow(core: &Core, listen: SocketAddr, told: watch::Sender<u64>) {
             tokio::select! {
                 changed = views.changed() => if changed.is_err() { return },
                 changed = members.changed() => if changed.is_err() { return },
+                Ok(()) = facts.changed() => {}
                 Some(()) = async { posts.as_mut()?.changed().await.ok() } => {}
                 news = connection.read_u8() => match news {
                     Ok(_) => if let Some(status) = status(core).await {

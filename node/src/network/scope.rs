@@ -58,7 +58,10 @@ impl Scope {
     /// everything.
     pub(super) fn between(old: &View, new: &View) -> Option<Self> {
         let cluster = |view: &View| view.cluster.as_ref().map(|it| it.id);
-        if cluster(old) != cluster(new) || old.nodes.diff(&new.nodes).next().is_some() {
+        if cluster(old) != cluster(new)
+            || old.namespaces.all().diff(new.namespaces.all()).next().is_some()
+            || old.nodes.diff(&new.nodes).next().is_some()
+        {
             return None;
         }
         let mut open = Vec::new();

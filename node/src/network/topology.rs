@@ -12,12 +12,13 @@ use swarm_model::ingress::INGRESS;
 use swarm_model::service::Service;
 use swarm_model::task::Task;
 use swarm_model::task_template::TaskTemplate;
+use swarm_model::tenant_network;
 use swarm_model::view::View;
 use swarm_network::topology::{self, Endpoint, LocalTask, Network, ServiceKey, Services, Topology};
 
 use super::frames_port::for_frames;
 use super::scope::Scope;
-use super::{balancers, hostname, ipv6, lans, ports};
+use super::{balancers, hostname, ipv6, lans, ports, tenants};
 use crate::proxy::{is_proxied, is_rootless};
 use crate::standalone_options::StandaloneOptions;
 
@@ -42,8 +43,15 @@ pub(super) fn part(view: &View, scope: &Scope, own: NodeId, heard: &BTreeSet<Nod
         let Some(subnet) = view.subnet(id) else { continue };
         // Containers join the ingress network only to publish ports, so they are isolated from each other in it.
         let is_isolated = spec.name.as_str() == INGRESS;
+        let mut name = swarm_model::standalone::unscoped(spec.name.as_str());
+        if view.is_tenant(&spec.namespace) {
+            topology.tenants.insert(id, spec.namespace.to_string());
+            if name == tenant_network::NAME {
+                name = POD_NETWORK;
+            }
+        }
         let network = Network {
-            name: swarm_model::standalone::unscoped(spec.name.as_str()).to_owned(),
+            name: name.to_owned(),
             subnet,
             is_internal: spec.internal,
             is_isolated,
@@ -68,6 +76,15 @@ pub(super) fn part(view: &View, scope: &Scope, own: NodeId, heard: &BTreeSet<Nod
     topology.ports = ports::within(view, scope, own, heard);
     balancers::add(&mut topology, view, scope, &|task| takes_connections(task, own, heard));
     topology.ports.sort_unstable_by_key(|it| (it.protocol, it.published));
+    if tenants::has_sandbox(view) {
+        let is_open = |task: &&Task| {
+            task.template.shares_node_network()
+                || addresses(view, task).next().is_some()
+                    && !ports::has_closed_ports(view, &task.template)
+        };
+        let tasks = scope.tasks(view).into_iter().map(|task| &**task).filter(is_open);
+        tenants::expose(&mut topology, (view, scope, own), tasks);
+    }
     topology
 }
 
@@ -110,9 +127,21 @@ fn local(
         view.services.get(&task.service).map(|it| StandaloneOptions::of(&it.template).links);
     let links = links.into_iter().flatten();
     let links = links.map(|(alias, link)| (alias.to_lowercase(), link.name.to_lowercase()));
-    let order = task.template.runtime.program().networks.iter().map(|it| it.network).collect();
+    let mut order: Vec<_> =
+        task.template.runtime.program().networks.iter().map(|it| it.network).collect();
+    if let Some(service) = view.services.get(&task.service) {
+        order.sort_by_key(|network| view.is_borrowed(&service.spec.namespace, *network));
+    }
     let is_router = lans::is_router(view, &task.template);
-    LocalTask { addresses, order, ports, resolvers: dns.servers, links: links.collect(), is_router }
+    LocalTask {
+        addresses,
+        order,
+        ports,
+        resolvers: dns.servers,
+        links: links.collect(),
+        is_router,
+        is_sandboxed: tenants::is_sandboxed(view, task),
+    }
 }
 
 /// Whether a task can take connections, as far as node `own` knows.
@@ -151,7 +180,10 @@ fn services(
         let mut entries: BTreeMap<ObjectId, topology::Service> = BTreeMap::new();
         for template in templates_in_use(view, service) {
             for joined in &template.runtime.program().networks {
-                let has_pods = joined.name == POD_NETWORK && service.spec.owner.resource.is_some();
+                let has_pods = service.spec.owner.resource.is_some()
+                    && (joined.name == POD_NETWORK
+                        || joined.name == tenant_network::NAME
+                            && view.is_tenant(&service.spec.namespace));
                 let new = || {
                     let native = entry(view, joined.network, service, own, heard);
                     if has_pods { for_pods(native) } else { native }
@@ -161,7 +193,10 @@ fn services(
                 add_new(&mut found.ports, template.ports.iter().map(|it| (it.protocol, it.target)));
             }
         }
-        for (network, found) in entries {
+        for (network, mut found) in entries {
+            if view.is_borrowed(&service.spec.namespace, network) {
+                tenants::qualify(&mut found, &service.spec.namespace);
+            }
             all.entry(network).or_default().insert(ServiceKey::Service(service.id), found);
         }
     }

@@ -10,8 +10,9 @@ use swarm_network::Change;
 use swarm_network::control::Request;
 use swarm_network::topology::Topology;
 
+use super::sandbox::Facts;
 use super::scope::Scope;
-use super::{blocked_ports, topology};
+use super::{blocked_ports, tenants, topology};
 
 /// Remembers what a data plane has been told. After a failed request, the caller starts with a new tracker.
 #[derive(Debug)]
@@ -19,6 +20,9 @@ pub(super) struct Tracker {
     own: NodeId,
     listen: SocketAddr,
     last: Option<Told>,
+    facts: Facts,
+    /// Whether the data plane has not been told `facts` yet.
+    has_news: bool,
 }
 
 /// A topology and its inputs.
@@ -32,14 +36,22 @@ struct Told {
 impl Tracker {
     /// A tracker for node `own`, whose mesh listens at `listen`.
     pub(super) fn new(own: NodeId, listen: SocketAddr) -> Self {
-        Self { own, listen, last: None }
+        Self { own, listen, last: None, facts: Facts::default(), has_news: false }
+    }
+
+    /// Takes the facts for the next request.
+    pub(super) fn learn(&mut self, facts: &Facts) {
+        if self.facts != *facts {
+            (self.facts, self.has_news) = (facts.clone(), true);
+        }
     }
 
     /// The request that leads to the topology of `view`; `None` if the data plane has that topology. `heard` has
     /// the other nodes that gossip can reach.
     pub(super) fn advance(&mut self, view: Arc<View>, heard: BTreeSet<NodeId>) -> Option<Request> {
         let request = |it: Change| (it != Change::default()).then(|| Request::Change(Box::new(it)));
-        if let Some(last) = self.last.as_mut().filter(|last| last.heard == heard)
+        if !std::mem::take(&mut self.has_news)
+            && let Some(last) = self.last.as_mut().filter(|last| last.heard == heard)
             && let Some(change) = change([&last.view, &view], self.own, &heard)
         {
             change.apply(&mut last.topology);
@@ -47,7 +59,8 @@ impl Tracker {
             return request(change);
         }
         let closed = blocked_ports::of(&view, self.listen);
-        let topology = Topology { closed, ..topology::of(&view, self.own, &heard) };
+        let mut topology = Topology { closed, ..topology::of(&view, self.own, &heard) };
+        tenants::add_sandbox(&mut topology, &view, &self.facts);
         let request =
             match self.last.take().and_then(|last| Change::between(&last.topology, &topology)) {
                 Some(change) => request(change),

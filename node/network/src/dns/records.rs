@@ -25,6 +25,8 @@ type Addresses = BTreeMap<(String, ServiceKey), BTreeSet<Ipv4Addr>>;
 pub(super) struct Names {
     /// `None` if the network has no IPv6.
     pub(super) prefix: Option<Prefix>,
+    /// The name of the tenant that owns the network.
+    pub(super) tenant: Option<String>,
     addresses: Addresses,
     /// The virtual addresses of services without tasks, by alias. They answer only if the name has no other
     /// address.
@@ -80,6 +82,16 @@ impl Names {
             .range((address, ServiceKey::MIN)..=(address, ServiceKey::MAX))
             .next_back()
             .map(|(_, host)| host)
+    }
+
+    /// In a network of the tenant `shop`, the names `web`, `web.shop` and `web.shop.svc.cluster.local` all mean
+    /// the balancer `web.shop.svc`, or else the service `web`.
+    pub(super) fn of_tenant(&self, name: &str, wanted: Wanted) -> Option<Vec<Record>> {
+        let tenant = self.tenant.as_deref()?;
+        let strip =
+            |domain: &str| name.strip_suffix(domain)?.strip_suffix(tenant)?.strip_suffix('.');
+        let bare = [".svc.cluster.local", ".svc", ""].into_iter().find_map(strip).unwrap_or(name);
+        self.records(&format!("{bare}.{tenant}.svc"), wanted).or_else(|| self.records(bare, wanted))
     }
 
     /// The records of a name; `None` if it does not exist.

@@ -33,6 +33,7 @@ struct Member {
     is_outward: bool,
     /// Whether the container has upstream servers of its own.
     has_resolvers: bool,
+    is_sandboxed: bool,
     links: BTreeMap<String, String>,
 }
 
@@ -52,6 +53,7 @@ impl Zone {
         let names = |id: ObjectId, network: &Network| {
             let mut names = Names::new(network);
             names.prefix = topology.prefix(id);
+            names.tenant = topology.tenants.get(&id).cloned();
             (network.name.to_ascii_lowercase(), names)
         };
         Self {
@@ -82,6 +84,11 @@ impl Zone {
     /// outside, such a query could leak data.
     pub(super) fn is_outward(&self, asker: Ipv4Addr) -> bool {
         self.members.get(&asker).is_some_and(|member| member.is_outward)
+    }
+
+    /// Whether the host may send the container's queries to a server that the container has chosen.
+    pub(super) fn may_use_host(&self, asker: Ipv4Addr) -> bool {
+        self.members.get(&asker).is_some_and(|member| member.is_outward && !member.is_sandboxed)
     }
 
     /// Whether only the host can reach `server`, because containers have no IPv6 to the outside.
@@ -128,10 +135,21 @@ impl Zone {
         };
         let found = self.networks_of(member).find_map(|(network, names)| {
             let short = name.strip_suffix(network).and_then(|name| name.strip_suffix('.'));
-            names.records(name, wanted).or_else(|| names.records(short?, wanted))
+            names
+                .records(name, wanted)
+                .or_else(|| names.records(short?, wanted))
+                .or_else(|| names.of_tenant(name, wanted))
         });
         if let Some(records) = found {
             return Some(Answer::Found(records));
+        }
+        // The daemon serves the API to tasks at the address of this server.
+        if name == "kubernetes.default.svc.cluster.local"
+            && self.networks_of(member).any(|it| it.0 == "cluster.local")
+        {
+            let address =
+                (wanted == Wanted::Addresses).then_some(Record::Address(super::DNS_SERVER));
+            return Some(Answer::Found(address.into_iter().collect()));
         }
         if is_in_domain && self.networks_of(member).any(|(network, _)| network == name) {
             return empty();
@@ -185,6 +203,7 @@ fn members(topology: &Topology) -> BTreeMap<Ipv4Addr, Member> {
             networks: ordered,
             is_outward: networks.any(|it| !it.is_internal),
             has_resolvers: !task.upstreams().is_empty(),
+            is_sandboxed: task.is_sandboxed,
             links: task.links.clone(),
         };
         members.extend(task.addresses.values().map(|address| (*address, member.clone())));

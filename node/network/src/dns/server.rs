@@ -192,7 +192,7 @@ impl Server {
         let (zone, mut servers) = (self.shared.zone(), Vec::new());
         for address in addresses {
             let from = namespace.as_ref().filter(|_| !zone.needs_host(address));
-            if from.is_some() || zone.is_outward(asker) {
+            if from.is_some() || zone.may_use_host(asker) {
                 servers.push(Upstream { address: SocketAddr::new(address, upstream::PORT), from });
             }
         }

@@ -123,6 +123,8 @@ pub(crate) enum Expression {
     /// Redirects the connection to the address that begins in register `at`. With `has_port`, the register after
     /// the address holds the new destination port.
     Dnat { at: u32, has_port: bool },
+    /// Replaces the source address by the one in a register.
+    Snat { at: u32 },
     /// Replaces the source address by that of the outgoing interface.
     Masquerade,
     /// Overwrites a part of a header with the registers that begin at `at`. Checksums stay unchanged.
@@ -206,6 +208,7 @@ impl Expression {
                 return hash((register(from), *length), *below, register(at));
             }
             Self::Dnat { at, has_port } => return redirect(family, register(at), *has_port),
+            Self::Snat { at } => return replace_source(family, register(at)),
             Self::Masquerade => "masq",
             Self::Write { header, offset, length, at } => {
                 data.word(2, *header as u32)
@@ -272,6 +275,13 @@ fn redirect(family: Family, address: u32, has_port: bool) -> (&'static str, Attr
     if has_port {
         data.word(5, address + if family == Family::Ipv6 { 4 } else { 1 });
     }
+    ("nat", data)
+}
+
+fn replace_source(family: Family, address: u32) -> (&'static str, Attributes) {
+    const SOURCE: u32 = 0;
+    let mut data = Attributes::default();
+    data.word(1, SOURCE).word(2, family.number().into()).word(3, address);
     ("nat", data)
 }
 

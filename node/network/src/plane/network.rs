@@ -32,6 +32,8 @@ use crate::topology::Topology;
 /// index selects two addresses from this range.
 const LINKS: u32 = u32::from_be_bytes([169, 254, 64, 0]);
 const LINKS_MAX: u32 = 8192;
+/// The distance from the inner address of a link to the source address of its sandboxed containers.
+const SANDBOX_OFFSET: u32 = 1 << 15;
 /// The setting of the containers' network that records the interface index of the host's end of the link. The
 /// kernel does not use this setting.
 const LINK_INDEX: &str = "conf/lo/tag";
@@ -82,6 +84,8 @@ pub(super) struct ContainerNetwork {
     /// The host's end of the link to the containers' network, and the address of the other end.
     device: String,
     behind: Ipv4Addr,
+    /// The source address of sandboxed containers, while the host needs a route to it.
+    sandbox: Option<Subnet>,
 }
 
 /// The devices for packets to and from other nodes: one for traffic between containers, and one for the traffic of
@@ -160,6 +164,7 @@ impl ContainerNetwork {
             host_ipv6: HostIpv6::here(device.clone())?,
             device,
             behind: GATEWAY,
+            sandbox: None,
         };
         network.connect_host()?;
         Ok((network, devices))
@@ -197,7 +202,8 @@ impl ContainerNetwork {
         self.behind = behind;
         let index = |name| self.links.index(name).ok_or_else(missing);
         let (overlay, ingress) = (index(OVERLAY)?, index(entry::INTERFACE)?);
-        self.interfaces = Interfaces { overlay, ingress, host: index(HOST)? };
+        let sandbox_source = (first + 1 + SANDBOX_OFFSET).to_be_bytes();
+        self.interfaces = Interfaces { overlay, ingress, host: index(HOST)?, sandbox_source };
         Ok(())
     }
 
@@ -226,6 +232,9 @@ impl ContainerNetwork {
         let mut was_damaged = host_links.restore_address(device, here)?;
         was_damaged |= host_links.restore_address(device, swarm_model::container::NODE_ADDRESS)?;
         was_damaged |= host_links.restore_route(&Route::new(Subnet::one(behind), device))?;
+        if let Some(to) = self.sandbox {
+            was_damaged |= host_links.restore_route(&Route::new(to, device).via(behind))?;
+        }
         was_damaged |= links.restore_address(HOST, behind)?;
         let inside = [
             Some(Route::new(Subnet::one(here), HOST).from(behind)),
@@ -262,6 +271,13 @@ impl ContainerNetwork {
         self.host_ipv6.choose(topology, ports.clone());
         let mut outside = rules::outside(ports, device, self.behind);
         rules::close(&mut outside, &topology.closed, device);
+        let source = Subnet::one(self.interfaces.sandbox_source.into());
+        self.sandbox = topology.sandbox.as_ref().map(|_| source);
+        if self.sandbox.is_some() {
+            rules::sandbox::outside(&mut outside, device, self.interfaces);
+            let route = Route::new(source, device).via(self.behind);
+            note("set the route to tenants", self.host_links.restore_route(&route).map(drop));
+        }
         note("set the firewall rules of this host", self.host_table.set(outside));
         note(
             "delete conntrack entries of published ports",
@@ -435,7 +451,7 @@ impl ContainerNetwork {
     /// The name of an interface that another program has removed, if any. The link to the host is named by the
     /// host's end, which is the end that users see.
     pub(super) fn lost(&self) -> Option<&str> {
-        let Interfaces { overlay, ingress, host } = self.interfaces;
+        let Interfaces { overlay, ingress, host, .. } = self.interfaces;
         let inside = [(OVERLAY, overlay), (entry::INTERFACE, ingress), (HOST, host)];
         let is_lost = |(name, index): &(&str, u32)| self.links.index(name) != Some(*index);
         let (name, _) = inside.into_iter().find(is_lost)?;

@@ -11,7 +11,7 @@ use swarm_model::container::{GATEWAY_ADDRESS, NODE_ADDRESS};
 use super::balance::balance;
 use super::{
     ICMP, INVALID, Interfaces, KNOWN, Maps, REDIRECTED, TCP, any, bytes, chain, except, only, port,
-    read, rule,
+    read, rule, sandbox,
 };
 use crate::kernel::{Chain, Expression, Field, Firewall, Header, Hook, Reply, Value};
 use crate::topology::{LocalTask, Topology};
@@ -30,7 +30,8 @@ pub(in crate::plane) fn inside(topology: &Topology, interfaces: Interfaces) -> F
         maps.put("tasks", bytes(address), Value::None);
         maps.put("selves", [bytes(address), bytes(address)].concat(), Value::None);
         let of = |id| topology.networks.get(id);
-        if task.addresses.keys().filter_map(of).any(|network| !network.is_internal) {
+        let has_rules = !task.is_sandboxed || topology.sandbox.is_some();
+        if has_rules && task.addresses.keys().filter_map(of).any(|network| !network.is_internal) {
             maps.put("outward", bytes(address), Value::None);
         }
         for (protocol, number) in &task.ports {
@@ -42,7 +43,12 @@ pub(in crate::plane) fn inside(topology: &Topology, interfaces: Interfaces) -> F
     }
     let mut chains = balance(topology, interfaces, None, &mut maps);
     let to_host = rule(only(Field::OutputInterface, interfaces.host), [Expression::Masquerade]);
-    chains.push(chain("leaving", Hook::PostroutingNat, vec![hairpin(), to_host]));
+    let mut leaving = vec![hairpin(), to_host];
+    if let Some(nodes) = &topology.sandbox {
+        leaving.insert(0, sandbox::leaving(interfaces));
+        chains.extend(sandbox::inside(topology, nodes, interfaces, &mut maps));
+    }
+    chains.push(chain("leaving", Hook::PostroutingNat, leaving));
     chains.push(gateway());
     chains.push(passing(topology, interfaces, &mut maps));
     chains.extend(returning(interfaces));

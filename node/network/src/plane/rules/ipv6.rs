@@ -8,7 +8,8 @@
 use super::balance::balance;
 use super::inside::{entered, hairpin, local, returning, untranslated};
 use super::{
-    Interfaces, KNOWN, Maps, REDIRECTED, TCP, any, bytes, chain, has, lacks, only, port, read, rule,
+    Interfaces, KNOWN, Maps, REDIRECTED, any, bytes, chain, has, lacks, only, port, read, refuse,
+    rule,
 };
 use crate::ipv6::Prefix;
 use crate::kernel::{Chain, Expression, Field, Firewall, Hook, Reply, Value};
@@ -67,13 +68,6 @@ fn addresses(prefix: Prefix, interfaces: Interfaces) -> Chain {
     }
     rules.extend([drop(lacks(Field::SourcePrefix, prefix)), drop(only(Field::ReversePath, 0))]);
     chain("addresses", Hook::BeforeReassembly, rules)
-}
-
-/// Rejects the packets that `condition` selects. TCP gets a reset, because the kernel limits the rate of ICMP.
-pub(super) fn refuse(condition: &[Expression], reply: Reply) -> [Vec<Expression>; 2] {
-    let is_tcp = Expression::Is { at: 0, value: vec![TCP] };
-    let reset = [read(Field::Protocol, 0), is_tcp, Expression::Reject(Reply::Reset)];
-    [[condition, &reset].concat(), [condition, &[Expression::Reject(reply)]].concat()]
 }
 
 /// Refuses packets to addresses in the cluster that have no reachable task.

@@ -11,6 +11,7 @@ mod ipv6;
 mod lan;
 mod outside;
 mod outside_ipv6;
+pub(super) mod sandbox;
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -18,7 +19,7 @@ use std::net::Ipv4Addr;
 use swarm_model::port::Protocol;
 
 use crate::ipv6::Prefix;
-use crate::kernel::{Chain, Expression, Field, Hook, KeyField, Map, Value, interface_name};
+use crate::kernel::{Chain, Expression, Field, Hook, KeyField, Map, Reply, Value, interface_name};
 
 pub(super) use blocked_ports::close;
 pub(super) use inside::inside;
@@ -48,6 +49,8 @@ pub(super) struct Interfaces {
     pub(super) ingress: u32,
     /// The interface to the host.
     pub(super) host: u32,
+    /// The source address with which the host sees sandboxed containers.
+    pub(super) sandbox_source: [u8; 4],
 }
 
 /// Collects maps and their elements.
@@ -134,4 +137,11 @@ fn rule<const START: usize, const END: usize>(
 
 fn chain(name: &str, hook: Hook, rules: Vec<Vec<Expression>>) -> Chain {
     Chain { name: name.to_owned(), hook: Some(hook), rules }
+}
+
+/// Rejects the packets that `condition` selects. TCP gets a reset, because the kernel limits the rate of ICMP.
+fn refuse(condition: &[Expression], reply: Reply) -> [Vec<Expression>; 2] {
+    let is_tcp = Expression::Is { at: 0, value: vec![TCP] };
+    let reset = [read(Field::Protocol, 0), is_tcp, Expression::Reject(Reply::Reset)];
+    [[condition, &reset].concat(), [condition, &[Expression::Reject(reply)]].concat()]
 }

@@ -4,8 +4,9 @@ use std::net::Ipv4Addr;
 
 use swarm_model::port::Protocol;
 
-use super::ipv6::refuse;
-use super::{INVALID, LOCAL, Maps, NEW, REDIRECTED, any, chain, named, only, port, read, rule};
+use super::{
+    INVALID, LOCAL, Maps, NEW, REDIRECTED, any, chain, named, only, port, read, refuse, rule,
+};
 use crate::ipv6::Prefix;
 use crate::kernel::{Expression, Field, Firewall, Hook, KeyField, Reply, Value};
 

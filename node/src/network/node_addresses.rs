@@ -1,0 +1,71 @@
+//! Collects all addresses of all nodes while the cluster has sandboxed tenants. The replica has only one address
+//! of each node, so gossip spreads the others.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use swarm_model::id::NodeId;
+use swarm_net::gossip::StatusKey;
+
+use super::tenants::has_sandbox;
+use crate::core::Core;
+use crate::membership::interfaces;
+
+/// The pause between two readings: after a change, and at most.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(3));
+/// The most addresses that a node publishes. IPv4 addresses come first.
+const ADDRESSES_MAX: usize = 256;
+
+/// Keeps [`Core::sandbox`] up to date until the node stops.
+pub(crate) async fn run(core: Arc<Core>) {
+    core.tasks.token().run_until_cancelled(follow(&core)).await;
+}
+
+async fn follow(core: &Core) {
+    let (mut views, mut pause) = (core.consensus.views(), PAUSES.0);
+    // A restarted daemon begins with an empty status, so the last list of each node is kept.
+    let mut lists = BTreeMap::<NodeId, Bytes>::new();
+    while views.wait_for(|view| has_sandbox(view)).await.is_ok() {
+        let own = match core.work.run(interfaces::addresses).await {
+            Ok(all) => BTreeSet::from_iter(all),
+            Err(_unreadable) => core.sandbox.0.borrow().own.clone(),
+        };
+        publish(core, &own);
+        let (view, mut nodes) = (core.consensus.view(), BTreeSet::new());
+        lists.retain(|id, _| view.nodes.contains_key(id));
+        for node in view.nodes.values() {
+            nodes.extend(node.status.addr.parse().map(|it: SocketAddr| it.ip().to_canonical()));
+            lists.extend(
+                core.gossip
+                    .status(node.id)
+                    .get(&StatusKey::Addresses)
+                    .map(|it| (node.id, it.clone())),
+            );
+        }
+        for list in lists.values().map(|it| String::from_utf8_lossy(it)) {
+            nodes.extend(
+                list.lines().take(ADDRESSES_MAX).filter_map(|it| it.parse::<IpAddr>().ok()),
+            );
+        }
+        let is_changed = core.sandbox.0.send_if_modified(|facts| {
+            let is_changed = (&facts.own, &facts.nodes) != (&own, &nodes);
+            (facts.own, facts.nodes) = (own, nodes);
+            is_changed
+        });
+        pause = if is_changed { PAUSES.0 } else { PAUSES.1.min(pause * 2) };
+        tokio::time::sleep(pause).await;
+    }
+}
+
+fn publish(core: &Core, own: &BTreeSet<IpAddr>) {
+    let lines: Vec<String> = own.iter().take(ADDRESSES_MAX).map(ToString::to_string).collect();
+    let list = Bytes::from(lines.join("\n"));
+    if core.gossip.status(core.id).get(&StatusKey::Addresses) != Some(&list)
+        && let Err(error) = core.gossip.publish(StatusKey::Addresses, list)
+    {
+        tracing::warn!(%error, "cannot tell the other nodes the addresses of this node");
+    }
+}
