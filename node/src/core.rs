@@ -24,7 +24,6 @@ use swarm_volumes::Volumes;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::network::sandbox::Sandbox;
 use crate::agent::container::ImageProvider;
 use crate::agent::status_table::StatusTable;
 use crate::config::Peers;
@@ -34,6 +33,7 @@ use crate::leader::leadership::Leadership;
 use crate::membership::keys::KeyRing;
 use crate::membership::members::ReplicaMembers;
 use crate::network::relay::Relay;
+use crate::network::sandbox::Sandbox;
 use crate::proxy::Proxy;
 use crate::recovery::loss::Loss;
 use crate::recovery::peer_incarnations::PeerIncarnations;
@@ -87,8 +87,8 @@ pub struct Core {
     pub(crate) proxy: Proxy,
     /// Carries the traffic of containers through the mesh where the direct path does not work.
     pub(crate) relay: Relay,
-/// The addresses that sandboxed tenants must not reach, and their containers that are not tasks.
-pub(crate) sandbox: Sandbox,
+    /// The addresses that sandboxed tenants must not reach, and their containers that are not tasks.
+    pub(crate) sandbox: Sandbox,
     /// The images of this node's containers; `None` if there is no disk to store images on.
     pub images: Option<NodeImages>,
     /// The source of images in a simulation, which has no image store.

@@ -150,7 +150,7 @@ async fn serve(
             core.tasks.spawn("networks", network::run(core.clone(), listen));
         }
         core.tasks.spawn("node addresses", network::node_addresses::run(core.clone()));
-core.tasks.spawn("proxy", proxy::run(core.clone(), listen));
+        core.tasks.spawn("proxy", proxy::run(core.clone(), listen));
         core.tasks.spawn("certificate", follow_identity(mesh, core.clone()));
         core.tasks.spawn("address", address::follow(core.clone(), addresses));
     }

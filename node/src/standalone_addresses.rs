@@ -57,8 +57,11 @@ pub enum Order {
 pub fn assign_all(view: &View, id: ServiceId, template: &mut TaskTemplate, order: Order) {
     for joined in template.runtime.program().networks.clone() {
         // A tenant may not choose addresses in a network of `default`.
-let is_borrowed = view.services.get(&id).is_some_and(|it| view.is_borrowed(&it.spec.namespace, joined.network));
-if joined.network != INGRESS_ID && !is_borrowed && chosen(template, &joined).is_none() {
+        let is_borrowed = view
+            .services
+            .get(&id)
+            .is_some_and(|it| view.is_borrowed(&it.spec.namespace, joined.network));
+        if joined.network != INGRESS_ID && !is_borrowed && chosen(template, &joined).is_none() {
             assign(template, joined.network, select(view, id, &joined, order));
         }
     }

@@ -44,8 +44,8 @@ pub enum StatusKey {
     DiskFull,
     /// Published ports that other programs on the node are using, as text.
     TakenPorts,
-/// All IP addresses of the node's machine, as text. Only published while the cluster has sandboxed tenants.
-Addresses,
+    /// All IP addresses of the node's machine, as text. Only published while the cluster has sandboxed tenants.
+    Addresses,
 }
 
 /// One map for readers: immutable and cheap to clone.

@@ -9,7 +9,7 @@ use swarm_model::object::ObjectSpec;
 use swarm_model::place::Place;
 use swarm_model::view::View;
 
-use crate::lens::Lens;
+use crate::lens::{Lens, Selection};
 
 /// Follows the state through one lens.
 #[derive(Debug)]
@@ -18,12 +18,14 @@ pub struct Filter {
     /// The view from which `shown` was made.
     whole: Arc<View>,
     shown: Arc<View>,
+    /// `shown`, with what only a request for one namespace sees.
+    selected: Arc<View>,
 }
 
 impl Filter {
     /// A filter that has seen no state yet.
     pub fn new(lens: Lens) -> Self {
-        Self { lens, whole: Arc::default(), shown: Arc::default() }
+        Self { lens, whole: Arc::default(), shown: Arc::default(), selected: Arc::default() }
     }
 
     /// The visible part of `whole`. The same argument yields the same allocation, on which caches rely.
@@ -36,16 +38,35 @@ impl Filter {
             follow_services(&self.lens, &mut shown, &self.whole, &whole);
             follow_objects(&self.lens, &mut shown, &self.whole, &whole);
             (self.whole, self.shown) = (whole, Arc::new(shown));
+            self.selected = self.select();
         }
-        self.shown.clone()
+        self.selected.clone()
+    }
+
+    /// Adds the networks of `default` that the selected namespace may join. A tenant has no ingress network.
+    fn select(&self) -> Arc<View> {
+        let Selection::One(namespace) = &self.lens.selection else { return self.shown.clone() };
+        let mut view = View { selected: Some(namespace.clone()), ..View::clone(&self.shown) };
+        if view.is_tenant(namespace) {
+            view.remove_object(INGRESS_ID);
+        }
+        for network in self.whole.lent_networks(namespace) {
+            if self
+                .lens
+                .shows(&Place { namespace: namespace.clone(), ..Place::of_object(&network.spec) })
+            {
+                view.put_object((**network).clone());
+            }
+        }
+        Arc::new(view)
     }
 
     /// Whether an existing object has become visible or hidden. Its tasks and index entries do not change with it.
     fn has_moves(&self, new: &View) -> bool {
         moves(&self.whole.services, &new.services, |it| {
-            self.lens.shows(&Place::of_service(&it.spec))
+            self.lens.shows(&Place::of_service(&it.spec).within(new))
         }) || moves(&self.whole.objects, &new.objects, |it| {
-            self.lens.shows(&Place::of_object(&it.spec))
+            self.lens.shows(&Place::of_object(&it.spec).within(new))
         })
     }
 }
@@ -85,7 +106,7 @@ fn with_public(shown: &View, whole: &View) -> View {
 
 fn follow_services(lens: &Lens, shown: &mut View, old: &View, new: &View) {
     map(&mut shown.services, [&old.services, &new.services], |_, it| {
-        lens.shows(&Place::of_service(&it.spec))
+        lens.shows(&Place::of_service(&it.spec).within(new))
     });
     let has = |id: &ServiceId| shown.services.contains_key(id);
     map(&mut shown.service_names, [&old.service_names, &new.service_names], |_, id| has(id));
@@ -103,7 +124,7 @@ fn follow_services(lens: &Lens, shown: &mut View, old: &View, new: &View) {
 }
 
 fn follow_objects(lens: &Lens, shown: &mut View, old: &View, new: &View) {
-    let shows = |spec: &ObjectSpec| lens.shows(&Place::of_object(spec));
+    let shows = |spec: &ObjectSpec| lens.shows(&Place::of_object(spec).within(new));
     // The services of all namespaces publish their ports through the ingress network.
     map(&mut shown.objects, [&old.objects, &new.objects], |id, it| {
         *id == INGRESS_ID || shows(&it.spec)

@@ -215,8 +215,11 @@ impl Judge<'_> {
         };
         for (id, name, found) in used {
             let Some(found) = found.filter(|_| id != INGRESS_ID && !was_used(id)) else { continue };
-            let is_near =
-                found.namespace() == home.namespace || home.is_global && found.is_global();
+            if self.view.lent_networks(home.namespace).iter().any(|it| it.id == id) {
+                continue;
+            }
+            let is_near = found.namespace() == home.namespace
+                || self.view.is_global(home) && self.view.is_global(found.home());
             if !is_near || !self.may_use(found, found.namespace() == home.namespace) {
                 let (kind, namespace) = (found.kind(), home.namespace);
                 return Err(Denial::Forbidden(format!(

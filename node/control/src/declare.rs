@@ -12,7 +12,6 @@ use swarm_model::balancer::BalancerSpec;
 use swarm_model::edit::Edit;
 use swarm_model::feature::Feature;
 use swarm_model::id::{IdSource, ObjectId, ServiceId};
-use swarm_model::ingress::{INGRESS, INGRESS_ID};
 use swarm_model::kind::Kind;
 use swarm_model::meta::Version;
 use swarm_model::mount::MountSource;
@@ -264,8 +263,8 @@ impl Planner<'_> {
         for network in &mut spec.task_template.runtime.program_mut().networks {
             let found = self.named(home, Kind::Network, &network.name);
             let known = self.view.objects.get(&network.network).map(|object| object.id);
-            // The cluster creates the network for ingress ports.
-            let created = (network.name == INGRESS).then_some(INGRESS_ID);
+            let (id, implicit) = self.view.implicit_network(home.namespace);
+            let created = (network.name == implicit.name.as_str()).then_some(id);
             network.network = found.or(known).or(created).ok_or_else(|| {
                 let reason = format!("network {} neither exists nor is declared", network.name);
                 refuse("Networks", reason)

@@ -42,7 +42,7 @@ pub(crate) fn after_port_owners<'a>(
     view: &View,
     services: Vec<&'a ServiceSpec>,
 ) -> Vec<&'a ServiceSpec> {
-    let existing: Vec<_> = services.iter().filter_map(|it| view.service_named(&it.name)).collect();
+    let existing: Vec<_> = services.iter().filter_map(|it| view.service_declared_as(it)).collect();
     let mut left = Vec::new();
     for spec in services {
         let mut owners = BTreeSet::new();

@@ -49,11 +49,13 @@ const PART: usize = 64 * 1024;
 ///
 /// # Errors
 /// The system's error.
-pub fn list() -> io::Result<Vec<InterfaceAddress>> { list_with(interface_name) }
+pub fn list() -> io::Result<Vec<InterfaceAddress>> {
+    list_with(interface_name)
+}
 
 /// All addresses of this machine, including those of interfaces that `/sys` does not show.
 pub(crate) fn addresses() -> io::Result<Vec<IpAddr>> {
-Ok(list_with(|_| Some(String::new()))?.into_iter().map(|it| it.ip).collect())
+    Ok(list_with(|_| Some(String::new()))?.into_iter().map(|it| it.ip).collect())
 }
 
 fn list_with(name: fn(u32) -> Option<String>) -> io::Result<Vec<InterfaceAddress>> {

@@ -64,7 +64,12 @@ fn names(view: &View, own: NodeId) -> BTreeMap<ObjectId, Names<'_>> {
     });
     for (service, template) in templates {
         let ports = scope::ports(service, template);
-        let networks = template.runtime.program().networks.iter().filter(|it| !view.is_borrowed(&service.spec.namespace, it.network));
+        let networks = template
+            .runtime
+            .program()
+            .networks
+            .iter()
+            .filter(|it| !view.is_borrowed(&service.spec.namespace, it.network));
         // Tasks in the ingress network do not reach each other.
         for reference in networks.filter(|it| it.name != INGRESS) {
             let names = reference.aliases.iter().chain([&service.spec.name]);

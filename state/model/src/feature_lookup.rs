@@ -68,13 +68,18 @@ impl View {
         let labels = balancer.selector.iter().map(|(key, value)| Feature::Label(key, value));
         let mut lists: Vec<_> =
             labels.map(|it| (it, find(&self.features.tasks, hash(it)))).collect();
+        let is_foreign = |task: &Task| {
+            self.services
+                .get(&task.service)
+                .is_some_and(|it| self.separates(&it.spec.namespace, &balancer.namespace))
+        };
         while !lists.is_empty() {
             if let Some(rarest) =
                 lists.iter_mut().find_map(|(label, ids)| ids.next().is_none().then_some(*label))
             {
                 return self
                     .tasks_with(rarest)
-                    .filter(|it| balancer.selects(&it.template))
+                    .filter(|it| balancer.selects(&it.template) && !is_foreign(it))
                     .collect();
             }
         }

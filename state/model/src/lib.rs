@@ -87,6 +87,7 @@ pub mod task_state;
 pub mod task_template;
 pub mod template;
 pub mod tenant;
+pub mod tenant_network;
 pub mod timing;
 pub mod units;
 pub mod unknown_variant;

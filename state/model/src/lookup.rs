@@ -60,8 +60,10 @@ impl View {
 
     /// The service that a spec means by `name`.
     pub fn service_from(&self, home: Home<'_>, name: &Name) -> Option<&Arc<Service>> {
-        let global =
-            || self.services_named(name.clone()).find(|it| home.is_global && it.spec.is_global());
+        let global = || {
+            self.services_named(name.clone())
+                .find(|it| self.is_global(home) && self.is_global(it.spec.home()))
+        };
         self.service_in(home.namespace, name).or_else(global)
     }
 
@@ -69,9 +71,14 @@ impl View {
     pub fn object_from(&self, home: Home<'_>, kind: Kind, name: &str) -> Option<&Arc<Object>> {
         let name: Name = name.parse().ok()?;
         let global = || {
-            self.objects_named(kind, name.clone()).find(|it| home.is_global && it.spec.is_global())
+            self.objects_named(kind, name.clone())
+                .find(|it| self.is_global(home) && self.is_global(it.spec.home()))
         };
-        self.object_in(home.namespace, kind, &name).or_else(global)
+        let lent = || {
+            let all = (kind == Kind::Network).then(|| self.lent_networks(home.namespace))?;
+            all.into_iter().find(|it| *it.spec.name() == name)
+        };
+        self.object_in(home.namespace, kind, &name).or_else(global).or_else(lent)
     }
 
     /// The service that a declaration of `spec` replaces. Only a spec in `default` that is not the translation of
@@ -82,11 +89,11 @@ impl View {
 
     /// Like [`Self::service_declared_as`], for named objects.
     pub fn object_declared_as(&self, spec: &ObjectSpec) -> Option<&Arc<Object>> {
-        self.object_from(
-            declaring(spec.namespace(), spec.owner()),
-            spec.kind(),
-            spec.name().as_str(),
-        )
+        let home = declaring(spec.namespace(), spec.owner());
+        if !home.is_global {
+            return self.object_in(home.namespace, spec.kind(), spec.name());
+        }
+        self.object_from(home, spec.kind(), spec.name().as_str())
     }
 
     /// Whether a new service or object cannot have `name`. A global one must not hide another global one from the
@@ -94,7 +101,7 @@ impl View {
     pub fn is_taken(&self, home: Home<'_>, kind: Kind, name: &Name) -> bool {
         let clashes = |other: Home<'_>| {
             other.namespace == home.namespace
-                || home.is_global && other.is_global && !other.namespace.is_default()
+                || self.is_global(home) && self.is_global(other) && !other.namespace.is_default()
         };
         if kind == Kind::Service {
             return self.services_named(name.clone()).any(|it| clashes(it.spec.home()));

@@ -74,6 +74,6 @@ pub struct Home<'a> {
     /// The namespace of the spec, which is searched first.
     pub namespace: &'a Namespace,
     /// Whether the spec is in `default`, or was made from a resource. Such specs also find each other across
-    /// namespaces, and requests without a namespace see them.
+    /// namespaces, and requests without a namespace see them, unless they are in a tenant: ask `View::is_global`.
     pub is_global: bool,
 }

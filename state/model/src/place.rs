@@ -51,13 +51,21 @@ impl Place {
         }
     }
 
+    /// The place as it is in `view`, where nothing of a tenant is global.
+    #[must_use]
+    pub fn within(self, view: &View) -> Self {
+        Self { is_global: self.is_global && !view.is_tenant(&self.namespace), ..self }
+    }
+
     /// The place of an event's subject; `None` if it belongs to the cluster, or is not in `view`.
     pub fn of_subject(view: &View, subject: &Subject) -> Option<Self> {
         match subject {
             Subject::Service(service) | Subject::Task { service, .. } => {
-                view.services.get(service).map(|it| Self::of_service(&it.spec))
+                view.services.get(service).map(|it| Self::of_service(&it.spec).within(view))
             }
-            Subject::Object(_, id) => view.objects.get(id).map(|it| Self::of_object(&it.spec)),
+            Subject::Object(_, id) => {
+                view.objects.get(id).map(|it| Self::of_object(&it.spec).within(view))
+            }
             Subject::Cluster | Subject::Node(_) | Subject::Token(_) => None,
         }
     }

@@ -100,6 +100,8 @@ pub struct View {
     pub resources: crate::resource::Resources,
     /// Whether [`Op::Migrate`](crate::command::Op::Migrate) has completed. Until then, configs hold the resources.
     pub is_migrated: bool,
+    /// The namespace that a request has selected, if this is its filtered view.
+    pub selected: Option<Namespace>,
     /// Index: the services that are not being removed, by the resource that they were made from.
     pub service_owners: OrdSet<(Option<Box<ResourceKey>>, ServiceId)>,
     /// Index: the named objects that were made from a resource.
@@ -372,7 +374,10 @@ impl View {
                 self.dependents.insert((name.clone(), service.id));
             }
         }
-        self.confine(service.id.raw(), !service.spec.is_global());
+        self.confine(
+            service.id.raw(),
+            !service.spec.is_global() || self.namespaces.tenant(&service.spec.namespace).is_some(),
+        );
         let before = self.services.get(&service.id).map(|it| &**it);
         self.namespaces.count_service([before, Some(&service)]);
         self.features.update_service(service.id, [before, Some(&service)]);
@@ -428,8 +433,11 @@ impl View {
         self.object_names
             .insert((spec.kind(), spec.name().clone(), spec.namespace().clone()), object.id);
         self.object_owners.extend(spec.owner().resource.clone().map(|it| (it, object.id)));
-        self.confine(object.id.raw(), !spec.is_global());
         self.namespaces.count_object([None, Some(spec)]);
+        self.confine(
+            object.id.raw(),
+            !spec.is_global() || self.namespaces.tenant(spec.namespace()).is_some(),
+        );
         self.features.update_object(object.id, [None, Some(&object)]);
         self.objects.insert(object.id, Arc::new(object));
     }

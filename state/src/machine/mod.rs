@@ -235,7 +235,7 @@ impl Change<'_> {
     /// Sets the place of the newest event, whose subject is not in the view yet, or no longer.
     fn locate(&mut self, place: Place) {
         if let Some(event) = self.events.last_mut() {
-            event.place = Some(place);
+            event.place = Some(place.within(self.view));
         }
     }
 }

@@ -6,11 +6,11 @@ use core::net::{Ipv4Addr, SocketAddrV4};
 
 use swarm_model::address::Holder;
 use swarm_model::id::{ObjectId, ServiceId};
-use swarm_model::ingress::{self, INGRESS_ID};
 use swarm_model::kind::Kind;
 use swarm_model::network::{NetworkSpec, POOL, PREFIX, SITE_PREFIX};
 use swarm_model::object::{Declaration as _, ObjectSpec};
 use swarm_model::outcome::Rejection;
+use swarm_model::service::ServiceSpec;
 use swarm_model::spec_error::SpecError;
 use swarm_model::subnet::Subnet;
 use swarm_model::task::Task;
@@ -68,16 +68,10 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// Creates the network for ingress ports if `template` needs that network and the network does not exist. Call
-    /// this after all checks: a refused command must not create networks.
-    pub(super) fn declare_ingress(&mut self, template: &TaskTemplate) -> Result<(), Rejection> {
-        let mut networks = template.runtime.program().networks.iter();
-        if self.view.objects.contains_key(&INGRESS_ID)
-            || !networks.any(|it| it.network == INGRESS_ID)
-        {
-            return Ok(());
-        }
-        self.create_object(INGRESS_ID, &ingress::network().into()).map(drop)
+    /// Creates the ingress network, or a tenant's default network, if `spec` is the first to join it.
+    pub(super) fn declare_network(&mut self, spec: &ServiceSpec) -> Result<(), Rejection> {
+        let Some((id, network)) = self.view.missing_network(spec) else { return Ok(()) };
+        self.create_object(id, &network.into()).map(drop)
     }
 
     /// Refuses to change the subnet of an existing network.

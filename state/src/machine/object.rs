@@ -8,14 +8,13 @@ use swarm_model::address::Holder;
 use swarm_model::event::{Action, Subject};
 use swarm_model::feature::Feature;
 use swarm_model::id::ObjectId;
-use swarm_model::ingress::INGRESS_ID;
 use swarm_model::meta::Version;
 use swarm_model::object::{NEWEST, Object, ObjectSpec};
 use swarm_model::outcome::{Done, Kind, Outcome, Rejection};
 use swarm_model::place::Place;
 use swarm_model::service::{Service, ServiceSpec};
 use swarm_model::spec_error::SpecError;
-use swarm_model::task_template::{OnChange, TaskTemplate};
+use swarm_model::task_template::OnChange;
 
 use super::Change;
 
@@ -159,9 +158,11 @@ impl Change<'_> {
     }
 
     /// Checks that `template` refers only to existing objects.
-    pub(super) fn check_uses(&self, template: &TaskTemplate) -> Result<(), SpecError> {
-        // The network for ingress ports need not exist yet, because the cluster creates that network itself.
-        let mut uses = template.runtime.program().uses().filter(|it| it.id != INGRESS_ID);
+    pub(super) fn check_uses(&self, spec: &ServiceSpec) -> Result<(), SpecError> {
+        let (template, implicit) =
+            (&spec.task_template, self.view.missing_network(spec).map(|it| it.0));
+        // The implicit network need not exist yet, because the cluster creates that network itself.
+        let mut uses = template.runtime.program().uses().filter(|it| Some(it.id) != implicit);
         let Some(missing) = uses.find(|it| self.view.used(it).is_none()) else { return Ok(()) };
         let (kind, name) = (missing.kind, missing.name);
         let reason = match missing.version {

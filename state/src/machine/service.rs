@@ -37,7 +37,7 @@ impl Change<'_> {
         spec.validate().map_err(invalid)?;
         check_numbers(&spec.task_template.ports).map_err(invalid)?;
         self.check_cycle(spec).map_err(invalid)?;
-        self.check_uses(&spec.task_template).map_err(invalid)?;
+        self.check_uses(spec).map_err(invalid)?;
         self.check_file_systems(spec).map_err(invalid)?;
         self.check_chosen(id, spec).map_err(invalid)?;
         self.check_ports(id, &spec.task_template.ports)
@@ -82,7 +82,7 @@ impl Change<'_> {
             let name = spec.name.to_string();
             return Err(Rejection::NameTaken { kind: Kind::Service, name });
         }
-        self.declare_ingress(&spec.task_template)?;
+        self.declare_network(&spec)?;
         self.declare_volumes(id, &mut spec);
         let service = Service {
             id,
@@ -180,7 +180,7 @@ impl Change<'_> {
         spec.owner.keep_resource(&service.spec.owner, &spec.namespace);
         self.settle_versions(&mut spec);
         self.check_spec(id, &spec)?;
-        self.declare_ingress(&spec.task_template)?;
+        self.declare_network(&spec)?;
         self.declare_volumes(id, &mut spec);
         if *service.spec == spec {
             let have = service.meta.version;

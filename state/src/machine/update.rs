@@ -72,7 +72,7 @@ impl Change<'_> {
         };
         self.check_identity(&service, &record.spec)?;
         self.check_spec(id, &record.spec)?;
-        self.declare_ingress(&record.spec.task_template)?;
+        self.declare_network(&record.spec)?;
         if keep_scale(&service, &record.spec) == service.spec {
             return Ok(self.resume(service));
         }

@@ -43,7 +43,7 @@ impl Change<'_> {
                 let mut spec =
                     VolumeSpec { file_system, ..VolumeSpec::new(name, volume.labels.clone()) };
                 // A client that sees the service without naming a namespace must see the volume, too.
-                if !home.is_global || spec.owner.resource.is_some() {
+                if !self.view.is_global(home) || spec.owner.resource.is_some() {
                     spec.namespace = home.namespace.clone();
                 }
                 let object = Object { id, meta: self.new_meta(), spec: spec.into() };

@@ -1,19 +1,153 @@
 //! The policy for ports, addresses, networks and balancers.
 
-use swarm_model::kind::ObjectSpec;
+use core::net::SocketAddrV4;
+
+use swarm_model::balancer::{BalancerPort, BalancerSpec};
+use swarm_model::ingress::{INGRESS, INGRESS_ID};
+use swarm_model::kind::network::{NetworkSpec, POOL, PREFIX, SITE_PREFIX};
+use swarm_model::kind::{Declaration, ObjectSpec};
+use swarm_model::listen::ListenAddress;
+use swarm_model::port::{ANY, Port, PublishMode};
+use swarm_model::reference::NetworkReference;
 use swarm_model::service::ServiceSpec;
+use swarm_model::subnet::Subnet;
+use swarm_model::tenant::Level;
+use swarm_model::tenant_network;
 
 use super::review::Review;
 
+/// The most networks of a sandboxed tenant, beside its default network. The pool has 2,048 subnets.
+const NETWORKS_MAX: usize = 32;
+
 pub(super) fn service(review: &mut Review<'_>, spec: &ServiceSpec) {
-    let publishes = review.record.is_sandboxed() && !spec.task_template.ports.is_empty();
-    review.refuse_if(publishes, "Ports", "a published port");
+    let (record, template) = (review.record, &spec.task_template);
+    for &Port { published, mode, protocol: _, target: _ } in &template.ports {
+        // Kubernetes' level `baseline` forbids host ports, in any namespace.
+        if record.is_sandboxed()
+            || record.spec.level > Level::Privileged && mode == PublishMode::Host
+        {
+            port(review, published);
+        }
+    }
+    for &ListenAddress { address, protocol: _, target: _, published: _ } in
+        &template.listen_addresses
+    {
+        if let Some(reason) = record.spec.listen_refusal(address).filter(|_| record.is_sandboxed())
+        {
+            review.refuse("ListenAddresses", reason);
+        }
+    }
+    if record.tenant.is_some() {
+        if template.names_no_network() {
+            review.refuse("Networks", "the container of a tenant needs a network");
+        }
+        template.runtime.program().networks.iter().for_each(|it| joined(review, it));
+    }
+}
+
+fn port(review: &mut Review<'_>, number: u16) {
+    let own = &review.record.spec;
+    if !own.has_port(number) {
+        let what = if number == ANY {
+            "a port without a number".to_owned()
+        } else {
+            format!("port {number}")
+        };
+        review.refuse("Ports", format!("{what} is not allowed: {}", own.port_advice()));
+    }
+}
+
+fn joined(review: &mut Review<'_>, reference: &NetworkReference) {
+    // In a network of `default`, the DNS server puts all names of a tenant into the tenant's domain.
+    let NetworkReference { network, name, address, aliases: _ } = reference;
+    let (view, own) = (review.view, &review.record.spec);
+    if *network != INGRESS_ID && !view.is_borrowed(&own.name, *network) {
+        return;
+    }
+    if view.lent_networks(&own.name).iter().all(|it| it.id != *network) {
+        review.refuse(
+            "Networks",
+            format!("network {name} is not available in the namespace {}", own.name),
+        );
+    }
+    if let Some(reason) = address.and_then(|it| own.subnet_refusal(Subnet::one(it))) {
+        review.refuse("Networks.Address", reason);
+    }
 }
 
 pub(super) fn object(review: &mut Review<'_>, spec: &ObjectSpec) {
-    review.refuse_if(
-        review.view.namespaces.tenant(spec.namespace()).is_some(),
-        "Kind",
-        "a network or balancer",
-    );
+    if review.record.tenant.is_some() {
+        NetworkSpec::of(spec).into_iter().for_each(|it| network(review, it));
+        BalancerSpec::of(spec).into_iter().for_each(|it| balancer(review, it));
+    }
+}
+
+fn network(review: &mut Review<'_>, spec: &NetworkSpec) {
+    // IPv6 addresses follow from the subnet, and there is only one driver.
+    let NetworkSpec {
+        name,
+        subnet,
+        namespace,
+        labels: _,
+        driver: _,
+        internal: _,
+        ipv6: _,
+        owner: _,
+    } = spec;
+    let view = review.view;
+    if name.as_str() == INGRESS {
+        review
+            .refuse("Name", "ingress is reserved: a tenant publishes ports from its own networks");
+    }
+    if !review.record.is_sandboxed() {
+        return;
+    }
+    // A node writes such a subnet into the spec if it has to avoid routes. It refuses those that users choose.
+    let is_of_pool = |subnet: &Subnet| {
+        let mut nodes =
+            view.nodes.values().filter_map(|it| it.status.addr.parse::<SocketAddrV4>().ok());
+        subnet.prefix() == PREFIX
+            && POOL.overlaps(*subnet)
+            && !nodes.any(|it| Subnet::around(*it.ip(), SITE_PREFIX).overlaps(*subnet))
+    };
+    if let Some(reason) =
+        subnet.filter(|it| !is_of_pool(it)).and_then(|it| review.record.spec.subnet_refusal(it))
+    {
+        review.refuse("Subnet", reason);
+    }
+    let counts =
+        |it: &NetworkSpec| it.namespace == *namespace && it.name.as_str() != tenant_network::NAME;
+    if counts(spec)
+        && view.networks().filter(|(_, it)| counts(it) && it.name != *name).count() >= NETWORKS_MAX
+    {
+        review.refuse("Name", format!("a tenant has at most {NETWORKS_MAX} networks: remove one"));
+    }
+}
+
+fn balancer(review: &mut Review<'_>, spec: &BalancerSpec) {
+    let BalancerSpec {
+        network,
+        ports,
+        namespace,
+        // The names exist only in the network, and a selector never matches across the border of a tenant.
+        name: _,
+        hostname: _,
+        selector: _,
+        labels: _,
+        mode: _,
+        balance: _,
+        include_unready: _,
+        owner: _,
+    } = spec;
+    if review.view.network_of(spec).is_some_and(|it| review.view.is_borrowed(namespace, it)) {
+        review.refuse(
+            "Network",
+            format!("network {network} belongs to another namespace: use one of {namespace}"),
+        );
+    }
+    for &BalancerPort { published_port, protocol: _, port: _, target_port: _ } in ports {
+        if let Some(number) = published_port.filter(|_| review.record.is_sandboxed()) {
+            port(review, number);
+        }
+    }
 }

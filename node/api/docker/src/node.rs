@@ -25,6 +25,14 @@ pub(crate) fn path(kind: &str, reference: &str) -> String {
 }
 
 impl Node {
+    /// Whether the request is for the namespace of a tenant.
+    pub(crate) fn is_in_tenant(&self) -> bool {
+        let pass = self.0.backend();
+        pass.selection()
+            .namespace()
+            .is_some_and(|it| !it.is_default() && pass.view().is_tenant(&it))
+    }
+
     /// The node's id.
     pub(crate) fn id(&self) -> swarm_model::id::NodeId {
         self.0.replica().node_id()

@@ -52,6 +52,7 @@ pub(crate) fn by(world: &ObjectIndex<'_>, key: &Key) -> BTreeSet<Key> {
         }
         _ => {}
     }
+    found.retain(|it| !world.view.separates(&key.home(), &it.key().home()));
     // A claim declares its volume again if the volume was removed, before a service makes one without an owner.
     let claims =
         found.iter().chain([&root]).flat_map(links::references).filter(|it| it.kind == CLAIM);

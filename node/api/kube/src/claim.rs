@@ -37,7 +37,7 @@ pub(crate) fn volume(world: &ObjectIndex<'_>, root: &Cursor<'_>) -> Vec<Native> 
         }
         return Vec::new();
     }
-    let name = root.key().native();
+    let name = root.key().native(world.view);
     check_released(world, root, &name);
     let spec = VolumeSpec { released_at: None, ..VolumeSpec::new(name, labels(root)) };
     vec![Native::Object(spec.into())]
@@ -113,6 +113,14 @@ pub(crate) fn has_lost_volume(world: &ObjectIndex<'_>, natives: &[Native]) -> bo
 /// the claim, or else the only suitable volume in the claim's storage class.
 pub(crate) fn bound<'a>(world: &'a ObjectIndex<'_>, claim: &Cursor<'_>) -> Option<Cursor<'a>> {
     let (spec, key) = (claim.get("spec"), claim.key());
+    // PersistentVolumes are directories of nodes, and belong to the whole cluster.
+    if world.view.is_tenant(&key.home()) {
+        if spec.get("volumeName").non_empty().is_some() {
+            spec.get("volumeName")
+                .refuse("a tenant binds no PersistentVolume: leave it out to get a new volume");
+        }
+        return None;
+    }
     let mut volumes = world.of_kind("PersistentVolume", None);
     if let Some(name) = spec.get("volumeName").non_empty() {
         let found = volumes.into_iter().find(|it| it.key().name == name);
@@ -133,7 +141,7 @@ pub(crate) fn bound<'a>(world: &'a ObjectIndex<'_>, claim: &Cursor<'_>) -> Optio
     // A claim without a class gets a native volume instead of a PersistentVolume. A claim that already has a
     // native volume keeps it.
     let class = spec.get("storageClassName").text()?;
-    if world.volume(key, &key.native()).is_some() {
+    if world.volume(key, &key.native(world.view)).is_some() {
         return None;
     }
     let size = |it: &Cursor<'_>| quantity::units(it.get("spec.capacity.storage").str());

@@ -54,7 +54,8 @@ pub(crate) fn refuses_mount(world: &ObjectIndex<'_>, name: &Cursor<'_>) -> bool 
 fn source(world: &ObjectIndex<'_>, namespace: &str, claim: &str) -> Option<(String, Name)> {
     let stem = links::stem(claim)?;
     let found = |set: &Key, template: &str| {
-        (stem == links::stem_of(&set.name, template)).then(|| (set.title(), set.part(template)))
+        (stem == links::stem_of(&set.name, template))
+            .then(|| (set.title(), set.part(world.view, template)))
     };
     for set in world.linked(&links::claims(namespace, stem)) {
         for template in set.get("spec.volumeClaimTemplates").items() {

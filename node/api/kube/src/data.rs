@@ -6,6 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use swarm_model::name::Name;
 use swarm_model::secret::SecretSpec;
+use swarm_model::view::View;
 
 use crate::cursor::Cursor;
 use crate::names::Names as _;
@@ -45,17 +46,17 @@ pub(crate) fn bytes<'a>(root: &Cursor<'a>) -> BTreeMap<&'a str, Vec<u8>> {
 
 /// The contents of a ConfigMap or Secret, by key. A native secret cannot be empty, so an empty value is returned
 /// as plain content.
-pub(crate) fn contents<'a>(root: &Cursor<'a>) -> BTreeMap<&'a str, Content> {
+pub(crate) fn contents<'a>(view: &View, root: &Cursor<'a>) -> BTreeMap<&'a str, Content> {
     let content =
         |(key, bytes): (&'a str, Vec<u8>)| match root.key().kind == "Secret" && !bytes.is_empty() {
-            true => (key, Content::Secret(root.key().part(key))),
+            true => (key, Content::Secret(root.key().part(view, key))),
             false => (key, Content::Plain(bytes)),
         };
     bytes(root).into_iter().map(content).collect()
 }
 
 /// Translates a Kubernetes Secret into native secrets, one for each key with a non-empty value.
-pub(crate) fn secrets(root: &Cursor<'_>) -> Vec<Native> {
+pub(crate) fn secrets(view: &View, root: &Cursor<'_>) -> Vec<Native> {
     if root.get("type").str() == "kubernetes.io/service-account-token" {
         root.get("type").warn("has no effect: no token is added");
     }
@@ -69,7 +70,7 @@ pub(crate) fn secrets(root: &Cursor<'_>) -> Vec<Native> {
         }
     }
     let secret = |(key, bytes): (&str, Vec<u8>)| {
-        let spec = SecretSpec::new(root.key().part(key), labels(root), bytes.into());
+        let spec = SecretSpec::new(root.key().part(view, key), labels(root), bytes.into());
         if let Err(error) = spec.validate_content() {
             root.refuse(format!("key {key}: {}", error.reason));
         }

@@ -3,6 +3,8 @@
 use serde_json::Value as Json;
 use swarm_model::fnv;
 use swarm_model::name::{NAME_MAX, Name};
+use swarm_model::tenant_network;
+use swarm_model::view::View;
 
 /// The annotation with the number of a Deployment's revision. The number is computed when needed, and is never
 /// stored in a record.
@@ -40,6 +42,12 @@ pub(crate) trait Names {
     /// The name with the namespace, like `web.shop`; `web` in `default`.
     fn full_name(&self) -> String;
 
+    /// The start of native names: the full name, or the bare name in a tenant.
+    fn stem(&self, view: &View) -> String;
+
+    /// The name of the network of the pods in this object's namespace.
+    fn network(&self, view: &View) -> String;
+
     /// The name in messages, like `Deployment/web.shop`.
     fn title(&self) -> String;
 
@@ -47,13 +55,13 @@ pub(crate) trait Names {
     fn annex(&self, suffix: &str) -> Key;
 
     /// The name of the service, balancer or volume that is made from this object.
-    fn native(&self) -> Name {
-        valid_name(&self.full_name())
+    fn native(&self, view: &View) -> Name {
+        valid_name(&self.stem(view))
     }
 
     /// The name of the config or secret for one part of this object.
-    fn part(&self, part: &str) -> Name {
-        valid_name(&format!("{}.{part}", self.full_name()))
+    fn part(&self, view: &View, part: &str) -> Name {
+        valid_name(&format!("{}.{part}", self.stem(view)))
     }
 }
 
@@ -63,6 +71,14 @@ impl Names for Key {
             "" | DEFAULT => self.name.clone(),
             namespace => format!("{}.{namespace}", self.name),
         }
+    }
+
+    fn stem(&self, view: &View) -> String {
+        if view.is_tenant(&self.home()) { self.name.clone() } else { self.full_name() }
+    }
+
+    fn network(&self, view: &View) -> String {
+        String::from(if view.is_tenant(&self.home()) { tenant_network::NAME } else { NETWORK })
     }
 
     fn title(&self) -> String {
@@ -91,16 +107,16 @@ pub fn pod_name(kind: &str, name: &str) -> String {
 
 /// For one key of a Kubernetes Secret: the name of the native secret that holds the key's value, and the
 /// owner of that native secret.
-pub fn secret_key(namespace: &str, name: &str, key: &str) -> (Name, Key) {
+pub fn secret_key(view: &View, namespace: &str, name: &str, key: &str) -> (Name, Key) {
     let secret =
         Key { kind: "Secret".to_owned(), namespace: namespace.to_owned(), name: name.to_owned() };
-    (secret.part(key), secret)
+    (secret.part(view, key), secret)
 }
 
 /// The name of the volume that is made from the claim template `template` of the StatefulSet `set`.
-pub fn template_volume(namespace: &str, set: &str, template: &str) -> Name {
+pub fn template_volume(view: &View, namespace: &str, set: &str, template: &str) -> Name {
     let [kind, namespace, name] = ["StatefulSet", namespace, set].map(str::to_owned);
-    Key { kind, namespace, name }.part(template)
+    Key { kind, namespace, name }.part(view, template)
 }
 
 /// A hash that is stable across releases (FNV-1a).

@@ -140,7 +140,7 @@ impl<'a> ObjectIndex<'a> {
 
     /// The service of a workload as it is in the cluster.
     pub(crate) fn live(&self, key: &Key) -> Option<&'a ServiceSpec> {
-        let service = self.view.service_in(&key.home(), &key.native())?;
+        let service = self.view.service_in(&key.home(), &key.native(self.view))?;
         service.spec.owner.is(key).then_some(&service.spec)
     }
 

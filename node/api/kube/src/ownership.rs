@@ -6,9 +6,12 @@ use swarm_model::kind::Kind;
 use swarm_model::name::Name;
 use swarm_model::namespace::Namespace;
 use swarm_model::network::NetworkSpec;
+use swarm_model::tenant_network;
 use swarm_model::view::View;
 
 use crate::cursor::Cursor;
+use crate::finding::Finding;
+use crate::kinds::WORKLOADS;
 use crate::names::{Key, NETWORK, valid_name};
 use crate::native::Native;
 use crate::object_index::ObjectIndex;
@@ -69,7 +72,13 @@ pub(crate) fn add_network(request: &Request, view: &View, changes: &mut Changes)
     {
         return;
     }
-    let (name, namespace) = (valid_name(NETWORK), Namespace::default());
+    let homes = changes.services.iter().map(|it| &it.namespace);
+    let tenant =
+        homes.chain(changes.objects.iter().map(|it| it.namespace())).find(|it| view.is_tenant(it));
+    let (name, namespace) = match tenant {
+        Some(tenant) => (valid_name(tenant_network::NAME), tenant.clone()),
+        None => (valid_name(NETWORK), Namespace::default()),
+    };
     let pruned = request.set.as_ref().filter(|_| request.prune).map(Name::as_str);
     let spec = match view.object_in(&namespace, Kind::Network, &name).map(|it| &it.spec) {
         Some(spec) if pruned.is_some() && spec.owner().set.as_deref() == pruned => spec.clone(),
@@ -90,4 +99,26 @@ pub(crate) fn add_network(request: &Request, view: &View, changes: &mut Changes)
         }
     };
     changes.objects.insert(0, spec);
+}
+
+/// Refuses a change with native objects on both sides of a tenant's border, where one name can mean two objects.
+pub(crate) fn check_border(
+    request: &Request,
+    view: &View,
+    keys: &BTreeSet<Key>,
+) -> Result<(), Vec<Finding>> {
+    let has_natives = |kind: &str| {
+        WORKLOADS.contains(&kind) || ["Service", "Secret", "PersistentVolumeClaim"].contains(&kind)
+    };
+    let homes: BTreeSet<Namespace> =
+        keys.iter().filter(|it| has_natives(&it.kind)).map(Key::home).collect();
+    let Some(tenant) = homes.iter().find(|it| homes.len() > 1 && view.is_tenant(it)) else {
+        return Ok(());
+    };
+    let own = request.objects.iter().find(|it| it.key.home() == *tenant);
+    let (file, line) = own.map_or(("request", 1), |it| (it.file.as_str(), it.tree.line));
+    let reason = format!(
+        "the namespace {tenant} is a tenant: change its objects separately, with -n {tenant}"
+    );
+    Err(vec![Finding::in_file(file, line, reason)])
 }

@@ -5,6 +5,7 @@ use serde_json::{Map, Value as Json};
 use swarm_manifest::tree::Value;
 use swarm_model::name::Name;
 use swarm_model::resource::ResourceSpec;
+use swarm_model::view::View;
 
 use crate::cursor::Cursor;
 use crate::dependents;
@@ -33,12 +34,12 @@ pub struct Recorded {
 
 impl Recorded {
     /// The object that a resource stores; `None` for the annex of a workload.
-    pub fn of(spec: &ResourceSpec) -> Option<Self> {
+    pub fn of(spec: &ResourceSpec, view: &View) -> Option<Self> {
         if spec.owner.is_some() {
             return None;
         }
         let json = repaired(serde_json::from_str(&spec.body).ok()?);
-        Some(Self { json, native: spec.key.native(), waits: spec.waits })
+        Some(Self { json, native: spec.key.native(view), waits: spec.waits })
     }
 }
 
@@ -129,8 +130,8 @@ pub(crate) fn indexed(
         let labels = service.template.runtime.container().into_iter().flat_map(|it| &it.labels);
         all.extend(labels.map(|it| links::has(&key.namespace, it)));
     }
-    let primary =
-        (WORKLOADS.contains(&key.kind.as_str()) || key.kind == "Service").then(|| key.native());
+    let primary = (WORKLOADS.contains(&key.kind.as_str()) || key.kind == "Service")
+        .then(|| key.native(world.view));
     ResourceSpec { key, set, primary, links: all.into_iter().collect(), ..ResourceSpec::default() }
 }
 

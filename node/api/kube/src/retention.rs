@@ -37,10 +37,10 @@ pub fn is_retained(view: &View, volume: &VolumeSpec) -> bool {
 /// The volumes of the claim or StatefulSet `key` that are retained.
 fn retained(world: &ObjectIndex<'_>, key: &Key) -> BTreeSet<Name> {
     let claims = match (key.kind.as_str(), world.get(key)) {
-        ("PersistentVolumeClaim", Some(root)) => vec![(key.native(), root)],
+        ("PersistentVolumeClaim", Some(root)) => vec![(key.native(world.view), root)],
         ("StatefulSet", Some(root)) => {
             let templates = root.get("spec.volumeClaimTemplates").items().into_iter();
-            templates.map(|it| (key.part(it.get("metadata.name").str()), it)).collect()
+            templates.map(|it| (key.part(world.view, it.get("metadata.name").str()), it)).collect()
         }
         _ => return BTreeSet::new(),
     };

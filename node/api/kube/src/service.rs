@@ -6,13 +6,14 @@ use std::ops::Range;
 use swarm_model::balancer::{BalancerPort, BalancerSpec};
 use swarm_model::endpoint::{Balance, EndpointMode};
 use swarm_model::feature::Feature;
+use swarm_model::namespace::Namespace;
 use swarm_model::port::{HostPort, Protocol};
 
 use crate::cursor::Cursor;
 use crate::fingerprint::{self, Fingerprint};
 use crate::links::{self, HASH_LABELS};
 use crate::names::Names as _;
-use crate::names::{Key, NAMESPACE_LABEL, NETWORK, hash, port_label};
+use crate::names::{Key, NAMESPACE_LABEL, hash, port_label};
 use crate::native::{Native, labels};
 use crate::object_index::{ObjectIndex, pod_labels, template};
 use crate::pod::{named_port, protocol};
@@ -52,12 +53,13 @@ pub(crate) fn balancer(
         if let Some(given) = given.as_ref().filter(|it| it.port().is_none()) {
             given.refuse("must be a port from 1 to 65535");
         }
-        if let Some(given) =
-            given.as_ref().filter(|it| it.port().is_some_and(|it| !NODE_PORTS.contains(&it)))
-        {
+        if let Some(given) = given.as_ref().filter(|it| {
+            it.port().is_some_and(|it| !NODE_PORTS.contains(&it))
+                && !world.view.is_sandboxed(&key.home())
+        }) {
             given.warn("is outside 30000-32767: another program on the nodes may need this port");
         }
-        let published = match (spec.get("type").str(), given) {
+        let published = match (exposure(world, &spec, &port), given) {
             ("NodePort", None) => vec![node_port(world, root, (protocol, number), chosen)],
             ("NodePort", Some(given)) => vec![given.port()],
             ("LoadBalancer", Some(given)) if given.port() != Some(number) => {
@@ -74,9 +76,9 @@ pub(crate) fn balancer(
         ports.extend(published.into_iter().map(port));
     }
     let balancer = BalancerSpec {
-        name: key.native(),
+        name: key.native(world.view),
         labels: labels(root),
-        network: NETWORK.to_owned(),
+        network: key.network(world.view),
         hostname: Some(format!("{}.{}.svc", key.name, key.namespace)),
         selector,
         ports,
@@ -89,9 +91,25 @@ pub(crate) fn balancer(
     vec![Native::Object(balancer.into())]
 }
 
-/// The fields of one of a Service's ports whose numbers are published on all nodes.
-fn published_fields<'a>(spec: &Cursor<'_>, port: &Cursor<'a>) -> Vec<Cursor<'a>> {
+/// The type of a Service for one port. A tenant's LoadBalancer gets a node port instead of a port like 80 that the
+/// tenant may not publish, so that several tenants can install the same chart.
+fn exposure<'a>(world: &ObjectIndex<'_>, spec: &Cursor<'a>, port: &Cursor<'_>) -> &'a str {
+    let own = world.view.sandbox(&spec.key().home()).zip(port.get("port").port());
     match spec.get("type").str() {
+        "LoadBalancer" if own.is_some_and(|(tenant, number)| !tenant.has_port(number)) => {
+            "NodePort"
+        }
+        other => other,
+    }
+}
+
+/// The fields of one of a Service's ports whose numbers are published on all nodes.
+fn published_fields<'a>(
+    world: &ObjectIndex<'_>,
+    spec: &Cursor<'_>,
+    port: &Cursor<'a>,
+) -> Vec<Cursor<'a>> {
+    match exposure(world, spec, port) {
         "LoadBalancer" => vec![port.get("port"), port.get("nodePort")],
         "NodePort" => vec![port.get("nodePort")],
         _ => Vec::new(),
@@ -107,38 +125,60 @@ fn check_free(world: &ObjectIndex<'_>, spec: &Cursor<'_>, port: &Cursor<'_>, is_
     if spec.is_recorded() {
         return;
     }
-    for field in published_fields(spec, port) {
+    for field in published_fields(world, spec, port) {
         let Some(number) = field.port() else { continue };
         let wanted = HostPort { number, protocol: protocol(port) };
+        // The record of a Service holds its ports even while it has no balancer that the policy would see.
+        if let Some(tenant) =
+            world.view.sandbox(&spec.key().home()).filter(|it| !it.has_port(number))
+        {
+            field.refuse(format!("port {number} is not allowed: {}", tenant.port_advice()));
+            continue;
+        }
         let native = || native_user(world, spec.key(), wanted).filter(|_| is_pending);
-        if let Some(user) = other_service(world, spec.key(), wanted).or_else(native) {
+        if let Some((home, user)) = other_service(world, spec.key(), wanted).or_else(native) {
+            let user = if world.view.separates(&home, &spec.key().home()) {
+                "another namespace"
+            } else {
+                &user
+            };
             field.refuse(format!("port {wanted} is in use by {user}: choose another one"));
         }
     }
 }
 
 /// The title of a Service other than `own` whose manifest publishes `wanted`.
-fn other_service(world: &ObjectIndex<'_>, own: &Key, wanted: HostPort) -> Option<String> {
+fn other_service(
+    world: &ObjectIndex<'_>,
+    own: &Key,
+    wanted: HostPort,
+) -> Option<(Namespace, String)> {
     let publishes = |spec: &Cursor<'_>| {
         let ports = spec.get("ports").items();
         let ports = ports.iter().filter(|it| protocol(it) == wanted.protocol);
-        ports.flat_map(|it| published_fields(spec, it)).any(|it| it.port() == Some(wanted.number))
+        ports
+            .flat_map(|it| published_fields(world, spec, it))
+            .any(|it| it.port() == Some(wanted.number))
     };
     let services = world.linked(&links::publishes(wanted.number));
     let found = services.iter().find(|it| it.key() != own && publishes(&it.get("spec")));
-    found.map(|it| it.key().title())
+    found.map(|it| (it.key().home(), it.key().title()))
 }
 
 /// The service or balancer of the cluster that publishes `wanted`, apart from the balancer of `own`.
-fn native_user(world: &ObjectIndex<'_>, own: &Key, wanted: HostPort) -> Option<String> {
+fn native_user(
+    world: &ObjectIndex<'_>,
+    own: &Key,
+    wanted: HostPort,
+) -> Option<(Namespace, String)> {
     let mut balancers = world.view.balancers_at(wanted.number).map(|(_, it)| it);
     let balancer =
         balancers.find(|it| !it.owner.is(own) && it.published().any(|it| it.host() == wanted));
     let services = world.view.services_with(Feature::Port(wanted.number));
     let mut services = services.filter(|it| !it.removing).map(|it| &it.spec);
     let service = services.find(|it| it.task_template.ports.iter().any(|it| it.host() == wanted));
-    let balancer = balancer.map(|it| format!("balancer {}", it.name));
-    balancer.or_else(|| service.map(|it| format!("service {}", it.name)))
+    let balancer = balancer.map(|it| (it.namespace.clone(), format!("balancer {}", it.name)));
+    balancer.or_else(|| service.map(|it| (it.namespace.clone(), format!("service {}", it.name))))
 }
 
 /// The selector of a Service's balancer, and the specs of the pods that the balancer routes to.
@@ -271,7 +311,10 @@ fn node_port(
     let own = own.flat_map(|it| &it.ports);
     let mut own =
         own.filter(|it| (it.protocol, it.port) == port).filter_map(|it| it.published_port);
-    if let Some(kept) = own.find(|it| NODE_PORTS.contains(it)) {
+    let tenant = world.view.sandbox(&root.key().home());
+    if let Some(kept) =
+        own.find(|it| tenant.map_or(NODE_PORTS.contains(it), |tenant| tenant.has_port(*it)))
+    {
         return Some(kept);
     }
     let is_taken = |number: u16| {
@@ -280,15 +323,29 @@ fn node_port(
         let of_balancers = world.view.balancers_at(number).flat_map(|(_, it)| it.published());
         chosen.contains(&number) || of_services.chain(of_balancers).any(|it| it.published == number)
     };
-    let start = hash(&format!("{}:{}", root.key(), port.1)) % NODE_PORTS.len() as u64;
-    let all = NODE_PORTS.cycle().skip(usize::try_from(start).unwrap_or_default());
-    let free = all
-        .take(NODE_PORTS.len())
-        .find(|it| !is_taken(*it) && world.linked(&links::publishes(*it)).is_empty());
+    let numbers: Vec<u16> = tenant.map_or_else(|| NODE_PORTS.collect(), |it| it.ports().collect());
+    let start = hash(&format!("{}:{}", root.key(), port.1)) % numbers.len().max(1) as u64;
+    let all = numbers.iter().copied().cycle().skip(usize::try_from(start).unwrap_or_default());
+    let free = all.take(numbers.len()).find(|it| !is_taken(*it) && !is_named(world, *it));
     match free {
         Some(free) => root.warn(format!("port {} has no nodePort: it gets {free}", port.1)),
-        None => root.refuse("no node port is free"),
+        None => {
+            let advice = tenant.map(|it| format!(": {}", it.port_advice()));
+            root.refuse(format!("no node port is free{}", advice.unwrap_or_default()));
+        }
     }
     chosen.extend(free);
     free
+}
+
+/// Whether a Service asks for the published port `number`.
+fn is_named(world: &ObjectIndex<'_>, number: u16) -> bool {
+    let services = world.linked(&links::publishes(number));
+    services.iter().map(|it| it.get("spec")).any(|spec| {
+        let ports = spec.get("ports").items();
+        ports
+            .iter()
+            .flat_map(|it| published_fields(world, &spec, it))
+            .any(|it| it.port() == Some(number))
+    })
 }

@@ -68,6 +68,7 @@ pub(crate) fn translate_also(
         keys.insert(key.clone());
     }
 
+    ownership::check_border(request, view, &keys)?;
     let mut changes = differences(&before, &after, &keys, gone);
     ownership::add_network(request, view, &mut changes);
     retention::mark(&before, &after, &keys, &mut changes);
@@ -171,7 +172,9 @@ fn differences(
             && old.get(key) == Some(&natives)
             && !claim::has_lost_volume(after, &natives)
         {
-            changes.services.extend(live.filter(|_| uses_new_secret(&natives, given)).cloned());
+            changes
+                .services
+                .extend(live.filter(|_| uses_new_secret(after.view, &natives, given)).cloned());
             continue;
         } else {
             changed.push(key.clone());
@@ -247,7 +250,7 @@ fn natives<'a>(world: &ObjectIndex<'_>, keys: &'a BTreeSet<Key>) -> Made<'a> {
         let mut natives = Vec::new();
         match key.kind.as_str() {
             "Service" => natives = service::balancer(world, &root, &mut node_ports),
-            "Secret" => natives = data::secrets(&root),
+            "Secret" => natives = data::secrets(world.view, &root),
             "PersistentVolumeClaim" => natives = claim::volume(world, &root),
             "ConfigMap" => drop(data::bytes(&root)),
             scaling::AUTOSCALER | scaling::BUDGET => scaling::check(world, &root),
@@ -262,12 +265,12 @@ fn natives<'a>(world: &ObjectIndex<'_>, keys: &'a BTreeSet<Key>) -> Made<'a> {
 
 /// Whether a service uses a Secret that is in the request. Such a service must be declared again to get the new
 /// values.
-fn uses_new_secret(natives: &[Native], given: &BTreeMap<&Key, &Object>) -> bool {
+fn uses_new_secret(view: &View, natives: &[Native], given: &BTreeMap<&Key, &Object>) -> bool {
     let Some(Native::Service(service)) = natives.last() else { return false };
     let used = &service.task_template.runtime.program().secrets;
     let findings = Default::default();
     let secrets = given.values().filter(|it| it.key.kind == "Secret");
-    let mut secrets = secrets.flat_map(|it| data::secrets(&Cursor::root(it, &findings)));
+    let mut secrets = secrets.flat_map(|it| data::secrets(view, &Cursor::root(it, &findings)));
     secrets.any(|secret| used.iter().any(|it| it.name == secret.id().1.as_str()))
 }
 

@@ -126,7 +126,7 @@ fn of_set<'a>(snapshot: &'a Snapshot, record: &'a Record) -> Vec<Member<'a>> {
         let volume = snapshot.view.object_from(
             home,
             Kind::Volume,
-            template_volume(namespace, set, called).as_str(),
+            template_volume(&snapshot.view, namespace, set, called).as_str(),
         );
         // Accept a volume without an owner, too, because an imported volume has none.
         let own = ["StatefulSet", namespace, set];

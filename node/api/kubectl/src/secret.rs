@@ -26,7 +26,8 @@ pub(crate) async fn reveal(node: &Node, object: &mut Value) -> Result<Option<Str
     let hidden: Vec<String> =
         data.iter().filter(|(_, it)| **it == HIDDEN).map(|(key, _)| key.clone()).collect();
     for key in hidden {
-        let (name, owner) = secret_key(text("namespace"), text("name"), &key);
+        let (name, owner) =
+            secret_key(&node.0.backend().view(), text("namespace"), text("name"), &key);
         match node.0.kube_secret(&name, &owner).await {
             Ok(Some((changed, value))) => {
                 // `swarm secret update` changes a value, but not the stored copy of the Secret. So the

@@ -139,7 +139,8 @@ impl Snapshot {
         let (view, (services, tasks)) =
             (reading.view().clone(), reading.entries(&excerpt.services));
         let record = |it: &Arc<Resource>| {
-            let object = known(it.id, it.meta).or_else(|| Recorded::of(&it.spec).map(Arc::new))?;
+            let object =
+                known(it.id, it.meta).or_else(|| Recorded::of(&it.spec, &view).map(Arc::new))?;
             let service =
                 view.services_owned_by(Some(&it.spec.key)).find(|it| it.spec.name == object.native);
             let at = service

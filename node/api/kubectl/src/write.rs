@@ -188,7 +188,7 @@ async fn change(
         }
     }
     let record = changes.resources.iter().find(|it| it.key == target.key());
-    let planned = record.and_then(Recorded::of).map(|it| it.json);
+    let planned = record.and_then(|it| Recorded::of(it, &snapshot.view)).map(|it| it.json);
     let is_dry = !call.get("dryRun").is_empty();
     let warnings = apply(call, reading, target, changes, is_dry).await?;
     let after =

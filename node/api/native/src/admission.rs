@@ -8,6 +8,7 @@ use swarm_model::object::{Declaration as _, ObjectSpec};
 use swarm_model::outcome::Rejection;
 use swarm_model::spec_error::SpecError;
 use swarm_node::gate::Pass;
+use swarm_node::standalone_options::StandaloneOptions;
 
 use super::errors::ApiError;
 use super::new_ports;
@@ -17,15 +18,20 @@ use super::new_ports;
 /// # Errors
 /// When a new network has a reserved name, or a new port is in use on this node.
 pub(super) async fn check(backend: &Pass, op: &Op) -> Result<(), ApiError> {
-    if let Some(error) = reserved_name(op) {
+    if let Some(error) = new_network(backend, op) {
         return Err(ApiError::from(Rejection::Invalid { kind: Kind::Network, error }));
+    }
+    if let Some(error) = bound_address(backend, op) {
+        return Err(ApiError::from(Rejection::Invalid { kind: Kind::Service, error }));
     }
     new_ports::check(backend, op).await
 }
 
 /// The error for a new network that `--network` could not refer to. Existing networks are not checked, so that
 /// they can still be changed.
-fn reserved_name(op: &Op) -> Option<SpecError> {
+fn new_network(backend: &Pass, op: &Op) -> Option<SpecError> {
+    let of_object =
+        |spec: &ObjectSpec| reserved_name(spec).or_else(|| chosen_subnet(backend, spec));
     let of_edit = |edit: &Edit| match edit {
         Edit::CreateObject { spec, .. } => of_object(spec),
         _ => None,
@@ -37,7 +43,7 @@ fn reserved_name(op: &Op) -> Option<SpecError> {
     }
 }
 
-fn of_object(spec: &ObjectSpec) -> Option<SpecError> {
+fn reserved_name(spec: &ObjectSpec) -> Option<SpecError> {
     let name = NetworkSpec::of(spec)?.name.as_str();
     let meaning = match name {
         "host" => "the network of the node",
@@ -48,4 +54,22 @@ fn of_object(spec: &ObjectSpec) -> Option<SpecError> {
         "{name} is reserved, because --network {name} means {meaning}: choose another name"
     );
     Some(SpecError::new("Name", reason))
+}
+
+/// Refuses a subnet that a tenant has chosen without an allowance. The leader has to accept the subnets of the
+/// pool, because it cannot tell them from those that this node chooses later to avoid the routes of the site.
+fn chosen_subnet(backend: &Pass, spec: &ObjectSpec) -> Option<SpecError> {
+    let subnet = NetworkSpec::of(spec)?.subnet?;
+    let namespace = backend.selection().namespace().unwrap_or_else(|| spec.namespace().clone());
+    let reason = backend.view().sandbox(&namespace)?.subnet_refusal(subnet)?;
+    Some(SpecError::new("Subnet", reason))
+}
+
+/// Applies the policy for listen addresses to `docker run -p ADDRESS:…`, whose addresses are in an annotation.
+fn bound_address(backend: &Pass, op: &Op) -> Option<SpecError> {
+    let (Op::CreateService { spec, .. } | Op::UpdateService { spec, .. }) = op else { return None };
+    let mut bound = StandaloneOptions::of(&spec.task_template).bound.into_iter();
+    let reason =
+        bound.find_map(|(_, it)| backend.view().sandbox(&spec.namespace)?.listen_refusal(it))?;
+    Some(SpecError::new("ListenAddresses", reason))
 }

@@ -10,8 +10,10 @@ use swarm_model::fnv;
 use swarm_model::port::{Port, PublishMode};
 use swarm_model::runtime::RuntimeSpec;
 use swarm_model::service::ServiceSpec;
+use swarm_model::tenant::NamespaceSpec;
 use swarm_model::view::View;
 use swarm_node::gate::Pass;
+use swarm_node::standalone_options::StandaloneOptions;
 
 use super::errors::ApiError;
 
@@ -67,6 +69,9 @@ impl<'a> Numbers<'a> {
         before: Option<&ServiceSpec>,
     ) -> Result<(), ApiError> {
         let old = before.map_or(&[][..], |it| it.task_template.ports.as_slice());
+        if let Some(tenant) = self.backend.view().sandbox(&spec.namespace) {
+            return self.complete_within(tenant, spec, old);
+        }
         let mut ports = spec.task_template.ports.clone();
         for port in ports.iter_mut().filter(|port| port.is_ingress() && port.is_free()) {
             let per_task = Port { mode: PublishMode::Host, ..*port };
@@ -94,12 +99,65 @@ impl<'a> Numbers<'a> {
         Ok(())
     }
 
+    /// Numbers all ports of a sandboxed tenant, including those in host mode: a node would choose any port.
+    fn complete_within(
+        &mut self,
+        tenant: &NamespaceSpec,
+        spec: &mut ServiceSpec,
+        old: &[Port],
+    ) -> Result<(), ApiError> {
+        let ports = spec.task_template.ports.clone();
+        for (at, port) in ports.into_iter().enumerate().filter(|it| it.1.is_free()) {
+            let kept = old.iter().filter(|it| Port { published: it.published, ..port } == **it);
+            let kept = kept.map(|it| it.published).filter(|it| tenant.has_port(*it));
+            // Concurrent requests begin at different numbers, and so rarely choose the same one.
+            let hash = usize::try_from(fnv::hash32(spec.name.as_str().bytes())).unwrap_or_default();
+            let all =
+                tenant.ports().skip(hash % tenant.ports().count().max(1)).chain(tenant.ports());
+            let free = all.filter(|it| self.backend.published_at(*it).is_empty());
+            let published =
+                kept.chain(free).find(|it| !self.planned.contains(it)).ok_or_else(|| {
+                    ApiError::in_use(format!(
+                        "no port is free for target {}: {}",
+                        port.target,
+                        tenant.port_advice()
+                    ))
+                })?;
+            self.planned.insert(published);
+            renumber(spec, at, published);
+        }
+        Ok(())
+    }
+
     /// A number that is neither taken nor planned. The search starts at a hash of the service's name, so that
     /// concurrent requests rarely choose the same number.
     fn free(&self, spec: &ServiceSpec) -> Option<u16> {
         let hash = usize::try_from(fnv::hash32(spec.name.as_str().bytes())).unwrap_or_default();
         let mut all = NUMBERS.cycle().skip(hash % NUMBERS.len()).take(NUMBERS.len());
         all.find(|it| self.backend.published_at(*it).is_empty() && !self.planned.contains(it))
+    }
+}
+
+/// Gives a port its number, together with the settings that narrow its addresses.
+fn renumber(spec: &mut ServiceSpec, at: usize, published: u16) {
+    let old = spec.task_template.ports[at];
+    let new = Port { published, ..old };
+    if spec.is_ipv4_only(&old) {
+        spec.ipv4_only_ports.push(new);
+    }
+    let template = &mut spec.task_template;
+    template.ports[at] = new;
+    template
+        .listen_addresses
+        .iter_mut()
+        .filter(|it| it.port() == old)
+        .for_each(|it| it.published = published);
+    if let RuntimeSpec::Container(container) = &mut template.runtime
+        && let Some(standalone) = &mut container.standalone
+        && let Ok(mut options) = StandaloneOptions::read(Some(standalone))
+    {
+        options.bound.iter_mut().filter(|it| it.0 == old).for_each(|it| it.0 = new);
+        options.write(standalone);
     }
 }
 

@@ -4,11 +4,13 @@
 use axum::extract::State;
 use axum::response::Response;
 use http::StatusCode;
+use swarm_access::Selection;
 use swarm_access::resources::{CREATE, DELETE, PATCH, UPDATE};
 use swarm_access::{Action, Denial, Rights};
 use swarm_control::declare::Set;
 use swarm_kube::{Changes, Finding, Request};
 use swarm_model::id::{ObjectId, RequestId};
+use swarm_model::namespace::Namespace;
 use swarm_model::outcome::Rejection;
 use swarm_model::view::View;
 
@@ -61,6 +63,7 @@ pub(super) async fn apply(
         request.members = sets::resources(own, &read.view, pruned);
         authorize(own.rights(), &request, &read.view)?;
         let mut changes = swarm_kube::translate(&request, &read.view).map_err(|it| refused(&it))?;
+        check_selection(own.selection(), &read.view, &changes)?;
         sets::mark(&read.view, &home, &mut changes.resources);
         if let Some(set) = pruned {
             changes.removed.extend(sets::natives(own, &read.view, set)?);
@@ -99,6 +102,19 @@ fn authorize(rights: &Rights, request: &Request, view: &View) -> Result<(), Deni
     let mut pruned =
         request.members.iter().filter(|key| request.objects.iter().all(|it| it.key != **key));
     pruned.try_for_each(|key| rights.check(&Action::on_key(DELETE, key)))
+}
+
+/// A request without a namespace could not follow the rollout of a tenant's services.
+fn check_selection(selection: &Selection, view: &View, changes: &Changes) -> Result<(), ApiError> {
+    let is_hidden = |it: &&Namespace| {
+        view.is_tenant(it) && selection.namespace().is_some_and(|own| own != **it)
+    };
+    match changes.services.iter().map(|it| &it.namespace).find(is_hidden) {
+        Some(tenant) => {
+            Err(ApiError::invalid(format!("the namespace {tenant} is a tenant: use -n {tenant}")))
+        }
+        None => Ok(()),
+    }
 }
 
 fn refused(mistakes: &[Finding]) -> ApiError {

@@ -8,13 +8,11 @@ use swarm_control::subnets::{self, Routes};
 use swarm_model::command::Op;
 use swarm_model::edit::Edit;
 use swarm_model::id::{ObjectId, RequestId};
-use swarm_model::ingress::{self, INGRESS_ID};
 use swarm_model::kind::Kind;
 use swarm_model::meta::Revision;
 use swarm_model::network::NetworkSpec;
 use swarm_model::object::ObjectSpec;
 use swarm_model::outcome::Rejection;
-use swarm_model::service::ServiceSpec;
 use swarm_model::subnet::Subnet;
 use swarm_model::view::View;
 use swarm_node::gate::Pass;
@@ -47,15 +45,16 @@ impl Proposer<'_> {
     /// # Errors
     /// See [`ProposeError`].
     pub(super) async fn propose(&self, mut op: Op) -> Result<Applied, ProposeError> {
-        let lacks_ingress =
-            joins_ingress(&op) && !self.backend.view().objects.contains_key(&INGRESS_ID);
-        if !lacks_ingress && new_networks(&mut op).iter().all(|it| it.subnet.is_some()) {
+        let missing = missing_network(&self.backend.view(), &op);
+        if missing.is_none() && new_networks(&mut op).iter().all(|it| it.subnet.is_some()) {
             return self.send(self.request, op).await;
         }
         let routes = self.backend.routes().await;
         let named: Vec<Subnet> = new_networks(&mut op).iter().filter_map(|it| it.subnet).collect();
-        if lacks_ingress && self.backend.choose_subnet(&routes, &named).is_some() {
-            return Box::pin(self.send_after_ingress(op, &routes, &named)).await;
+        if let Some(network) = missing
+            && self.backend.choose_subnet(&routes, &named).is_some()
+        {
+            return Box::pin(self.send_after(network, op, &routes, &named)).await;
         }
         Box::pin(self.send_with_subnets(op, &routes, &named)).await
     }
@@ -66,15 +65,16 @@ impl Proposer<'_> {
 
     /// Creates the ingress network in a command of its own, because a command about a service has no place for a
     /// subnet. Removes that network again if `op` is refused.
-    async fn send_after_ingress(
+    async fn send_after(
         &self,
+        (id, network): (ObjectId, NetworkSpec),
         op: Op,
         routes: &Routes,
         named: &[Subnet],
     ) -> Result<Applied, ProposeError> {
         let new_id = || RequestId::from_raw(self.backend.draw_id());
         let first = Self { request: new_id(), ..self.clone() };
-        let create = Op::create_object(INGRESS_ID, ingress::network().into());
+        let create = Op::create_object(id, network.into());
         let created = match first.send_with_subnets(create, routes, named).await {
             Ok(applied) => applied.revision,
             // Either the network exists by now, or `op` is refused for the same reason.
@@ -89,7 +89,7 @@ impl Proposer<'_> {
         if matches!(result, Err(ProposeError::Rejected(_))) {
             let undo = Self { guard: None, ..self.clone() };
             // The removal is refused if another service has joined the network meanwhile.
-            undo.send(new_id(), Op::remove_object(Kind::Network, INGRESS_ID)).await.ok();
+            undo.send(new_id(), Op::remove_object(Kind::Network, id)).await.ok();
         }
         result
     }
@@ -153,18 +153,19 @@ fn new_networks(op: &mut Op) -> Vec<&mut NetworkSpec> {
     networks.collect()
 }
 
-/// Whether `op` puts a service into the ingress network that the cluster creates itself.
-fn joins_ingress(op: &Op) -> bool {
-    let joins = |spec: &ServiceSpec| {
-        spec.task_template.runtime.program().networks.iter().any(|it| it.network == INGRESS_ID)
-    };
+/// The network that the state machine would create for `op`: the ingress network, or a tenant's default network.
+fn missing_network(view: &View, op: &Op) -> Option<(ObjectId, NetworkSpec)> {
     match op {
-        Op::CreateService { spec, .. } | Op::UpdateService { spec, .. } => joins(spec),
-        Op::EditAll { edits } => edits.iter().any(|edit| match edit {
-            Edit::CreateService { spec, .. } | Edit::UpdateService { spec, .. } => joins(spec),
-            _ => false,
+        Op::CreateService { spec, .. } | Op::UpdateService { spec, .. } => {
+            view.missing_network(spec)
+        }
+        Op::EditAll { edits } => edits.iter().find_map(|edit| match edit {
+            Edit::CreateService { spec, .. } | Edit::UpdateService { spec, .. } => {
+                view.missing_network(spec)
+            }
+            _ => None,
         }),
-        _ => false,
+        _ => None,
     }
 }
 

@@ -3,7 +3,6 @@
 //! adds the ids of configs, secrets and networks that a spec gives by name.
 
 use swarm_model::id::{NodeId, ObjectId};
-use swarm_model::ingress::{INGRESS, INGRESS_ID};
 use swarm_model::kind::Kind;
 use swarm_model::placement::{
     Affinity, AffinityTarget, Comparison, Constraint, NodeAttribute, Placement, Preference,
@@ -50,12 +49,13 @@ pub(super) fn with_objects(view: &View, mut spec: ServiceSpec) -> Result<Service
         // Report "invalid", because a client would take "not found" to mean that the service does not exist.
         *reference.id = found.map_err(|error| ApiError::invalid(error.message))?.id;
     }
+    let (implicit_id, implicit) = view.implicit_network(&spec.namespace);
     for network in &mut spec.task_template.runtime.program_mut().networks {
         if network.network == ObjectId::default() {
             network.network = match resolve::object(view, Kind::Network, &network.name) {
                 Ok(found) => found.id,
-                // The cluster creates the ingress network itself.
-                Err(_missing) if network.name == INGRESS => INGRESS_ID,
+                // The cluster creates this network itself.
+                Err(_missing) if network.name == implicit.name.as_str() => implicit_id,
                 Err(error) => return Err(ApiError::invalid(error.message)),
             };
         }

@@ -9,6 +9,7 @@ use swarm_model::id::{ID_LEN, NodeId, ObjectId, ServiceId, TaskId};
 use swarm_model::node::Node;
 use swarm_model::object::Object;
 use swarm_model::outcome::Kind;
+use swarm_model::resource::ResourceKey;
 use swarm_model::service::Service;
 use swarm_model::slot::Slot;
 use swarm_model::task::Task;
@@ -26,7 +27,11 @@ const PREFIX_MIN: usize = 3;
 /// that the reference has matched. Without this check, `service rm e` could remove an unrelated service whose id
 /// happens to begin with `e`.
 pub(super) fn certain(kind: Kind, reference: &str, name: &str) -> Result<(), ApiError> {
-    if reference.len() >= PREFIX_MIN || reference == name {
+    // The workload `db` stands for the service `db.shop`.
+    if reference.len() >= PREFIX_MIN
+        || reference == name
+        || name.starts_with(&format!("{reference}."))
+    {
         return Ok(());
     }
     Err(ApiError::ambiguous(format!(
@@ -71,6 +76,21 @@ pub(super) fn nodes(view: &View, reference: &str, this: NodeId) -> Result<Vec<No
     Ok(ids(&|node| node.id.to_string().starts_with(reference)))
 }
 
+/// The Kubernetes object with this name, if the request has selected a namespace.
+fn selected(view: &View, kind: &str, name: &str) -> Option<ResourceKey> {
+    Some(ResourceKey::new(kind, view.selected.as_ref()?.as_str(), name))
+}
+
+/// The service with this name, or else the one that was made from a workload with this name, like `web.shop`.
+fn service_called<'a>(view: &'a View, name: &str) -> Option<&'a Arc<Service>> {
+    let of_kind = |kind| {
+        let id = view.services_owned_by(Some(&selected(view, kind, name)?)).next()?.id;
+        view.services.get(&id)
+    };
+    view.service_named(&name.parse().ok()?)
+        .or_else(|| swarm_kube::WORKLOADS.into_iter().find_map(of_kind))
+}
+
 /// The service that `reference` refers to. A service that is being removed is never found.
 pub(super) fn service<'a>(view: &'a View, reference: &str) -> Result<&'a Arc<Service>, ApiError> {
     let here = |service: &&Arc<Service>| !service.removing;
@@ -78,7 +98,7 @@ pub(super) fn service<'a>(view: &'a View, reference: &str) -> Result<&'a Arc<Ser
     if let Some(service) = exact.filter(here) {
         return Ok(service);
     }
-    let named = reference.parse().ok().and_then(|name| view.service_named(&name));
+    let named = service_called(view, reference);
     let prefixed = range(reference).into_iter().flat_map(|(first, last)| {
         let ids = ServiceId::from_raw(first)..=ServiceId::from_raw(last);
         view.services.range(ids).map(|(_, service)| service).filter(here)
@@ -99,6 +119,11 @@ pub(super) fn object<'a>(
         return Ok(object);
     }
     let named = reference.parse().ok().and_then(|name| view.object_named(kind, &name));
+    let source = if kind == Kind::Balancer { "Service" } else { "PersistentVolumeClaim" };
+    let named = named.or_else(|| {
+        let id = view.objects_owned_by(&selected(view, source, reference)?).find(of_kind)?.id;
+        view.objects.get(&id)
+    });
     let prefixed = range(reference).into_iter().flat_map(|(first, last)| {
         let ids = ObjectId::from_raw(first)..=ObjectId::from_raw(last);
         view.objects.range(ids).map(|(_, object)| object).filter(of_kind)
@@ -117,7 +142,7 @@ pub(super) fn task<'a>(view: &'a View, reference: &str) -> Result<&'a Arc<Task>,
         return Ok(task);
     }
     let named = in_slot(view, reference);
-    let is_service = reference.parse().ok().and_then(|name| view.service_named(&name)).is_some();
+    let is_service = service_called(view, reference).is_some();
     let prefixed =
         range(reference).filter(|_| !is_service).into_iter().flat_map(|(first, last)| {
             view.tasks.range(TaskId::from_raw(first)..=TaskId::from_raw(last)).map(|(_, task)| task)
@@ -128,7 +153,7 @@ pub(super) fn task<'a>(view: &'a View, reference: &str) -> Result<&'a Arc<Task>,
 
 fn in_slot<'a>(view: &'a View, reference: &str) -> Option<&'a Arc<Task>> {
     let (name, slot) = reference.rsplit_once('.')?;
-    let called = |name: &str| view.service_named(&name.parse().ok()?);
+    let called = |name: &str| service_called(view, name);
     let in_run = name.rsplit_once(".run").and_then(|(name, run)| Some((name, run.parse().ok()?)));
     // The name of a service may look like the name of a job's run, such as `batch.run3`. In that case the service
     // takes precedence.

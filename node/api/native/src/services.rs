@@ -155,6 +155,7 @@ pub(super) fn declared(
     {
         spec.task_template.isolate();
     }
+    view.choose_tenant_network(&mut spec);
     let spec = spec.declared().map_err(invalid)?;
     runs::check_zone(&spec).map_err(invalid)?;
     check_container(&spec).map_err(invalid)?;

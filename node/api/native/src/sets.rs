@@ -64,7 +64,11 @@ pub(super) fn natives(pass: &Pass, view: &View, set: &Set) -> Result<Vec<u128>, 
         let service =
             view.services.get(&ServiceId::from_raw(id)).map(|it| Place::of_service(&it.spec));
         let object = view.objects.get(&ObjectId::from_raw(id)).map(|it| Place::of_object(&it.spec));
-        let Some(place) = service.or(object).filter(|it| pass.lens().shows(it)) else { continue };
+        let Some(place) =
+            service.or(object).map(|it| it.within(view)).filter(|it| pass.lens().shows(it))
+        else {
+            continue;
+        };
         let source = place.resource.as_ref().and_then(|key| view.resources.get(key));
         if source.is_none_or(|it| is_own(pass, &it.spec)) {
             pass.rights().check(&Action::on_place(DELETE, &place))?;

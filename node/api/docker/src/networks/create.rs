@@ -192,7 +192,11 @@ pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
     let mut pool = None;
     if !is_local {
         require_active(node, &call.method).await?;
-        pool = Stored::read(node, false).await?.record.pool.filter(|_| native["Subnet"].is_null());
+        pool = Stored::read(node, false)
+            .await?
+            .record
+            .pool
+            .filter(|_| native["Subnet"].is_null() && !node.is_in_tenant());
     }
     let post = |own: Name| {
         let mut native = native.clone();

@@ -14,6 +14,7 @@ use swarm_model::id::ObjectId;
 use swarm_model::ingress::INGRESS;
 use swarm_model::released_labels::IPV6_LABEL;
 use swarm_model::service::Service;
+use swarm_model::tenant_network;
 use swarm_native::types::{ContainerEntry, ServiceEntry, Written};
 use swarm_node::standalone_options::MAC_ADDRESS;
 use tokio::time::{Instant, sleep};
@@ -208,11 +209,12 @@ pub(crate) async fn find(node: &Node, network: &str) -> Result<(ObjectId, String
 /// # Errors
 /// When the network does not exist.
 pub(crate) async fn find_object(node: &Node, network: &str) -> Result<Object, Error> {
-    let network = if network == "default" { BRIDGE } else { network };
+    let default = if node.is_in_tenant() { tenant_network::NAME } else { BRIDGE };
+    let network = if ["default", BRIDGE].contains(&network) { default } else { network };
     let target = name::own_path(&Scope::of(node).await, network);
     match node.get(&target, &[]).await {
-        Err(error) if error.is_not_found() && network == BRIDGE => {
-            create_if_missing(node, BRIDGE).await?;
+        Err(error) if error.is_not_found() && network == default => {
+            create_if_missing(node, default).await?;
             node.get(&target, &[]).await
         }
         other => other.map_err(|error| missing(network, error)),

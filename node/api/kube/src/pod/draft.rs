@@ -65,7 +65,11 @@ impl<'a> Pod<'a> {
             }
             Content::Plain(bytes) => {
                 let key = self.root.key();
-                let config = ConfigSpec::new(key.part(source), Default::default(), bytes.into());
+                let config = ConfigSpec::new(
+                    key.part(self.world.view, source),
+                    Default::default(),
+                    bytes.into(),
+                );
                 let name = config.name.to_string();
                 let config = Native::Object(config.into());
                 if !self.configs.contains(&config) {

@@ -11,6 +11,7 @@ use std::rc::Rc;
 use swarm_model::companion::VARIABLES;
 use swarm_model::name::Name;
 use swarm_model::template::literal;
+use swarm_model::view::View;
 
 use super::draft::Pod;
 use crate::cursor::Cursor;
@@ -195,8 +196,8 @@ pub(crate) fn starts_with_variable<'n>(
 }
 
 /// The keys of a ConfigMap or Secret that can become variables. As in Kubernetes, `binaryData` is only for files.
-fn variables<'a>(root: &Cursor<'a>) -> BTreeMap<&'a str, Content> {
-    let mut all = contents(root);
+fn variables<'a>(view: &View, root: &Cursor<'a>) -> BTreeMap<&'a str, Content> {
+    let mut all = contents(view, root);
     if root.key().kind == "ConfigMap" {
         let texts = root.get("data").map();
         all.retain(|key, _| texts.contains_key(*key));
@@ -223,7 +224,7 @@ impl<'a> Pod<'a> {
                     &reference.get("name"),
                     reference.get("optional").is_true(),
                 );
-                for (key, content) in found.iter().flat_map(variables) {
+                for (key, content) in found.iter().flat_map(|it| variables(self.world.view, it)) {
                     env.take(&format!("{}{key}", from.get("prefix").str()), content, &reference);
                 }
             }
@@ -255,10 +256,10 @@ impl<'a> Pod<'a> {
             let Some(found) = self.world.find(kind, &reference.get("name"), is_optional) else {
                 continue;
             };
-            match variables(&found).remove(key.str()) {
+            match variables(self.world.view, &found).remove(key.str()) {
                 Some(content) => env.take(name, content, variable),
                 None if is_optional => {}
-                None if contents(&found).contains_key(key.str()) => {
+                None if contents(self.world.view, &found).contains_key(key.str()) => {
                     key.refuse("is a key of binaryData, but variables only come from data");
                 }
                 None => key.refuse(missing_key(&found.key().title(), key.str())),

@@ -87,7 +87,7 @@ impl<'a> Pod<'a> {
         let source = |key: &str| {
             if kind == "Secret" { "empty".to_owned() } else { format!("{}.{key}", name.str()) }
         };
-        let contents = contents(&found);
+        let contents = contents(self.world.view, &found);
         if items.is_empty() {
             let whole = |(key, content): (&str, _)| File {
                 path: key.to_owned(),

@@ -9,7 +9,7 @@ use swarm_model::template::literal;
 
 use super::draft::Pod;
 use crate::cursor::Cursor;
-use crate::names::{NETWORK, is_dns, port_label};
+use crate::names::{NETWORK, Names, is_dns, port_label};
 
 /// The protocol of a port of a container or a Service.
 pub(crate) fn protocol(port: &Cursor<'_>) -> Protocol {
@@ -28,7 +28,8 @@ impl Pod<'_> {
         if is_on_host {
             container.network = Some(Network::Host);
         } else {
-            let (network, name, aliases) = (ObjectId::default(), NETWORK.to_owned(), Vec::new());
+            let (network, name, aliases) =
+                (ObjectId::default(), self.root.key().network(self.world.view), Vec::new());
             container.program.networks.push(NetworkReference {
                 network,
                 name,

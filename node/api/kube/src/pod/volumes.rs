@@ -123,18 +123,18 @@ impl<'a> Pod<'a> {
     /// claims are stored on the volume, because the claims outlive the StatefulSet.
     fn own_claim(&self, template: &Cursor<'a>, how: MountOptions<'a>) -> MountSource {
         let (key, name) = (self.root.key(), template.get("metadata.name").str());
-        claim::check_released(self.world, &self.root, &key.part(name));
+        claim::check_released(self.world, &self.root, &key.part(self.world.view, name));
         let subpath = joined(&["{{.Task.Index}}", &how.subpath]);
         let mut labels = template.get("metadata.labels").map();
         labels.extend(self.root.get("spec.selector.matchLabels").map());
         // A mount carries the fields of the volume that it creates as labels.
-        let mut spec = VolumeSpec::new(key.part(name), labels);
+        let mut spec = VolumeSpec::new(key.part(self.world.view, name), labels);
         (spec.released_at, spec.claim_template) = (None, Some(name.to_owned()));
         spec.owner.resource = Some(Box::new(key.clone()));
         let labels = spec.all_labels().into_owned();
         MountSource::Volume(VolumeSource {
             labels,
-            ..volume(key.part(name).as_str(), MountOptions { subpath, ..how })
+            ..volume(key.part(self.world.view, name).as_str(), MountOptions { subpath, ..how })
         })
     }
 
@@ -154,14 +154,19 @@ impl<'a> Pod<'a> {
         }
         // A claim in the same request cancels its own deletion, or is refused.
         if claim.is_recorded() {
-            claim::check_new_user(self.world, &self.root, name, &claim.key().native());
+            claim::check_new_user(
+                self.world,
+                &self.root,
+                name,
+                &claim.key().native(self.world.view),
+            );
         }
         if self.has_several_pods() && !self.is_on_one_node() {
             let reason =
                 "pods on different nodes would have different data: run one pod, or set nodeName";
             if self.world.view.nodes.len() > 1 { name.refuse(reason) } else { name.warn(reason) }
         }
-        Some(MountSource::Volume(volume(claim.key().native().as_str(), how)))
+        Some(MountSource::Volume(volume(claim.key().native(self.world.view).as_str(), how)))
     }
 
     fn has_several_pods(&self) -> bool {

@@ -15,7 +15,8 @@ use super::{apply, change, object, request, web};
 use crate::{History, Recorded, Request, Revision, set_template, template_of};
 
 fn recorded(state: &State) -> Json {
-    let records = state.resources.all().values().filter_map(|it| Recorded::of(&it.spec));
+    let records =
+        state.resources.all().values().filter_map(|it| Recorded::of(&it.spec, &Default::default()));
     records.map(|it| it.json).find(|it| it["kind"] == "Deployment").expect("is recorded")
 }
 
@@ -185,7 +186,8 @@ fn parts_of_an_edited_record_that_have_the_wrong_shape_are_read_as_null() {
             let mut edited = stored.clone();
             *edited.pointer_mut(pointer).unwrap() = wrong;
             let body = edited.to_string().into();
-            let read = Recorded::of(&ResourceSpec { body, ..record.clone() }).unwrap();
+            let read = Recorded::of(&ResourceSpec { body, ..record.clone() }, &Default::default())
+                .unwrap();
             assert_eq!(read.json.pointer(pointer), Some(&Json::Null), "{pointer}");
         }
     }

@@ -22,7 +22,7 @@ pub(super) fn complete(snapshot: &Snapshot, record: &Record, object: &mut Value)
         object.pointer_mut("/spec/ports").and_then(Value::as_array_mut).into_iter().flatten()
     {
         let published = own_port(balancer, port).and_then(|it| it.published_port);
-        if let Some(published) = published.filter(|_| kind == "NodePort") {
+        if let Some(published) = published.filter(|it| kind == "NodePort" || port["port"] != *it) {
             port["nodePort"] = published.into();
         }
         port["targetPort"] = port.get("targetPort").unwrap_or(&port["port"]).clone();
