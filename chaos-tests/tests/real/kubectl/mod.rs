@@ -21,5 +21,6 @@ mod resources;
 mod revisions;
 mod rollouts;
 mod shell;
+mod tenant_net;
 mod verbs;
 mod writes;

@@ -30,7 +30,7 @@ fn kubectl_minor() -> Option<u32> {
     version["clientVersion"]["minor"].as_str()?.trim_end_matches('+').parse().ok()
 }
 
-fn is_installed(tool: &str) -> bool {
+pub(super) fn is_installed(tool: &str) -> bool {
     let path = std::env::var_os("PATH").unwrap_or_default();
     std::env::split_paths(&path).any(|dir| dir.join(tool).is_file())
 }
