@@ -55,7 +55,10 @@ impl Filter {
                 .lens
                 .shows(&Place { namespace: namespace.clone(), ..Place::of_object(&network.spec) })
             {
-                view.put_object((**network).clone());
+                // The network is no member of the namespace's own stacks and sets.
+                let mut network = (**network).clone();
+                *network.spec.owner_mut() = Default::default();
+                view.put_object(network);
             }
         }
         Arc::new(view)

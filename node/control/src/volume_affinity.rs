@@ -174,6 +174,7 @@ pub(crate) fn namesake(view: &View, service: &Service, slot: Slot) -> Option<Rc<
     }
     let name = &service.spec.name;
     let removed = view.services.values().filter(|it| it.removing && it.spec.name == *name);
+    let removed = removed.filter(|it| !view.separates(&it.spec.namespace, &service.spec.namespace));
     let task = removed.flat_map(|it| view.tasks_in(it.id, slot)).find(|it| it.holds_node())?;
     let node = NodeNames::of(view).get(task.node?);
     Some(format!("waits for {name}.{slot} of the removed service to end on {node}").into())

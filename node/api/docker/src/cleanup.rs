@@ -104,8 +104,11 @@ pub(crate) async fn networks(call: &Call) -> Result<Reply, Error> {
     let mut filters = Filters::of(&call.query)?;
     let until = filters.take_until(SystemClock.now())?;
     let scope = crate::scope::Scope::of(&call.node).await;
+    // A namespace also sees the networks of `default` that it may join.
+    let is_named = call.node.0.backend().selection().namespace().is_some_and(|it| !it.is_default());
     let wanted = |network: &Object| {
-        ![BRIDGE, INGRESS].iter().any(|name| network.spec["Name"] == *name)
+        (!is_named || network.spec["Namespace"].is_string())
+            && ![BRIDGE, INGRESS].iter().any(|name| network.spec["Name"] == *name)
             && !scope.is_foreign(crate::networks::settings::Declared::of(network).node)
             && until.is_none_or(|until| network.meta.created_at < until)
     };

@@ -401,7 +401,9 @@ fn place(
         api.backend.place(
             kind,
             namespace,
-            view.object_named(kind, name).map(|it| it.spec.namespace()),
+            view.selected
+                .as_ref()
+                .or_else(|| view.object_named(kind, name).map(|it| it.spec.namespace())),
         )
     };
     objects

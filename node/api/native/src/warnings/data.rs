@@ -57,6 +57,7 @@ pub(super) fn split_folders(view: &View, spec: &ServiceSpec) -> Vec<String> {
         return Vec::new();
     }
     let others = view.services.values().filter(|it| !it.removing && it.spec.name != spec.name);
+    let others = others.filter(|it| !view.separates(&it.spec.namespace, &spec.namespace));
     others.filter_map(|it| split(spec, &it.spec).or_else(|| split(&it.spec, spec))).collect()
 }
 
@@ -85,7 +86,7 @@ pub(super) fn passed_over(view: &View, spec: &ServiceSpec) -> Vec<String> {
     let warning = |mount: &swarm_model::mount::VolumeSource| {
         let (before, after) = mount.name.rsplit_once("slot")?;
         let first = format!("{before}1{after}");
-        view.object_named(swarm_model::kind::Kind::Volume, &first.parse().ok()?)?;
+        view.object_from(spec.home(), swarm_model::kind::Kind::Volume, &first)?;
         Some(format!(
             "slot 1 does not use the existing volume {first}, but the directory 1 of volume {}",
             mount.name
