@@ -13,7 +13,7 @@ const CREATE: &str = "service create --monitor 0s --stop-grace-period 0s";
 
 /// Each case has three parts: the options, a command to run in the container, and the expected words. The command
 /// prints these words only if the options took effect.
-const OPTIONS: [(&str, &str, &str); 16] = [
+const OPTIONS: [(&str, &str, &str); 17] = [
     ("--read-only", "cat /proc/mounts", "overlay / overlay ro,"),
     ("--init", "cat /proc/1/comm", "task-init"),
     ("--cap-drop ALL --cap-add CHOWN", "cat /proc/self/status", "CapBnd: 0000000000000001"),
@@ -22,6 +22,7 @@ const OPTIONS: [(&str, &str, &str); 16] = [
     ("--network none --sysctl net.core.somaxconn=777", "cat /proc/sys/net/core/somaxconn", "777"),
     ("--ulimit nofile=100:200", "cat /proc/self/limits", "Max open files 100 200"),
     ("--device /dev/zero:/dev/z", "busybox stat -c %t:%T /dev/z", "1:5"),
+    ("--oom-score-adj 321", "cat /proc/self/oom_score_adj", "321"),
     ("--group 4711", "busybox id -G", "4711"),
     ("--hostname box-{{.Task.Slot}}", "hostname", "box-1"),
     ("--dns 127.0.0.9", "cat /etc/resolv.conf", "nameserver 127.0.0.9"),

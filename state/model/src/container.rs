@@ -92,6 +92,9 @@ pub struct ContainerSpec {
     /// How much of a task's output its node keeps; three files of 10 MiB when unset.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub log: Option<LogRotation>,
+    /// From -1000 to 1000. A node that runs out of memory first kills the programs with a high value.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub oom_score_adj: Option<i32>,
     /// The taints that do not keep the task off a node.
     #[serde(skip)]
     pub tolerations: Option<Tolerations>,
@@ -242,6 +245,9 @@ impl ContainerSpec {
         validate_labels("TaskTemplate.Runtime.Container.Labels", &self.all_labels())?;
         if let Some(timing) = self.health_timing {
             timing.validate("TaskTemplate.Runtime.Container.HealthTiming")?;
+        }
+        if self.oom_score_adj.is_some_and(|score| !(-1000..=1000).contains(&score)) {
+            return refuse("OomScoreAdj", "must be from -1000 to 1000".to_owned());
         }
         companion::validate(&self.companions, &self.program.sidecars)?;
         if self.network.is_some() && !self.program.networks.is_empty() {

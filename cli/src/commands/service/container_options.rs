@@ -50,6 +50,9 @@ pub(super) struct ContainerOptions {
     /// Size of /dev/shm [default: 64m]
     #[arg(long, value_name = "SIZE", value_parser = quantity::bytes)]
     shm_size: Option<Bytes>,
+    /// From -1000 to 1000: a node that runs out of memory first kills tasks with a high score
+    #[arg(long, value_name = "SCORE", allow_negative_numbers = true)]
+    oom_score_adj: Option<i32>,
     /// Add a capability, like NET_ADMIN; may be repeated
     #[arg(long, value_name = "CAPABILITY", value_parser = capability)]
     cap_add: Vec<String>,
@@ -259,6 +262,7 @@ impl ContainerOptions {
             ("--tty", self.tty.is_some()),
             ("--privileged", self.privileged.is_some()),
             ("--shm-size", self.shm_size.is_some()),
+            ("--oom-score-adj", self.oom_score_adj.is_some()),
             ("--cap-add", !self.cap_add.is_empty()),
             ("--cap-drop", !self.cap_drop.is_empty()),
             ("--security-opt", !self.security.is_empty()),
@@ -274,6 +278,7 @@ impl ContainerOptions {
             *field = given.unwrap_or(*field);
         }
         spec.shm_size = self.shm_size.or(spec.shm_size);
+        spec.oom_score_adj = self.oom_score_adj.or(spec.oom_score_adj).filter(|score| *score != 0);
         // An option overrides the existing spec: an added capability is removed from the drop list, and vice
         // versa. If one command both adds and drops a capability, the capability is dropped.
         for name in self.cap_add {

@@ -89,6 +89,7 @@ pub(super) fn check(review: &mut Review<'_>, spec: &ContainerSpec) {
         companions,
         apparmor_profile,
         tolerations,
+        oom_score_adj,
         // The node checks the options of a standalone container, whose types belong to the runtime.
         standalone: _,
         // These act inside the container, or count towards its limits.
@@ -118,6 +119,7 @@ pub(super) fn check(review: &mut Review<'_>, spec: &ContainerSpec) {
         "Network",
         "the node's network",
     );
+    review.refuse_if(oom_score_adj.is_some_and(|it| it < 0), "OomScoreAdj", "a negative score");
     let is_other = apparmor_profile.as_ref().is_some_and(|it| it != "docker-default");
     review.refuse_if(is_other, "AppArmorProfile", "other profiles than the default");
     devices.iter().for_each(|it| review.require("Devices", &Allowance::Device(it.path.clone())));

@@ -51,6 +51,9 @@ pub struct Container {
     pub sysctls: BTreeMap<String, String>,
     /// Resource limits of each process.
     pub ulimits: Vec<Ulimit>,
+    /// The `oom_score_adj` of the container's programs.
+    #[serde(default)]
+    pub oom_score_adj: i32,
     /// Devices of the host.
     pub devices: Vec<Device>,
     /// Additional lines of `/etc/hosts`: names and their addresses.

@@ -186,7 +186,7 @@ fn begin(
         join(&group.join("cgroup.procs")).map_err(|error| Step::Group.failed(&error))?;
     }
     // The supervisor is protected from the out-of-memory killer. The program must not inherit that protection.
-    std::fs::write("/proc/self/oom_score_adj", "0").ok();
+    std::fs::write("/proc/self/oom_score_adj", inside.spec.oom_score_adj.to_string()).ok();
     container::apparmor::enter_at_exec(&inside.spec)?;
     let SpawnOptions { stdin, stdout, stderr, terminal, copy, beside, first } = options;
     let null = || File::open("/dev/null").map(OwnedFd::from);

@@ -53,6 +53,7 @@ pub(in crate::agent) fn isolation(spec: &ContainerSpec) -> runtime::Container {
         hosts: spec.hosts.iter().map(|host| (host.name.clone(), host.address)).collect(),
         dns: runtime::Dns { servers: dns.servers, search: dns.search, options: dns.options },
         shm_size: spec.shm_size,
+        oom_score_adj: spec.oom_score_adj.unwrap_or(0),
         network: match spec.network {
             _ if !spec.program.networks.is_empty() => runtime::Network::None,
             Some(Network::Host) | None => runtime::Network::Host,
