@@ -15,6 +15,7 @@ use swarm_model::port::Port;
 use swarm_model::resources::Limits;
 use swarm_model::runtime::{Namespace, Signal};
 use swarm_model::standalone::Input;
+use swarm_model::tenant::Confinement;
 
 use crate::container::{CONFIGS, SECRETS};
 use crate::logs::LogLimits;
@@ -136,6 +137,23 @@ pub struct Companion {
 }
 
 impl Launch {
+    /// Applies the default limits of a namespace, and puts a tenant's container into its sandbox.
+    pub fn confine(&mut self, confinement: &Confinement) {
+        let (own, default) = (self.limits, confinement.limits);
+        self.limits = Limits {
+            cpu: own.cpu.or(default.cpu),
+            memory: own.memory.or(default.memory),
+            pids: own.pids.or(default.pids),
+        };
+        let Some(container) = self.container.as_mut().filter(|_| confinement.is_sandboxed()) else {
+            return;
+        };
+        let has_host_ids = confinement.host_users && crate::container::lacks_user_namespaces();
+        container.sandbox.tenant = confinement.tenant;
+        container.sandbox.first_id =
+            confinement.tenant.filter(|_| !has_host_ids).map(|it| it.first_id());
+    }
+
     /// Whether anything runs before the program.
     pub fn has_pre(&self) -> bool {
         self.pre.is_some() || !self.inits.is_empty()

@@ -46,8 +46,9 @@ pub use swarm_file::blocking;
 
 pub use container::{
     Access, Borrowed, Capabilities, Container, Content, Cpu, Device, Dns, Mount, Network, Owner,
-    Propagation, SHARED, Seccomp, Sharing, Source, StandaloneState, Ulimit, apparmor, check_names,
-    check_user, is_half_filled, remove as remove_tree,
+    Propagation, SHARED, Sandbox, Seccomp, Sharing, Source, StandaloneState, Ulimit, apparmor,
+    check_names, check_user, is_half_filled, lacks_user_namespaces, probe_user_namespaces,
+    remove as remove_tree,
 };
 pub use exec::{Entrance, Errand, ExecInput, ExecOutput, ExecRequest, ExecSession};
 pub use failure::Failure;

@@ -14,6 +14,7 @@ use swarm_model::units::Bytes;
 use super::devices::{self, Node};
 use super::mounts::{PLAIN, again, attach, fresh};
 use super::path_lookup::{self, Kind};
+use super::sandbox::Sandbox;
 use super::setup_error::{Of as _, Part, Result, place as at};
 use super::spec::{Container, Owner};
 
@@ -43,19 +44,19 @@ pub(super) fn mount(
     terminal: Option<&Path>,
     shared_memory: Option<&OwnedFd>,
 ) -> Result {
-    let dev = own(root).of(Part::Dev)?;
+    let dev = own(root, &spec.sandbox).of(Part::Dev)?;
     if let Some(terminal) = terminal {
         console(&dev, terminal).of(Part::Dev)?;
     }
     if spec.privileged {
         for node in devices::all().of(Part::Dev)? {
-            make(&dev, &node).of(Part::Dev)?;
+            make(&dev, &node, &spec.sandbox).of(Part::Dev)?;
         }
     }
     for (index, device) in spec.devices.iter().enumerate() {
         let part = Part::Device(at(index));
         for node in devices::nodes(device).of(part)? {
-            make(&dev, &node).of(part)?;
+            make(&dev, &node, &spec.sandbox).of(part)?;
         }
     }
     let size = shared_memory_size(spec.shm_size).to_string();
@@ -74,7 +75,7 @@ fn shared_memory_size(asked: Option<Bytes>) -> u64 {
     asked.filter(|size| size.0 > 0).map_or(SHARED_MEMORY, |size| size.0)
 }
 
-fn own(root: &OwnedFd) -> rustix::io::Result<OwnedFd> {
+fn own(root: &OwnedFd, sandbox: &Sandbox) -> rustix::io::Result<OwnedFd> {
     let (nosuid, noexec) = (MountAttrFlags::MOUNT_ATTR_NOSUID, MountAttrFlags::MOUNT_ATTR_NOEXEC);
     // Without `noexec`, as in Docker: some programs map a device, such as `/dev/zero`, as executable memory.
     let dev = fresh("tmpfs", &[("mode", "755"), ("size", "64m")], nosuid)?;
@@ -91,7 +92,9 @@ fn own(root: &OwnedFd) -> rustix::io::Result<OwnedFd> {
     for (to, name) in LINKS {
         symlinkat(to, &dev, name)?;
     }
-    let terminals = [("newinstance", ""), ("ptmxmode", "0666"), ("mode", "0620"), ("gid", "5")];
+    let tty_group = sandbox.host_id(5).to_string();
+    let terminals =
+        [("newinstance", ""), ("ptmxmode", "0666"), ("mode", "0620"), ("gid", tty_group.as_str())];
     attach(fresh("devpts", &terminals, nosuid | noexec)?, path_lookup::own(&dev, "pts")?)?;
     attach(fresh("mqueue", &[], PLAIN)?, path_lookup::own(&dev, "mqueue")?)?;
     Ok(dev)
@@ -112,7 +115,7 @@ fn borrow(dev: &OwnedFd, name: &str, path: &Path) -> rustix::io::Result<()> {
 }
 
 /// Creates a requested device.
-fn make(dev: &OwnedFd, node: &Node) -> rustix::io::Result<()> {
+fn make(dev: &OwnedFd, node: &Node, sandbox: &Sandbox) -> rustix::io::Result<()> {
     let Node { target, is_block, number, mode, uid, gid, .. } = node;
     if let Some(above) = target.parent().filter(|above| !above.as_os_str().is_empty()) {
         path_lookup::made(dev, above, Kind::Directory)?;
@@ -123,7 +126,7 @@ fn make(dev: &OwnedFd, node: &Node) -> rustix::io::Result<()> {
         Err(Errno::EXIST) => return Ok(()),
         made => made?,
     }
-    let (uid, gid) = (Uid::from_raw(*uid), Gid::from_raw(*gid));
+    let (uid, gid) = (Uid::from_raw(sandbox.host_id(*uid)), Gid::from_raw(sandbox.host_id(*gid)));
     chownat(dev, target, Some(uid), Some(gid), AtFlags::SYMLINK_NOFOLLOW)
 }
 

@@ -29,6 +29,12 @@ pub(super) struct MountChange {
 }
 
 impl MountChange {
+    /// Translates the owners of files through the user namespace `users`, which must stay open.
+    pub(super) fn idmap(users: impl AsFd) -> Self {
+        let userns = users.as_fd().as_raw_fd().unsigned_abs().into();
+        Self { userns, ..Self::set(MountAttrFlags::MOUNT_ATTR_IDMAP) }
+    }
+
     /// Sets these attributes.
     pub(super) fn set(attributes: MountAttrFlags) -> Self {
         Self { set: attributes.bits().into(), ..Self::default() }
@@ -97,4 +103,23 @@ pub(crate) fn fork_sibling() -> io::Result<Option<Pid>> {
 
 fn done(result: libc::c_long) -> io::Result<()> {
     if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+}
+
+/// Runs `work` in a child process. The caller may have threads, so `work` must only make system calls.
+pub(super) fn fork_helper(work: impl FnOnce() -> rustix::io::Result<()>) -> io::Result<Pid> {
+    // SAFETY: this is fork(2). The child takes no lock, allocates nothing, and never returns.
+    let pid = unsafe { libc::syscall(libc::SYS_clone, libc::SIGCHLD, 0, 0, 0, 0) };
+    if pid == 0 {
+        let code = i32::from(work().is_err());
+        // SAFETY: the call exits the process at once.
+        unsafe { libc::_exit(code) }
+    }
+    let pid = i32::try_from(pid).ok().filter(|pid| *pid > 0);
+    pid.and_then(Pid::from_raw).ok_or_else(io::Error::last_os_error)
+}
+
+/// Moves this process into a new user namespace.
+pub(super) fn unshare_users() -> rustix::io::Result<()> {
+    // SAFETY: no file descriptors are unshared.
+    unsafe { rustix::thread::unshare_unsafe(rustix::thread::UnshareFlags::NEWUSER) }
 }

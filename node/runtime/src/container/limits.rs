@@ -6,6 +6,7 @@ use std::io;
 
 use rustix::process::{Resource, Rlimit, setrlimit};
 
+use super::sandbox::Sandbox;
 use super::setup_error::{Of as _, Part, Result, place};
 use super::spec::{Network, Ulimit};
 
@@ -24,11 +25,13 @@ const OF_IPC: [&str; 8] = [
 
 /// The only parameter of a UTS namespace that may be set. The host name has an option of its own.
 pub(super) const DOMAIN_NAME: &str = "kernel.domainname";
+/// The range of groups that may use ICMP sockets.
+const PING_GROUPS: &str = "net.ipv4.ping_group_range";
 
 /// Docker's parameters for a new network namespace (moby, `daemon/oci_linux.go`): every user may listen on every
 /// port, and may open ping sockets.
 const NETWORK_DEFAULTS: [(&str, &str); 2] =
-    [("net.ipv4.ip_unprivileged_port_start", "0"), ("net.ipv4.ping_group_range", "0 2147483647")];
+    [("net.ipv4.ip_unprivileged_port_start", "0"), (PING_GROUPS, "0 2147483647")];
 
 const ULIMITS: [(&str, Resource); 16] = [
     ("as", Resource::As),
@@ -69,9 +72,17 @@ pub(super) fn check_sysctl(name: &str, network: Network) -> std::result::Result<
 
 /// Writes the parameters through the host's `/proc`. The kernel applies them to the namespaces of the writing
 /// process.
-pub(super) fn set_sysctls(sysctls: &BTreeMap<String, String>) -> Result {
+pub(super) fn set_sysctls(sysctls: &BTreeMap<String, String>, sandbox: &Sandbox) -> Result {
     for (index, (name, value)) in sysctls.iter().enumerate() {
-        set_sysctl(name, value).of(Part::Sysctl(place(index)))?;
+        // The host's root writes the value, so the kernel reads group ids as those of the host.
+        let shifted = |word: &str| {
+            word.parse().map_or_else(|_text| word.to_owned(), |id| sandbox.host_id(id).to_string())
+        };
+        let value = match name.as_str() {
+            PING_GROUPS => value.split_whitespace().map(shifted).collect::<Vec<_>>().join(" "),
+            _ => value.clone(),
+        };
+        set_sysctl(name, &value).of(Part::Sysctl(place(index)))?;
     }
     Ok(())
 }

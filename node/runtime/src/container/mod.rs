@@ -27,10 +27,12 @@ mod ptmx;
 mod remove;
 mod resolver;
 mod root;
+mod sandbox;
 mod seccomp;
 mod setup_error;
 mod sockets;
 mod spec;
+mod users;
 mod volumes;
 
 use std::fs::File;
@@ -46,6 +48,7 @@ use swarm_file::system_text;
 
 use self::mounts::{Stage, read_only};
 use self::path_lookup::Kind;
+use self::users::UserNamespace;
 use crate::Interface;
 use crate::cgroup::Group;
 
@@ -63,11 +66,12 @@ pub(crate) use kernel::fork_sibling;
 pub(crate) use limits::set_network_defaults;
 pub(crate) use mount_points::make as make_mount_points;
 pub(crate) use mounted::{Replacement, namespace_of, shared, shared_memory, task_memory};
-pub(crate) use privileges::{Who, drop_all_privileges, drop_privileges, hide};
+pub(crate) use privileges::{Who, drop_all_privileges, drop_privileges, hide, refuse_set_id};
 pub(crate) use ptmx::open_master;
 pub use remove::remove;
 pub(crate) use resolver::NewResolver;
 pub(crate) use root::{UPPER, prepare, prepare_anew, prepare_kept, without_devices};
+pub use sandbox::Sandbox;
 pub(crate) use seccomp::compile_usual as compile_usual_filter;
 pub(crate) use setup_error::{Of, Part, Result, SetupError};
 pub(crate) use sockets::NewSocket;
@@ -75,6 +79,8 @@ pub use spec::{
     Access, Borrowed, Capabilities, Container, Content, Cpu, Device, Dns, Mount, Network, Owner,
     Propagation, Seccomp, Sharing, Source, StandaloneState, Ulimit,
 };
+pub(crate) use users::enter as enter_users;
+pub use users::{lacks_user_namespaces, probe_user_namespaces};
 pub(crate) use volumes::{OWN_VOLUME, own_path as volume_path, shared_mounts};
 
 /// The base directory for relative config targets, as in Docker: `nginx.conf` is `/nginx.conf`.
@@ -107,15 +113,21 @@ pub(crate) struct Site<'a> {
 /// be in new mount, IPC and UTS namespaces, with a umask of 0.
 ///
 /// `shared` holds the mounts that this container shares with the task's main container, indexed like
-/// `spec.mounts`.
-pub(crate) fn build(spec: &Container, site: &Site<'_>, shared: Vec<Option<OwnedFd>>) -> Result {
-    let mut opened = volumes::open(root::writable(site.dir, spec), &spec.mounts)?;
+/// `spec.mounts`. Returns a user namespace with the container's ids, if the container needs one.
+pub(crate) fn build(
+    spec: &Container,
+    site: &Site<'_>,
+    shared: Vec<Option<OwnedFd>>,
+) -> Result<Option<OwnedFd>> {
+    let users =
+        spec.sandbox.first_id.map(UserNamespace::new).transpose().of(Part::UserNamespace)?;
+    let mut opened = volumes::open(root::writable(site.dir, spec), spec, users.as_ref())?;
     for (own, shared) in opened.iter_mut().zip(shared) {
         *own = own.take().or(shared);
     }
     mount_change("/", MountPropagationFlags::DOWNSTREAM | MountPropagationFlags::REC)
         .of(Part::Namespaces)?;
-    limits::set_sysctls(&spec.sysctls)?;
+    limits::set_sysctls(&spec.sysctls, &spec.sandbox)?;
     let host = etc::Host {
         hosts: system_text::read("/etc/hosts").unwrap_or_default(),
         resolver: system_text::read("/etc/resolv.conf").unwrap_or_default(),
@@ -124,7 +136,7 @@ pub(crate) fn build(spec: &Container, site: &Site<'_>, shared: Vec<Option<OwnedF
     let mut attributes = MountAttrFlags::empty();
     // An image may contain a device node for any disk, so forbid devices unless device rules restrict them.
     attributes.set(MountAttrFlags::MOUNT_ATTR_NODEV, !site.has_device_rules);
-    let root = root::mount_root(site, spec, attributes).of(Part::Root)?;
+    let root = root::mount_root(site, spec, attributes, users.as_ref()).of(Part::Root)?;
     let under_proc = path_lookup::own(&root, "proc").of(Part::Proc)?;
     let stage = Stage::open(under_proc, contents::size(&spec.mounts)).of(Part::Proc)?;
     masks::mount_sys(&root, &stage, site.groups, spec.privileged).of(Part::Sys)?;
@@ -141,7 +153,8 @@ pub(crate) fn build(spec: &Container, site: &Site<'_>, shared: Vec<Option<OwnedF
     if spec.read_only {
         read_only(&root).of(Part::Root)?;
     }
-    root::enter(&root).of(Part::Root)
+    root::enter(&root).of(Part::Root)?;
+    users.map(UserNamespace::finish).transpose().of(Part::UserNamespace)
 }
 
 /// Mounts a small file that belongs to this container alone. Its programs may change the file unless the container

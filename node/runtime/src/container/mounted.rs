@@ -20,7 +20,7 @@ use rustix::thread::{ThreadNameSpaceType, move_into_thread_name_spaces};
 use super::kernel::MountChange;
 use super::mounts::{Stage, again, attach, change_mount};
 use super::setup_error::{Of as _, Part, Result, place as at};
-use super::spec::{Content, Mount, Source};
+use super::spec::{Container, Content, Mount, Source};
 use super::{contents, path_lookup, volumes};
 
 /// The name of a config or secret on the container's [`Stage`](super::mounts::Stage). The stage is a small tmpfs
@@ -266,14 +266,16 @@ pub(crate) struct Replacement {
 impl Replacement {
     /// A replacement with the configs and secrets in a container's `mounts`. The files are written to a new stage,
     /// which is mounted at `dir`. Any existing directory may serve as `dir`.
-    pub(crate) fn of_container(dir: &Path, mounts: &[Mount]) -> io::Result<Self> {
+    pub(crate) fn of_container(dir: &Path, spec: &Container) -> io::Result<Self> {
+        let mounts = &spec.mounts;
         let on = open(dir, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
         let stage = Stage::open(on, contents::size(mounts))?;
         let mut parts = Vec::new();
         for (index, mount) in mounts.iter().enumerate() {
             if let Source::File { content: Content(content), uid, gid, mode } = &mount.source {
                 let name = name(index);
-                volumes::write(&stage, &name, content, Some((*uid, *gid)), *mode)?;
+                let owner = spec.sandbox.host_owner((*uid, *gid));
+                volumes::write(&stage, &name, content, Some(owner), *mode)?;
                 parts.push((Spot::File(name.clone()), name, volumes::file_change(*mode)));
             }
         }

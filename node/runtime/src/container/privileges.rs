@@ -62,11 +62,22 @@ pub(crate) fn drop_privileges(
         // disk.
         keep.remove(CapabilitySet::MKNOD);
     }
+    let mut withheld = CapabilitySet::empty();
+    withheld.set(CapabilitySet::NET_RAW | CapabilitySet::MKNOD, spec.sandbox.tenant.is_some());
+    withheld.set(CapabilitySet::SETFCAP, spec.sandbox.refuses_set_id);
+    let mut bounding = keep.difference(withheld);
+    if spec.sandbox.first_id.is_some() {
+        // The kernel refuses to execute a `ping` whose file capability is outside of the bounding set. In a user
+        // namespace, the capability has no effect, because the network belongs to the host.
+        bounding |= keep & CapabilitySet::NET_RAW;
+    }
+    keep.remove(withheld);
+    let no_new_privileges = spec.no_new_privileges || spec.sandbox.refuses_set_id;
     let filter = seccomp::filter(spec, keep).map_err(invalid).of(Part::Walls)?;
     kernel::leave_keyring();
     limits::set_ulimits(&spec.ulimits)?;
     let own = capabilities(None).of(Part::Walls)?.permitted;
-    for one in kept::all().difference(keep).iter() {
+    for one in kept::all().difference(bounding).iter() {
         match remove_capability_from_bounding_set(one) {
             // The capability is newer than this kernel.
             Err(rustix::io::Errno::INVAL) => {}
@@ -75,7 +86,7 @@ pub(crate) fn drop_privileges(
     }
     clear_ambient_capability_set().of(Part::Walls)?;
     let mut last = PendingFilter(filter);
-    if !spec.no_new_privileges {
+    if !no_new_privileges {
         // Load the filter now. Without `no_new_privs`, loading needs a capability that is dropped next.
         last.load()?;
         last = PendingFilter(None);
@@ -86,7 +97,7 @@ pub(crate) fn drop_privileges(
     thread::set_thread_uid(thread::Uid::from_raw(who.uid)).of(Part::Walls)?;
     let held = if who.uid == 0 { keep & own } else { CapabilitySet::empty() };
     hold(held).of(Part::Walls)?;
-    if spec.no_new_privileges {
+    if no_new_privileges {
         set_no_new_privs(true).of(Part::Walls)?;
     }
     Ok(last)
@@ -105,4 +116,14 @@ pub(crate) fn drop_all_privileges(spec: &Container) -> Result {
     let strict = Container { seccomp: Seccomp::Default, ..spec.clone() };
     let filter = seccomp::filter(&strict, CapabilitySet::empty());
     PendingFilter(filter.ok().flatten()).load()
+}
+
+/// Loads the filter of [`Sandbox::refuses_set_id`](crate::Sandbox), if the container needs it. `is_own_code` says
+/// that this process will execute no program.
+pub(crate) fn refuse_set_id(spec: &Container, is_own_code: bool) -> Result {
+    if !spec.sandbox.refuses_set_id {
+        return Ok(());
+    }
+    let filter = seccomp::without_set_id(is_own_code).ok_or(std::io::ErrorKind::Unsupported);
+    kernel::load_filter(&filter.of(Part::Walls)?).of(Part::Walls)
 }

@@ -17,6 +17,7 @@ use super::kernel::MountChange;
 use super::mounts::{again, attach, change_mount, fresh};
 use super::remove::remove;
 use super::spec::{Access, Container};
+use super::users::UserNamespace;
 
 /// The writable layer, and the overlayfs work directory beside it. Both are in the directory that [`writable`]
 /// returns. Only root has access to that directory, because the layer may contain set-user-ID programs.
@@ -90,10 +91,13 @@ pub(crate) fn without_devices(layer: &Path) -> rustix::io::Result<OwnedFd> {
 
 /// Mounts the container's root on top of the task's run directory. The mount stays at that path until this process
 /// switches to the new root.
+///
+/// With `users`, the container's root owns all files that this process creates from now on.
 pub(super) fn mount_root(
     site: &Site<'_>,
     spec: &Container,
     attributes: MountAttrFlags,
+    users: Option<&UserNamespace>,
 ) -> io::Result<OwnedFd> {
     let dir = site.dir;
     let open_dir =
@@ -110,6 +114,12 @@ pub(super) fn mount_root(
         lower.extend(site.mount_points.and_then(|layer| open_dir(layer).ok()));
     }
     let above = writable(dir, spec);
+    if let Some(users) = users {
+        lower = lower.iter().map(|layer| users.cover(layer)).collect::<io::Result<_>>()?;
+        users.cover(&open_dir(above)?)?;
+        // overlayfs writes to the layer with the ids of the process that mounts it.
+        users.own_new_files()?;
+    }
     let (upper, work) = (open_dir(&above.join(UPPER))?, open_dir(&above.join(WORK))?);
     // Layers are passed by descriptor. This keeps the paths short enough for the kernel, and avoids any colons in
     // the real paths.

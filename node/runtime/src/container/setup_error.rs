@@ -45,6 +45,12 @@ pub(crate) enum Part {
     Interface,
     /// The AppArmor profile.
     Profile,
+    /// The user namespace.
+    UserNamespace,
+    /// A user or group is outside of the user namespace.
+    Ids,
+    /// The user is root, which the sandbox refuses.
+    RootUser,
 }
 
 /// A part that could not be created, and the kernel's error.
@@ -116,6 +122,15 @@ impl Part {
             Self::Group => "find the groups of the container's user in its image".to_owned(),
             Self::Workdir => "enter the working directory in the container".to_owned(),
             Self::Program => "find the program in the image".to_owned(),
+            Self::UserNamespace => {
+                "give the container its own user ids (see user.max_user_namespaces)".to_owned()
+            }
+            Self::Ids => {
+                "in a user namespace, the ids of users and groups must be below 65536".to_owned()
+            }
+            Self::RootUser => {
+                "its user is root, which the level restricted forbids: set another user".to_owned()
+            }
             Self::Walls => "restrict the container's privileges".to_owned(),
             Self::Interface => {
                 "connect the container to its networks (the node's `daemon.log` has the reason)"

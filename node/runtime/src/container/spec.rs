@@ -10,6 +10,7 @@ use swarm_model::id::ServiceId;
 use swarm_model::standalone::Input;
 use swarm_model::units::Bytes;
 
+use super::sandbox::Sandbox;
 use crate::path_text;
 
 /// Root file system and isolation of a task. The command, environment, user, working directory, host name, limits,
@@ -68,6 +69,9 @@ pub struct Container {
     /// Set for a standalone container, whose files outlive the task.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kept: Option<StandaloneState>,
+    /// The restrictions that come from the task's namespace.
+    #[serde(default)]
+    pub sandbox: Sandbox,
 }
 
 /// The state that all tasks of a standalone container share: the writable layer, the directories for the image's

@@ -5,9 +5,7 @@ use std::io::{self, Write as _};
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{
-    CWD, Gid, Mode, OFlags, ResolveFlags, Uid, fchmod, fchown, fstat, mkdirat, openat, stat,
-};
+use rustix::fs::{CWD, Gid, Mode, OFlags, ResolveFlags, Uid, fchmod, fchown, fstat, mkdirat, stat};
 use rustix::io::Errno;
 use rustix::mount::{MountAttrFlags, MountPropagationFlags, OpenTreeFlags, open_tree};
 use swarm_file::{DiskReserve, RESERVE_BYTES};
@@ -21,6 +19,7 @@ use super::mounts::{Stage, attach, fresh, is_directory};
 use super::path_lookup::{self, Kind};
 use super::setup_error::{Of as _, Part, Result, place as at};
 use super::spec::{Container, Content, Mount, Propagation, Source};
+use super::users::UserNamespace;
 
 /// The beginning of the directory name of an unnamed volume.
 pub(crate) const OWN_VOLUME: &str = "volume-";
@@ -34,7 +33,11 @@ const OPEN: u32 = 0o777;
 /// Opens the mount sources on the host. The result has the same order as `mounts`. New directories for the task
 /// are created in `dir`. Call this while the process still shares mounts with the host: propagation from the host
 /// cannot be set up later.
-pub(super) fn open(dir: &Path, mounts: &[Mount]) -> Result<Vec<Option<OwnedFd>>> {
+pub(super) fn open(
+    dir: &Path,
+    spec: &Container,
+    users: Option<&UserNamespace>,
+) -> Result<Vec<Option<OwnedFd>>> {
     let open = |(index, mount): (usize, &Mount)| match &mount.source {
         _ if is_for_companion(mount) => Ok(None),
         Source::Bind { path, subpath, .. } if is_shared(path) => {
@@ -43,7 +46,9 @@ pub(super) fn open(dir: &Path, mounts: &[Mount]) -> Result<Vec<Option<OwnedFd>>>
                 .map(Some)
         }
         Source::Bind { path, subpath, .. } | Source::Volume { path, subpath, .. } => {
-            bind(path, subpath.as_deref()).of(Part::Mount(at(index))).map(Some)
+            let mut links = ResolveFlags::empty();
+            links.set(ResolveFlags::NO_SYMLINKS, spec.sandbox.exact_sources.contains(path));
+            bind(path, links, subpath.as_deref()).of(Part::Mount(at(index))).map(Some)
         }
         Source::Own {} => {
             let path = own_path(dir, index);
@@ -51,7 +56,18 @@ pub(super) fn open(dir: &Path, mounts: &[Mount]) -> Result<Vec<Option<OwnedFd>>>
         }
         Source::Tmpfs { .. } | Source::File { .. } => Ok(None),
     };
-    mounts.iter().enumerate().map(open).collect()
+    let mapped = |(index, mount): (usize, &Mount)| {
+        let opened = open((index, mount))?;
+        if let Some((users, source)) = users.zip(opened.as_ref()) {
+            match users.map(source) {
+                // NFS and others cannot be mapped. They see the container's unprivileged ids of the host.
+                Err(error) if error.kind() == io::ErrorKind::InvalidInput => {}
+                mapped => mapped.of(Part::Mount(at(index)))?,
+            }
+        }
+        Ok(opened)
+    };
+    spec.mounts.iter().enumerate().map(mapped).collect()
 }
 
 /// The directory in `dir` for a mount of the kind [`Source::Own`]. `position` is the mount's index in the
@@ -100,7 +116,7 @@ fn directory(path: &Path, mode: u32, subpath: Option<&Path>) -> rustix::io::Resu
         Err(Errno::EXIST) => {}
         made => made?,
     }
-    bind(path, subpath)
+    bind(path, ResolveFlags::empty(), subpath)
 }
 
 /// Creates the missing directories of `part` below `root`. A directory is created only if its parent has mode
@@ -118,9 +134,9 @@ fn make_subpath(root: &OwnedFd, part: &Path, how: ResolveFlags) -> rustix::io::R
     Ok(())
 }
 
-fn bind(path: &Path, subpath: Option<&Path>) -> rustix::io::Result<OwnedFd> {
+fn bind(path: &Path, links: ResolveFlags, subpath: Option<&Path>) -> rustix::io::Result<OwnedFd> {
     let flags = OFlags::PATH | OFlags::CLOEXEC;
-    let mut from = openat(CWD, path, flags, Mode::empty())?;
+    let mut from = path_lookup::open(CWD, path, flags, links)?;
     if let Some(part) = subpath {
         // Confine the lookup, so that a process that writes to the volume cannot use a link to choose what is
         // mounted.
@@ -157,14 +173,15 @@ pub(super) fn attach_all(
                 opened[index].take().ok_or(io::ErrorKind::NotFound).of(part)?
             }
             Source::Tmpfs { size, mode, noexec, owner } => {
-                tmpfs(*size, *mode, *noexec, *owner).of(part)?
+                tmpfs(*size, *mode, *noexec, spec.sandbox.host_owner(*owner)).of(part)?
             }
             Source::File { content: Content(content), uid, gid, mode } => {
                 match opened[index].take() {
                     Some(shared) => shared,
                     None => {
                         let name = mounted::name(index);
-                        write(stage, &name, content, Some((*uid, *gid)), *mode).of(part)?;
+                        let owner = spec.sandbox.host_owner((*uid, *gid));
+                        write(stage, &name, content, Some(owner), *mode).of(part)?;
                         stage.show(&name).of(part)?
                     }
                 }

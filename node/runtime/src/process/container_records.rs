@@ -287,6 +287,7 @@ impl Inside {
                  file; give a config a mode like 0555, or run it with `sh {program}`"
             ),
             Part::User => format!("its image has no user {user}: give a numeric id"),
+            Part::Ids | Part::RootUser => part.describe(&self.spec),
             Part::Group => missing_group(user, &self.groups),
             Part::Mount(_) if source.kind() == io::ErrorKind::IsADirectory => format!(
                 "cannot {}: the source is a file and the target a directory; add a file name to \

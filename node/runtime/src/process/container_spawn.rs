@@ -19,7 +19,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::fs::{FlockOperation, Mode, Uid, fchown};
+use rustix::fs::{FlockOperation, Mode};
 use rustix::io::Errno;
 use rustix::pipe::{PipeFlags, pipe_with};
 use rustix::process::{
@@ -32,13 +32,14 @@ use rustix::thread::{
     move_into_thread_name_spaces,
 };
 
-use super::account::{self, Found};
+use super::account::Found;
 use super::children::reset_signals;
+use super::container_user::{self, give_streams, ids_of, lend_streams};
 use super::fork::{Forked, SpawnOptions, fork_into_group, join, leave, limit_open_files};
-use super::launch_record::{Account, Inside, LaunchRecord, START_DEADLINE};
+use super::launch_record::{Inside, LaunchRecord, START_DEADLINE};
 use super::processes::{ProcessRef, now};
 use super::report::{StartError, Step};
-use super::{copy, descriptors, isolate, network, pipe_owner, resolve};
+use super::{copy, descriptors, isolate, network, resolve};
 use crate::container::{self, Of as _, Part, Site, Who};
 use crate::{Failure, Network};
 
@@ -191,26 +192,14 @@ fn begin(
     let SpawnOptions { stdin, stdout, stderr, terminal, copy, beside, first } = options;
     let null = || File::open("/dev/null").map(OwnedFd::from);
     let stdin = stdin.map_or_else(null, Ok).map_err(|error| Step::Fork.failed(&error))?;
-    match &beside {
-        None => {
-            let terminal = if terminal { container::terminal_path(&stdin).ok() } else { None };
-            settle(launch, inside, None, terminal.as_deref())?;
-        }
-        // A companion's container is created by its first process. Later processes only enter the container, in
-        // the next match arm.
-        Some(program) if inside.is_beside && first => settle(launch, inside, Some(program), None)?,
-        Some(program) => {
-            enter(program, first).map_err(|error| Step::Namespaces.failed(&error.into()))?;
-        }
-    }
-    isolate::unshare(UnshareFlags::NEWCGROUP).of(Part::Namespaces)?;
-    if first {
-        container::mount_proc(&inside.spec)?;
-    }
-    drop(beside);
+    let console = terminal.then(|| container::terminal_path(&stdin).ok()).flatten();
+    let users = move_in(launch, inside, beside, first, console.as_deref())?;
+    lend_streams(&inside.spec.sandbox, [&stdin, &stdout, &stderr], terminal);
+    container::enter_users(&inside.spec, users)?;
     // No descriptor of the host may be open when names in the image are looked up.
     descriptors::keep_stdio_and(line, stdin, stdout, stderr).map_err(at(Step::Fork))?;
-    let Found { account, identity } = whom(inside.user.as_deref(), &inside.groups)?;
+    let is_own_code = copy.is_some() || launch.kept().is_some_and(|kept| kept.is_idle);
+    let Found { account, identity } = container_user::find(inside, is_own_code)?;
     let (arguments, mut env) =
         container::with_variables(&inside.spec.mounts, &launch.arguments, &launch.env)?;
     if !env.iter().any(|(name, _)| name == "HOME") {
@@ -240,7 +229,8 @@ fn begin(
     }
     // Changing the user and forking both clear the parent-death signal, so set it again.
     tie(line)?;
-    if copy.is_some() || launch.kept().is_some_and(|kept| kept.is_idle) {
+    if is_own_code {
+        container::refuse_set_id(&inside.spec, true)?;
         last.load()?;
         *report = None;
         let place = copy::Place::Container { ids_of };
@@ -249,17 +239,37 @@ fn begin(
     let program = program(launch, &env)?;
     let mut command = Command::new(program);
     command.arg0(&arguments[0]).args(&arguments[1..]).env_clear().envs(env);
+    container::refuse_set_id(&inside.spec, false)?;
     last.load()?;
     Err(Step::Execute.failed(&command.exec()))
 }
 
-/// Gives this process's pipes or its terminal to the user `uid`, because programs may open them again by name.
-fn give_streams(uid: u32, terminal: bool) {
-    let input = rustix::stdio::stdin();
-    if terminal {
-        fchown(input, Some(Uid::from_raw(uid)), None).ok();
+/// Creates or joins all namespaces of the container except its user namespace. Returns the way into that one: all
+/// programs that see each other share it, so that root can signal the other users.
+fn move_in(
+    launch: &LaunchRecord,
+    inside: &Inside,
+    beside: Option<OwnedFd>,
+    first: bool,
+    terminal: Option<&Path>,
+) -> Result<Option<OwnedFd>, StartError> {
+    let peer = inside.peers.pid.filter(|_peer| inside.spec.sandbox.first_id.is_some());
+    let of_peer = peer.map(|it| it.namespace("user")).transpose().of(Part::UserNamespace)?;
+    let new = match &beside {
+        None => settle(launch, inside, None, terminal)?,
+        // A companion's container is created by its first process. Later processes only enter the container, in
+        // the next match arm.
+        Some(program) if inside.is_beside && first => settle(launch, inside, Some(program), None)?,
+        Some(program) => {
+            enter(program, first).map_err(|error| Step::Namespaces.failed(&error.into()))?;
+            None
+        }
+    };
+    isolate::unshare(UnshareFlags::NEWCGROUP).of(Part::Namespaces)?;
+    if first {
+        container::mount_proc(&inside.spec)?;
     }
-    pipe_owner::set([input, rustix::stdio::stdout(), rustix::stdio::stderr()], uid);
+    Ok(beside.or(of_peer).or(new))
 }
 
 /// Sleeps until this process is killed.
@@ -292,10 +302,11 @@ pub(super) fn set_up(
     container::hide();
     set_parent_process_death_signal(Some(Signal::KILL))
         .map_err(|error| Step::Bond.failed(&error.into()))?;
-    settle(launch, inside, None, terminal)?;
+    let users = settle(launch, inside, None, terminal)?;
     if inside.spec.init {
         container::mount_proc(&inside.spec)?;
     }
+    container::enter_users(&inside.spec, users)?;
     Ok(container::drop_all_privileges(&inside.spec)?)
 }
 
@@ -307,7 +318,7 @@ fn settle(
     inside: &Inside,
     beside: Option<&OwnedFd>,
     terminal: Option<&Path>,
-) -> Result<(), StartError> {
+) -> Result<Option<OwnedFd>, StartError> {
     umask(Mode::empty());
     let of_peer = |peer: ProcessRef| container::shared_memory(&peer.namespace("mnt")?);
     let shared_memory = match beside {
@@ -344,7 +355,8 @@ fn settle(
         groups: &launch.group,
         workdir: &launch.workdir,
         terminal,
-        has_device_rules: inside.has_device_rules,
+        // Device nodes in a tenant's images and volumes never work.
+        has_device_rules: inside.has_device_rules && inside.spec.sandbox.tenant.is_none(),
         interface: launch.interface.as_ref(),
         shared_memory: shared_memory.as_ref(),
     };
@@ -399,48 +411,6 @@ fn enter(program: &OwnedFd, first: bool) -> Result<(), Errno> {
     if first { isolate::unshare(UnshareFlags::NEWNS) } else { Ok(()) }
 }
 
-/// The user of the program, according to the image's own `/etc/passwd` and `/etc/group`.
-fn whom(user: Option<&str>, groups: &[String]) -> Result<Found, StartError> {
-    let read = |path| without_numbers(&container::read(path));
-    let (passwd, group) = (read("/etc/passwd"), read("/etc/group"));
-    let user = account::completed(user.unwrap_or_default());
-    // As in Docker, a uid that the image does not list gets the root group.
-    let is_unknown = user.parse().is_ok_and(|uid| account::name_of(uid, &passwd) == user);
-    let user = if is_unknown { format!("{user}:0") } else { user };
-    let found = account::look_up(&user, groups, &passwd, &group);
-    // Refuse the highest id, because the kernel treats it as "leave the id unchanged".
-    let is_id = |id: &u32| *id != u32::MAX;
-    let found = found.and_then(|found| match &found.account {
-        Account { uid, gid, groups } if is_id(uid) && is_id(gid) && groups.iter().all(is_id) => {
-            Ok(found)
-        }
-        _ => Err(Failure::NoSuchUser { kind: "user", name: user }),
-    });
-    found.map_err(|failure| {
-        let part = match failure {
-            Failure::NoSuchUser { kind: "user", .. } => Part::User,
-            _ => Part::Group,
-        };
-        container::SetupError { part, errno: libc::ENOENT }.into()
-    })
-}
-
-/// The user id and the group id of a user of the image.
-fn ids_of(user: &str) -> Option<(u32, u32)> {
-    whom(Some(user), &[]).ok().map(|found| (found.account.uid, found.account.gid))
-}
-
-/// Drops the entries with numeric names from a list of users or groups. Otherwise an image could define a user
-/// with the name "1000" and the uid of root.
-fn without_numbers(list: &[u8]) -> Vec<u8> {
-    let is_number = |line: &&[u8]| {
-        let name = line.split(|byte| *byte == b':').next().unwrap_or_default();
-        name.iter().all(u8::is_ascii_digit)
-    };
-    let lines = list.split(|byte| *byte == b'\n').filter(|line| !is_number(line));
-    lines.collect::<Vec<_>>().join(&b'\n')
-}
-
 /// The file to execute.
 fn program(launch: &LaunchRecord, env: &[(String, String)]) -> Result<PathBuf, StartError> {
     let name = launch.arguments.first().map_or("", String::as_str);
@@ -483,11 +453,5 @@ mod tests {
         assert_eq!(told(&id), (pid, &[][..]));
         assert_eq!(told(&error), (None, &error[..]));
         assert_eq!(told(&[]), (None, &[][..]));
-    }
-
-    #[test]
-    fn names_that_are_numbers_are_ignored() {
-        let list = b"root:x:0:0\n1000:x:0:0\nweb1:x:1:1\n:x:0:0";
-        assert_eq!(without_numbers(list), b"root:x:0:0\nweb1:x:1:1");
     }
 }

@@ -354,6 +354,7 @@ impl Apart {
                 mounts,
                 init: false,
                 tty: false,
+                sandbox: inside.spec.sandbox.clone(),
                 ..base.clone()
             };
             // The cgroup of a privileged task allows all devices. The cgroup therefore does not restrict the

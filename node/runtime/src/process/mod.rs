@@ -13,6 +13,7 @@ mod console;
 mod container_dirs;
 mod container_records;
 mod container_spawn;
+mod container_user;
 mod control;
 mod copy;
 mod descriptors;

@@ -8,7 +8,7 @@ use std::path::Path;
 use rustix::event::{Timespec, poll};
 use rustix::io::Errno;
 
-use super::launch_record::{LaunchRecord, Peers};
+use super::launch_record::{Inside, LaunchRecord, Peers};
 use super::processes::{ProcessRef, boot_id};
 use super::record::RunDir;
 
@@ -25,8 +25,12 @@ pub(super) fn resolve(launch: &mut LaunchRecord) -> io::Result<()> {
     let Some(inside) = &mut launch.inside else { return Ok(()) };
     let tasks = inside.dir.parent().unwrap_or(&inside.dir);
     let (mut searches, pause) = SEARCHES;
+    let owner = |it: &Inside| (it.spec.sandbox.tenant, it.spec.sandbox.first_id);
+    let own = owner(inside);
+    let may_join =
+        |peer: &LaunchRecord| own.0.is_none() || peer.inside.as_ref().map(owner) == Some(own);
     let mut wait_for = |id: &str| loop {
-        if let Some(found) = find(tasks, id) {
+        if let Some(found) = find(tasks, id).filter(|(_, peer)| may_join(peer)) {
             return Ok(found);
         }
         searches = searches.checked_sub(1).ok_or(Errno::SRCH)?;

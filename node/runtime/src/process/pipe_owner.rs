@@ -3,7 +3,7 @@
 //! `/dev/stdout` and `/proc/self/fd/1` open the pipe again, and the kernel allows that only for the pipe's owner.
 //! Files, devices and terminals are never changed here: they may belong to the host, as `/dev/null` does.
 
-use std::os::fd::BorrowedFd;
+use std::os::fd::{AsFd, BorrowedFd};
 
 use rustix::fs::{FsWord, Uid, fchown, fstatfs};
 
@@ -16,12 +16,17 @@ const PIPEFS_MAGIC: FsWord = 0x5049_5045;
 /// Call it for root too. A hook of another user may have owned the pipes before, and root may lack `DAC_OVERRIDE`.
 pub(super) fn set<'a>(streams: impl IntoIterator<Item = BorrowedFd<'a>>, uid: u32) {
     for stream in streams {
-        if fstatfs(stream).is_ok_and(|found| found.f_type == PIPEFS_MAGIC) {
+        if is_pipe(stream) {
             // This fails without `CAP_CHOWN`, or if the user namespace lacks the user. The program can still use
             // the descriptors that it inherits.
             fchown(stream, Some(Uid::from_raw(uid)), None).ok();
         }
     }
+}
+
+/// Whether the stream is a pipe without a name.
+pub(super) fn is_pipe(stream: impl AsFd) -> bool {
+    fstatfs(stream).is_ok_and(|found| found.f_type == PIPEFS_MAGIC)
 }
 
 #[cfg(test)]

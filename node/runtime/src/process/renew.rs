@@ -106,7 +106,7 @@ fn replace(dir: &RunDir) -> io::Result<()> {
         mount_change("/", MountPropagationFlags::PRIVATE | MountPropagationFlags::REC)?;
         // This mounts a file system over the run directory, so the directory's files are not accessible
         // afterwards.
-        let new = Replacement::of_container(dir.path(), &inside.spec.mounts)?;
+        let new = Replacement::of_container(dir.path(), &inside.spec)?;
         return replace_everywhere(|namespace| new.apply(namespace), supervisor, &launch, host);
     }
     let Some(secrets) = &mut launch.secrets else { return Ok(()) };

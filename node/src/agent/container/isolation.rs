@@ -23,6 +23,7 @@ pub(in crate::agent) fn isolation(spec: &ContainerSpec) -> runtime::Container {
         root: None,
         memory: None,
         kept: None,
+        sandbox: runtime::Sandbox::default(),
         mounts: spec.program.mounts.iter().map(mount).collect(),
         read_only: spec.read_only,
         init: spec.init,

@@ -7,6 +7,7 @@ mod compile;
 mod multiplexers;
 mod profile;
 mod rules;
+mod set_id;
 mod table;
 
 use std::borrow::Cow;
@@ -77,4 +78,11 @@ fn combine(arch: Arch, own: &Rules, second: Option<Rules>) -> Vec<Instruction> {
         multiplexers::restrict(&mut rules, own);
     }
     compile::chain(first, compile::compile(&rules, other))
+}
+
+/// The additional filter that refuses set-user-ID and set-group-ID modes; `None` on an unknown architecture.
+pub(super) fn without_set_id(allows_openat2: bool) -> Option<Vec<Instruction>> {
+    let of = |arch| compile::compile(&set_id::rules(arch, allows_openat2), arch);
+    let own = Arch::OWN?;
+    Some(own.second().map(of).into_iter().fold(of(own), compile::chain))
 }
