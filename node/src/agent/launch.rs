@@ -408,6 +408,7 @@ mod tests {
             node_labels: BTreeMap::from([("zone".to_owned(), "a".to_owned())]),
             configs: BTreeMap::new(),
             addresses: BTreeMap::new(),
+            confinement: None,
         }
     }
 

@@ -200,6 +200,7 @@ fn assignment(task: u128, program: &str, desired: DesiredState) -> Assignment {
         node_labels: BTreeMap::new(),
         configs: BTreeMap::new(),
         addresses: BTreeMap::new(),
+        confinement: None,
     }
 }
 

@@ -153,6 +153,7 @@ fn assignment(view: &View, node: NodeId, task: &Task) -> Option<Assignment> {
             .map(|n| n.spec.all_labels().into_owned())
             .unwrap_or_default(),
         configs,
+        confinement: service.and_then(|it| view.namespaces.confinement(&it.spec.namespace)),
         addresses: {
             let networks = task.template.runtime.program().networks.iter().map(|it| it.network);
             view.addresses_of(Holder::Task(task.id), networks).collect()

@@ -12,6 +12,7 @@ use crate::meta::{Term, Version};
 use crate::slot::Slot;
 use crate::task_state::DesiredState;
 use crate::task_template::TaskTemplate;
+use crate::tenant::Confinement;
 
 /// The position of a message in the order of all assignment messages. An agent uses the position to ignore
 /// messages from a former leader.
@@ -50,6 +51,9 @@ pub struct Assignment {
     /// The addresses of the task, by network.
     #[serde(default)]
     pub addresses: BTreeMap<ObjectId, Ipv4Addr>,
+    /// The settings of the task's namespace, if it has any. They apply from the task's next start.
+    #[serde(default)]
+    pub confinement: Option<Confinement>,
 }
 
 /// One version of a secret that a task of the node uses.

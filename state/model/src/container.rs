@@ -95,6 +95,9 @@ pub struct ContainerSpec {
     /// From -1000 to 1000. A node that runs out of memory first kills the programs with a high value.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub oom_score_adj: Option<i32>,
+    /// Whether the task has a user namespace, even if it belongs to no tenant.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub own_users: bool,
     /// The taints that do not keep the task off a node.
     #[serde(skip)]
     pub tolerations: Option<Tolerations>,
@@ -201,6 +204,11 @@ pub enum Network {
 }
 
 impl ContainerSpec {
+    /// Whether the container or one of its companions is privileged.
+    pub fn is_privileged(&self) -> bool {
+        self.privileged || self.companions.iter().any(|it| it.privileged)
+    }
+
     /// Total size of the spec's strings in bytes, excluding the strings of `program`.
     pub(crate) fn weight(&self) -> usize {
         let pairs = self.sysctls.iter().map(|(name, value)| name.len() + value.len());
@@ -248,6 +256,12 @@ impl ContainerSpec {
         }
         if self.oom_score_adj.is_some_and(|score| !(-1000..=1000).contains(&score)) {
             return refuse("OomScoreAdj", "must be from -1000 to 1000".to_owned());
+        }
+        if self.own_users && self.is_privileged() {
+            return refuse(
+                "OwnUsers",
+                "a privileged container cannot have a user namespace".to_owned(),
+            );
         }
         companion::validate(&self.companions, &self.program.sidecars)?;
         if self.network.is_some() && !self.program.networks.is_empty() {

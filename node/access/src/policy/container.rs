@@ -106,6 +106,7 @@ pub(super) fn check(review: &mut Review<'_>, spec: &ContainerSpec) {
         log: _,
         start_period_min_ms: _,
         input: _,
+        own_users: _,
     } = spec;
     let user = &program.user;
     Privileges { privileged, capability_add, capability_drop, new_privileges, seccomp, user }

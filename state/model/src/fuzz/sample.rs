@@ -276,6 +276,7 @@ pub fn assignments() -> [AssignmentMessage; 2] {
         node_labels: labels(),
         configs: BTreeMap::from([(CONFIG, Version(7))]),
         addresses: BTreeMap::new(),
+        confinement: None,
     };
     [
         AssignmentMessage::Full { generation, tasks: vec![TASK] },
