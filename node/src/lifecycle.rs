@@ -305,6 +305,7 @@ async fn start(
     let logs = LogStore::open(dir.join(LOGS))?.beside(&disk::memory_dir(dir).join(LOGS));
     let alone = peers.is_empty();
     let has_room = read_only.is_none() && disk::has_room_for_tasks(dir);
+    swarm_runtime::probe_user_namespaces(dir);
     let runtime = process_runtime(dir, has_room, &clock);
     if !has_room && read_only.is_none() {
         return_to_disk(dir, runtime.clone(), tasks);

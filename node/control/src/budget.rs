@@ -72,7 +72,7 @@ fn nodes_of(facts: RoundContext<'_>, service: &Service) -> usize {
     };
     // A node whose taint bars new tasks counts only while the node has a task.
     let has_slot = |node: &Node| {
-        crate::taints::admits(service, node)
+        crate::taints::admits(facts.view, service, node)
             || facts.view.tasks_in(service.id, Slot::Node(node.id)).any(|task| task.is_active())
     };
     let counts =

@@ -66,7 +66,9 @@ fn eligible(view: &View, service: &Service, tasks: &[&Task]) -> u32 {
     let updated = service.update.as_ref().is_some_and(UpdateState::is_open);
     let wants = |node: &&std::sync::Arc<Node>| {
         let open = match node.spec.availability {
-            Availability::Active => taints::admits(service, node) || placed.contains(&node.id),
+            Availability::Active => {
+                taints::admits(view, service, node) || placed.contains(&node.id)
+            }
             // A paused node keeps its task.
             Availability::Pause => placed.contains(&node.id),
             Availability::Drain => false,

@@ -11,6 +11,7 @@ use swarm_model::task_state::DesiredState;
 use swarm_model::task_template::TaskTemplate;
 use swarm_model::units::Timestamp;
 use swarm_model::update::UpdateState;
+use swarm_model::view::View;
 
 use crate::anchoring::{self, is_at_home};
 use crate::round_context::{Host, RoundContext, is_current};
@@ -98,14 +99,14 @@ fn evicted(facts: RoundContext<'_>, service: &Service, task: &Task) -> Option<No
     let updated = service.update.as_ref().is_some_and(UpdateState::is_open);
     // The request's time may have been recorded with a different clock, so it may even be in the future.
     let away = facts.now.since(at).max(at.since(facts.now));
-    let open = facts.view.nodes.get(&to).is_some_and(|node| takes(service, node));
+    let open = facts.view.nodes.get(&to).is_some_and(|node| takes(facts.view, service, node));
     let may_leave = || !is_at_home(facts.view, service, task);
     (runs && !updated && open && away < REBALANCED_WITHIN && may_leave()).then_some(to)
 }
 
 /// Whether `node` accepts new tasks, and its taints allow the tasks of `service`.
-pub(crate) fn takes(service: &Service, node: &Node) -> bool {
-    node.takes_tasks() && taints::admits(service, node)
+pub(crate) fn takes(view: &View, service: &Service, node: &Node) -> bool {
+    node.takes_tasks() && taints::admits(view, service, node)
 }
 
 /// Whether `node` meets all constraints of `service`, and has no `NoExecute` taint that applies to the service.

@@ -4,6 +4,7 @@ use swarm_model::node::Node;
 use swarm_model::service::{Service, ServiceMode};
 use swarm_model::taint::{Effect, Taint};
 use swarm_model::task_template::TaskTemplate;
+use swarm_model::view::View;
 
 /// The strongest taint of `node` that `template` does not tolerate.
 pub(crate) fn untolerated<'a>(template: &TaskTemplate, node: &'a Node) -> Option<Taint<'a>> {
@@ -27,6 +28,8 @@ pub(crate) fn effect(service: &Service, template: &TaskTemplate, node: &Node) ->
 }
 
 /// Whether the taints of `node` allow a new task of `service`.
-pub fn admits(service: &Service, node: &Node) -> bool {
+/// A node outside of the namespace's fence counts as tainted.
+pub fn admits(view: &View, service: &Service, node: &Node) -> bool {
     effect(service, &service.template, node) < Some(Effect::NoSchedule)
+        && view.namespaces.fence_of(service).check(node).is_ok()
 }

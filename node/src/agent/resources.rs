@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use swarm_model::node::HOST_USERS_LABEL;
 use swarm_model::node::NodeDescription;
 use swarm_model::resources::Resources;
 use swarm_model::units::{Bytes, MilliCpu};
@@ -16,8 +17,11 @@ pub fn describe(offers: &Offers) -> NodeDescription {
     let mut labels = offers.labels.clone();
     // Ignore any value that a user has configured for this label, because other nodes rely on the label.
     labels.remove(ROOTLESS_LABEL);
+    labels.remove(HOST_USERS_LABEL);
     if !rustix::process::geteuid().is_root() {
         labels.insert(ROOTLESS_LABEL.to_owned(), "true".to_owned());
+    } else if swarm_runtime::lacks_user_namespaces() {
+        labels.insert(HOST_USERS_LABEL.to_owned(), "true".to_owned());
     }
     NodeDescription {
         hostname: offers

@@ -26,6 +26,7 @@ pub mod explanation;
 pub mod failover;
 pub mod feature;
 mod feature_lookup;
+pub mod fence;
 pub mod file_system;
 pub mod fnv;
 pub mod forecast;

@@ -20,6 +20,9 @@ use crate::unknown_variant::UnknownVariant;
 
 /// The engine label of a node whose daemon does not run as root. Its value is `true`.
 pub const ROOTLESS_LABEL: &str = "swarm.rootless";
+/// The label of a node that has root, but cannot give containers a user namespace. A field cannot say this: an
+/// older leader could not read the node's description during an upgrade.
+pub const HOST_USERS_LABEL: &str = "swarm.host-users";
 
 /// The role of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -164,6 +167,11 @@ pub const WORD_MAX: usize = 64;
 pub const ADDR_MAX: usize = 64;
 
 impl NodeDescription {
+    /// Whether the node can give containers a user namespace.
+    pub fn has_user_namespaces(&self) -> bool {
+        ![ROOTLESS_LABEL, HOST_USERS_LABEL].iter().any(|it| self.labels.contains_key(*it))
+    }
+
     /// Whether the node's program is older than the release that introduced `format`.
     pub fn predates(&self, format: Format) -> bool {
         Format::of_program(&self.version) < format

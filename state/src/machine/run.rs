@@ -147,6 +147,7 @@ impl Change<'_> {
             let reserved = &template.resources.reservations;
             let constraints = &template.placement.constraints;
             node.takes_tasks()
+                && self.view.namespaces.fence_of(service).check(node).is_ok()
                 && node.description.resources.covers(reserved)
                 && constraints.iter().all(|constraint| {
                     constraint.allows_literally(constraint.attribute.of(node).as_deref())

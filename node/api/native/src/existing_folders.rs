@@ -277,7 +277,7 @@ fn may_start_on(view: &View, service: &Service, node: &Node) -> bool {
 pub(super) fn suits(view: &View, user: &Service, node: &Node) -> bool {
     let mut stores = stores(&user.spec, &user.template, Slot::Replica(1));
     user.template.placement.constraints.iter().all(|rule| rule.allows(node))
-        && taints::admits(user, node)
+        && taints::admits(view, user, node)
         && view
             .tasks_in(user.id, Slot::Replica(1))
             .all(|it| !it.holds_node() || it.node == Some(node.id))

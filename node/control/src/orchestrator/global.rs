@@ -12,6 +12,7 @@ use swarm_model::slot::Slot;
 use swarm_model::task::Task;
 use swarm_model::task_state::DesiredState;
 use swarm_model::update::UpdateState;
+use swarm_model::view::View;
 
 use super::permits::{Missing, PlannedSlot};
 use super::slot::{self, Next, SlotPlan};
@@ -93,7 +94,7 @@ fn leave<'a>(
     };
     if let Some(former) = former.filter(|former| meets_constraints(former, node)) {
         let mut plan = template_choice::assess_as_before(facts, former, slot, tasks);
-        heed(node, &mut plan);
+        heed(round.facts.view, node, &mut plan);
         round.act(tasks, plan, Wish::on(node.id));
         return Vec::new();
     }
@@ -114,9 +115,9 @@ fn leave<'a>(
 fn assess<'a>(round: &Round<'a, '_>, node: &Node, slot: Slot, tasks: &[&'a Task]) -> SlotPlan<'a> {
     let mut plan = template_choice::assess(round.facts, round.service, slot, tasks);
     if let Some(turn) = &mut plan.turn {
-        heed(node, turn);
+        heed(round.facts.view, node, turn);
     }
-    heed(node, &mut plan);
+    heed(round.facts.view, node, &mut plan);
     if matches!(round.facts.host(Some(node.id)), Host::Down(_)) {
         leave_update(round.service, &mut plan);
     }
@@ -135,7 +136,7 @@ fn leave_update(service: &Service, plan: &mut SlotPlan<'_>) {
 }
 
 /// Adjusts a slot's plan for the availability and the taints of the slot's node.
-fn heed(node: &Node, plan: &mut SlotPlan<'_>) {
+fn heed(view: &View, node: &Node, plan: &mut SlotPlan<'_>) {
     if node.spec.availability == Availability::Drain {
         let old = plan.old.take().map(|old| old.task);
         let (serve, wait): (Vec<_>, _) =
@@ -144,7 +145,7 @@ fn heed(node: &Node, plan: &mut SlotPlan<'_>) {
         plan.stop.extend(wait);
     }
     if let Next::Create { .. } = plan.next
-        && !(takes(plan.service, node) && meets_constraints(plan.service, node))
+        && !(takes(view, plan.service, node) && meets_constraints(plan.service, node))
     {
         plan.next = Next::Nothing;
     }

@@ -3,6 +3,8 @@
 
 use swarm_model::service::Service;
 use swarm_model::task::Task;
+use swarm_model::update::Order;
+use swarm_model::view::View;
 
 use super::slot::SlotPlan;
 
@@ -34,9 +36,21 @@ pub(super) struct Turns {
 }
 
 /// Maximum number of slots that may change at the same time.
-pub(super) fn most_permits(service: &Service) -> usize {
-    match service.update_policy().parallelism {
+/// Under a quota, new tasks run beside old ones in at most a quarter of the `slots`.
+pub(super) fn most_permits(view: &View, service: &Service, slots: usize) -> usize {
+    let asked = match service.update_policy().parallelism {
         0 => usize::MAX,
         most => usize::try_from(most).unwrap_or(usize::MAX),
+    };
+    let quota = view.namespaces.get(&service.spec.namespace).map(|it| &it.spec.quota);
+    let is_counted = quota.is_some_and(|it| {
+        it.cpu.or(it.reserved_cpu).is_some()
+            || it.memory.or(it.reserved_memory).is_some()
+            || it.tasks.is_some()
+    });
+    if is_counted && service.update_order() != Some(Order::StopFirst) {
+        asked.min((slots / 4).max(1))
+    } else {
+        asked
     }
 }

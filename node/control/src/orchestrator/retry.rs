@@ -48,7 +48,7 @@ pub(super) fn assign<'a>(
     slots: &mut [PlannedSlot<'_, 'a>],
     Turns { fresh, refused, .. }: Turns,
 ) {
-    let most = most_permits(round.service);
+    let most = most_permits(round.facts.view, round.service, slots.len());
     let mut found = Found { taken: fresh, ..Found::default() };
     for slot in slots {
         look(round, update, slot, &mut found);

@@ -262,7 +262,8 @@ fn are_all_closed(facts: RoundContext<'_>, service: &Service) -> bool {
     let mut suitable = nodes.filter(|node| meets_constraints(service, node)).peekable();
     suitable.peek().is_some()
         && suitable.all(|node| {
-            node.spec.availability != Availability::Active || !crate::taints::admits(service, node)
+            node.spec.availability != Availability::Active
+                || !crate::taints::admits(facts.view, service, node)
         })
 }
 

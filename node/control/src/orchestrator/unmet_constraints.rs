@@ -50,7 +50,7 @@ pub(super) fn unmet_constraints(
     } else if is_global && slots.iter().all(|slot| is_empty(slot.plan)) {
         let mut since = update.started_at;
         for node in met {
-            if takes(service, node) {
+            if takes(facts.view, service, node) {
                 return None;
             }
             since = since.max(node.meta.updated_at);

@@ -300,7 +300,7 @@ fn free_permits(
 ) -> Free {
     let service = round.service;
     let taken = count.moving + count.again + count.falling_back;
-    let permits = most_permits(service).saturating_sub(taken);
+    let permits = most_permits(round.facts.view, service, all).saturating_sub(taken);
     let unbounded = Free { permits, turns: usize::MAX };
     let Some(canary) = canary_of(service, update, all) else { return unbounded };
     // The canary also counts as tried if some of its slots cannot be updated at all.

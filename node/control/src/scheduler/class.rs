@@ -9,6 +9,7 @@ use std::borrow::Cow;
 use std::rc::Rc;
 use std::time::Duration;
 
+use swarm_model::fence::Barrier;
 use swarm_model::id::NodeId;
 use swarm_model::meta::Version;
 use swarm_model::placement::AffinityTarget;
@@ -60,6 +61,8 @@ pub(super) struct Share {
     pub(super) rejected: Option<Version>,
     /// The effect of the taints that the service does not tolerate.
     pub(super) taint: Option<Effect>,
+    /// Why the service's namespace cannot use the node.
+    pub(super) barrier: Option<Barrier>,
 }
 
 impl Share {
@@ -75,7 +78,7 @@ impl Share {
 
     /// Whether a taint keeps new tasks away.
     fn is_barred(&self) -> bool {
-        self.taint >= Some(Effect::NoSchedule)
+        self.taint >= Some(Effect::NoSchedule) || self.barrier.is_some()
     }
 }
 
@@ -91,6 +94,12 @@ pub(super) fn shares(
     service: &Service,
 ) -> Vec<Share> {
     let mut shares = vec![Share::default(); nodes.len()];
+    let fence = facts.view.namespaces.fence_of(service);
+    if !fence.is_open() {
+        for (at, share) in shares.iter_mut().enumerate() {
+            share.barrier = fence.check(nodes.at(at).node).err();
+        }
+    }
     for &at in nodes.tainted() {
         shares[at].taint = taints::effect(service, &service.template, nodes.at(at).node);
     }
@@ -476,6 +485,7 @@ fn candidate<'a>(
         node: nodes.at(at).node,
         open: nodes.at(at).open,
         barred: shares[at].is_barred(),
+        barrier: shares[at].barrier,
         needs,
         free: nodes.free(at, needs),
         held: shares[at].held,

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use swarm_model::id::NodeId;
 use swarm_model::resources::Resources;
-use swarm_model::service::Priority;
+use swarm_model::service::{Priority, Service};
 use swarm_model::task::Task;
 
 use super::class::Class;
@@ -294,7 +294,9 @@ fn victims<'a>(
         service.is_some_and(|it| class.service.spec.depends_on.contains(&it.spec.name))
     };
     let below = |task: &&'a Task| {
-        let lesser = priority_of(facts, task) < class.service.spec.priority && !needed(task);
+        let lesser = priority_of(facts, task) < class.service.spec.priority
+            && !needed(task)
+            && is_within_reach(facts, class.service, task);
         task.is_active() && task.holds_node() && lesser && (asker.fate)(task) == Fate::Open
     };
     let mut lower: Vec<&Task> =
@@ -368,4 +370,13 @@ pub(super) fn outlook<'a>(
     });
     let (_, at, tasks) = found.min_by_key(|(harm, _, _)| *harm)?;
     Some((at, tasks)).filter(|(_, tasks)| !tasks.is_empty())
+}
+
+/// Whether `service` may preempt `task`. A sandboxed tenant reaches other namespaces only with a priority above
+/// the default, which needs an allowance.
+fn is_within_reach(facts: RoundContext<'_>, service: &Service, task: &Task) -> bool {
+    let (view, own) = (facts.view, &service.spec.namespace);
+    service.spec.priority > Priority::default()
+        || !view.namespaces.get(own).is_some_and(|it| it.is_sandboxed())
+        || view.services.get(&task.service).is_some_and(|it| it.spec.namespace == *own)
 }

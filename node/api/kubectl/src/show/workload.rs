@@ -67,7 +67,7 @@ fn of_service(snapshot: &Snapshot, record: &Record, entry: &ServiceEntry) -> Val
     let is_misscheduled = |task: &&Task| {
         let node = task.node.and_then(|id| snapshot.view.nodes.get(&id));
         record.kind() == "DaemonSet"
-            && node.is_some_and(|it| it.takes_tasks() && !admits(service, it))
+            && node.is_some_and(|it| it.takes_tasks() && !admits(&snapshot.view, service, it))
     };
     let (misscheduled, tasks): (Vec<&Task>, Vec<&Task>) =
         tasks.into_iter().partition(is_misscheduled);

@@ -3,6 +3,7 @@
 //! A filter considers one node only. The scheduler's modules `preferences` and `tree` compare nodes.
 
 mod constraint;
+mod fence;
 mod max_per_node;
 mod platform;
 mod ready;
@@ -16,7 +17,8 @@ pub(crate) use refusal::{Candidate, Refusal};
 type Filter = for<'a> fn(&Candidate<'a>) -> Result<(), Refusal<'a>>;
 
 /// Filters whose result does not change during placement.
-const LASTING: [Filter; 4] = [ready::check, constraint::check, taint::check, platform::check];
+const LASTING: [Filter; 5] =
+    [ready::check, fence::check, constraint::check, taint::check, platform::check];
 /// Filters whose result may change with each placement.
 const CHANGING: [Filter; 2] = [max_per_node::check, resources::check];
 

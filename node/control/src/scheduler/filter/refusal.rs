@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use swarm_model::fence::Barrier;
 use swarm_model::node::{Availability, Node};
 use swarm_model::placement::Constraint;
 use swarm_model::resources::{DEVICE_PREFIX, PORT_PREFIX, Resources};
@@ -20,6 +21,8 @@ pub(crate) struct Candidate<'a> {
     pub(crate) open: bool,
     /// Whether a taint keeps new tasks of the service away.
     pub(crate) barred: bool,
+    /// Why the task's namespace cannot use the node.
+    pub(crate) barrier: Option<Barrier>,
     /// The resources that the task needs on the node.
     pub(crate) needs: &'a Resources,
     /// The free resources.
@@ -49,6 +52,8 @@ pub(crate) enum Refusal<'a> {
     NotHeard,
     /// The node accepts no new tasks.
     Closed(Availability),
+    /// The task's namespace cannot use the node.
+    Fence(Barrier),
     /// The node does not meet a constraint.
     Constraint(&'a Constraint),
     /// The node has a taint that the task does not tolerate.
@@ -114,6 +119,7 @@ impl fmt::Display for Refusal<'_> {
             Self::Closed(Availability::Active) => f.write_str("active"),
             Self::Closed(Availability::Pause) => f.write_str("paused"),
             Self::Closed(Availability::Drain) => f.write_str("drained"),
+            Self::Fence(barrier) => write!(f, "{barrier}"),
             Self::Constraint(constraint) => write!(f, "constraint {constraint} not met"),
             Self::Taint(taint) => write!(f, "taint {taint} not tolerated"),
             Self::Platform(platform) => write!(f, "no image for {platform}"),
