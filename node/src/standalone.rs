@@ -120,7 +120,12 @@ impl LocalContainers {
 
     /// Gives the running `task` the limits of `template`. Returns `false` if the task has just ended.
     pub async fn limit(&self, task: TaskId, template: &TaskTemplate) -> Result<bool, String> {
-        let (limits, cpu) = (template.resources.limits, StandaloneOptions::of(template).cpu);
+        let view = self.0.consensus.view();
+        let service = view.tasks.get(&task).and_then(|it| view.services.get(&it.service));
+        let Some(service) = service else { return Ok(false) };
+        let defaults = view.namespaces.get(&service.spec.namespace).map(|it| it.limits());
+        let limits = template.resources.limits_or(defaults.unwrap_or_default());
+        let cpu = StandaloneOptions::of(template).cpu;
         match self.runtime()?.limit(task, limits, cpu).await {
             Ok(()) => Ok(true),
             Err(Failure::NotRunning { .. } | Failure::UnknownTask { .. }) => Ok(false),
@@ -186,7 +191,9 @@ impl LocalContainers {
             work: core.work,
         };
         let task = TaskId::from_raw(core.draw());
-        let (launch, lease) = idle::launch(service, task, Arc::new(images), volumes).await?;
+        let confinement = core.consensus.view().namespaces.confinement(&service.spec.namespace);
+        let (launch, lease) =
+            idle::launch(service, task, confinement, Arc::new(images), volumes).await?;
         let (launch, (ours, theirs)) = (Arc::new(launch), MessageStream::pair(MESSAGES));
         // If the daemon exits first, the next daemon removes the temporary task, because the task is not assigned
         // to this node.

@@ -8,6 +8,7 @@ use swarm_model::id::TaskId;
 use swarm_model::service::Service;
 use swarm_model::slot::Slot;
 use swarm_model::template::Context;
+use swarm_model::tenant::Confinement;
 use swarm_runtime::{Container, Cpu, Launch, Network, Sharing, StandaloneState};
 
 use super::container::{ImageProvider, Order, VolumeDisk};
@@ -23,6 +24,7 @@ use super::probe::Probes;
 pub(crate) async fn launch(
     service: &Service,
     task: TaskId,
+    confinement: Option<Confinement>,
     supply: Arc<dyn ImageProvider>,
     volumes: VolumeDisk,
 ) -> Result<(Launch, Box<dyn Any + Send + Sync>), String> {
@@ -45,7 +47,7 @@ pub(crate) async fn launch(
         ..Launch::new(task, ["idle"])
     };
     let spec = expanded_spec(spec, &context).map_err(|error| error.to_string())?;
-    let order = Order { spec, templated: Vec::new(), supply, volumes };
+    let order = Order { spec, confinement, templated: Vec::new(), supply, volumes };
     let ready = order.fill(&launch, &Probes::default(), Arc::new(|_text| {})).await;
     let ready = ready.map_err(|why| why.to_string())?;
     Ok((ready.launch, Box::new((ready.lease, ready.fresh))))

@@ -187,6 +187,7 @@ pub(super) fn launch(record: &Record, here: &Here<'_>) -> Result<Launch, templat
     });
     let container = assignment.template.runtime.container();
     let container = container.map(|spec| expanded(spec, assignment.service, &context));
+    let defaults = assignment.confinement.as_ref().map(|it| it.limits);
     Ok(Launch {
         task: assignment.task,
         service_name: assignment.service_name.clone(),
@@ -198,7 +199,7 @@ pub(super) fn launch(record: &Record, here: &Here<'_>) -> Result<Launch, templat
         workdir: process.workdir.clone(),
         hostname: hostname(assignment, &context)?,
         namespaces: process.namespaces.clone(),
-        limits: assignment.template.resources.limits,
+        limits: assignment.template.resources.limits_or(defaults.unwrap_or_default()),
         interface: (!process.networks.is_empty() && !here.is_proxied)
             .then(|| Interface { addresses: assignment.addresses.clone(), ..Interface::default() }),
         ports: match process.networks.is_empty() {

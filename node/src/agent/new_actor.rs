@@ -70,6 +70,7 @@ impl Options {
         let order = launch::container(assignment, &here).map_err(invalid)?.map(|spec| Order {
             templated: launch::templated_subpaths(assignment, &spec),
             spec,
+            confinement: assignment.confinement.clone(),
             supply: self.images.clone(),
             volumes: self.volumes.clone(),
         });

@@ -5,6 +5,7 @@
 //! exists. This module never changes the files in a folder.
 
 pub mod content;
+pub(crate) mod exact;
 pub(crate) mod marks;
 
 use std::collections::BTreeSet;
@@ -22,6 +23,7 @@ use swarm_model::service::Service;
 use swarm_model::task::Task;
 use swarm_model::task_state::ObservedState;
 use swarm_model::template::{self, Context};
+use swarm_model::tenant::Level;
 use swarm_model::view::View;
 use swarm_runtime::blocking::Blocking;
 
@@ -112,7 +114,9 @@ pub(crate) async fn unrecorded(
                 let path = template::expand(folder.path, &context(view, service, task));
                 let (path, is_declared) =
                     (PathBuf::from(path.unwrap_or_default()), folder.is_declared);
-                if work.run(move || claim(&path, is_declared)).await {
+                let is_exact = is_confined(view, service);
+                let holds = move || exact::passes(&path, is_exact, |it| claim(it, is_declared));
+                if work.run(holds).await {
                     ids.push(store.id);
                 }
             }
@@ -142,7 +146,8 @@ pub(crate) async fn missing(view: &View, task: TaskId, work: Blocking) -> Option
         let Some(node) = store.node(view) else { continue };
         let path = template::expand(folder.path, &context(view, service, task));
         let Ok(path) = path.map(PathBuf::from) else { continue };
-        if work.run(move || renew_mark(&path)).await {
+        let is_exact = is_confined(view, service);
+        if work.run(move || exact::passes(&path, is_exact, renew_mark)).await {
             continue;
         }
         return Some(if Some(node) == task.node {
@@ -173,6 +178,11 @@ fn context(view: &View, service: &Service, task: &Task) -> Context {
         context.node_labels.clone_from(&node.spec.all_labels());
     }
     context
+}
+
+/// Whether the service may mount only the paths that its namespace is allowed.
+fn is_confined(view: &View, service: &Service) -> bool {
+    view.namespaces.get(&service.spec.namespace).is_some_and(|it| it.spec.level > Level::Privileged)
 }
 
 #[cfg(test)]

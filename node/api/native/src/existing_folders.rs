@@ -21,6 +21,7 @@ use swarm_model::meta::{Revision, Term};
 use swarm_model::node::{Node, Role};
 use swarm_model::service::{Service, ServiceMode, ServiceSpec};
 use swarm_model::slot::Slot;
+use swarm_model::tenant::Level;
 use swarm_model::view::View;
 use swarm_state::machine::Machine;
 
@@ -209,12 +210,15 @@ fn unasked(
 /// unprivileged caller finds none, and a worker asks no other node.
 pub(super) async fn survey(api: &Api, paths: Vec<String>) -> Survey {
     let mut survey = Survey::default();
-    if paths.is_empty()
-        || !api
-            .backend
-            .rights()
-            .may_survey(&api.backend.selection().namespace().unwrap_or_default())
-    {
+    let namespace = api.backend.selection().namespace().unwrap_or_default();
+    // The answers would tell which files the nodes have, also outside of the allowed paths.
+    let is_confined = api
+        .backend
+        .view()
+        .namespaces
+        .get(&namespace)
+        .is_some_and(|it| it.spec.level > Level::Privileged);
+    if paths.is_empty() || is_confined || !api.backend.rights().may_survey(&namespace) {
         return survey;
     }
     let (own, view, heard) = (api.backend.node_id(), api.backend.view(), api.backend.heard());

@@ -3,6 +3,7 @@
 //! [`ImageProvider`] hides where images come from; the runtime gets only local directories.
 
 mod companion;
+mod confinement;
 mod engine_socket;
 mod image_defaults;
 mod image_provider;
@@ -13,6 +14,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use swarm_model::container::ContainerSpec;
+use swarm_model::tenant::Confinement;
 
 use super::hindrance::Hindrance;
 use super::probe::Probes;
@@ -30,6 +32,8 @@ pub use self::volumes::VolumeDisk;
 #[derive(Debug)]
 pub(super) struct Order {
     pub(super) spec: ContainerSpec,
+    /// The settings of the task's namespace.
+    pub(super) confinement: Option<Confinement>,
     /// The targets of the volume mounts whose subpath is a template. In `spec`, templates are already expanded.
     pub(super) templated: Vec<String>,
     pub(super) supply: Arc<dyn ImageProvider>,
@@ -49,7 +53,10 @@ impl Order {
     ) -> Result<Ready, Hindrance> {
         let provide = |name: String| self.supply.provide(name, progress.clone());
         let mut ready = self.complete::<Hindrance>(launch, probes, &provide).await?;
-        let fresh = self.volumes.place(&self.spec, &self.templated, &mut ready.launch).await?;
+        confinement::sandbox(&mut ready.launch, &self.spec, self.confinement.as_ref());
+        let confined = confinement::restricting(&self.spec, self.confinement.as_ref());
+        let fresh =
+            self.volumes.place(&self.spec, &self.templated, confined, &mut ready.launch).await?;
         ready.fresh = Some(fresh);
         Ok(ready)
     }

@@ -7,13 +7,16 @@ use std::sync::Arc;
 use swarm_model::container::ContainerSpec;
 use swarm_model::id::ObjectId;
 use swarm_model::mount::{MountSource, VolumeSource};
+use swarm_model::tenant::Confinement;
 use swarm_runtime::blocking::Blocking;
 use swarm_runtime::{Launch, Propagation, Source, is_half_filled};
 use swarm_volumes::{Directory, MountError, Volumes, create_subpath, is_read_only};
 
+use super::confinement;
 use super::engine_socket;
 use crate::agent::hindrance::{Awaited, Hindrance};
 use crate::disk::is_unwritable;
+use crate::folders::exact::Exact;
 use crate::folders::marks;
 use crate::volume_mounts::{Mounted, VolumeMounts};
 
@@ -55,15 +58,27 @@ impl VolumeDisk {
         &self,
         id: ObjectId,
         volume: &VolumeSource,
+        is_confined: bool,
         mounted: &mut Vec<Mounted>,
     ) -> Result<Directory, Hindrance> {
         let why = |error: &dyn std::error::Error| format!("volume {}: {error}", volume.name);
         let mut found = None;
+        let mut checked: Option<Arc<Exact>> = None;
+        if let Some(bind) = volume.file_system.as_ref().filter(|it| is_confined && it.is_bind()) {
+            let (device, dir) = (PathBuf::from(&bind.device), self.volumes.data_dir().to_owned());
+            checked =
+                Some(self.work.run(move || confinement::check_device(&device, &dir)).await?.into());
+        }
         if let Some(file_system) = &volume.file_system {
             let mount = match self.mounts.provide(id, file_system).await {
                 Ok(mount) => mount,
                 Err(error) => return Err(self.hindrance(id, &error, why(&error)).await),
             };
+            if let (Some(checked), path) = (checked.clone(), mount.path.clone())
+                && !self.work.run(move || confinement::is_same(&checked, &path)).await
+            {
+                return Err(format!("volume {}: its directory was replaced", volume.name).into());
+            }
             found = Some(Directory { path: mount.path.clone(), is_filled: true });
             mounted.push(mount);
         }
@@ -75,7 +90,7 @@ impl VolumeDisk {
         match self.work.run(move || volumes.provide(id, &name)).await {
             Ok(own) => match volume.file_system.as_ref().filter(|it| it.is_bind()) {
                 Some(bind) => self
-                    .check_bound(id, &bind.device, own.is_filled)
+                    .check_bound(id, &bind.device, checked, own.is_filled)
                     .await
                     .map(|()| found.unwrap_or(own)),
                 None => Ok(found.unwrap_or(own)),
@@ -107,10 +122,12 @@ impl VolumeDisk {
         &self,
         id: ObjectId,
         device: &str,
+        checked: Option<Arc<Exact>>,
         was_used: bool,
     ) -> Result<(), Hindrance> {
         let (volumes, path) = (self.volumes.clone(), PathBuf::from(device));
         let check = move || {
+            let path = checked.as_ref().map_or(path, |it| it.path());
             if !was_used {
                 marks::mark_used(&path);
                 volumes.settle(id).ok();
@@ -149,6 +166,7 @@ impl VolumeDisk {
         &self,
         spec: &ContainerSpec,
         templated: &[String],
+        confined: Option<&Confinement>,
         launch: &mut Launch,
     ) -> Result<FreshVolumes, Hindrance> {
         let (mut fresh, mut mounted) = (Vec::new(), Vec::new());
@@ -161,6 +179,13 @@ impl VolumeDisk {
                 (asked.map(|asked| &asked.source), &mut mount.source)
             {
                 let (source, target) = (path.clone(), mount.target.clone());
+                if let Some(confined) = confined.cloned() {
+                    let (bind, dir) = (bind.clone(), self.volumes.data_dir().to_owned());
+                    let check = move || confinement::bind_source(&bind, source, &confined, &dir);
+                    *path = self.work.run(check).await?;
+                    container.sandbox.exact_sources.push(path.clone());
+                    continue;
+                }
                 // A source that is created as a directory does not ask for the access that the socket gives.
                 if bind.create {
                     let layers = container.layers.clone();
@@ -174,8 +199,10 @@ impl VolumeDisk {
             }
             let Some(volume) = asked.and_then(|asked| asked.volume()) else { continue };
             let id = volume.volume.ok_or_else(|| format!("volume {} has no id", volume.name))?;
-            let there = self.provide(id, volume, &mut mounted).await?;
-            if volume.writable_by_all {
+            let there = self.provide(id, volume, confined.is_some(), &mut mounted).await?;
+            // An image must not put its devices and set-user-ID programs where users of the host reach them.
+            let is_exposed = confined.is_some() && volume.file_system.is_some();
+            if volume.writable_by_all && !is_exposed {
                 let path = there.path.clone();
                 let opened = self.work.run(move || open_if_empty(&path)).await;
                 opened.map_err(|error| format!("volume {}: {error}", volume.name))?;
@@ -193,7 +220,7 @@ impl VolumeDisk {
             let is_locked = volume.file_system.as_ref().is_some_and(is_read_only);
             let (path, read_only) = (there.path, volume.read_only || is_locked);
             // The runtime fills the volume if it is empty when the container starts.
-            mount.source = if volume.no_copy || is_locked {
+            mount.source = if volume.no_copy || is_locked || is_exposed {
                 Source::Bind { path, subpath, read_only, propagation: Propagation::Private }
             } else {
                 let (name, is_settled) = (volume.name.clone(), there.is_filled);
@@ -314,7 +341,7 @@ mod tests {
         let disk = disk(home.path());
         let (spec, mut launch) = with_volume(None);
         for _start in 0..2 {
-            disk.place(&spec, &[], &mut launch).await.unwrap().settle().await;
+            disk.place(&spec, &[], None, &mut launch).await.unwrap().settle().await;
             let source = &launch.container.as_ref().unwrap().mounts[0].source;
             assert!(matches!(source, Source::Volume { .. }), "{source:?}");
         }
@@ -325,10 +352,10 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         let disk = disk(home.path());
         let (spec, mut launch) = with_volume(Some("3"));
-        disk.place(&spec, &[], &mut launch).await.unwrap();
+        disk.place(&spec, &[], None, &mut launch).await.unwrap();
         let subpath = disk.volumes.find(ObjectId::from_raw(1)).unwrap().path.join("3");
         assert!(!subpath.exists());
-        disk.place(&spec, &["/data".to_owned()], &mut launch).await.unwrap();
+        disk.place(&spec, &["/data".to_owned()], None, &mut launch).await.unwrap();
         assert!(subpath.is_dir());
     }
 }

@@ -117,8 +117,9 @@ impl<'a> Pod<'a> {
         let sysctl =
             |it: &Cursor<'_>| (it.get("name").str().to_owned(), it.get("value").str().to_owned());
         let users = self.spec.get("hostUsers");
-        if users.flag() == Some(false) {
-            users.refuse("not supported: containers have no user namespaces");
+        let own_users = users.flag() == Some(false);
+        if own_users && self.spec.get("hostNetwork").flag() == Some(true) {
+            users.refuse("must not be false in a pod with hostNetwork");
         }
         ContainerSpec {
             image: own.image,
@@ -136,6 +137,7 @@ impl<'a> Pod<'a> {
             capability_drop: own.capability_drop,
             new_privileges: own.new_privileges,
             seccomp: own.seccomp,
+            own_users,
             sysctls: security.get("sysctls").items().iter().map(sysctl).collect(),
             // Kubernetes ignores the health checks of images.
             no_healthcheck: true,
