@@ -45,6 +45,7 @@ use crate::recovery::{divergence, epoch, incarnation, loss, quarantine, readmiss
 use crate::remote::upgrader::Upgrader;
 use crate::router::Router;
 use crate::session::{LeaderProbe, MeshSessions, StatusGossip};
+use crate::storage_quota;
 use crate::volume_mounts::VolumeMounts;
 use crate::volumes;
 use swarm_runtime::Registry;
@@ -168,6 +169,7 @@ async fn start_parts(mut parts: Parts) -> Result<Node, AssemblyError> {
         disk: guard(parts.work, &parts.data_dir),
         volumes: Arc::new(Volumes::new(&parts.data_dir)),
         mounts: Arc::new(VolumeMounts::new(&parts.data_dir)),
+        storage: storage_quota::Ledger::default(),
         board: Late::new(),
         data_dir: parts.data_dir,
         description: parts.description,
@@ -266,6 +268,7 @@ fn spawn_loops(core: &Arc<Core>, peers: &Peers) {
     core.tasks.spawn("epoch", epoch::run(core.clone()));
     core.tasks.spawn("disk pressure", pressure::run(core.clone()));
     core.tasks.spawn("volumes", volumes::run(core.clone()));
+    core.tasks.spawn("storage quotas", storage_quota::enforcer::run(core.clone()));
     core.tasks.spawn("folders", crate::folders::run(core.clone()));
     core.tasks.spawn("containers", crate::container_cleanup::run(core.clone()));
 }
@@ -389,6 +392,7 @@ async fn start_agent(
     volumes::clean(core).await;
     let agent = Agent::start(agent::Options {
         node: core.id,
+        storage: core.storage.clone(),
         hostname: core.description.hostname.clone(),
         secrets,
         table,

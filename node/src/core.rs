@@ -97,6 +97,8 @@ pub struct Core {
     pub volumes: Arc<Volumes>,
     /// The volumes that are file systems of their own.
     pub mounts: Arc<crate::volume_mounts::VolumeMounts>,
+    /// What the namespaces with a storage quota use.
+    pub(crate) storage: crate::storage_quota::Ledger,
     /// The statuses of this node's tasks. Set once the agent runs.
     pub(crate) board: Late<Arc<StatusTable>>,
     /// Replaces the program of this node; `None` if nothing can restart the node.

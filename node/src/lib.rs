@@ -38,6 +38,7 @@ mod sockets;
 pub mod standalone;
 pub mod standalone_addresses;
 pub mod standalone_options;
+pub mod storage_quota;
 pub mod volume_mounts;
 pub mod volume_users;
 pub mod volumes;

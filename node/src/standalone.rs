@@ -195,6 +195,10 @@ impl LocalContainers {
         let (launch, lease) =
             idle::launch(service, task, confinement, Arc::new(images), volumes).await?;
         let (launch, (ours, theirs)) = (Arc::new(launch), MessageStream::pair(MESSAGES));
+        let written = request.input.then(|| service.spec.namespace.clone());
+        if let Some(namespace) = &written {
+            core.storage.within(namespace, async {}).await?;
+        }
         // If the daemon exits first, the next daemon removes the temporary task, because the task is not assigned
         // to this node.
         self.spawn("files of a container", async move {
@@ -204,7 +208,10 @@ impl LocalContainers {
                 runtime.exec(task, request).await
             };
             match session.await.map_err(|failure: Failure| failure.to_line()) {
-                Ok(session) => relay(&core, SILENCE, session, theirs.split()).await,
+                Ok(session) => {
+let copy = relay(&core, SILENCE, session, theirs.split());
+match &written { Some(namespace) => drop(core.storage.within(namespace, copy).await), None => copy.await, }
+}
                 Err(message) => refuse(theirs.split().0, Ended { code: 1, message }).await,
             }
             // This fails if the task has not started.

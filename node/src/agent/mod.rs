@@ -96,6 +96,8 @@ pub struct Options {
     pub images: Arc<dyn ImageProvider>,
     /// The containers' volumes.
     pub volumes: VolumeDisk,
+    /// What the namespaces with a storage quota use.
+    pub storage: crate::storage_quota::Ledger,
     /// The table to which the statuses of tasks are posted.
     pub board: Arc<StatusTable>,
     /// The replica, for the contents of configs and for the cluster's records of the node's tasks.

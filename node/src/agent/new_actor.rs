@@ -100,6 +100,7 @@ impl Options {
             desired,
             lease: None,
             fresh: None,
+            storage: self.storage.clone(),
             volume_gate: VolumeGate::new(self.node, *task, *slot, template),
             leader: self.leader.clone(),
             waited_for: String::new(),

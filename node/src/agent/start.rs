@@ -176,6 +176,13 @@ impl TaskActor {
                 false => Hindrance::Waits(Awaited::Node, why),
             });
         }
+        let record = self.renewer.records.borrow().clone();
+        if let Some(confinement) = &record.assignment.confinement
+            && let Some(why) =
+                self.storage.refusal(&confinement.namespace, &record.assignment.template)
+        {
+            return Err(Hindrance::Waits(Awaited::Disk, why));
+        }
         self.await_endpoints().await;
         if !self.check_folders(beginning).await? {
             return Ok(false);

@@ -32,6 +32,7 @@ use super::secrets::Secrets;
 use super::status_table::StatusTable;
 use super::volume_gate::VolumeGate;
 use crate::proxy::Proxy;
+use crate::storage_quota::Ledger;
 use swarm_runtime::{Exit, Failure, Launch, Started, TaskRuntime};
 
 /// Delay before a failed stop is repeated.
@@ -89,6 +90,8 @@ pub(super) struct TaskActor {
     pub(super) fresh: Option<FreshVolumes>,
     /// Delays the start until the cluster knows where the task's data are.
     pub(super) volume_gate: VolumeGate,
+    /// What the namespaces with a storage quota use.
+    pub(super) storage: Ledger,
     /// Finds out whether a leader can replace the task.
     pub(super) leader: Arc<dyn LeaderCheck>,
     /// Why the previous attempt to start had to wait; empty during the first attempt.
@@ -115,6 +118,7 @@ impl TaskActor {
             let beside = self.launch.companions.values().flat_map(|companion| &companion.layers);
             images.suspect(container.layers.iter().chain(beside).cloned().collect());
         }
+        let end = self.with_quota_reason(end);
         if !self.had_turn {
             return End::Over(end);
         }
@@ -122,6 +126,19 @@ impl TaskActor {
         match restart::decide(&*self.leader, known, &end, self.healthy_since).await {
             Some(restarts) => End::Restart(end, restarts),
             None => End::Over(end),
+        }
+    }
+
+    /// Turns the end of a run into a failure if the storage quota has stopped the run.
+    fn with_quota_reason(&self, end: TaskStatus) -> TaskStatus {
+        let record = self.renewer.records.borrow();
+        let confinement = record.assignment.confinement.as_ref();
+        match confinement.and_then(|it| self.storage.take_reason(&it.namespace, self.launch.task)) {
+            Some(error) if end.state != ObservedState::Shutdown => {
+                let message = "stopped by the storage quota".to_owned();
+                TaskStatus { state: ObservedState::Failed, message, error, ..end }
+            }
+            Some(_) | None => end,
         }
     }
 

@@ -110,6 +110,7 @@ impl Machine {
             proxy: Proxy::default(),
             publisher: Some(swarm_network::Publisher::DataPlane),
             images: Arc::new(container::NoImages),
+            storage: crate::storage_quota::Ledger::default(),
             volumes: VolumeDisk {
                 mounts: Arc::new(crate::volume_mounts::VolumeMounts::new(Path::new("/none"))),
                 volumes: Arc::new(swarm_volumes::Volumes::new(Path::new("/none"))),

@@ -6,7 +6,7 @@ use std::path::Path;
 use rustix::fs::{AtFlags, CWD, Dir, FileType, Mode, OFlags, fstat, openat, statat};
 
 /// Deeper directories are not entered, because each level keeps a descriptor open.
-const DEPTH_MAX: usize = 128;
+pub(crate) const DEPTH_MAX: usize = 128;
 /// The unit of `st_blocks`, in bytes.
 const BLOCK: u64 = 512;
 const DIRECTORY: OFlags = OFlags::RDONLY.union(OFlags::DIRECTORY).union(OFlags::CLOEXEC);
@@ -14,10 +14,21 @@ const DIRECTORY: OFlags = OFlags::RDONLY.union(OFlags::DIRECTORY).union(OFlags::
 /// The disk space of everything in the directory `path`, in bytes. Files that cannot be read count as empty.
 /// Blocks on the disk.
 pub fn bytes_in(path: &Path) -> u64 {
-    let Ok(root) = openat(CWD, path, DIRECTORY, Mode::empty()) else { return 0 };
-    let Ok(top) = fstat(&root) else { return 0 };
+    walk(path, 0).0
+}
+
+/// The size of a tree for a quota, in which empty files count too. `None` if the tree is too deep to measure.
+pub(crate) fn charged_bytes_in(path: &Path) -> Option<u64> {
+    let (bytes, is_complete) = walk(path, 8);
+    is_complete.then_some(bytes)
+}
+
+/// The size of a tree with at least `least` blocks for each file, and whether all its directories were entered.
+fn walk(path: &Path, least: u64) -> (u64, bool) {
+    let Ok(root) = openat(CWD, path, DIRECTORY, Mode::empty()) else { return (0, true) };
+    let Ok(top) = fstat(&root) else { return (0, true) };
     let (mut open, mut linked) = (Vec::from_iter(Dir::new(root).ok()), BTreeSet::new());
-    let mut total = 0_u64;
+    let (mut total, mut is_complete) = (0_u64, true);
     while let Some(dir) = open.last_mut() {
         let Some(Ok(entry)) = dir.next() else {
             open.pop();
@@ -33,14 +44,17 @@ pub fn bytes_in(path: &Path) -> u64 {
         if is_counted || is_dir && found.st_dev != top.st_dev {
             continue;
         }
-        total = total.saturating_add(u64::try_from(found.st_blocks).unwrap_or(0) * BLOCK);
+        total =
+            total.saturating_add(u64::try_from(found.st_blocks).unwrap_or(0).max(least) * BLOCK);
         let inner =
             is_dir.then(|| openat(above, name, DIRECTORY | OFlags::NOFOLLOW, Mode::empty()));
         if open.len() < DEPTH_MAX {
             open.extend(inner.and_then(|inner| inner.and_then(Dir::new).ok()));
+        } else if is_dir {
+            is_complete = false;
         }
     }
-    total
+    (total, is_complete)
 }
 
 /// The disk space of each `wanted` entry of the directory `path`, by name. Blocks on the disk.

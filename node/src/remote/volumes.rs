@@ -126,7 +126,12 @@ async fn import(
     let called = name.clone();
     let unpacking =
         tokio::task::spawn_blocking(move || unpack(&store, before, &called, input, scope, replace));
-    while let Some(message) = from.recv_unless_silent(silence).await {
+    let namespace = core.consensus.view().objects.get(&id).map(|it| it.spec.namespace().clone());
+    let namespace = namespace.unwrap_or_default();
+    // After a refusal, the unpacking thread finds the archive incomplete and removes its files.
+    while let Some(message) =
+        core.storage.within(&namespace, from.recv_unless_silent(silence)).await?
+    {
         let part = match Chunk::of_message(message) {
             Ok(Chunk::Ping) => continue,
             Ok(Chunk::Input(part)) => Some(part),

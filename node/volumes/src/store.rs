@@ -135,6 +135,16 @@ impl Volumes {
         Ok(self.names()?.iter().filter_map(|name| name.parse().ok()).collect())
     }
 
+    /// The directories of all volumes, including those of imports that are under way.
+    pub fn directories(&self) -> Vec<(ObjectId, PathBuf)> {
+        let with_id = |name: String| {
+            let import = name.strip_prefix(IMPORT).and_then(|rest| rest.rsplit_once('-'));
+            let id = import.map_or(name.as_str(), |(id, _number)| id).parse().ok()?;
+            Some((id, self.dir.join(name)))
+        };
+        self.names().unwrap_or_default().into_iter().filter_map(with_id).collect()
+    }
+
     /// The volumes that were filled from an image or an archive.
     ///
     /// # Errors

@@ -3,7 +3,7 @@
 //!
 //! The caller decides which rings are old enough to be removed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
 use std::os::unix::fs::DirBuilderExt;
@@ -99,6 +99,12 @@ impl LogStore {
         let name = task.to_string();
         let in_memory = self.memory.as_ref().map(|memory| memory.join(&name));
         in_memory.filter(|ring| ring.exists()).unwrap_or_else(|| self.dir.join(name))
+    }
+
+    /// The tasks that have a log on the disk. Blocking.
+    pub fn tasks(&self) -> BTreeSet<TaskId> {
+        let entries = fs::read_dir(&self.dir).into_iter().flatten().flatten();
+        entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect()
     }
 
     /// The lines of a task in the order of writing. If the task has no logs, the stream is empty, unless the query

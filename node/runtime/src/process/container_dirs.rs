@@ -89,6 +89,11 @@ impl KeptFiles {
         Self(data_dir.join(CONTAINERS))
     }
 
+    /// The directory of one container.
+    pub fn dir(&self, service: ServiceId) -> PathBuf {
+        self.0.join(service.to_string())
+    }
+
     /// The containers that have files.
     pub fn list(&self) -> Vec<ServiceId> {
         let entries = fs::read_dir(&self.0).into_iter().flatten().flatten();

@@ -17,6 +17,7 @@ mod container_user;
 mod control;
 mod copy;
 mod descriptors;
+mod disk_use;
 mod exec;
 mod exec_supervisor;
 mod file_format;
@@ -88,6 +89,7 @@ pub use config::{DATA_PLANE, ProcessConfig};
 pub use container_dirs::{Attachment, KeptFiles, WritableLayer};
 pub use control::containers;
 pub use descriptors::close_inherited;
+pub use disk_use::TaskFiles;
 pub use role::run_if_asked;
 pub use socket_queue::has_unread_output;
 

@@ -1,0 +1,97 @@
+//! Measures the namespaces that have a storage quota, and stops the tasks that write beyond it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use swarm_model::id::TaskId;
+use swarm_model::namespace::Namespace;
+use swarm_model::runtime::Signal;
+use swarm_runtime::process::TaskFiles;
+use tokio::time::Instant;
+
+use super::ledger::Usage;
+use super::measure;
+use crate::core::Core;
+use crate::disk::memory_dir;
+
+/// The shortest pause between two measurements of a namespace, and the grace period of a stop.
+const PAUSE: Duration = Duration::from_secs(2);
+/// The longest pause.
+const PAUSE_MAX: Duration = Duration::from_secs(60);
+/// Between these bounds, the pause is this many times as long as the measurement.
+const PAUSE_FACTOR: u32 = 20;
+
+/// Runs until the node shuts down. Each namespace has its own pace, so one with many files delays no other.
+pub(crate) async fn run(core: Arc<Core>) {
+    let (mut views, cancel) = (core.consensus.views(), core.tasks.token());
+    let (mut watched, mut watchers) = (BTreeSet::new(), FuturesUnordered::new());
+    loop {
+        let records = views.borrow_and_update().namespaces.all().clone();
+        for (name, record) in &records {
+            if record.spec.quota.storage.is_some() && watched.insert(name.clone()) {
+                watchers.push(watch(&core, name.clone()));
+            }
+        }
+        let changed =
+            async { views.wait_for(|it| !it.namespaces.all().ptr_eq(&records)).await.is_ok() };
+        tokio::select! {
+            biased;
+            () = cancel.cancelled() => return,
+            true = changed => {}
+            Some(name) = watchers.next() => {
+                watched.remove(&name);
+                core.storage.forget(&name);
+            }
+        }
+    }
+}
+
+/// Enforces the quota of a namespace for as long as it has one.
+async fn watch(core: &Arc<Core>, namespace: Namespace) -> Namespace {
+    let mut known: Vec<TaskId> = Vec::new();
+    loop {
+        let (began, view) = (Instant::now(), core.consensus.view());
+        let quota = view.namespaces.get(&namespace).and_then(|it| it.spec.quota.storage);
+        let Some(quota) = quota else { return namespace };
+        // The output of a task that the cluster has forgotten no longer counts, so it must not stay.
+        known.retain(|task| !view.tasks.contains_key(task));
+        for task in known {
+            core.logs.remove(task).await.ok();
+        }
+        let (node, name) = (core.clone(), namespace.clone());
+        let measure = move || {
+            let tasks = measure::tasks(&node, &view, &name);
+            let usage = measure::namespace(&node, &view, &name, &tasks);
+            (Usage { quota: quota.0, ..usage }, tasks.iter().map(|it| it.id).collect::<Vec<_>>())
+        };
+        let usage;
+        (usage, known) = core.work.run(measure).await;
+        let pause = (began.elapsed() * PAUSE_FACTOR).clamp(PAUSE, PAUSE_MAX);
+        for (task, is_repeated) in core.storage.record(&namespace, &usage) {
+            tracing::warn!(task_id = %task, %namespace, "stopping the task: the storage quota is exceeded");
+            stop(core, task, is_repeated).await;
+        }
+        tokio::time::sleep(pause).await;
+    }
+}
+
+async fn stop(core: &Core, task: TaskId, is_repeated: bool) {
+    if is_repeated {
+        let dir = core.data_dir.clone();
+        let kill = move || {
+            for dir in [memory_dir(&dir), dir] {
+                TaskFiles::of(&dir, task).kill_writers();
+            }
+        };
+        core.work.run(kill).await;
+    } else if let Some(runtime) = core.runtimes.find("container") {
+        let (cancel, stop) = (core.tasks.token(), runtime.stop(task, Signal::TERM, PAUSE));
+        // If the stop fails, the next measurement finds that the task still writes.
+        core.tasks.spawn("stop for a storage quota", async move {
+            drop(cancel.run_until_cancelled(stop).await)
+        });
+    }
+}
