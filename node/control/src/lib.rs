@@ -40,6 +40,7 @@ mod scope;
 mod set;
 pub mod subnets;
 mod summary;
+mod surge;
 pub mod taints;
 #[cfg(test)]
 mod testing;

@@ -24,6 +24,7 @@ use crate::orchestrator::{Old, PlacementRequest, PlacementRequests, Seed, Trial}
 use crate::reasons;
 use crate::restart::delayed_until;
 use crate::scheduler::{Fate, PreemptionResult, Scheduler, Wish};
+use crate::surge::Surge;
 use crate::volume_affinity;
 
 /// A round examines only a limited number of nodes for preemption. If other tasks have used up that limit, a task
@@ -38,8 +39,8 @@ pub(crate) fn place<'a>(
     ids: &mut dyn IdSource,
 ) -> Draft {
     let permits = std::mem::take(&mut needs.permits);
-    let (started, leaving) = Default::default();
-    let mut round = Placer { scheduler, draft, started, permits, leaving };
+    let (started, leaving, surge) = Default::default();
+    let mut round = Placer { scheduler, draft, started, permits, leaving, surge };
     round.place(needs, ids);
     round.draft
 }
@@ -54,6 +55,8 @@ struct Placer<'a> {
     permits: BTreeMap<ServiceId, usize>,
     /// For services with ports: tasks that are being stopped while their replacements run on other nodes.
     leaving: BTreeMap<ServiceId, Vec<&'a Task>>,
+    /// What the placed tasks take of quotas.
+    surge: Surge,
 }
 
 /// Why a task has no node yet.
@@ -166,6 +169,7 @@ impl<'a> Placer<'a> {
         }
         if let Some(why) = volume_affinity::namesake(facts.view, service, need.slot)
             .or_else(|| volume_affinity::share_in_use(facts.view, service, need.slot))
+            .or_else(|| self.surge.obstacle(facts.view, service, need.slot))
         {
             return Some(why);
         }
@@ -176,6 +180,7 @@ impl<'a> Placer<'a> {
     /// Records that the task of `need` was placed.
     fn start(&mut self, need: &PlacementRequest<'_>) {
         self.started.insert(need.service.id);
+        self.surge.add(self.scheduler.facts().view, need.service);
         self.take_permit(need);
     }
 
