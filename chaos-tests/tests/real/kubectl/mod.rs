@@ -22,5 +22,6 @@ mod revisions;
 mod rollouts;
 mod shell;
 mod tenant_net;
+mod tenant_tasks;
 mod verbs;
 mod writes;

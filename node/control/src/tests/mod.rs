@@ -40,6 +40,7 @@ mod scheduled_property;
 mod second_rounds;
 mod short_lived_versions;
 mod tainting;
+mod tenants;
 mod unhealthy_versions;
 mod unplaceable_updates;
 mod update_policies;
