@@ -149,6 +149,12 @@ impl Images {
         if packed == 0 {
             return Ok(());
         }
+        if let Some(budget) = self.budget().filter(|it| !it.has_room(usual - reserve)) {
+            self.free_all()?;
+            if !budget.has_room(packed) {
+                return Err(Error::OverQuota);
+            }
+        }
         // Remove nothing if the image is larger than the whole disk.
         if least > disk.f_blocks.saturating_mul(disk.f_frsize) {
             return full(free(&disk));
@@ -234,6 +240,12 @@ impl Images {
         self.sweep(Reach::All)
     }
 
+    fn note_freed(&self, freed: &Freed) {
+        if let Some(budget) = self.budget().filter(|_| freed.count > 0) {
+            budget.invalidate();
+        }
+    }
+
     fn disk(&self) -> Result<StatVfs, Error> {
         statvfs(self.dir()).map_err(Error::errno("look at the disk of", self.dir()))
     }
@@ -292,6 +304,7 @@ impl Images {
         drop(leased);
         // Deleting the discarded files may take a long time, so no lock is held.
         gone.iter().chain(&self.layers().leftovers()?).for_each(|path| clear(path));
+        self.note_freed(&freed);
         Ok(freed)
     }
 
@@ -320,6 +333,7 @@ impl Images {
         }
         drop(leased);
         gone.iter().for_each(|path| clear(path));
+        self.note_freed(&freed);
         Ok(freed)
     }
 }

@@ -130,6 +130,18 @@ pub enum Error {
         /// The resource that the disk lacks.
         lacks: Lack,
     },
+    /// The budget of the store, or a quota of the file system, is used up. Retry after freeing space.
+    #[error(
+        "the storage quota on this node is used up: free some space, for example with \
+         `swarm image prune --all`, or ask for a larger quota"
+    )]
+    OverQuota,
+    /// The store has its maximum number of names. No name was added.
+    #[error("a tenant can have at most {most} images and tags on a node: remove some")]
+    TooManyNames {
+        /// The limit.
+        most: usize,
+    },
     /// The disk cannot be written. Nothing was changed.
     #[error("cannot {what} now: {why}")]
     ReadOnly {
@@ -369,7 +381,7 @@ impl Error {
     pub fn is_unwritable(&self) -> bool {
         use swarm_state::store::Error as Stored;
         match self {
-            Self::DiskFull { .. } | Self::ReadOnly { .. } => true,
+            Self::OverQuota | Self::DiskFull { .. } | Self::ReadOnly { .. } => true,
             Self::Io { why, .. } => is_write_refused(why),
             Self::Names(Stored::DiskFull { .. }) => true,
             Self::Names(Stored::Io { source, .. }) => is_write_refused(source),
@@ -382,9 +394,8 @@ impl Error {
     pub(crate) fn io(what: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
         let path = path.to_owned();
         move |why| match why.kind() {
-            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
-                Self::DiskFull { path, lacks: Lack::Unknown }
-            }
+            io::ErrorKind::QuotaExceeded => Self::OverQuota,
+            io::ErrorKind::StorageFull => Self::DiskFull { path, lacks: Lack::Unknown },
             _other => Self::Io { what, path, why },
         }
     }

@@ -4,9 +4,10 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use swarm_file::RESERVE_BYTES;
+use swarm_file::{Budget, DiskReserve, RESERVE_BYTES};
 use swarm_model::clock::Clock;
 use swarm_model::units::Timestamp;
+use tokio::sync::Notify;
 
 use crate::contents::stacked;
 use crate::last_needed::LastNeeded;
@@ -31,13 +32,26 @@ pub struct Settings {
     pub registries: RegistrySettings,
     /// The clock for [`Images::tagged_at`]. Without a clock, no times are recorded.
     pub clock: Option<Arc<dyn Clock>>,
+    /// Limits the disk space of the store and its builds. A store with a budget also has a limited number of names.
+    pub budget: Option<Arc<dyn Budget>>,
+    /// The signal for [`Images::added`], which several stores may share.
+    pub added: Arc<Notify>,
 }
 
 impl Default for Settings {
     fn default() -> Self {
         let registries = RegistrySettings::default();
         let (platform, reserve_bytes) = (Platform::here(), RESERVE_BYTES);
-        Self { platform, emulators: None, reserve_bytes, tasks: None, registries, clock: None }
+        Self {
+            platform,
+            emulators: None,
+            reserve_bytes,
+            tasks: None,
+            registries,
+            clock: None,
+            budget: None,
+            added: Arc::default(),
+        }
     }
 }
 
@@ -113,8 +127,10 @@ impl Images {
 
     fn open_as(dir: &Path, settings: Settings, read_only: Option<String>) -> Result<Self, Error> {
         let (names, were_lost) = Names::open(dir, read_only.is_some())?;
-        let blobs = Blobs::open(dir, settings.reserve_bytes, read_only.is_some())?;
-        let layers = Layers::open(dir, settings.reserve_bytes, read_only.clone())?;
+        let names = names.with(settings.added.clone(), settings.budget.is_some());
+        let reserve = DiskReserve::new(settings.reserve_bytes).within(settings.budget.clone());
+        let blobs = Blobs::open(dir, reserve.clone(), read_only.is_some())?;
+        let layers = Layers::open(dir, reserve, read_only.clone())?;
         let registries = Registries::new(settings.registries.clone());
         let (leases, arrivals) = (Arc::default(), Arrivals::default());
         let dir = dir.to_owned();
@@ -143,6 +159,11 @@ impl Images {
 
     pub(crate) fn settings(&self) -> &Settings {
         &self.0.settings
+    }
+
+    /// See [`Settings::budget`].
+    pub fn budget(&self) -> Option<&Arc<dyn Budget>> {
+        self.0.settings.budget.as_ref()
     }
 
     pub(crate) fn registries(&self) -> &Registries {

@@ -55,7 +55,7 @@ pub use platform::{Platform, machines_without};
 pub use pull::{Chunks, Held, Progress, Pull, Pulled, Resolved, Source};
 pub use push::{Push, Pushed, Report};
 pub use reference::Reference;
-pub use registry::{Credentials, Login, Mirrors, Proxies, RegistrySettings, host_addresses};
+pub use registry::{Credentials, Fence, Login, Mirrors, Proxies, RegistrySettings, host_addresses};
 pub use scrub::{Damage, Scrub, Scrubbed};
 pub use store::Lease;
 pub use tasks::{InUse, Tasks};

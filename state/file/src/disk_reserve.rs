@@ -1,6 +1,8 @@
 //! Keeps space on the disk free: large writes stop before the disk is full.
 
+use std::fmt::Debug;
 use std::os::fd::AsFd;
+use std::sync::Arc;
 
 use rustix::fs::fstatvfs;
 use rustix::io::Errno;
@@ -17,6 +19,21 @@ const LOOK_EVERY_FILES: u64 = 64;
 /// Large writes leave 1/`FILES_SHARE` of the disk's inodes free.
 pub const FILES_SHARE: u64 = 100;
 
+/// The space that a file, or a part of a sparse file, usually takes at least.
+const BLOCK: u64 = 4096;
+
+/// A limit on the disk space that several writers share. The methods may block on the disk.
+pub trait Budget: Debug + Send + Sync {
+    /// Counts up to `bytes` that were written, and returns whether the limit is kept.
+    fn take(&self, bytes: u64) -> bool;
+
+    /// Whether `bytes` more would fit.
+    fn has_room(&self, bytes: u64) -> bool;
+
+    /// Notes that files were removed, or were written without [`Budget::take`].
+    fn invalidate(&self);
+}
+
 /// Counts written data, and checks the free space from time to time.
 #[derive(Debug, Clone)]
 pub struct DiskReserve {
@@ -24,18 +41,31 @@ pub struct DiskReserve {
     written: u64,
     look_at: u64,
     files: u64,
+    budget: Option<Arc<dyn Budget>>,
+}
+
+impl From<u64> for DiskReserve {
+    fn from(reserve: u64) -> Self {
+        Self::new(reserve)
+    }
 }
 
 impl DiskReserve {
     /// Keeps `reserve` bytes free.
     pub fn new(reserve: u64) -> Self {
-        Self { reserve, written: 0, look_at: 0, files: 0 }
+        Self { reserve, written: 0, look_at: 0, files: 0, budget: None }
     }
 
     /// Like [`DiskReserve::new`], but does not check the free space until `bytes` bytes have been written or
     /// `LOOK_EVERY_FILES` files have been created.
     pub fn beyond(bytes: u64, reserve: u64) -> Self {
-        Self { reserve, written: 0, look_at: bytes, files: 1 }
+        Self { reserve, written: 0, look_at: bytes, files: 1, budget: None }
+    }
+
+    /// Also counts all writes towards `budget`. They fail with [`Errno::DQUOT`] when it is used up.
+    #[must_use]
+    pub fn within(self, budget: Option<Arc<dyn Budget>>) -> Self {
+        Self { budget, ..self }
     }
 
     /// Number of bytes written.
@@ -49,6 +79,7 @@ impl DiskReserve {
     /// [`Errno::NOSPC`] if less than the reserve is free, or if the disk is close to its maximum number of files.
     pub fn take(&mut self, file: impl AsFd, bytes: u64) -> Result<(), Errno> {
         self.written += bytes;
+        self.charge(bytes)?;
         if self.written >= self.look_at {
             self.look_at = self.written + LOOK_EVERY;
             return self.look(file);
@@ -62,7 +93,13 @@ impl DiskReserve {
     /// [`Errno::NOSPC`] if less than the reserve is free, or if the disk is close to its maximum number of files.
     pub fn take_file(&mut self, dir: impl AsFd) -> Result<(), Errno> {
         self.files += 1;
+        self.charge(BLOCK)?;
         if self.files % LOOK_EVERY_FILES == 1 { self.look(dir) } else { Ok(()) }
+    }
+
+    fn charge(&self, bytes: u64) -> Result<(), Errno> {
+        let fits = self.budget.as_ref().is_none_or(|it| it.take(bytes.next_multiple_of(BLOCK)));
+        if fits { Ok(()) } else { Err(Errno::DQUOT) }
     }
 
     fn look(&self, file: impl AsFd) -> Result<(), Errno> {

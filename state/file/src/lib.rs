@@ -24,7 +24,7 @@ use std::path::{Path, PathBuf};
 
 use zeroize::Zeroizing;
 
-pub use disk_reserve::{DiskReserve, FILES_SHARE, RESERVE_BYTES};
+pub use disk_reserve::{Budget, DiskReserve, FILES_SHARE, RESERVE_BYTES};
 pub use lock::FileLock;
 pub use spare::keep_spare;
 

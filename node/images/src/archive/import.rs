@@ -71,7 +71,9 @@ impl Images {
         // Any data after the end of the archive is also part of the blob, so read it too.
         let read = read.and_then(|found| io::copy(&mut kept, &mut io::sink()).map(|_rest| found));
         let diff_id = read.map_err(|why| match why.kind() {
-            io::ErrorKind::StorageFull => Error::io("write", &writer.path)(why),
+            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
+                Error::io("write", &writer.path)(why)
+            }
             _other => Error::Damaged { what: "the archive".to_owned(), why },
         })?;
         let (layer, size) = writer.finish("layer", None)?;

@@ -84,7 +84,14 @@ impl Images {
     pub fn load(&self, archive: impl Read + Send) -> Result<Vec<Loaded>, Error> {
         self.need_writes("load images")?;
         let mut lease = self.lease();
-        let received = self.receive(archive, &mut lease)?;
+        let received = match self.receive(archive, &mut lease) {
+            // The parts that have arrived would keep the quota full.
+            Err(Error::OverQuota) => {
+                drop(lease);
+                return self.free_all().and(Err(Error::OverQuota));
+            }
+            received => received?,
+        };
         let loaded = if let Some(list) = received.lists.get(OCI_LIST) {
             images_of_oci(list)?
         } else if let Some(list) = received.lists.get(DOCKER_LIST) {

@@ -73,6 +73,8 @@ pub(super) struct Directories {
     /// Size of the paths in `opaque`.
     kept: usize,
     depends: bool,
+    /// Number of missing parent directories that were created, and not yet counted.
+    pub(super) created: usize,
 }
 
 /// Why a directory could not be opened or created.
@@ -96,7 +98,7 @@ impl Directories {
             rustix::fs::open(base, flags, Mode::empty()).map_err(Error::errno("open", base))?;
         let (last, opaque, depends) = (None, BTreeSet::new(), false);
         let base = base.to_owned();
-        Ok(Self { base, root, below, has_whiteouts, last, opaque, kept: 0, depends })
+        Ok(Self { base, root, below, has_whiteouts, last, opaque, kept: 0, depends, created: 0 })
     }
 
     /// Whether the content depends on the layers below.
@@ -221,6 +223,7 @@ impl Directories {
                 unlinkat(&parent.dir, name, AtFlags::empty())?;
             }
             mkdirat(&parent.dir, name, Mode::from_raw_mode(0o700))?;
+            self.created += 1;
             attributes.set(open(&self.root, path, OFlags::RDONLY | OFlags::DIRECTORY)?)?;
             if was_deleted {
                 self.hide(path)?;

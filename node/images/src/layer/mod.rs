@@ -52,9 +52,9 @@ pub(crate) fn unpack(
     layer: Digest,
     into: &Path,
     below: LowerLayers,
-    reserve: u64,
+    reserve: impl Into<DiskReserve>,
 ) -> Result<Contents, Error> {
-    let tree = Tree::new(Form::Layer(layer), into, below, DiskReserve::new(reserve))?;
+    let tree = Tree::new(Form::Layer(layer), into, below, reserve.into())?;
     let (written, found, read) = thread::scope(|scope| {
         let (to_tree, parts) = sync_channel(PARTS);
         let (to_hasher, hashed) = sync_channel(PARTS);
@@ -92,8 +92,12 @@ pub(crate) fn unpack(
 ///
 /// # Errors
 /// After an error, the directory contains some of the files and must be removed.
-pub fn unpack_files(archive: impl Read + Send, into: &Path, reserve: u64) -> Result<(), Error> {
-    let tree = Tree::new(Form::Files, into, LowerLayers::default(), DiskReserve::new(reserve))?;
+pub fn unpack_files(
+    archive: impl Read + Send,
+    into: &Path,
+    reserve: impl Into<DiskReserve>,
+) -> Result<(), Error> {
+    let tree = Tree::new(Form::Files, into, LowerLayers::default(), reserve.into())?;
     write_files(archive, tree)
 }
 

@@ -119,8 +119,10 @@ impl Tree {
                 return Err(self.refused(Path::new("further entries"), why));
             }
             self.member(member, members)?;
-            let room = self.room.take_file(self.places.root());
-            room.map_err(|error| self.failed(Path::new(""), error))?;
+            for _file in 0..=std::mem::take(&mut self.places.created) {
+                let room = self.room.take_file(self.places.root());
+                room.map_err(|error| self.failed(Path::new(""), error))?;
+            }
         }
         self.places.forget();
         self.contents.depends = self.places.depends();

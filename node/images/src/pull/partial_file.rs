@@ -6,7 +6,6 @@ use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 
 use bytes::Bytes;
-use swarm_file::DiskReserve;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::in_flight::Step;
@@ -40,7 +39,7 @@ pub(super) fn write(
     let mut file = file.map_err(Error::io("open", &path))?;
     let failed = |error| Error::io("write", &path)(error);
     let (mut hasher, mut written) = digest_of(&mut file, size).map_err(failed)?;
-    let mut room = DiskReserve::new(blobs.reserve());
+    let mut room = blobs.reserve();
     step.send_replace(Step::Growing(written));
     // The caller may be gone.
     let _told = begin.send(written);

@@ -1,14 +1,18 @@
 //! The HTTP client for registries, with the state that all requests of a node share.
 
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use http::header::{HOST, USER_AGENT};
 use http::request::Builder;
 use http::{Method, Request, Response, Uri};
+use tokio::time::timeout;
 
 use super::address::Address;
+use super::dial::late;
 use super::exchange::{Body, Content, exchange};
+use super::fence::{Fence, checked};
 use super::mirrors::Mirrors;
 use super::pauses::Pauses;
 use super::pool::Pool;
@@ -26,6 +30,7 @@ pub(super) struct Client {
     pub(super) pool: Pool,
     pub(super) tokens: Tokens,
     pub(super) pauses: Pauses,
+    pub(super) fence: Option<Arc<dyn Fence>>,
 }
 
 /// Starts a request for `url`, which is on `server`.
@@ -40,12 +45,19 @@ impl Client {
     pub(super) async fn send(
         &self,
         to: &Address,
+        fence: Option<&dyn Fence>,
         head: Builder,
         content: Content<'_>,
         extra: Duration,
     ) -> io::Result<Response<Body>> {
         let head = head.body(()).map_err(io::Error::other)?;
-        let route = Route { to, proxy: self.proxies.to(to), tls: &self.tls };
+        let (proxy, mut addresses) = (self.proxies.to(to), None);
+        // The check precedes the pool, which may hold a connection to a mirror.
+        if let Some(fence) = fence {
+            let found = timeout(self.patience, Box::pin(checked(fence, to, proxy.is_some()))).await;
+            addresses = Some(found.map_err(|_late| late(self.patience))??);
+        }
+        let route = Route { to, addresses: addresses.as_deref(), proxy, tls: &self.tls };
         exchange(route, &self.pool, (head, content), (self.patience + extra, self.patience)).await
     }
 }

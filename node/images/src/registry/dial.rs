@@ -56,8 +56,19 @@ fn listed(output: &str, port: u16) -> Vec<SocketAddr> {
 }
 
 /// Connects to `host` within `patience`.
-pub(super) async fn dial(host: &str, port: u16, patience: Duration) -> io::Result<TcpStream> {
-    let work = async { race(host_addresses(host, port).await?, TcpStream::connect).await };
+pub(super) async fn dial(
+    host: &str,
+    port: u16,
+    known: Option<&[SocketAddr]>,
+    patience: Duration,
+) -> io::Result<TcpStream> {
+    let work = async {
+        let addresses = match known {
+            Some(known) => known.to_vec(),
+            None => host_addresses(host, port).await?,
+        };
+        race(addresses, TcpStream::connect).await
+    };
     let stream = timeout(patience, work).await.map_err(|_late| late(patience))??;
     stream.set_nodelay(true)?;
     Ok(stream)

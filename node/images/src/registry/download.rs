@@ -29,7 +29,8 @@ impl Registries {
                 return Err(io::Error::other(format!("a redirect to {to} is not allowed")));
             }
             let head = request(&Method::GET, &to, &asked);
-            let answer = client.send(&to, head, &nothing, Duration::ZERO).await?;
+            let answer =
+                client.send(&to, client.fence.as_deref(), head, &nothing, Duration::ZERO).await?;
             let (status, next) = (answer.status(), answer.headers().get(LOCATION));
             url = match next.and_then(|next| next.to_str().ok()).filter(|_| status.is_redirection())
             {

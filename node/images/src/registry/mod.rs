@@ -9,6 +9,7 @@ mod credentials;
 mod dial;
 mod download;
 mod exchange;
+mod fence;
 mod fetch;
 mod helper;
 mod known_manifests;
@@ -42,6 +43,7 @@ use client::Client;
 pub use credentials::{Credentials, Login};
 pub use dial::host_addresses;
 pub(crate) use exchange::Body;
+pub use fence::Fence;
 pub(crate) use known_manifests::KnownManifests;
 use logins::Logins;
 use mirrors::Endpoint;
@@ -65,6 +67,8 @@ pub struct RegistrySettings {
     pub proxies: Proxies,
     /// Maximum time without data from a registry.
     pub patience: Duration,
+    /// Limits the addresses of registries, token servers, redirects and downloads.
+    pub fence: Option<Arc<dyn Fence>>,
 }
 
 impl Default for RegistrySettings {
@@ -75,6 +79,7 @@ impl Default for RegistrySettings {
             docker_config: None,
             proxies: Proxies::default(),
             patience: Duration::from_secs(30),
+            fence: None,
         }
     }
 }
@@ -99,7 +104,7 @@ impl Registries {
     /// The client. It is created for the first request, because the certificate authorities take memory.
     async fn client(&self) -> Result<Arc<Client>, Error> {
         let create = || async {
-            let RegistrySettings { mirrors, authorities, proxies, patience, .. } =
+            let RegistrySettings { mirrors, authorities, proxies, patience, fence, .. } =
                 self.settings.clone();
             let first = authorities.first().cloned().unwrap_or_default();
             let read = tokio::task::spawn_blocking(move || tls::connector(&authorities)).await;
@@ -114,6 +119,7 @@ impl Registries {
                 pool,
                 tokens,
                 pauses,
+                fence,
             }))
         };
         self.client.get_or_try_init(create).await.cloned()
@@ -169,7 +175,9 @@ impl Registries {
         actions: &'static str,
     ) -> Result<Session, Error> {
         let (root, config) = (place.root(), self.settings.docker_config.clone());
+        let mirrors = self.settings.mirrors.of(image.map_or(registry, Reference::registry));
         Ok(Session {
+            is_mirror: mirrors.is_ok_and(|all| all.contains(&place)),
             client: self.client().await?,
             place: place.server,
             path: image.map_or(root.clone(), |image| format!("{root}/{}", image.repository())),

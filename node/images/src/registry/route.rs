@@ -1,6 +1,7 @@
 //! The connection to a server, directly or through a proxy, with or without TLS.
 
 use std::io;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use http::header::PROXY_AUTHORIZATION;
@@ -22,6 +23,8 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
 #[derive(Clone, Copy)]
 pub(super) struct Route<'a> {
     pub(super) to: &'a Address,
+    /// The addresses of the server, if its name has been resolved.
+    pub(super) addresses: Option<&'a [SocketAddr]>,
     pub(super) proxy: Option<&'a Proxy>,
     pub(super) tls: &'a Tls,
 }
@@ -30,7 +33,7 @@ impl Route<'_> {
     /// Connects to the server. The first hop has to accept the connection within `patience`.
     pub(super) async fn connect(&self, patience: Duration) -> io::Result<Box<dyn Stream>> {
         let stream = match self.proxy {
-            None => open(self.to, patience).await?,
+            None => open(self.to, self.addresses, patience).await?,
             Some(proxy) => {
                 let passed = self.pass(proxy, patience).await;
                 passed.map_err(|error| {
@@ -43,7 +46,7 @@ impl Route<'_> {
 
     /// Connects to the proxy. For HTTPS, also opens a tunnel through the proxy to the server.
     async fn pass(&self, proxy: &Proxy, patience: Duration) -> io::Result<Box<dyn Stream>> {
-        let mut stream = open(&proxy.address, patience).await?;
+        let mut stream = open(&proxy.address, None, patience).await?;
         if proxy.address.has_tls {
             stream = self.secure(&proxy.address, stream).await?;
         }
@@ -77,6 +80,10 @@ impl Route<'_> {
     }
 }
 
-async fn open(server: &Address, patience: Duration) -> io::Result<Box<dyn Stream>> {
-    Ok(Box::new(dial(&server.host, server.port, patience).await?))
+async fn open(
+    server: &Address,
+    known: Option<&[SocketAddr]>,
+    patience: Duration,
+) -> io::Result<Box<dyn Stream>> {
+    Ok(Box::new(dial(&server.host, server.port, known, patience).await?))
 }

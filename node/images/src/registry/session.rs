@@ -57,6 +57,8 @@ pub(super) struct Asked<'a> {
 pub(crate) struct Session {
     pub(super) client: Arc<Client>,
     pub(super) place: Address,
+    /// Whether the settings name the server as a mirror, so that no fence applies to its host.
+    pub(super) is_mirror: bool,
     /// The path of the repository, like `/v2/team/app`, or of the whole registry.
     pub(super) path: String,
     /// The names of the registry and the image, for error messages.
@@ -242,7 +244,9 @@ impl Session {
         body: Content<'_>,
         extra: Duration,
     ) -> Result<Response<Body>, Error> {
-        let answer = self.client.send(place, head, body, extra).await;
+        let is_exempt = self.is_mirror && place.host == self.place.host;
+        let fence = self.client.fence.as_deref().filter(|_| !is_exempt);
+        let answer = self.client.send(place, fence, head, body, extra).await;
         answer.map_err(|error| Error::Unreachable {
             registry: place.authority(),
             why: error.to_string(),

@@ -28,7 +28,7 @@ pub(crate) struct Blobs {
     partial: PathBuf,
     next: AtomicU64,
     /// Number of bytes that must stay free on the disk when blobs are stored.
-    reserve: u64,
+    reserve: DiskReserve,
 }
 
 /// Creates a folder that only its owner may enter.
@@ -51,7 +51,11 @@ pub(super) fn names_in(dir: &Path) -> Result<Vec<String>, Error> {
 impl Blobs {
     /// Opens the directories below `dir`. If the directories are writable, also removes partial files that cannot
     /// be resumed.
-    pub(crate) fn open(dir: &Path, reserve: u64, is_read_only: bool) -> Result<Self, Error> {
+    pub(crate) fn open(
+        dir: &Path,
+        reserve: DiskReserve,
+        is_read_only: bool,
+    ) -> Result<Self, Error> {
         let (whole, partial) = (dir.join("blobs/sha256"), dir.join("partial"));
         if is_read_only {
             return Ok(Self { whole, partial, next: AtomicU64::new(0), reserve });
@@ -76,8 +80,8 @@ impl Blobs {
     }
 
     /// Number of bytes that must stay free on the disk.
-    pub(crate) fn reserve(&self) -> u64 {
-        self.reserve
+    pub(crate) fn reserve(&self) -> DiskReserve {
+        self.reserve.clone()
     }
 
     /// The size of a blob; `None` if it is not stored here.
@@ -165,7 +169,7 @@ impl Blobs {
         let path = self.temporary();
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path);
         let file = file.map_err(Error::io("create", &path))?;
-        let (hasher, room) = (Hasher::new(), DiskReserve::new(self.reserve));
+        let (hasher, room) = (Hasher::new(), self.reserve());
         Ok(BlobWriter { blobs: self, path, file, hasher, room })
     }
 

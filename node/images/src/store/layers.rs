@@ -12,7 +12,7 @@ use std::sync::{Mutex, PoisonError};
 
 use rustix::fs::{Mode, OFlags, statvfs, syncfs};
 use serde::{Deserialize, Serialize};
-use swarm_file::FILES_SHARE;
+use swarm_file::{DiskReserve, FILES_SHARE};
 
 use super::blobs::{make_folder, names_in};
 use super::index::{Index, Unreadable};
@@ -99,7 +99,7 @@ pub(crate) struct Layers {
     /// Locked while the record of a complete layer changes.
     records: Mutex<()>,
     /// Number of bytes that must stay free on the disk when layers are unpacked.
-    reserve: u64,
+    reserve: DiskReserve,
     /// The reason why the disk is not writable. `None` if the disk is writable.
     read_only: Option<String>,
     /// Whether some layers may not be durable yet.
@@ -115,7 +115,11 @@ fn key(diff_id: Digest, on: Option<Digest>) -> Vec<u8> {
 impl Layers {
     /// Opens the directories below `dir`. `read_only` is the reason why the directories are not writable, or
     /// `None` if they are writable.
-    pub(crate) fn open(dir: &Path, reserve: u64, read_only: Option<String>) -> Result<Self, Error> {
+    pub(crate) fn open(
+        dir: &Path,
+        reserve: DiskReserve,
+        read_only: Option<String>,
+    ) -> Result<Self, Error> {
         let index = match &read_only {
             Some(_why) => Index::none(),
             None => Index::create(&dir.join("index")),
@@ -260,8 +264,8 @@ impl Layers {
         let path = made.join("fs");
         make_folder(&path)?;
         let below = LowerLayers(below.iter().rev().map(|layer| layer.path.clone()).collect());
-        let written =
-            blob().and_then(|blob| layer::unpack(blob, diff_id, &path, below, self.reserve));
+        let written = blob()
+            .and_then(|blob| layer::unpack(blob, diff_id, &path, below, self.reserve.clone()));
         let kept = written.and_then(|contents| self.keep(number, &made, diff_id, on, contents));
         // The cause must be determined first, because the removal frees the inodes again.
         let kept = kept.map_err(|error| self.with_cause(error));

@@ -22,6 +22,8 @@ const IMAGE: u8 = b'i';
 
 /// The key under which the table lists the images that services need.
 const PINS: &[u8] = b"p";
+/// Maximum number of tags and images in a limited table. The table is kept in memory.
+const ENTRIES_MAX: usize = 10_000;
 
 /// The origin of an image.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -66,7 +68,11 @@ pub(crate) struct Known {
 
 /// Tags and known images, and a signal for each addition of images.
 #[derive(Debug)]
-pub(crate) struct Names(Kv, Notify);
+pub(crate) struct Names {
+    table: Kv,
+    added: Arc<Notify>,
+    is_limited: bool,
+}
 
 fn tag_key(name: &Reference) -> Vec<u8> {
     [&[TAG], name.to_string().as_bytes()].concat()
@@ -94,7 +100,7 @@ impl Names {
         match open(&path) {
             Err(error @ Damaged { .. }) if is_read_only => {
                 tracing::error!(%error, "the names of images cannot be read");
-                Ok((Self(open(&dir.join("names.memory"))?, Notify::new()), true))
+                Ok((Self::of(open(&dir.join("names.memory"))?), true))
             }
             Err(error @ Damaged { .. }) => {
                 let aside = dir.join("names.damaged");
@@ -103,14 +109,30 @@ impl Names {
                     fs::remove_dir_all(&aside).map_err(Error::io("remove", &aside))?;
                 }
                 fs::rename(&path, &aside).map_err(Error::io("rename", &path))?;
-                Ok((Self(open(&path)?, Notify::new()), true))
+                Ok((Self::of(open(&path)?), true))
             }
-            opened => Ok((Self(opened?, Notify::new()), false)),
+            opened => Ok((Self::of(opened?), false)),
         }
     }
 
+    fn of(table: Kv) -> Self {
+        Self { table, added: Arc::default(), is_limited: false }
+    }
+
+    /// Sets the signal for new images, and whether the number of entries is limited.
+    pub(crate) fn with(self, added: Arc<Notify>, is_limited: bool) -> Self {
+        Self { added, is_limited, ..self }
+    }
+
+    fn check_room(&self, more: usize) -> Result<(), Error> {
+        if self.is_limited && self.table.scan(&[]).len() + more > ENTRIES_MAX {
+            return Err(Error::TooManyNames { most: ENTRIES_MAX });
+        }
+        Ok(())
+    }
+
     fn read_tag(&self, name: &Reference) -> Option<Tag> {
-        serde_json::from_slice(&self.0.get(&tag_key(name))?).ok()
+        serde_json::from_slice(&self.table.get(&tag_key(name))?).ok()
     }
 
     /// The digest of the tag `name`.
@@ -129,7 +151,7 @@ impl Names {
             let name = std::str::from_utf8(&key[1..]).ok()?.parse().ok()?;
             Some((name, serde_json::from_slice::<Tag>(&value).ok()?.digest))
         };
-        self.0.scan(&[TAG]).into_iter().filter_map(read).collect()
+        self.table.scan(&[TAG]).into_iter().filter_map(read).collect()
     }
 
     /// All images.
@@ -138,12 +160,12 @@ impl Names {
             let digest = Digest::from_bytes(key[1..].try_into().ok()?);
             Some((digest, serde_json::from_slice(&value).unwrap_or_default()))
         };
-        self.0.scan(&[IMAGE]).into_iter().filter_map(read).collect()
+        self.table.scan(&[IMAGE]).into_iter().filter_map(read).collect()
     }
 
     /// Whether the image is listed.
     pub(crate) fn has_image(&self, digest: Digest) -> bool {
-        self.0.get(&image_key(digest)).is_some()
+        self.table.get(&image_key(digest)).is_some()
     }
 
     /// Adds images atomically and durably. A name without a digest becomes a tag.
@@ -152,6 +174,7 @@ impl Names {
         images: &[(Option<Reference>, Digest)],
         way: Way,
     ) -> Result<(), Error> {
+        self.check_room(images.len())?;
         let known = self.images();
         let mut writes = Vec::new();
         for (name, digest) in images {
@@ -186,14 +209,14 @@ impl Names {
                 writes.push(put(tag_key(tag), &Tag { digest: *digest, by_user }));
             }
         }
-        self.0.apply_durably(&writes)?;
-        self.1.notify_one();
+        self.table.apply_durably(&writes)?;
+        self.added.notify_one();
         Ok(())
     }
 
     /// Waits until images have been added since the last call.
     pub(crate) async fn added(&self) {
-        self.1.notified().await;
+        self.added.notified().await;
     }
 
     /// Sets a tag of a known image, durably.
@@ -203,22 +226,23 @@ impl Names {
         digest: Digest,
         by_user: ByUser,
     ) -> Result<(), Error> {
+        self.check_room(1)?;
         let mut writes = vec![put(tag_key(name), &Tag { digest, by_user })];
-        if self.0.get(&image_key(digest)).is_none() {
+        if self.table.get(&image_key(digest)).is_none() {
             writes.push(put(image_key(digest), &Known::default()));
         }
-        Ok(self.0.apply_durably(&writes)?)
+        Ok(self.table.apply_durably(&writes)?)
     }
 
     /// The images that services need.
     pub(crate) fn pins(&self) -> BTreeSet<Digest> {
-        self.0.get(PINS).and_then(|pins| serde_json::from_slice(&pins).ok()).unwrap_or_default()
+        self.table.get(PINS).and_then(|pins| serde_json::from_slice(&pins).ok()).unwrap_or_default()
     }
 
     /// Durably records the images that services need. Nothing is written if they are unchanged.
     pub(crate) fn pin(&self, images: &BTreeSet<Digest>) -> Result<(), Error> {
         if self.pins() != *images {
-            self.0.apply_durably(&[put(PINS.to_vec(), images)])?;
+            self.table.apply_durably(&[put(PINS.to_vec(), images)])?;
         }
         Ok(())
     }
@@ -227,7 +251,7 @@ impl Names {
     pub(crate) fn remove(&self, tags: &[Reference], images: &[Digest]) -> Result<(), Error> {
         let tags = tags.iter().map(tag_key);
         let keys = tags.chain(images.iter().copied().map(image_key));
-        Ok(self.0.apply_durably(&keys.map(Write::Remove).collect::<Vec<_>>())?)
+        Ok(self.table.apply_durably(&keys.map(Write::Remove).collect::<Vec<_>>())?)
     }
 }
 

@@ -1,0 +1,33 @@
+//! Keeps the requests of an untrusted user away from certain addresses.
+//!
+//! A name is resolved once, and the connection uses the checked addresses. A name that changes its address in
+//! between therefore gains nothing.
+
+use std::fmt::Debug;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+
+use super::address::Address;
+use super::dial::host_addresses;
+
+/// Decides which addresses the client may connect to. The hosts of mirrors are exempt.
+pub trait Fence: Debug + Send + Sync {
+    /// Why `address` must not be reached; `None` if it may.
+    fn refusal(&self, address: IpAddr) -> Option<String>;
+}
+
+/// The addresses of `server`, if `fence` allows all of them. Behind a proxy, a name may have none.
+pub(super) async fn checked(
+    fence: &dyn Fence,
+    server: &Address,
+    has_proxy: bool,
+) -> io::Result<Vec<SocketAddr>> {
+    let found = match host_addresses(&server.host, server.port).await {
+        Err(_unknown) if has_proxy => Vec::new(),
+        found => found?,
+    };
+    match found.iter().find_map(|it| fence.refusal(it.ip().to_canonical())) {
+        Some(why) => Err(io::Error::new(io::ErrorKind::PermissionDenied, why)),
+        None => Ok(found),
+    }
+}
