@@ -57,7 +57,7 @@ mod tests {
             view.nodes.insert(node.id, Arc::new(node));
         }
         let holders = holders.iter().copied().map(NodeId::from_raw).collect();
-        let image = LoadedImage { name: "app:1", digest: "sha256:1", holders };
+        let image = LoadedImage { name: "app:1", digest: "sha256:1", tenant: None, holders };
         let delays = view.nodes.keys().filter_map(|node| delay(&view, &image, *node));
         let mut turns: Vec<_> = delays.map(|it| it.as_secs() / TURN.as_secs()).collect();
         turns.sort_unstable();

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use crate::id::NodeId;
 use crate::service::Service;
+use crate::tenant::Tenant;
 pub use crate::view::ImageCopies;
 use crate::view::View;
 
@@ -16,6 +17,8 @@ pub struct LoadedImage<'a> {
     pub name: &'a str,
     /// The digest.
     pub digest: &'a str,
+    /// The tenant that owns the image; `None` for the cluster.
+    pub tenant: Option<Tenant>,
     /// The members that have a complete copy.
     pub holders: Vec<NodeId>,
 }
@@ -28,17 +31,40 @@ pub fn images_of(service: &Service) -> impl Iterator<Item = (&str, &str)> {
     images.filter_map(|image| image.rsplit_once('@'))
 }
 
-/// The images in no registry that services run now, ordered by digest.
+/// The key of an image in [`ImageCopies`]. The copies of one tenant are of no use to another.
+pub fn key(tenant: Option<Tenant>, digest: &str) -> String {
+    tenant.map_or_else(|| digest.to_owned(), |it| format!("{}@{digest}", it.0))
+}
+
+/// The tenant and the digest in a [`key`].
+pub fn split_key(key: &str) -> (Option<Tenant>, &str) {
+    let split = key
+        .split_once('@')
+        .and_then(|(number, digest)| Some((Some(Tenant(number.parse().ok()?)), digest)));
+    split.unwrap_or((None, key))
+}
+
+/// The names and keys of the images in [`images_of`].
+pub fn keys_of<'a>(
+    view: &View,
+    service: &'a Service,
+) -> impl Iterator<Item = (&'a str, String)> + use<'a> {
+    let tenant = view.namespaces.tenant(&service.spec.namespace);
+    images_of(service).map(move |(name, digest)| (name, key(tenant, digest)))
+}
+
+/// The images in no registry that services run now, ordered by key.
 pub fn loaded_images(view: &View) -> Vec<LoadedImage<'_>> {
     if view.image_copies.is_empty() {
         return Vec::new();
     }
-    let used = view.services.values().flat_map(|service| images_of(service));
-    let used: BTreeMap<&str, &str> = used.map(|(name, digest)| (digest, name)).collect();
-    let loaded = used.into_iter().filter_map(|(digest, name)| {
-        let holders = view.image_copies.get(digest)?.iter().copied();
+    let used = view.services.values().flat_map(|service| keys_of(view, service));
+    let used: BTreeMap<String, &str> = used.map(|(name, key)| (key, name)).collect();
+    let loaded = used.into_iter().filter_map(|(key, name)| {
+        let (key, holders) = view.image_copies.get_key_value(&key)?;
+        let ((tenant, digest), holders) = (split_key(key), holders.iter().copied());
         let holders = holders.filter(|node| view.nodes.contains_key(node)).collect();
-        Some(LoadedImage { name, digest, holders })
+        Some(LoadedImage { name, digest, tenant, holders })
     });
     loaded.collect()
 }

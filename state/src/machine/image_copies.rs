@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use swarm_model::id::NodeId;
-use swarm_model::image_copies::{ImageCopies, images_of};
+use swarm_model::image_copies::{ImageCopies, keys_of};
 use swarm_model::outcome::Done;
 
 use super::Change;
@@ -17,8 +17,8 @@ impl Change<'_> {
         for holders in copies.values_mut() {
             holders.retain(|holder| *holder != node && view.nodes.contains_key(holder));
         }
-        let used = view.services.values().flat_map(|service| images_of(service));
-        let used: BTreeSet<&str> = used.map(|(_name, digest)| digest).collect();
+        let used = view.services.values().flat_map(|service| keys_of(view, service));
+        let used: BTreeSet<String> = used.map(|(_name, digest)| digest).collect();
         // Only services add entries, so a node cannot make the state grow.
         let is_known = |digest: &&String| {
             used.contains(digest.as_str()) || view.image_copies.contains_key(*digest)

@@ -19,6 +19,9 @@ pub const SECRET_BYTES_MAX: usize = 500 * 1024;
 /// Maximum number of bytes that sealing (encryption) adds to a secret.
 const SEALED_MORE: usize = 1024;
 
+/// As [`SecretSpec::registry`] in a tenant: the content has logins for any number of registries.
+pub const ANY_REGISTRY: &str = "*";
+
 /// The spec of a secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
