@@ -101,8 +101,8 @@ pub(crate) async fn clean_up(dir: &Path) -> Result<(), DaemonError> {
     let dir = fs::canonicalize(dir).map_err(io_error(format!("use {}", dir.display())))?;
     end_tasks(&dir).await;
     // A killed daemon leaves its build containers behind.
-    if dir.join(images::BUILDS).exists() {
-        end_tasks(&dir.join(images::BUILDS)).await;
+    for builds in images::build_dirs(&dir) {
+        end_tasks(&builds).await;
     }
     crate::volume_mounts::clean_up(&dir).await;
     let networks = dir.clone();

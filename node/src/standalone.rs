@@ -185,6 +185,8 @@ impl LocalContainers {
     ) -> Result<MessageStream, String> {
         let (core, runtime) = (self.0.clone(), self.runtime()?);
         let images = core.images.clone().ok_or("this node has no images")?;
+        let images =
+            images.of_tenant(core.consensus.view().namespaces.tenant(&service.spec.namespace))?;
         let volumes = VolumeDisk {
             volumes: core.volumes.clone(),
             mounts: core.mounts.clone(),

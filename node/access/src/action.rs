@@ -30,7 +30,9 @@ pub struct Action {
 impl Action {
     /// `verb` on any object of `resource`. `namespace` is ignored for a resource of the cluster.
     pub fn new(verb: &'static str, resource: Resource, namespace: Option<&Namespace>) -> Self {
-        let namespace = namespace.filter(|_| resource.is_namespaced).cloned();
+        let may_be_tenant =
+            |it: &Namespace| !it.is_default() && resources::OF_TENANTS.contains(&resource);
+        let namespace = namespace.filter(|it| resource.is_namespaced || may_be_tenant(it)).cloned();
         Self {
             verb: verb.into(),
             group: resource.group.into(),
@@ -112,6 +114,11 @@ impl Action {
     /// Whether the action is about `resource`.
     pub fn is_on(&self, resource: Resource) -> bool {
         self.resource == resource.name && self.group == resource.group
+    }
+
+    /// Whether the action is about images, builds or logins.
+    pub fn is_on_images(&self) -> bool {
+        resources::OF_TENANTS.into_iter().any(|it| self.is_on(it))
     }
 
     /// Whether a grant in any namespace can allow this action on the cluster. Every deploy needs these actions.

@@ -269,14 +269,14 @@ impl Judge<'_> {
         }
     }
 
-    /// Registry logins and mirrors affect all namespaces.
+    /// Registry logins and mirrors affect all namespaces, unless they belong to a tenant.
     fn registry(&self, id: ObjectId, new: Option<&ObjectSpec>) -> Verdict {
         let is_setting = |spec: &ObjectSpec| {
             matches!(spec, ObjectSpec::Config(it) if it.mirror_of.is_some())
                 || matches!(spec, ObjectSpec::Secret(it) if it.registry.is_some())
         };
         let mut both = self.view.objects.get(&id).map(|it| &it.spec).into_iter().chain(new);
-        if both.any(is_setting) {
+        if both.any(|it| is_setting(it) && self.view.namespaces.tenant(it.namespace()).is_none()) {
             self.admin("change the registry logins and mirrors of the cluster")
         } else {
             Ok(())

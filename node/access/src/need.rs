@@ -68,7 +68,11 @@ pub fn admit(rights: &Rights, need: Need, selection: &Selection) -> Result<Lens,
         }
         // A drain or a report about a node concerns the objects of all namespaces.
         Need::Right(verb, resource) if !resource.is_namespaced => {
-            rights.check(&Action::new(verb, resource, None))?;
+            let action = Action::new(verb, resource, selection.namespace().as_ref());
+            rights.check(&action)?;
+            if rights.tenant(action.namespace.as_ref()).is_some() {
+                return Ok(readable());
+            }
             // The removal of a node or an image must know everything that depends on it.
             Ok(if verb == DELETE { Lens::WHOLE } else { Lens::readable(rights, Selection::All) })
         }

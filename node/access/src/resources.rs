@@ -129,6 +129,9 @@ resources! {
     LOGINS = "swarm", "registrylogins", false;
 }
 
+/// The resources that each tenant has for itself. All other namespaces share those of the cluster.
+pub const OF_TENANTS: [Resource; 6] = [IMAGES, IMAGE_DATA, PULL, PUSH, BUILDS, LOGINS];
+
 /// The resource of a native kind.
 pub const fn of_kind(kind: Kind) -> Resource {
     match kind {

@@ -8,6 +8,7 @@ use swarm_model::cluster::WorkerChanges;
 use swarm_model::id::NodeId;
 use swarm_model::namespace::Namespace;
 use swarm_model::node::Role;
+use swarm_model::tenant::{Namespaces, Tenant};
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 
@@ -65,6 +66,7 @@ pub struct Rights {
     pub(crate) at: Timestamp,
     /// The cluster's setting if the node is a worker; `None` on a manager.
     worker: Option<WorkerChanges>,
+    namespaces: Namespaces,
 }
 
 impl Rights {
@@ -97,6 +99,7 @@ impl Rights {
             granted,
             at: now,
             worker: (!is_manager).then_some(setting),
+            namespaces: view.namespaces.clone(),
         })
     }
 
@@ -111,6 +114,32 @@ impl Rights {
             granted: Granted::of(access, subject),
             ..Self::default()
         }
+    }
+
+    /// Makes these rights decide with the tenants that `other` knows.
+    #[must_use]
+    pub fn with_tenants_of(self, other: &Self) -> Self {
+        Self { namespaces: other.namespaces.clone(), ..self }
+    }
+
+    /// The tenant that had the name `namespace` when the rights were looked up.
+    pub fn tenant(&self, namespace: Option<&Namespace>) -> Option<Tenant> {
+        self.namespaces.tenant(namespace?)
+    }
+
+    /// Whether a grant in `place` can allow `action` on images. A grant in a tenant covers only its own images.
+    pub fn reaches_images(&self, place: Option<&Namespace>, action: &Action) -> bool {
+        let tenant = self.tenant(action.namespace.as_ref());
+        place.is_none() || self.tenant(place) == tenant && (tenant.is_some() || action.is_shared())
+    }
+
+    fn is_granted(&self, action: &Action) -> bool {
+        if !action.is_on_images() {
+            return self.granted.allows(action);
+        }
+        self.granted.0.iter().any(|(place, rules)| {
+            self.reaches_images(place.as_ref(), action) && rules.iter().any(|it| action.matches(it))
+        })
     }
 
     /// The caller.
@@ -163,12 +192,12 @@ impl Rights {
     /// A refusal that names the missing grant, or the place where the action is possible.
     pub fn check(&self, action: &Action) -> Result<(), Denial> {
         self.check_place(action)?;
-        if self.granted.allows(action) { Ok(()) } else { Err(self.missing(action)) }
+        if self.is_granted(action) { Ok(()) } else { Err(self.missing(action)) }
     }
 
     /// Whether [`Self::check`] accepts `action`.
     pub fn allows(&self, action: &Action) -> bool {
-        self.granted.allows(action) && self.check_place(action).is_ok()
+        self.is_granted(action) && self.check_place(action).is_ok()
     }
 
     /// The limits that no grant lifts: they depend on the node and on how the caller has reached it.
@@ -234,17 +263,34 @@ impl Rights {
         if self.allows(&get.with_verb(LIST)) { Ok(()) } else { self.check(get) }
     }
 
-    /// Whether requests to registries may use the logins of the cluster. A caller who may deploy could read any
-    /// image by running it.
-    pub fn may_use_logins(&self) -> bool {
-        let logins = Action::new(GET, LOGINS, None);
+    /// Whether requests to registries may use the logins that serve `namespace`. A caller who may deploy could
+    /// read any image by running it.
+    pub fn may_use_logins(&self, namespace: &Namespace) -> bool {
+        let logins = Action::new(GET, LOGINS, Some(namespace));
         let deploys = |verb| {
-            self.granted
-                .namespaces(&Action::new(verb, SERVICES, None))
-                .is_none_or(|it| !it.is_empty())
+            let places = self.granted.namespaces(&Action::new(verb, SERVICES, None));
+            places.is_none_or(|all| all.iter().any(|it| self.reaches_images(Some(it), &logins)))
         };
         self.check_place(&logins).is_ok()
-            && (self.granted.allows(&logins) || [CREATE, UPDATE, PATCH].into_iter().any(deploys))
+            && (self.is_granted(&logins) || [CREATE, UPDATE, PATCH].into_iter().any(deploys))
+    }
+
+    /// Decides whether a spec for `namespace` may make the node contact registries.
+    ///
+    /// # Errors
+    /// When the caller may neither pull nor deploy there.
+    pub fn check_lookup(&self, namespace: &Namespace) -> Result<(), Denial> {
+        let on = |verb, resource| Action::new(verb, resource, Some(namespace));
+        let others = [
+            (CREATE, PULL),
+            (CREATE, crate::resources::TASKS),
+            (CREATE, SERVICES),
+            (PATCH, SERVICES),
+        ];
+        if others.into_iter().any(|(verb, resource)| self.allows(&on(verb, resource))) {
+            return Ok(());
+        }
+        self.check(&on(UPDATE, SERVICES))
     }
 
     /// Whether a deploy to `namespace` may look for existing data in the folders of nodes.
@@ -310,6 +356,12 @@ impl Rights {
             Caller::Anonymous => return Denial::Anonymous,
             Caller::Account(user) => &user.name,
             Caller::Owner { .. } | Caller::Group { .. } => SOCKET_GROUP,
+        };
+        let is_of_cluster =
+            action.is_on_images() && self.tenant(action.namespace.as_ref()).is_none();
+        let action = &Action {
+            namespace: action.namespace.clone().filter(|_| !is_of_cluster),
+            ..action.clone()
         };
         let found =
             roles::all().iter().find(|(_, rules)| rules.iter().any(|it| action.matches(it)));

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use swarm_file::RESERVE_BYTES;
+use swarm_file::{DiskReserve, RESERVE_BYTES};
 use swarm_images::build::CACHE_AGE;
 use swarm_images::files::{inflate, unpack};
 use swarm_images::{Digest, Images, Reference};
@@ -51,9 +51,15 @@ pub struct Received {
 
 impl Builder {
     /// A builder that keeps its files in `dir`. The first build creates the directory.
-    pub fn new(dir: PathBuf, images: Images, clock: Arc<dyn Clock>) -> Self {
+    ///
+    /// Sandboxed steps use the data plane of the node in `data_dir`.
+    pub fn new(dir: PathBuf, data_dir: &Path, images: Images, clock: Arc<dyn Clock>) -> Self {
         let logs = LogStore::at(dir.join(LOGS));
-        let runtime = ProcessRuntime::new(ProcessConfig::new(&dir, logs.clone(), clock.clone()));
+        let config = |dir: &Path| ProcessConfig::new(dir, logs.clone(), clock.clone());
+        let runtime = ProcessRuntime::new(ProcessConfig {
+            data_plane: config(data_dir).data_plane,
+            ..config(&dir)
+        });
         let shared =
             Shared { images, runtime, logs, caches: Caches::new(dir.join("caches")), clock };
         Self { dir, shared, recovered: OnceCell::new() }
@@ -116,7 +122,8 @@ impl Builder {
         let made =
             std::fs::create_dir(&context).and_then(|()| std::fs::set_permissions(&context, usual));
         made.map_err(|why| Error::file("create", &context, why))?;
-        unpack_context(request, &context, options.file()).map_err(|why| why.at("the context"))?;
+        unpack_context(request, &context, options.file(), self.shared.reserve())
+            .map_err(|why| why.at("the context"))?;
         let file = match given {
             Some(file) => file,
             None => parse(&take_dockerfile(&context, options.file())?)?,
@@ -130,20 +137,33 @@ impl Builder {
     /// The error of the first step that fails, with its line. No container or temporary file is left behind.
     pub fn build(&self, received: Received, caller: &Caller) -> Result<Digest, Error> {
         let Received { options, file, tags, scratch } = &received;
-        execute::build(&self.shared, caller, (file, options, tags), scratch)
+        let built = execute::build(&self.shared, caller, (file, options, tags), scratch);
+        drop(received);
+        if let Some(budget) = self.shared.images.budget() {
+            budget.invalidate();
+            // A step can fill a cache mount between two checks.
+            if !budget.has_room(0) {
+                self.prune(None);
+            }
+        }
+        built
     }
 
     /// Removes the cache mounts that have not been used for a week, or all of them if the disk is nearly full.
     /// Blocks.
     pub fn collect(&self, now: SystemTime) {
         let has_space = free_bytes(&self.dir).is_none_or(|free| free >= 2 * RESERVE_BYTES);
-        self.shared.caches.prune(has_space.then(|| now - CACHE_AGE));
+        self.prune(has_space.then(|| now - CACHE_AGE));
     }
 
     /// Removes the cache mounts that were last used before `before`. If `before` is `None`, removes all cache
     /// mounts that are not in use. Blocks.
     pub fn prune(&self, before: Option<SystemTime>) {
-        self.shared.caches.prune(before);
+        if self.shared.caches.prune(before)
+            && let Some(budget) = self.shared.images.budget()
+        {
+            budget.invalidate();
+        }
     }
 }
 
@@ -159,12 +179,17 @@ fn name(tag: &str) -> Result<Reference, Error> {
 /// Unpacks the context of the Dockerfile `name`. If the Dockerfile is outside of the context, Docker's clients
 /// append it to the archive and leave out the last padding and the closing blocks. This function supplies the
 /// missing bytes in that case. All other archives must be complete.
-fn unpack_context(archive: impl Read + Send, into: &Path, name: &str) -> Result<(), Error> {
+fn unpack_context(
+    archive: impl Read + Send,
+    into: &Path,
+    name: &str,
+    reserve: DiskReserve,
+) -> Result<(), Error> {
     if !name.starts_with(ADDED_DOCKERFILE) {
-        return Ok(unpack(archive, into, RESERVE_BYTES)?);
+        return Ok(unpack(archive, into, reserve)?);
     }
     let archive = inflate(archive).map_err(|why| format!("the archive cannot be read: {why}"))?;
-    Ok(unpack(archive.chain(&ARCHIVE_END[..]), into, RESERVE_BYTES)?)
+    Ok(unpack(archive.chain(&ARCHIVE_END[..]), into, reserve)?)
 }
 
 /// Reads the Dockerfile from a context. Docker's clients always send the Dockerfile and `.dockerignore`, even if

@@ -39,7 +39,8 @@ impl Error {
     pub(crate) fn file(what: &str, path: &Path, why: impl Into<io::Error>) -> Self {
         let why = why.into();
         match why.kind() {
-            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Self::disk_full(),
+            io::ErrorKind::QuotaExceeded => swarm_images::Error::OverQuota.into(),
+            io::ErrorKind::StorageFull => Self::disk_full(),
             _other => Self::Failed(format!("cannot {what} {}: {why}", path.display())),
         }
     }

@@ -22,7 +22,7 @@ pub use container::{Commit, ContainerFiles};
 pub use dockerfile::{Dockerfile, TEXT_MAX, decode, decode_ignore};
 pub use error::Error;
 pub use event::Event;
-pub use execute::{Caller, Supply};
+pub use execute::{Caller, Sandbox, Supply};
 pub use files::{ChangeKind, pack_context};
 pub use ignore::Ignore;
 pub use options::{Options, SECRET_MAX, Secret};

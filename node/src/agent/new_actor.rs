@@ -67,11 +67,14 @@ impl Options {
         let invalid = |error: template::Error| error.to_string();
         let launch = launch::launch(record, &here).map_err(invalid)?;
         let probes = launch::probes(assignment, &here).map_err(invalid)?;
+        let tenant = assignment.confinement.as_ref().and_then(|it| it.tenant);
         let order = launch::container(assignment, &here).map_err(invalid)?.map(|spec| Order {
             templated: launch::templated_subpaths(assignment, &spec),
             spec,
             confinement: assignment.confinement.clone(),
-            supply: self.images.clone(),
+            supply: tenant
+                .and_then(|it| self.images.for_tenant(it))
+                .unwrap_or_else(|| self.images.clone()),
             volumes: self.volumes.clone(),
         });
         let renewer = Renewer {

@@ -50,6 +50,11 @@ impl Pass {
     /// The images that are in use, and that only this node has.
     pub async fn images_only_here(&self) -> Vec<String> {
         let Some(images) = self.gate.backend.images() else { return Vec::new() };
-        images.only_here(self.gate.backend.views()).await
+        let all = images.all();
+        let mut asked = Vec::new();
+        for store in &all {
+            asked.push(store.only_here(self.gate.backend.views()));
+        }
+        futures::future::join_all(asked).await.concat()
     }
 }

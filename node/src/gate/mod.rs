@@ -3,6 +3,7 @@
 
 mod choices;
 mod entrance;
+mod images;
 mod node_calls;
 mod pass;
 mod proposal;

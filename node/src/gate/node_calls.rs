@@ -31,7 +31,6 @@ use crate::backend::{
     TaskLine, TokenRequest, Traffic,
 };
 use crate::doctor::peer_clocks::PeerClock;
-use crate::images::NodeImages;
 use crate::propose::READ_PATIENCE;
 use crate::remote::cpu_use::TaskTop;
 use crate::remote::request::{
@@ -57,7 +56,6 @@ impl Pass {
     unfiltered! {
         node_id() -> NodeId;
         facts() -> Facts;
-        images() -> Option<NodeImages>;
         containers() -> Option<LocalContainers>;
         now() -> Timestamp;
         draw_id() -> u128;

@@ -28,7 +28,7 @@ pub struct Pass {
     lens: Lens,
     /// Whether the request was admitted for the objects that it names. The routes that its handler calls then
     /// need no rights of their own, but changes are still judged.
-    is_named: bool,
+    pub(super) is_named: bool,
     window: OnceLock<Arc<Window>>,
 }
 

@@ -1,16 +1,19 @@
 //! Connects the images of this node with the images of the other nodes.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::sync::{Arc, Weak};
 
 use futures::future::{BoxFuture, FutureExt};
 use swarm_images::{Credentials, Reference};
-use swarm_model::id::NodeId;
+use swarm_model::id::{NodeId, TaskId};
+use swarm_model::tenant::Tenant;
 use swarm_model::view::View;
 use swarm_net::transport::Transport;
 
 use super::{Cluster, copies, garbage_collection, login, scrub};
 use crate::core::Core;
+use crate::network::guests::Guest;
 
 /// Connects this node's images with the images of the other nodes. Also starts the background work that removes
 /// unneeded images, verifies the remaining images, and copies those that too few nodes have.
@@ -42,7 +45,19 @@ impl Cluster for Core {
         &self.transport
     }
 
-    fn login<'a>(&'a self, image: &'a Reference) -> BoxFuture<'a, Option<Credentials>> {
-        login::find(self, image).boxed()
+    fn tenants_may_reach(&self, address: IpAddr) -> bool {
+        self.sandbox.may_reach(address)
+    }
+
+    fn admit_guest(&self, task: TaskId) -> Result<Guest, String> {
+        Guest::admit(self, task)
+    }
+
+    fn login<'a>(
+        &'a self,
+        tenant: Option<Tenant>,
+        image: &'a Reference,
+    ) -> BoxFuture<'a, Option<Credentials>> {
+        login::find(self, tenant, image).boxed()
     }
 }

@@ -17,7 +17,10 @@ impl NodeImages {
         let (name, used, cluster) = (image.tagged()?, image.digest()?, self.cluster()?);
         let view = cluster.view();
         let others = managers(&view, cluster.heard());
-        let asked = others.iter().copied().map(|node| peer::find(cluster.transport(), node, &name));
+        let asked = others
+            .iter()
+            .copied()
+            .map(|node| peer::find(cluster.transport(), node, self.tenant(), &name));
         let there = join_all(asked).await;
         let here = (cluster.id(), Named::find(self.here(), &name));
         let loaded = |(node, named): (NodeId, Option<Named>)| {

@@ -8,11 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use swarm_images::{Digest, Images, Login, Reference};
+use swarm_images::{Digest, Login, Reference};
 use swarm_model::command::Op;
 use swarm_model::event::Subject;
 use swarm_model::id::NodeId;
-use swarm_model::image_copies::{ImageCopies, images_of, loaded_images};
+use swarm_model::image_copies::{ImageCopies, LoadedImage, key, keys_of, loaded_images, split_key};
 use swarm_model::service::Service;
 use swarm_model::view::View;
 use swarm_raft::News;
@@ -32,7 +32,7 @@ const RETRY: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs
 /// What a node remembers between two rounds.
 #[derive(Default)]
 struct Keeper {
-    /// The digests of the services' images in the last round; `None` before the first round.
+    /// The keys of the services' images in the last round; `None` before the first round.
     used: Option<BTreeSet<String>>,
     /// The holders in the last round.
     copies: Arc<ImageCopies>,
@@ -70,7 +70,7 @@ async fn keep(core: &Core, images: &NodeImages) {
                 () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => break,
             };
             match heard {
-                Ok(news) if !keeper.hear(core, &news) => {}
+                Ok(news) if !keeper.hear(core, images, &news) => {}
                 Ok(_) | Err(RecvError::Lagged(_)) => break,
                 Err(RecvError::Closed) => return,
             }
@@ -81,34 +81,38 @@ async fn keep(core: &Core, images: &NodeImages) {
 
 impl Keeper {
     /// Whether `news` needs a round. Looks only at the objects that have changed.
-    fn hear(&self, core: &Core, news: &News) -> bool {
+    fn hear(&self, core: &Core, images: &NodeImages, news: &News) -> bool {
         let News::Applied { events, .. } = news else { return true };
         let view = core.consensus.view();
         let is_relevant = |subject: Subject| {
+            if matches!(subject, Subject::Cluster) {
+                return images.has_retired(&view);
+            }
             let Subject::Service(id) = subject else { return matches!(subject, Subject::Node(_)) };
-            view.services.get(&id).is_some_and(|service| self.has_new_image(service))
+            view.services.get(&id).is_some_and(|service| self.has_new_image(&view, service))
         };
         !Arc::ptr_eq(&view.image_copies, &self.copies)
             || events.iter().any(|it| is_relevant(it.subject))
     }
 
-    fn has_new_image(&self, service: &Service) -> bool {
+    fn has_new_image(&self, view: &View, service: &Service) -> bool {
         self.used
             .as_ref()
-            .is_some_and(|used| images_of(service).any(|(_name, digest)| !used.contains(digest)))
+            .is_some_and(|used| keys_of(view, service).any(|(_name, key)| !used.contains(&key)))
     }
 
     /// Reports this node's copies, and makes the copies that are due. Returns when the next round is due.
     async fn round(&mut self, core: &Core, images: &NodeImages) -> Result<Option<Instant>, String> {
         let (view, now) = (core.consensus.view(), Instant::now());
-        if view.services.values().any(|service| self.has_new_image(service)) {
+        images.delete_retired(&view).await;
+        if view.services.values().any(|service| self.has_new_image(&view, service)) {
             // A deployment shows that a user relies on the new version, so there is no upgrade to wait for.
             self.may_report = Some(now);
         }
-        let used = view.services.values().flat_map(|service| images_of(service));
-        self.used = Some(used.map(|(_name, digest)| digest.to_owned()).collect());
+        let used = view.services.values().flat_map(|service| keys_of(&view, service));
+        self.used = Some(used.map(|(_name, key)| key).collect());
         self.copies = view.image_copies.clone();
-        let (store, seen) = (images.here().clone(), view.clone());
+        let (store, seen) = (images.clone(), view.clone());
         let digests = core.work.run(move || held(&store, &seen)).await;
         let is_reported = digests.iter().eq(reported(&view, core.id));
         let report = Op::ReportImages { node: core.id, digests: digests.into_iter().collect() };
@@ -126,11 +130,12 @@ impl Keeper {
         let (before, mut next, mut failure) = (std::mem::take(&mut self.lacking), None, None);
         for image in loaded_images(&view) {
             let Some(delay) = copy_order::delay(&view, &image, core.id) else { continue };
-            let since = before.get(image.digest).copied().unwrap_or(now);
-            self.lacking.insert(image.digest.to_owned(), since);
+            let key = key(image.tenant, image.digest);
+            let since = before.get(&key).copied().unwrap_or(now);
+            self.lacking.insert(key, since);
             if since + delay > now {
                 next = next.into_iter().chain([since + delay]).min();
-            } else if let Err(error) = copy(core, images, image.name, image.digest).await {
+            } else if let Err(error) = copy(core, images, &image).await {
                 failure = Some(format!("{}: {error}", image.name));
             }
         }
@@ -138,34 +143,38 @@ impl Keeper {
     }
 }
 
-/// The digests of the images that the state lists for `node`, in ascending order.
+/// The keys of the images that the state lists for `node`, in ascending order.
 fn reported(view: &View, node: NodeId) -> impl Iterator<Item = &String> {
     let own = view.image_copies.iter().filter(move |(_, holders)| holders.contains(&node));
     own.map(|(digest, _)| digest)
 }
 
-/// The digests of the complete images in `store` that are in no registry, and that services use or have used.
-fn held(store: &Images, view: &View) -> BTreeSet<String> {
-    let used = view.services.values().flat_map(|service| images_of(service));
-    let is_loaded =
-        |(name, digest): &(&str, &str)| match (name.parse::<Reference>(), digest.parse::<Digest>())
-        {
-            (Ok(name), Ok(digest)) => store.is_loaded(&name, digest),
-            _ => false,
-        };
+/// The keys of the complete images that are in no registry, and that services use or have used.
+fn held(images: &NodeImages, view: &View) -> BTreeSet<String> {
+    let find = |key: &str| {
+        let (tenant, digest) = split_key(key);
+        images.existing(tenant).zip(digest.parse::<Digest>().ok())
+    };
+    let used = view.services.values().flat_map(|service| keys_of(view, service));
+    let is_loaded = |(name, key): &(&str, String)| {
+        let found = name.parse::<Reference>().ok().zip(find(key));
+        found.is_some_and(|(name, (store, digest))| store.here().is_loaded(&name, digest))
+    };
     let loaded = used.collect::<BTreeSet<_>>().into_iter().filter(is_loaded);
-    let mut digests: BTreeSet<String> = view.image_copies.keys().cloned().collect();
-    digests.extend(loaded.map(|(_name, digest)| digest.to_owned()));
-    digests.retain(|digest| digest.parse::<Digest>().is_ok_and(|it| store.is_complete(it)));
-    digests
+    let mut keys: BTreeSet<String> = view.image_copies.keys().cloned().collect();
+    keys.extend(loaded.map(|(_name, key)| key));
+    keys.retain(|key| find(key).is_some_and(|(store, digest)| store.here().is_complete(digest)));
+    keys
 }
 
 /// Copies an image from other nodes, and protects it from garbage collection.
-async fn copy(core: &Core, images: &NodeImages, name: &str, digest: &str) -> Result<(), String> {
+async fn copy(core: &Core, images: &NodeImages, image: &LoadedImage<'_>) -> Result<(), String> {
+    let LoadedImage { name, digest, tenant, .. } = *image;
+    let images = images.of_tenant(tenant)?;
     let name = format!("{name}@{digest}").parse::<Reference>().map_err(|it| it.to_string())?;
     let how = images.pull_as(&name, Login::Nobody);
     let _leased = Box::pin(images.here().pull(&name, &how)).await.map_err(|it| it.to_string())?;
-    let (store, needed) = (images.here().clone(), needed(&core.consensus.view()));
+    let (store, needed) = (images.here().clone(), needed(&core.consensus.view(), tenant));
     core.work.run(move || store.pin(&needed).map_err(|it| it.to_string())).await?;
     tracing::info!(image = %name, "this node keeps a copy of an image that is in no registry");
     Ok(())

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use swarm_images::{Digest, Images, Reference};
+use swarm_model::tenant::Tenant;
 
 /// A request from another node.
 #[derive(Debug, Serialize, Deserialize)]
@@ -10,6 +11,10 @@ pub(super) enum Ask {
     Name(Reference),
     /// Whether the node has this blob, completely or in part.
     Blob(Digest),
+    /// Like `Name`, in a tenant's store.
+    TenantName(Tenant, Reference),
+    /// Like `Blob`, in a tenant's store.
+    TenantBlob(Tenant, Digest),
 }
 
 /// The image that a name refers to on a node.

@@ -23,6 +23,7 @@ pub(super) fn of(cluster: Connection) -> Mirrors {
 fn declared(view: &View, registry: &str) -> Vec<String> {
     let configs = view
         .objects_with(Feature::Registry(registry))
+        .filter(|object| view.namespaces.tenant(object.spec.namespace()).is_none())
         .filter_map(|object| ConfigSpec::of(&object.spec));
     let mut its = configs.filter(|config| config.mirror_of.as_deref() == Some(registry));
     let Some(config) = its.next() else { return Vec::new() };

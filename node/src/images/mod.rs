@@ -7,6 +7,7 @@
 //! A *loaded* image did not come from a registry. For example, a user has loaded it from a file.
 
 mod build;
+mod build_sandbox;
 pub(crate) mod cluster;
 mod conflicts;
 mod copies;
@@ -26,9 +27,12 @@ mod scrub;
 pub(crate) mod serve;
 mod suspect_layers;
 mod tasks;
+mod tenancy;
+mod tenants;
 mod workers;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, Weak};
 
@@ -38,21 +42,26 @@ use swarm_images::{
     Credentials, Digest, Error, Images, Login, Proxies, Pull, Reference, Settings, Source,
 };
 use swarm_model::feature::{Feature, base_name};
-use swarm_model::id::NodeId;
+use swarm_model::id::{NodeId, TaskId};
 use swarm_model::meta::Version;
 use swarm_model::node::Role;
 use swarm_model::runtime::RuntimeSpec;
+use swarm_model::tenant::Tenant;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 use swarm_net::late::Late;
 use swarm_net::transport::Transport;
+use tokio::sync::Notify;
 
-pub use garbage_collection::needed;
+pub(crate) use garbage_collection::needed;
+pub(crate) use tenants::build_dirs;
 
 use self::messages::Named;
 use self::suspect_layers::SuspectLayers;
 use self::tasks::RunDirs;
+use self::tenancy::Tenancy;
 use crate::clock::SystemClock;
+use crate::network::guests::Guest;
 
 /// The folder for images in a data directory.
 pub const DIR: &str = "images";
@@ -73,8 +82,18 @@ pub(crate) trait Cluster: Send + Sync {
     /// Calls and streams to other nodes.
     fn transport(&self) -> &Arc<dyn Transport>;
 
-    /// The login that the cluster has for the registry of `image`.
-    fn login<'a>(&'a self, image: &'a Reference) -> BoxFuture<'a, Option<Credentials>>;
+    /// Whether the requests of sandboxed tenants may go to `address`.
+    fn tenants_may_reach(&self, address: IpAddr) -> bool;
+
+    /// Gives the container of a build step a network that only leads out of the cluster.
+    fn admit_guest(&self, task: TaskId) -> Result<Guest, String>;
+
+    /// The login that `tenant`, or else the cluster, has for the registry of `image`.
+    fn login<'a>(
+        &'a self,
+        tenant: Option<Tenant>,
+        image: &'a Reference,
+    ) -> BoxFuture<'a, Option<Credentials>>;
 }
 
 /// Access to the other nodes, once this node has started. The reference is weak to avoid a cycle, because the
@@ -90,7 +109,7 @@ pub struct Running {
     pub since: Timestamp,
 }
 
-/// All images that are available to this node. Clones of this handle share the images.
+/// The images of the cluster or of one tenant, as this node has them. Clones of this handle share the images.
 #[derive(Debug, Clone)]
 pub struct NodeImages(Arc<Inner>);
 
@@ -98,15 +117,29 @@ pub struct NodeImages(Arc<Inner>);
 struct Inner {
     images: Images,
     builder: Builder,
-    cluster: Connection,
+    site: Site,
+    /// `None` for the cluster's images.
+    tenancy: Option<Arc<Tenancy>>,
+    /// The open stores of tenants. Only the cluster's images have any.
+    tenants: Mutex<BTreeMap<Tenant, NodeImages>>,
     suspects: SuspectLayers,
     /// The `VOLUME` directories of the images in the last report, by name. A name with a digest never changes.
     declared: Mutex<BTreeMap<String, BTreeSet<String>>>,
 }
 
-fn settings(data_dir: &Path, cluster: &Connection) -> Settings {
+/// What all stores of a node have in common.
+#[derive(Debug, Clone)]
+struct Site {
+    data_dir: PathBuf,
+    /// Why the disk cannot be written, if so.
+    read_only: Option<String>,
+    cluster: Connection,
+    added: Arc<Notify>,
+}
+
+fn settings(site: &Site, tenancy: Option<&Arc<Tenancy>>) -> Settings {
     let mut settings = Settings::default();
-    settings.registries.mirrors = mirrors::of(cluster.clone());
+    settings.registries.mirrors = mirrors::of(site.cluster.clone());
     // `docker login` stores logins in the home directory. systemd does not set `HOME` for services that run as
     // root, so root needs a default.
     let of_root = || rustix::process::geteuid().is_root().then(|| PathBuf::from("/root"));
@@ -115,7 +148,13 @@ fn settings(data_dir: &Path, cluster: &Connection) -> Settings {
     settings.registries.proxies = Proxies::from_env();
     settings.emulators = Some(PathBuf::from("/proc/sys/fs/binfmt_misc"));
     settings.clock = Some(Arc::new(SystemClock));
-    settings.tasks = Some(Arc::new(RunDirs::of(data_dir)));
+    settings.tasks = Some(Arc::new(RunDirs::of(&site.data_dir, tenancy.map(|it| it.tenant))));
+    settings.added = site.added.clone();
+    if let Some(tenancy) = tenancy {
+        settings.registries.docker_config = None;
+        settings.registries.fence = Some(tenancy.clone());
+        settings.budget = Some(tenancy.clone());
+    }
     settings
 }
 
@@ -125,8 +164,7 @@ impl NodeImages {
     /// # Errors
     /// When the disk fails.
     pub fn open(data_dir: &Path) -> Result<Self, Box<Error>> {
-        let cluster = Late::new();
-        Self::of(data_dir, Images::open(&data_dir.join(DIR), settings(data_dir, &cluster)), cluster)
+        Self::open_all(data_dir, None)
     }
 
     /// Opens the images without writing to the disk. Containers can start from existing images. Other operations
@@ -135,22 +173,43 @@ impl NodeImages {
     /// # Errors
     /// When the disk fails, or has no images yet.
     pub fn open_read_only(data_dir: &Path, why: String) -> Result<Self, Box<Error>> {
-        let cluster = Late::new();
-        let settings = settings(data_dir, &cluster);
-        Self::of(data_dir, Images::open_read_only(&data_dir.join(DIR), settings, why), cluster)
+        Self::open_all(data_dir, Some(why))
     }
 
-    fn of(
-        data_dir: &Path,
-        opened: Result<Images, Error>,
-        cluster: Connection,
-    ) -> Result<Self, Box<Error>> {
-        let images = opened.map_err(Box::new)?;
-        let builder = Builder::new(data_dir.join(BUILDS), images.clone(), Arc::new(SystemClock));
+    fn open_all(data_dir: &Path, read_only: Option<String>) -> Result<Self, Box<Error>> {
+        let site = Site {
+            data_dir: data_dir.to_owned(),
+            read_only,
+            cluster: Late::new(),
+            added: Arc::default(),
+        };
+        let images = Self::open_at(site, None)?;
+        for tenant in tenants::stored(data_dir) {
+            if let Err(error) = images.of_tenant(Some(tenant)) {
+                tracing::error!(tenant = tenant.0, error, "the images of a tenant cannot be used");
+            }
+        }
+        Ok(images)
+    }
+
+    fn open_at(site: Site, tenant: Option<Tenant>) -> Result<Self, Box<Error>> {
+        let home =
+            tenant.map_or_else(|| site.data_dir.clone(), |it| tenants::dir_of(&site.data_dir, it));
+        let tenancy =
+            tenant.map(|it| Arc::new(Tenancy::new(it, home.clone(), site.cluster.clone())));
+        let (dir, settings) = (home.join(DIR), settings(&site, tenancy.as_ref()));
+        let images = match site.read_only.clone() {
+            Some(why) => Images::open_read_only(&dir, settings, why)?,
+            None => Images::open(&dir, settings)?,
+        };
+        let builder =
+            Builder::new(home.join(BUILDS), &site.data_dir, images.clone(), Arc::new(SystemClock));
         Ok(Self(Arc::new(Inner {
             images,
             builder,
-            cluster,
+            site,
+            tenancy,
+            tenants: Mutex::default(),
             suspects: SuspectLayers::default(),
             declared: Mutex::default(),
         })))
@@ -159,7 +218,7 @@ impl NodeImages {
     /// Connects this node's images with the images of the other nodes. Returns true for the first call; later
     /// calls have no effect.
     fn connect(&self, cluster: Weak<dyn Cluster>) -> bool {
-        self.0.cluster.set(cluster)
+        self.0.site.cluster.set(cluster)
     }
 
     /// The images on this node.
@@ -177,12 +236,12 @@ impl NodeImages {
     }
 
     fn cluster(&self) -> Option<Arc<dyn Cluster>> {
-        self.0.cluster.get().and_then(Weak::upgrade)
+        self.0.site.cluster.get().and_then(Weak::upgrade)
     }
 
-    /// The login that the cluster has for the registry of `image`.
+    /// The login that the owner of these images has for the registry of `image`.
     pub async fn login(&self, image: &Reference) -> Option<Credentials> {
-        self.cluster()?.login(image).await
+        self.cluster()?.login(self.tenant(), image).await
     }
 
     /// The settings for pulling `image`: other nodes are asked first.
@@ -196,8 +255,8 @@ impl NodeImages {
         let Some(cluster) = self.cluster() else { return Pull { login, ..Pull::default() } };
         let view = cluster.view();
         let source = |node: NodeId| -> Arc<dyn Source> {
-            let is_pulling = is_starting(&view, node, image);
-            Arc::new(peer::Peer::new(cluster.transport().clone(), node, is_pulling))
+            let is_pulling = is_starting(&view, node, self.tenant(), image);
+            Arc::new(peer::Peer::new(cluster.transport().clone(), node, self.tenant(), is_pulling))
         };
         Pull {
             sources: cluster.heard().into_iter().map(source).collect(),
@@ -239,10 +298,12 @@ impl NodeImages {
         tagged.map(|()| pulled.digest).map_err(|error| *error)
     }
 
-    /// The image that a service of the cluster runs under this name.
+    /// The image that a service of the same owner runs under this name.
     fn in_services(&self, name: &Reference) -> Option<Digest> {
         let view = self.cluster()?.view();
         let services = view.services_with(Feature::Image(base_name(&name.to_string())));
+        let services =
+            services.filter(|it| view.namespaces.tenant(&it.spec.namespace) == self.tenant());
         in_templates(services.map(|it| (it.template_version, &it.template.runtime)), name)
     }
 
@@ -252,7 +313,9 @@ impl NodeImages {
         let is_settled = here.is_some_and(|named| !named.is_pulled);
         let Some(cluster) = self.cluster().filter(|_| !is_settled) else { return here };
         let managers = managers(&cluster.view(), cluster.heard());
-        let asked = managers.into_iter().map(|node| peer::find(cluster.transport(), node, name));
+        let asked = managers
+            .into_iter()
+            .map(|node| peer::find(cluster.transport(), node, self.tenant(), name));
         let there = join_all(asked).await.into_iter().flatten();
         let loaded = there.clone().find(|named| !named.is_pulled);
         loaded.or(here).or_else(|| there.min())
@@ -299,12 +362,19 @@ fn in_templates<'a>(
     found.max().map(|(_, digest)| digest)
 }
 
+/// The tenant of a task.
+fn tenant_of(view: &View, task: &swarm_model::task::Task) -> Option<Tenant> {
+    view.namespaces.tenant(&view.services.get(&task.service)?.spec.namespace)
+}
+
 /// Whether a node is about to pull the image for a task.
-fn is_starting(view: &View, node: NodeId, image: &Reference) -> bool {
+fn is_starting(view: &View, node: NodeId, tenant: Option<Tenant>, image: &Reference) -> bool {
     view.tasks_on(node).any(|task| {
         let mut names = task.template.runtime.images();
         let is_same = names.any(|name| name.parse::<Reference>().is_ok_and(|name| name == *image));
-        is_same && task.status.state < swarm_model::task_state::ObservedState::Ready
+        is_same
+            && tenant_of(view, task) == tenant
+            && task.status.state < swarm_model::task_state::ObservedState::Ready
     })
 }
 

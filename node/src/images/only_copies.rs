@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use swarm_images::{Digest, Reference};
 use swarm_model::id::NodeId;
-use swarm_model::image_copies::loaded_images;
+use swarm_model::image_copies::{key, loaded_images};
 use swarm_model::task_state::ObservedState;
 use swarm_model::view::View;
 use tokio::sync::watch;
@@ -32,19 +32,21 @@ impl NodeImages {
         };
         let tagged = tokio::task::spawn_blocking(tagged).await.unwrap_or_default();
         let uncopied = |view: &View| -> BTreeSet<String> {
-            let only = loaded_images(view).into_iter().filter(|image| image.holders == [own]);
+            let only = loaded_images(view)
+                .into_iter()
+                .filter(|image| image.tenant == self.tenant() && image.holders == [own]);
             only.map(|image| familiar(image.name)).collect()
         };
         drop(timeout(PATIENCE, views.wait_for(|view| uncopied(view).is_empty())).await);
         let view = views.borrow().clone();
         let mut names = uncopied(&view);
         for (tag, digest) in tagged {
-            if is_known_elsewhere(&view, &digest.to_string(), own) {
+            if is_known_elsewhere(&view, &key(self.tenant(), &digest.to_string()), own) {
                 continue;
             }
             let mut asked = Vec::new();
             for node in cluster.heard() {
-                asked.push(peer::find(cluster.transport(), node, &tag));
+                asked.push(peer::find(cluster.transport(), node, self.tenant(), &tag));
             }
             if !join_all(asked).await.into_iter().flatten().any(|named| named.digest == digest) {
                 names.insert(tag.familiar());
@@ -54,16 +56,16 @@ impl NodeImages {
     }
 }
 
-/// Whether the state shows that a member other than `own` has the image `digest`.
-fn is_known_elsewhere(view: &View, digest: &str, own: NodeId) -> bool {
+/// Whether the state shows that a member other than `own` has the image with this key.
+fn is_known_elsewhere(view: &View, key: &str, own: NodeId) -> bool {
     let is_other = |node: &NodeId| *node != own && view.nodes.contains_key(node);
-    if let Some(holders) = view.image_copies.get(digest) {
+    if let Some(holders) = view.image_copies.get(key) {
         return holders.iter().any(is_other);
     }
     // Nodes report no copies while a member runs an older version.
     view.tasks.values().any(|task| {
         task.status.state == ObservedState::Running
             && task.node.as_ref().is_some_and(is_other)
-            && task.template.runtime.images().any(|image| image.ends_with(digest))
+            && task.template.runtime.images().any(|image| image.ends_with(key))
     })
 }

@@ -9,6 +9,7 @@ use futures::future::BoxFuture;
 use futures::stream::{self, StreamExt};
 use swarm_images::{Chunks, Digest, Held, Reference, Source};
 use swarm_model::id::NodeId;
+use swarm_model::tenant::Tenant;
 use swarm_net::rpc::Method;
 use swarm_net::transport::Transport;
 use swarm_net::{allowance, frame};
@@ -25,13 +26,19 @@ const NEAR: Duration = Duration::from_millis(50);
 pub(super) struct Peer {
     transport: Arc<dyn Transport>,
     node: NodeId,
+    tenant: Option<Tenant>,
     name: String,
     is_pulling: bool,
 }
 
 impl Peer {
-    pub(super) fn new(transport: Arc<dyn Transport>, node: NodeId, is_pulling: bool) -> Self {
-        Self { transport, node, name: node.to_string(), is_pulling }
+    pub(super) fn new(
+        transport: Arc<dyn Transport>,
+        node: NodeId,
+        tenant: Option<Tenant>,
+        is_pulling: bool,
+    ) -> Self {
+        Self { transport, node, tenant, name: node.to_string(), is_pulling }
     }
 }
 
@@ -54,9 +61,12 @@ async fn ask(transport: &Arc<dyn Transport>, node: NodeId, ask: Ask) -> Option<H
 pub(super) async fn find(
     transport: &Arc<dyn Transport>,
     node: NodeId,
+    tenant: Option<Tenant>,
     name: &Reference,
 ) -> Option<Named> {
-    match ask(transport, node, Ask::Name(name.clone())).await? {
+    let asked =
+        tenant.map_or_else(|| Ask::Name(name.clone()), |it| Ask::TenantName(it, name.clone()));
+    match ask(transport, node, asked).await? {
         Has::Image(named) => Some(named),
         Has::Nothing | Has::Part | Has::Whole => None,
     }
@@ -73,7 +83,8 @@ impl Source for Peer {
 
     fn has(&self, digest: Digest) -> BoxFuture<'_, Option<Held>> {
         async move {
-            Some(match ask(&self.transport, self.node, Ask::Blob(digest)).await? {
+            let asked = self.tenant.map_or(Ask::Blob(digest), |it| Ask::TenantBlob(it, digest));
+            Some(match ask(&self.transport, self.node, asked).await? {
                 Has::Whole => Held::Whole,
                 Has::Part => Held::Part,
                 Has::Nothing | Has::Image(_) => Held::Nothing,
@@ -90,7 +101,10 @@ impl Source for Peer {
 
     fn read(&self, digest: Digest, offset: u64) -> BoxFuture<'_, io::Result<Chunks>> {
         async move {
-            let hello = frame::encode(&(digest, offset));
+            let hello = match self.tenant {
+                None => frame::encode(&(digest, offset)),
+                Some(tenant) => frame::encode(&(digest, offset, tenant)),
+            };
             let opened = self.transport.open(self.node, Method::ImageBlob, hello, DEADLINE).await;
             let (keep_open, receiver) = opened.map_err(io::Error::other)?.split();
             let parts = stream::unfold((keep_open, receiver), |(keep_open, mut receiver)| async {

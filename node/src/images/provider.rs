@@ -7,8 +7,10 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
+use swarm_file::blocking::Blocking;
 use swarm_images::{Digest, Error, Held, Images, Reference, Root, Source};
 use swarm_model::lifecycle::PULLS;
+use swarm_model::tenant::Tenant;
 use tokio::time::Instant;
 
 use super::{NodeImages, not_provided};
@@ -68,6 +70,43 @@ impl ImageProvider for NodeImages {
 
     fn suspect(&self, layers: Vec<PathBuf>) {
         self.suspects().fail(layers);
+    }
+
+    fn for_tenant(&self, tenant: Tenant) -> Option<Arc<dyn ImageProvider>> {
+        Some(Arc::new(OfTenant(self.clone(), tenant)))
+    }
+}
+
+/// Opens the store of a tenant at each use, so that a task can wait for a full disk.
+#[derive(Debug)]
+struct OfTenant(NodeImages, Tenant);
+
+impl ImageProvider for OfTenant {
+    fn provide(
+        &self,
+        image: String,
+        progress: Progress,
+    ) -> BoxFuture<'static, Result<Image, Hindrance>> {
+        let (all, tenant) = (self.0.clone(), self.1);
+        async move {
+            let images = Blocking::Threads.run(move || all.of_tenant(Some(tenant))).await;
+            images
+                .map_err(|why| Hindrance::Waits(Awaited::Image, why))?
+                .provide(image, progress)
+                .await
+        }
+        .boxed()
+    }
+
+    fn find(&self, image: String) -> BoxFuture<'static, Result<Image, String>> {
+        let images = self.0.of_tenant(Some(self.1));
+        async move { images?.find(image).await }.boxed()
+    }
+
+    fn suspect(&self, layers: Vec<PathBuf>) {
+        if let Some(images) = self.0.existing(Some(self.1)) {
+            images.suspect(layers);
+        }
     }
 }
 

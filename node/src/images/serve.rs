@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::StreamExt;
 use swarm_images::{Digest, Held};
+use swarm_model::tenant::Tenant;
 use swarm_net::frame;
 use swarm_net::rpc::{Refusal, RefusalCode};
 use swarm_net::transport::MessageStream;
@@ -17,10 +18,19 @@ pub(crate) async fn find(core: Arc<Core>, body: Bytes) -> Result<Bytes, Refusal>
     let malformed = |error| Refusal::new(RefusalCode::Malformed, format!("{error}"));
     let ask: Ask = frame::decode(&body).map_err(malformed)?;
     let none = || Refusal::new(RefusalCode::Unavailable, "this node has no disk for images");
-    let images = core.images.as_ref().ok_or_else(none)?.here().clone();
+    let tenant = match ask {
+        Ask::Name(_) | Ask::Blob(_) => None,
+        Ask::TenantName(tenant, _) | Ask::TenantBlob(tenant, _) => Some(tenant),
+    };
+    let Some(images) = core.images.as_ref().ok_or_else(none)?.existing(tenant) else {
+        return Ok(frame::encode(&Has::Nothing));
+    };
+    let images = images.here().clone();
     let find = move || match ask {
-        Ask::Name(name) => Named::find(&images, &name).map_or(Has::Nothing, Has::Image),
-        Ask::Blob(digest) => match images.held(digest) {
+        Ask::Name(name) | Ask::TenantName(_, name) => {
+            Named::find(&images, &name).map_or(Has::Nothing, Has::Image)
+        }
+        Ask::Blob(digest) | Ask::TenantBlob(_, digest) => match images.held(digest) {
             Held::Nothing => Has::Nothing,
             Held::Part => Has::Part,
             Held::Whole => Has::Whole,
@@ -31,8 +41,11 @@ pub(crate) async fn find(core: Arc<Core>, body: Bytes) -> Result<Bytes, Refusal>
 
 /// Sends a blob, even while this node is still receiving the blob.
 pub(crate) async fn blob(core: Arc<Core>, hello: Bytes, stream: MessageStream) {
-    let Ok((digest, offset)) = frame::decode::<(Digest, u64)>(&hello) else { return };
-    let Some(images) = &core.images else { return };
+    let of_tenant =
+        |_longer| frame::decode::<(Digest, u64, Tenant)>(&hello).map(|it| (it.0, it.1, Some(it.2)));
+    let asked = frame::decode::<(Digest, u64)>(&hello).map(|it| (it.0, it.1, None));
+    let Ok((digest, offset, tenant)) = asked.or_else(of_tenant) else { return };
+    let Some(images) = core.images.as_ref().and_then(|it| it.existing(tenant)) else { return };
     let (mut sender, receiver) = stream.split();
     let mut parts = images.here().serve(digest, offset);
     let send = async move {

@@ -24,7 +24,8 @@ impl NodeImages {
         };
         let (ids, hosts): (Vec<NodeId>, Vec<String>) =
             cluster.heard().into_iter().filter_map(worker).take(ASKED_MAX).unzip();
-        let asked = ids.into_iter().map(|node| peer::find(cluster.transport(), node, name));
+        let asked =
+            ids.into_iter().map(|node| peer::find(cluster.transport(), node, self.tenant(), name));
         let answers = join_all(asked).await;
         hosts.iter().zip(answers).find_map(|(host, named)| hint(name, host, named?))
     }

@@ -56,9 +56,14 @@ impl ImagePlatforms {
         let Some(images) = &core.images else { return };
         let asks = self.questions(view, scope);
         for image in asks {
+            let service = self.asked.get(&image).and_then(|all| view.services.get(all.first()?));
+            let tenant = service.and_then(|it| view.namespaces.tenant(&it.spec.namespace));
             let (images, answer) = (images.clone(), self.answers.0.clone());
             core.tasks.spawn("image platforms", async move {
-                let lacks = images.lacks(&image).await;
+                let lacks = match images.of_tenant(tenant) {
+                    Ok(images) => images.lacks(&image).await,
+                    Err(_no_store) => None,
+                };
                 // Sending fails if the leader's term has ended, and the answer is then no longer needed.
                 let _unheard = answer.send((image, lacks)).await;
             });

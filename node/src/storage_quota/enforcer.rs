@@ -64,7 +64,12 @@ async fn watch(core: &Arc<Core>, namespace: Namespace) -> Namespace {
         let (node, name) = (core.clone(), namespace.clone());
         let measure = move || {
             let tasks = measure::tasks(&node, &view, &name);
-            let usage = measure::namespace(&node, &view, &name, &tasks);
+            let mut usage = measure::namespace(&node, &view, &name, &tasks);
+            if let Some((images, tenant)) = node.images.as_ref().zip(view.namespaces.tenant(&name))
+            {
+                images.set_other_bytes(tenant, usage.total);
+                usage.total = usage.total.saturating_add(images.size_of(tenant));
+            }
             (Usage { quota: quota.0, ..usage }, tasks.iter().map(|it| it.id).collect::<Vec<_>>())
         };
         let usage;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use swarm_model::name::Name;
-use swarm_model::secret::SecretSpec;
+use swarm_model::secret::{ANY_REGISTRY, SecretSpec};
 use swarm_model::view::View;
 
 use crate::cursor::Cursor;
@@ -70,7 +70,10 @@ pub(crate) fn secrets(view: &View, root: &Cursor<'_>) -> Vec<Native> {
         }
     }
     let secret = |(key, bytes): (&str, Vec<u8>)| {
-        let spec = SecretSpec::new(root.key().part(view, key), labels(root), bytes.into());
+        let mut spec = SecretSpec::new(root.key().part(view, key), labels(root), bytes.into());
+        if key == ".dockerconfigjson" && view.is_tenant(&root.key().home()) {
+            spec.registry = Some(ANY_REGISTRY.to_owned());
+        }
         if let Err(error) = spec.validate_content() {
             root.refuse(format!("key {key}: {}", error.reason));
         }

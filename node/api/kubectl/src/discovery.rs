@@ -191,7 +191,7 @@ mod tests {
             field["description"].as_str().unwrap_or_default()
         };
         assert_eq!(about("spec.containers.image"), "Honoured as in Kubernetes.");
-        assert!(about("spec.imagePullSecrets").starts_with("Ignored with a warning: use"));
+        assert!(about("spec.enableServiceLinks").starts_with("Ignored with a warning: pods"));
         assert!(about("spec.volumes.nfs.server").starts_with("Refused: mount it on the nodes"));
         assert!(!document.to_string().contains("unknown field"));
     }

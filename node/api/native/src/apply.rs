@@ -382,7 +382,7 @@ pub(super) async fn complete(
             let message = format!("service {name}: {}", error.message);
             ApiError { message, ..error }
         };
-        let (spec, warnings) = service(api, view, spec, pull).await.map_err(about)?;
+        let (spec, warnings) = service(api, view, spec, &secrets, pull).await.map_err(about)?;
         services.push(spec);
         fallbacks.extend(warnings.iter().map(|warning| format!("service {name}: {warning}")));
     }
@@ -429,6 +429,7 @@ async fn service(
     api: &Api,
     view: &View,
     spec: ServiceSpec,
+    secrets: &[SecretSpec],
     pull: bool,
 ) -> Result<(ServiceSpec, Vec<String>), ApiError> {
     let there = view.service_declared_as(&spec);
@@ -438,7 +439,7 @@ async fn service(
     }
     let before = there.map(|there| &**there);
     let kept = before.map(|it| super::required_sources::keep(view, &mut spec, it));
-    let (mut spec, mut warnings) = image_pins::pin(api, spec, before).await?;
+    let (mut spec, mut warnings) = image_pins::pin_with(api, spec, before, secrets).await?;
     warnings.extend(kept.into_iter().flatten());
     if !spec.ipv4_only_ports.is_empty() && !all_read(view, api.backend.node_id(), &spec) {
         spec.ipv4_only_ports.clear();

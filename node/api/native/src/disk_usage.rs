@@ -48,7 +48,7 @@ pub(super) async fn show(State(api): State<Api>, params: Params) -> Result<Respo
     let mut kinds = DiskUse::ALL.to_vec();
     kinds.retain(|kind| wanted.is_empty() || wanted.contains(&kind.word()));
     let has_layers = kinds.contains(&DiskUse::Images) || kinds.contains(&DiskUse::BuildCache);
-    let images = api.backend.images().filter(|_images| has_layers);
+    let images = api.backend.images(&Default::default()).ok().filter(|_images| has_layers);
     let (dir, view) = (api.backend.facts().data_dir, api.backend.view());
     let measure = move || {
         let images = images.and_then(|it| it.here().usage().ok()).unwrap_or_default();

@@ -29,7 +29,7 @@ pub(super) async fn explain(
 ) -> Result<Response, ApiError> {
     params.allow(&["stale"])?;
     let service = read.found(resolve::service(&read.view, &reference))?;
-    let platforms = match api.backend.images() {
+    let platforms = match api.backend.images(&service.spec.namespace).ok() {
         Some(images) => images.platforms_of(&read.view, service).await,
         None => Platforms::default(),
     };

@@ -49,9 +49,9 @@ pub(super) async fn build(
     // The response owns this guard, so the build is cancelled when the client disconnects.
     let guard = cancel.clone().drop_guard();
     let supply = Box::new(Bases(images.clone()));
-    let caller = Caller { supply, events, cancel, handle: Handle::current() };
-    let build = move || drop(end.send(images.builder().build(received, &caller)));
-    api.tasks.spawn("image build", Blocking::Threads.run(build));
+    let caller = Caller { supply, sandbox: None, events, cancel, handle: Handle::current() };
+    api.tasks
+        .spawn("image build", async move { drop(end.send(images.build(received, caller).await)) });
     let progress =
         stream::unfold(progress, |mut from| async { Some((Ok(from.recv().await?), from)) });
     let last = async move {

@@ -2,6 +2,7 @@
 //! digests.
 
 use swarm_images::{Error, Images, Reference};
+use swarm_model::namespace::Namespace;
 use swarm_runtime::blocking::Blocking;
 
 use super::errors::ApiError;
@@ -16,8 +17,12 @@ const CANDIDATES_MAX: usize = 8;
 /// # Errors
 /// When the node has no disk for images.
 pub(super) fn images(api: &Api) -> Result<NodeImages, ApiError> {
-    let images = api.backend.images();
-    images.ok_or_else(|| ApiError::unavailable("this node cannot store images: use another node"))
+    images_in(api, &api.backend.selection().namespace().unwrap_or_default())
+}
+
+/// The images that serve `namespace`.
+pub(super) fn images_in(api: &Api, namespace: &Namespace) -> Result<NodeImages, ApiError> {
+    api.backend.images(namespace).map_err(ApiError::unavailable)
 }
 
 /// Runs `work` with the images of this node, in a thread that may block.
@@ -86,9 +91,11 @@ pub(super) fn failed(error: Error) -> ApiError {
         Error::Unknown { .. } | Error::NotThere { .. } | Error::NoRepository { .. } => {
             ApiError::no_route(message)
         }
-        Error::Login { .. } | Error::Forbidden { .. } | Error::Redirected { .. } => {
-            ApiError::forbidden(message)
-        }
+        Error::Login { .. }
+        | Error::Forbidden { .. }
+        | Error::Redirected { .. }
+        | Error::OverQuota
+        | Error::TooManyNames { .. } => ApiError::forbidden(message),
         Error::InUse { .. } => ApiError::in_use(message),
         _other => ApiError::unavailable(message),
     }

@@ -6,8 +6,10 @@ use axum::extract::State;
 use axum::response::Response;
 use futures::future::join_all;
 use http::StatusCode;
-use swarm_images::{Digest, Error, Reference};
+use swarm_images::{Credentials, Digest, Error, Login, Reference};
 use swarm_model::history::SpecRecord;
+use swarm_model::namespace::Namespace;
+use swarm_model::secret::{ANY_REGISTRY, SecretSpec};
 use swarm_model::service::{Service, ServiceSpec};
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
@@ -35,19 +37,57 @@ const PATIENCE: Duration = Duration::from_secs(12);
 /// When a name is invalid, the registry refuses the lookup, or neither a node nor the registry has the image.
 pub(super) async fn pin(
     api: &Api,
-    mut spec: ServiceSpec,
+    spec: ServiceSpec,
     before: Option<&Service>,
 ) -> Result<(ServiceSpec, Vec<String>), ApiError> {
+    pin_with(api, spec, before, &[]).await
+}
+
+/// The namespace in which `spec` is stored, or will be.
+pub(super) fn namespace_of(api: &Api, spec: &ServiceSpec) -> Namespace {
+    let of_request = api.backend.selection().namespace().filter(|_| spec.namespace.is_default());
+    of_request.unwrap_or_else(|| spec.namespace.clone())
+}
+
+/// The login for `image` among the `secrets` of a request, which are not stored yet.
+fn declared_login(
+    secrets: &[SecretSpec],
+    namespace: &Namespace,
+    image: &Reference,
+) -> Option<Credentials> {
+    let logins = secrets
+        .iter()
+        .filter(|it| it.namespace == *namespace && it.registry.as_deref() == Some(ANY_REGISTRY));
+    let mut texts = logins.map(|it| String::from_utf8_lossy(it.data.as_slice()));
+    texts.find_map(|text| Credentials::in_docker(&text, image.registry()).ok()?)
+}
+
+/// Like [`pin`], for a request that also declares `secrets`.
+pub(super) async fn pin_with(
+    api: &Api,
+    mut spec: ServiceSpec,
+    before: Option<&Service>,
+    secrets: &[SecretSpec],
+) -> Result<(ServiceSpec, Vec<String>), ApiError> {
+    let namespace = before.map_or_else(|| namespace_of(api, &spec), |it| it.spec.namespace.clone());
     let mut warnings = Vec::new();
     let container = spec.task_template.runtime.container();
     let is_standalone = container.is_some_and(|container| container.standalone.is_some());
     for image in spec.task_template.runtime.images_mut() {
         let name: Reference = image.parse().map_err(failed)?;
         if name.digest().is_none() {
-            let (images, access) = (images(api)?, Access::of(api));
+            let (images, access) = Access::for_lookup(api, &namespace)?;
             let running = before.and_then(|before| running_in(&api.backend.view(), before, &name));
-            let resolve =
-                async { images.resolve(&name, &access.pull(&images, &name).await, running).await };
+            let resolve = async {
+                let how = match images
+                    .tenant()
+                    .and_then(|_| declared_login(secrets, &namespace, &name))
+                {
+                    Some(login) => images.pull_as(&name, Login::Given(login)),
+                    None => access.pull(&images, &name).await,
+                };
+                images.resolve(&name, &how, running).await
+            };
             let resolved = timeout(PATIENCE, Box::pin(resolve)).await;
             let (digest, warning) = match resolved.unwrap_or(Err(silent(&name))) {
                 Ok(resolved) => resolved,
@@ -145,7 +185,9 @@ fn silent(name: &Reference) -> Error {
 
 /// Warnings about the image names of `spec` that another manager would resolve differently.
 pub(super) async fn warnings(api: &Api, spec: &ServiceSpec) -> Vec<String> {
-    let Ok(images) = images(api) else { return Vec::new() };
+    let Ok((images, _access)) = Access::for_lookup(api, &namespace_of(api, spec)) else {
+        return Vec::new();
+    };
     let mut asked = Vec::new();
     for image in spec.task_template.runtime.images() {
         asked.push(images.conflict(image));

@@ -19,7 +19,6 @@ use super::image_names::{failed, named, with_images};
 use super::request::{Json, Params};
 use super::state::Api;
 use super::types::{ErrorBody, ImageDetails, ImageEntry, ImageStep, ImagesRemoved, TagRequest};
-use swarm_node::images::needed;
 
 /// Filters of the list.
 const FILTERS: &[&str] = &["dangling", "id", "reference"];
@@ -180,7 +179,8 @@ pub(super) async fn remove(State(api): State<Api>, params: Params) -> Result<Res
     let name = one_name(&params)?;
     let end = Instant::now() + RELEASE_TIMEOUT;
     loop {
-        let (name, needed) = (name.clone(), needed(&api.backend.view()));
+        let (name, needed) =
+            (name.clone(), api.backend.needed_images(&super::image_names::images(&api)?));
         let may_wait = Instant::now() < end;
         let remove = move |images: &swarm_images::Images| {
             images.pin(&needed).map_err(failed)?;
@@ -207,7 +207,7 @@ pub(super) async fn remove(State(api): State<Api>, params: Params) -> Result<Res
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(super) async fn prune(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
     let all = params.allow(&["all"])?.switch("all")?.unwrap_or(false);
-    let needed = needed(&api.backend.view());
+    let needed = api.backend.needed_images(&super::image_names::images(&api)?);
     let all_images = super::image_names::images(&api)?;
     let prune = move |images: &swarm_images::Images| {
         all_images.builder().prune(None);

@@ -5,9 +5,10 @@
 //! a service.
 
 use swarm_images::{Error, Login, Pull, Reference};
+use swarm_model::namespace::Namespace;
 
 use super::errors::ApiError;
-use super::image_names::failed;
+use super::image_names::{failed, images_in};
 use super::state::Api;
 use swarm_node::images::NodeImages;
 
@@ -23,7 +24,20 @@ pub(super) enum Access {
 impl Access {
     /// The access of the caller.
     pub(super) fn of(api: &Api) -> Self {
-        if api.backend.rights().may_use_logins() { Self::Logins } else { Self::Public }
+        Self::within(api, &api.backend.selection().namespace().unwrap_or_default())
+    }
+
+    fn within(api: &Api, namespace: &Namespace) -> Self {
+        if api.backend.rights().may_use_logins(namespace) { Self::Logins } else { Self::Public }
+    }
+
+    /// The store and the logins for looking up the images of a spec in `namespace`.
+    pub(super) fn for_lookup(
+        api: &Api,
+        namespace: &Namespace,
+    ) -> Result<(NodeImages, Self), ApiError> {
+        api.backend.check_lookup(namespace)?;
+        Ok((images_in(api, namespace)?, Self::within(api, namespace)))
     }
 
     /// The settings for requests about `image`.

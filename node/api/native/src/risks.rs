@@ -78,17 +78,26 @@ async fn unkept(api: &Api, view: &View) -> Vec<Risk> {
     let services = view.service_names.values().filter_map(|id| view.services.get(id));
     let services: Vec<_> =
         services.filter(|it| it.template.standalone().is_none() && runs(it)).collect();
-    let used =
-        services.iter().flat_map(|it| roots(it)).map(|(image, _root)| image.clone()).collect();
-    let declared = match api.backend.images() {
-        Some(images) => images.declared_volumes(used).await,
-        None => BTreeMap::new(),
-    };
+    let tenant = |it: &Service| api.backend.rights().tenant(Some(&it.spec.namespace));
+    let mut used = BTreeMap::new();
+    for service in &services {
+        let (_, names) = used
+            .entry(tenant(service))
+            .or_insert_with(|| (&service.spec.namespace, BTreeSet::new()));
+        names.extend(roots(service).into_iter().map(|(image, _root)| image.clone()));
+    }
+    let mut asked = Vec::new();
+    for (tenant, (namespace, names)) in used {
+        let Ok(images) = api.backend.images(namespace) else { continue };
+        asked.push(async move { (tenant, images.declared_volumes(names).await) });
+    }
+    let declared = BTreeMap::from_iter(futures::future::join_all(asked).await);
     let mut risks = Vec::new();
     for service in services {
         let mut volumes = BTreeSet::new();
         for (image, root) in roots(service) {
-            let paths = declared.get(image).into_iter().flatten();
+            let paths =
+                declared.get(&tenant(service)).and_then(|it| it.get(image)).into_iter().flatten();
             volumes.extend(paths.map(|path| format!("{root}/{}", path.trim_start_matches('/'))));
         }
         let subject = service.spec.name.to_string();

@@ -73,7 +73,10 @@ impl Caches {
 
     /// Removes the caches that are not in use. If `before` is given, caches that were used since that time are
     /// kept.
-    pub(crate) fn prune(&self, before: Option<SystemTime>) {
+    ///
+    /// Returns whether there were any.
+    pub(crate) fn prune(&self, before: Option<SystemTime>) -> bool {
+        let mut has_pruned = false;
         // The token is already cancelled, so `acquire` does not wait for a cache that is in use.
         let cancelled = CancellationToken::new();
         cancelled.cancel();
@@ -83,11 +86,14 @@ impl Caches {
             let used = entry.metadata().and_then(|data| data.modified());
             if before.is_none_or(|before| used.is_ok_and(|used| used < before))
                 && let Ok(_held) = self.acquire(wanted, &cancelled)
-                && let Err(error) = remove_tree(&entry.path())
             {
-                tracing::warn!(path = %entry.path().display(), %error, "cannot remove a build cache");
+                has_pruned = true;
+                if let Err(error) = remove_tree(&entry.path()) {
+                    tracing::warn!(path = %entry.path().display(), %error, "cannot remove a build cache");
+                }
             }
         }
+        has_pruned
     }
 }
 

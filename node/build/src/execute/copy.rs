@@ -3,7 +3,6 @@
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
-use swarm_file::RESERVE_BYTES;
 use swarm_images::build::Layer;
 use swarm_images::files::{inflate, unpack};
 
@@ -104,7 +103,8 @@ impl Executor<'_> {
         let scratch = Scratch::new(self.scratch.path())?;
         let dir = scratch.path().join("files");
         std::fs::create_dir(&dir).map_err(|why| Error::file("create", &dir, why))?;
-        unpack(stored.open()?, &dir, RESERVE_BYTES).map_err(|why| Error::from(why).at(&name))?;
+        unpack(stored.open()?, &dir, self.shared.reserve())
+            .map_err(|why| Error::from(why).at(&name))?;
         let files =
             Selection::of(PathBuf::new(), &TreeNode::of_directory(&dir)?, &Ignore::default())?;
         Ok(files.map(|files| (scratch, files)))

@@ -5,7 +5,6 @@ use std::io::Write as _;
 use std::os::unix::fs::PermissionsExt as _;
 
 use futures::StreamExt as _;
-use swarm_file::{DiskReserve, RESERVE_BYTES};
 use swarm_images::Digest;
 use swarm_images::build::Hasher;
 
@@ -26,7 +25,7 @@ impl Executor<'_> {
         let write_error = |why| Error::file("write", &path, why);
         let mut file = File::create_new(&path).map_err(write_error)?;
         file.set_permissions(Permissions::from_mode(0o600)).map_err(write_error)?;
-        let (mut hasher, mut reserve) = (Hasher::new(), DiskReserve::new(RESERVE_BYTES));
+        let (mut hasher, mut reserve) = (Hasher::new(), self.shared.reserve());
         let failed = |why| Error::Failed(format!("the download failed: {why}"));
         let receive = async {
             let mut chunks = self.shared.images.download(url).await.map_err(failed)?;

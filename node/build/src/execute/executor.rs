@@ -1,13 +1,16 @@
 //! The state and helpers that the steps of one build share.
 
+use std::any::Any;
 use std::fmt::Debug;
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 use std::time::{Duration, SystemTime};
 
 use futures::future::BoxFuture;
 use swarm_images::build::{Draft, Layer, Workspace};
 use swarm_images::{Digest, Platform, Reference, Root};
+use swarm_runtime::Launch;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -34,11 +37,22 @@ pub trait Supply: Debug + Send + Sync {
     ) -> BoxFuture<'a, Result<Digest, String>>;
 }
 
+/// Confines the containers of a build.
+pub trait Sandbox: Debug + Send + Sync {
+    /// Gives a step its limits, ids and network. The result is kept until the container has been removed.
+    ///
+    /// # Errors
+    /// Why the step may not run.
+    fn confine(&self, launch: &mut Launch) -> Result<Box<dyn Any + Send>, String>;
+}
+
 /// The connection of a build to its client and its node.
 #[derive(Debug)]
 pub struct Caller {
     /// Provides base images, with the logins that the client may use.
     pub supply: Box<dyn Supply>,
+    /// With a sandbox, one container runs at a time, so that its limits hold for the whole build.
+    pub sandbox: Option<Box<dyn Sandbox>>,
     /// Receives the progress. A full channel delays the build.
     pub events: mpsc::Sender<Event>,
     /// Cancels the build. The build itself triggers this token when a step fails.
@@ -57,6 +71,8 @@ pub(super) struct Executor<'a> {
     /// The unpacked build context. No step changes it.
     pub(super) context: &'a Path,
     pub(super) proxies: &'a [(String, String)],
+    /// Held while a container runs in the sandbox.
+    pub(super) turn: Mutex<()>,
 }
 
 /// The unpacked files of a stage.

@@ -16,7 +16,7 @@ use swarm_images::build::InlineCache;
 use swarm_images::{Digest, Reference};
 
 pub(crate) use caches::Caches;
-pub use executor::{Caller, Supply};
+pub use executor::{Caller, Sandbox, Supply};
 pub(crate) use run::free_bytes;
 pub(crate) use shared::{Scratch, Shared};
 
@@ -50,8 +50,16 @@ pub(crate) fn build(
     };
     let plan = plan(file, options, &workspace.platform(), &mut bases)?;
     let context = &scratch.path().join(CONTEXT);
-    let executor =
-        Executor { shared, caller, options, workspace, scratch, context, proxies: &plan.proxies };
+    let executor = Executor {
+        shared,
+        caller,
+        options,
+        workspace,
+        scratch,
+        context,
+        proxies: &plan.proxies,
+        turn: Default::default(),
+    };
     plan.warnings.iter().try_for_each(|warning| executor.emit(Event::Warning(warning.clone())))?;
     let inline = inline_cache(&executor, &plan, &mut bases)?;
     let mut image = Stages::build(&executor, &plan, &bases.images, &inline)?;

@@ -8,7 +8,6 @@ use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _, chown};
 use std::path::{Path, PathBuf};
 use std::thread;
 
-use swarm_file::RESERVE_BYTES;
 use swarm_images::Digest;
 use swarm_images::files::unpack;
 use swarm_model::units::Bytes;
@@ -123,7 +122,8 @@ impl Executor<'_> {
             let packing = scope.spawn(move || {
                 files.pack(Path::new(CONTENT), true, &mut self.cancellable(&mut writer))
             });
-            let unpacked = unpack(reader, scratch.path(), RESERVE_BYTES).map_err(Error::from);
+            let unpacked =
+                unpack(reader, scratch.path(), self.shared.reserve()).map_err(Error::from);
             (packing.join().expect("packing does not panic"), unpacked)
         });
         unpacked.and(packed).map(|()| scratch)

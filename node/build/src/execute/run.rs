@@ -1,10 +1,11 @@
 //! Performs `RUN`: starts a container on the layers of the stage, and stores the container's writable layer.
 
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use swarm_file::RESERVE_BYTES;
+use swarm_file::blocking::Blocking;
 use swarm_images::Root;
 use swarm_images::build::Layer;
 use swarm_model::id::TaskId;
@@ -22,6 +23,8 @@ use crate::plan::Run;
 
 /// Interval at which the free space is checked while a program runs.
 const DISK_POLL: Duration = Duration::from_millis(100);
+/// After this many checks, the files of a budget are measured even if the free space has not fallen.
+const POLLS_PER_COUNT: u32 = 50;
 /// The files that the runtime mounts in every container.
 const RUNTIME_FILES: [&str; 3] = ["/etc/hosts", "/etc/hostname", "/etc/resolv.conf"];
 
@@ -61,6 +64,10 @@ impl Executor<'_> {
         if let (Some(container), Some(empty)) = (&mut launch.container, &empty) {
             container.layers.push(empty.path().to_owned());
         }
+        let sandbox = self.caller.sandbox.as_ref();
+        let _turn = sandbox.map(|_| self.turn.lock().unwrap_or_else(PoisonError::into_inner));
+        let _confined =
+            sandbox.map(|it| it.confine(&mut launch)).transpose().map_err(Error::Failed)?;
         let (task, handle) = (launch.task, &self.caller.handle);
         let layer =
             handle.block_on(Box::pin(self.supervise(number, Arc::new(launch)))).and_then(|()| {
@@ -117,6 +124,7 @@ impl Executor<'_> {
             never = follow => never,
             () = self.caller.cancel.cancelled() => return Err(Error::Cancelled),
             () = self.disk_fills() => return Err(Error::disk_full()),
+            () = self.budget_ends() => return Err(swarm_images::Error::OverQuota.into()),
         };
         output.forward(false).await;
         if let Some(code) = exit.code.filter(|code| *code != 0) {
@@ -125,6 +133,9 @@ impl Executor<'_> {
         match exit.describe(&launch.limits) {
             Some(_why) if self.is_disk_full() => Err(Error::disk_full()),
             Some(why) => Err(Error::Failed(why)),
+            None if !self.is_within_budget(None).await => {
+                Err(swarm_images::Error::OverQuota.into())
+            }
             None => Ok(()),
         }
     }
@@ -134,6 +145,35 @@ impl Executor<'_> {
         while !self.is_disk_full() {
             tokio::time::sleep(DISK_POLL).await;
         }
+    }
+
+    /// Resolves when the budget is used up. The fall of the free space is an estimate of what the step has written.
+    async fn budget_ends(&self) {
+        if self.shared.images.budget().is_none() {
+            return std::future::pending().await;
+        }
+        let free = || free_bytes(self.scratch.path()).unwrap_or(0);
+        let mut before = free();
+        for poll in (0..POLLS_PER_COUNT).cycle() {
+            tokio::time::sleep(DISK_POLL).await;
+            let now = free();
+            if !self.is_within_budget((poll > 0).then(|| before.saturating_sub(now))).await {
+                return;
+            }
+            before = now;
+        }
+    }
+
+    /// Counts `written` bytes; with `None`, measures all files.
+    async fn is_within_budget(&self, written: Option<u64>) -> bool {
+        let Some(budget) = self.shared.images.budget().cloned() else { return true };
+        let check = move || {
+            if written.is_none() {
+                budget.invalidate();
+            }
+            budget.take(written.unwrap_or(0))
+        };
+        Blocking::Threads.run(check).await
     }
 
     fn is_disk_full(&self) -> bool {

@@ -5,6 +5,7 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use swarm_file::{DiskReserve, RESERVE_BYTES};
 use swarm_images::Images;
 use swarm_model::clock::Clock;
 use swarm_runtime::logs::LogStore;
@@ -22,6 +23,13 @@ pub(crate) struct Shared {
     pub(crate) logs: LogStore,
     pub(crate) caches: Caches,
     pub(crate) clock: Arc<dyn Clock>,
+}
+
+impl Shared {
+    /// The limits for files that a build writes.
+    pub(crate) fn reserve(&self) -> DiskReserve {
+        DiskReserve::new(RESERVE_BYTES).within(self.images.budget().cloned())
+    }
 }
 
 /// A temporary directory that only root can access. It is removed on drop.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use swarm_images::{Digest, ImageConfig};
+use swarm_model::tenant::Tenant;
 use swarm_runtime::Access;
 
 use crate::agent::hindrance::Hindrance;
@@ -38,6 +39,11 @@ pub trait ImageProvider: Debug + Send + Sync + 'static {
 
     /// Marks the layers of a failed container as suspect, because a damaged file may have caused the failure.
     fn suspect(&self, layers: Vec<PathBuf>);
+
+    /// The source of a tenant's images; `None` if this source has no stored images to keep apart.
+    fn for_tenant(&self, _tenant: Tenant) -> Option<Arc<dyn ImageProvider>> {
+        None
+    }
 }
 
 /// An unpacked image.

@@ -11,6 +11,7 @@ use swarm_model::event::Subject;
 use swarm_model::meta::Revision;
 use swarm_model::place::Place;
 use swarm_model::runtime::Signal;
+use swarm_model::tenant::Tenant;
 use swarm_model::units::Timestamp;
 use swarm_native::types::{ContainerEntry, ContainerState};
 use swarm_node::clock::SystemClock;
@@ -33,6 +34,8 @@ pub(super) struct Record {
     pub(super) follows_exit: bool,
     /// Where the container belongs; `None` for an image.
     pub(super) place: Option<Place>,
+    /// The tenant of the request that has caused the event.
+    pub(super) tenant: Option<Tenant>,
 }
 
 /// The records of a node.
@@ -52,13 +55,21 @@ pub(super) fn of(node: &Node) -> Arc<Journal> {
     node.0.backend().shared()
 }
 
+fn tenant(node: &Node) -> Option<Tenant> {
+    let pass = node.0.backend();
+    pass.rights().tenant(pass.selection().namespace().as_ref())
+}
+
 impl Record {
     /// Whether the client of `node` may see the record.
     pub(super) fn is_visible(&self, node: &Node) -> bool {
         let pass = node.0.backend();
         match &self.place {
             Some(place) => pass.lens().shows(place),
-            None => self.event.kind == "image" || pass.rights().is_admin(),
+            None if self.event.kind == "image" => {
+                self.tenant == tenant(node) && pass.may_list_images()
+            }
+            None => pass.rights().is_admin(),
         }
     }
 }
@@ -94,7 +105,7 @@ async fn record(node: &Node, event: Event, entry: Option<&ContainerEntry>) -> Re
         view.revision,
         entry.and_then(|it| Place::of_subject(&view, &Subject::Service(it.service))),
     );
-    Record { event, at: SystemClock.now(), after, place, follows_exit: false }
+    Record { event, at: SystemClock.now(), after, place, tenant: tenant(node), follows_exit: false }
 }
 
 async fn write(node: &Node, event: Event, entry: Option<&ContainerEntry>) {

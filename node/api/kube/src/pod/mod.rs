@@ -116,6 +116,10 @@ impl<'a> Pod<'a> {
         program.groups.extend(groups.filter_map(|it| Some(it.count()?.to_string())));
         let sysctl =
             |it: &Cursor<'_>| (it.get("name").str().to_owned(), it.get("value").str().to_owned());
+        let logins = self.spec.get("imagePullSecrets");
+        if !logins.items().is_empty() && !self.world.view.is_tenant(&self.root.key().home()) {
+            logins.warn("has no effect: use `swarm registry login`");
+        }
         let users = self.spec.get("hostUsers");
         let own_users = users.flag() == Some(false);
         if own_users && self.spec.get("hostNetwork").flag() == Some(true) {

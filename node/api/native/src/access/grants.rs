@@ -67,8 +67,13 @@ pub(crate) async fn list(
     let action = is_asked.then(|| asked(&params, Some(Namespace::default()))).transpose()?;
     let access = api.backend.access();
     let wanted = visible(&access, api.backend.rights()).filter(|grant| {
-        let applies =
-            |it: &Action| grant.namespace.is_none() || it.namespace.is_some() || it.is_shared();
+        let applies = |it: &Action| {
+            if it.is_on_images() {
+                let there = Action { namespace: grant.namespace.clone(), ..it.clone() };
+                return api.backend.rights().reaches_images(grant.namespace.as_ref(), &there);
+            }
+            grant.namespace.is_none() || it.namespace.is_some() || it.is_shared()
+        };
         (namespace.is_none() || grant.namespace.is_none() || grant.namespace == namespace)
             && action.as_ref().is_none_or(|it| applies(it) && gives(&access, grant, it))
     });

@@ -48,7 +48,9 @@ pub(crate) async fn can_i(State(api): State<Api>, params: Params) -> Result<Resp
         None => own.predict(&action),
         Some(subject) => {
             own.check(&Action::on_grants(LIST, action.namespace.as_ref()))?;
-            Rights::of_subject(&access, grantee(&access, subject)?).predict(&action)
+            Rights::of_subject(&access, grantee(&access, subject)?)
+                .with_tenants_of(own)
+                .predict(&action)
         }
     };
     let reason = decision.as_ref().err().map(ToString::to_string).unwrap_or_default();

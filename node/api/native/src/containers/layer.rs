@@ -15,7 +15,7 @@ use crate::answer;
 use crate::archives::written;
 use crate::disk_usage;
 use crate::errors::ApiError;
-use crate::image_names::{self, images};
+use crate::image_names::{self, images_in};
 use crate::request::{Json, Params};
 use crate::types::{CommitRequest, ErrorBody, FileChange, ImageName};
 
@@ -36,7 +36,8 @@ where
     W: FnOnce(&ContainerFiles, &Images) -> Result<T, Error>,
 {
     target.found.check_standalone(verb)?;
-    let (local, images) = (target.local()?, images(&target.api)?);
+    let (local, images) =
+        (target.local()?, images_in(&target.api, &target.found.service.spec.namespace)?);
     let service = target.found.service.clone();
     Ok(move |work: W| {
         let (images, runtime) = (images.here(), &service.template.runtime);
@@ -107,7 +108,11 @@ pub(crate) async fn commit(
     target: Target,
     Json(request): Json<Box<CommitRequest>>,
 ) -> Result<Response, ApiError> {
-    target.api.backend.rights().check(&Action::new(CREATE, IMAGES, None))?;
+    target.api.backend.rights().check(&Action::new(
+        CREATE,
+        IMAGES,
+        Some(&target.found.service.spec.namespace),
+    ))?;
     params.allow(&[])?;
     let CommitRequest { name, config, changes, author, comment, pause } = *request;
     let name =

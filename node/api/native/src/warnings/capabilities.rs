@@ -6,7 +6,6 @@ use swarm_images::Reference;
 use swarm_model::service::ServiceSpec;
 use tokio::time::timeout;
 
-use crate::image_names::images;
 use crate::image_pins;
 use crate::registry_access::Access;
 use crate::state::Api;
@@ -34,8 +33,11 @@ async fn capable_file(api: &Api, spec: &ServiceSpec) -> Option<String> {
     // The images of a planned service have no digests yet.
     let (spec, _fallbacks) = Box::pin(image_pins::pin(api, spec.clone(), None)).await.ok()?;
     let container = spec.task_template.runtime.container()?;
-    let (name, images) = (container.image.parse::<Reference>().ok()?, images(api).ok()?);
-    let how = Access::of(api).pull(&images, &name).await;
+    let (name, (images, access)) = (
+        container.image.parse::<Reference>().ok()?,
+        Access::for_lookup(api, &image_pins::namespace_of(api, &spec)).ok()?,
+    );
+    let how = access.pull(&images, &name).await;
     let user = match &container.program.user {
         Some(user) => user.clone(),
         None => Box::pin(images.here().defaults(&name, &how)).await.ok()?.user,

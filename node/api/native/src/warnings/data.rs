@@ -14,7 +14,6 @@ use swarm_model::view::View;
 use swarm_model::volume_apart::never_meet;
 use tokio::time::timeout;
 
-use crate::image_names::images;
 use crate::image_pins;
 use crate::registry_access::Access;
 use crate::state::Api;
@@ -148,19 +147,27 @@ pub(super) async fn image_volumes(api: &Api, spec: &ServiceSpec) -> BTreeSet<Str
     let Ok(Ok((spec, _fallbacks))) = pinned else { return BTreeSet::new() };
     let mut asked = Vec::new();
     if let Some(container) = spec.task_template.runtime.container() {
-        asked.push(of_image(api, &container.image, String::new()));
+        asked.push(of_image(api, &spec, &container.image, String::new()));
         for other in &container.companions {
-            asked.push(of_image(api, &other.image, companion::directory(other.name.as_str())));
+            asked.push(of_image(
+                api,
+                &spec,
+                &other.image,
+                companion::directory(other.name.as_str()),
+            ));
         }
     }
     join_all(asked).await.into_iter().flatten().flatten().collect()
 }
 
 /// The volumes of `image`, each with the prefix `root`.
-async fn of_image(api: &Api, image: &str, root: String) -> Option<Vec<String>> {
-    let (name, images) = (image.parse::<Reference>().ok()?, images(api).ok()?);
+async fn of_image(api: &Api, spec: &ServiceSpec, image: &str, root: String) -> Option<Vec<String>> {
+    let (name, (images, access)) = (
+        image.parse::<Reference>().ok()?,
+        Access::for_lookup(api, &image_pins::namespace_of(api, spec)).ok()?,
+    );
     let defaults = async {
-        let how = Access::of(api).pull(&images, &name).await;
+        let how = access.pull(&images, &name).await;
         images.here().defaults(&name, &how).await
     };
     let volumes = timeout(PATIENCE, defaults).await.ok()?.ok()?.volumes;

@@ -1,0 +1,76 @@
+//! Confines the builds of tenants: one at a time, with the tenant's user ids, and within what its quota has left.
+
+use std::any::Any;
+
+use swarm_build::{Caller, Error, Received, Sandbox};
+use swarm_file::blocking::Blocking;
+use swarm_images::Digest;
+use swarm_runtime::{Launch, Network};
+
+use super::NodeImages;
+
+/// The least memory, in bytes, and the least CPU, in thousandths of a core, with which a step starts.
+const LEAST: (u64, u64) = (16 << 20, 10);
+
+impl NodeImages {
+    /// Builds an image. The build of a tenant waits for its earlier builds, and gets the tenant's sandbox.
+    ///
+    /// # Errors
+    /// Why the build has failed.
+    pub async fn build(&self, received: Received, mut caller: Caller) -> Result<Digest, Error> {
+        let (images, cancel) = (self.clone(), caller.cancel.clone());
+        caller.sandbox = self.tenant().map(|_| Box::new(self.clone()) as Box<dyn Sandbox>);
+        let build = move || images.builder().build(received, &caller);
+        let Some(tenancy) = &self.0.tenancy else { return Blocking::Threads.run(build).await };
+        let in_turn = async {
+            let Some(_turn) = cancel.run_until_cancelled(tenancy.turn.acquire()).await else {
+                // This removes the files of the context.
+                Blocking::Threads.run(move || drop(build)).await;
+                return Err(Error::Cancelled);
+            };
+            Blocking::Threads.run(build).await
+        };
+        let end_with_tenant = async {
+            tenancy.retired.cancelled().await;
+            cancel.cancel();
+            std::future::pending().await
+        };
+        tokio::select! {
+            biased;
+            never = end_with_tenant => never,
+            built = in_turn => built,
+        }
+    }
+}
+
+impl Sandbox for NodeImages {
+    fn confine(&self, launch: &mut Launch) -> Result<Box<dyn Any + Send>, String> {
+        let confinement = self.0.tenancy.as_ref().and_then(|it| it.confinement());
+        let (cluster, confinement) =
+            self.cluster().zip(confinement).ok_or("the namespace has been removed")?;
+        let (view, namespace) = (cluster.view(), &confinement.namespace);
+        let node = view.nodes.get(&cluster.id()).ok_or("this node is not a member")?;
+        if let Err(why) = view.namespaces.fence(namespace).check(node) {
+            return Err(format!(
+                "this node runs no containers of {namespace} ({why}): build on another node, or load the image"
+            ));
+        }
+        let room = view.quota_room(namespace);
+        if room.memory.is_some_and(|it| it.0 < LEAST.0) || room.cpu.is_some_and(|it| it.0 < LEAST.1)
+        {
+            return Err(format!(
+                "the quota of {namespace} leaves no memory or CPU for a build: scale a service down"
+            ));
+        }
+        launch.limits = room;
+        launch.confine(&confinement);
+        let container = launch.container.as_mut().filter(|_| confinement.is_sandboxed());
+        let Some(container) = container.filter(|it| it.network == Network::Host) else {
+            return Ok(Box::new(()));
+        };
+        let guest = cluster.admit_guest(launch.task)?;
+        container.network = Network::None;
+        launch.interface = Some(guest.interface());
+        Ok(Box::new(guest))
+    }
+}
