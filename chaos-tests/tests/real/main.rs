@@ -89,6 +89,7 @@ mod shown_session;
 mod slow_disk;
 mod stacks;
 mod support;
+mod tenant_images;
 mod top;
 mod unusual_input;
 mod upgrades;
