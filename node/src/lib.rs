@@ -1,5 +1,6 @@
 //! One running node: leader loop, dispatch, agent and runtimes.
 
+mod admission;
 pub mod agent;
 pub mod api_socket;
 pub mod assembly;

@@ -6,6 +6,7 @@
 
 mod older_members;
 mod permission;
+mod verdict;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -141,14 +142,6 @@ fn check_disk(core: &Core, op: &Op) -> Result<(), String> {
 async fn attempt(core: &Core, forward: &Forward, left: Duration) -> Attempt {
     match core.leader() {
         Some(leader) if leader == core.id => {
-            if let Err(reason) = permission::check_user(
-                &core.consensus.view(),
-                &forward.actor,
-                &forward.op,
-                core.clock.now(),
-            ) {
-                return Attempt::Failed(ProposeError::Forbidden { reason });
-            }
             if let Err(reason) = check_disk(core, &forward.op) {
                 return Attempt::Failed(ProposeError::Unavailable { reason });
             }
@@ -157,7 +150,8 @@ async fn attempt(core: &Core, forward: &Forward, left: Duration) -> Attempt {
         None => return Attempt::Again,
     }
     match local(core, forward.clone(), left).await {
-        Ok(applied) => Attempt::Answered(applied.revision, applied.outcome),
+        Ok(Err(reason)) => Attempt::Failed(ProposeError::Forbidden { reason }),
+        Ok(Ok(applied)) => Attempt::Answered(applied.revision, applied.outcome),
         Err(Error::NotLeader { .. }) => Attempt::Again,
         Err(Error::TooLarge { size, limit }) => {
             Attempt::Failed(ProposeError::TooLarge { size, limit })
@@ -178,16 +172,17 @@ fn unknown_outcome(core: &Core) -> Attempt {
     Attempt::Unsure
 }
 
+/// Proposes a command as the leader. The inner error says why the change is forbidden.
 async fn local(
     core: &Core,
     forward: Forward,
     mut left: Duration,
-) -> Result<swarm_raft::Applied, Error> {
+) -> Result<Result<swarm_raft::Applied, String>, Error> {
     let Forward { actor, request, op, if_revision } = forward;
     let op = sealing::name_key(core, op);
     let command = Command { if_revision, ..core.command_of(actor, request, op) };
     plant(Mistake::AnswerBeforeCommit, &mut left, Duration::ZERO);
-    core.consensus.propose_within(&command, left).await
+    verdict::propose(core, command, left).await
 }
 
 async fn remote(core: &Core, leader: NodeId, forward: &Forward, left: Duration) -> Attempt {
@@ -269,13 +264,12 @@ pub(crate) async fn serve(core: Arc<Core>, from: Peer, body: Bytes) -> Result<By
     plant(Mistake::TrustBody, &mut caller, forward.actor.node);
     forward.actor.node = caller;
     permission::check(&core, from, &forward.op)?;
-    permission::check_user(&core.consensus.view(), &forward.actor, &forward.op, core.clock.now())
-        .map_err(|reason| Refusal::new(RefusalCode::NotAllowed, reason))?;
     check_disk(&core, &forward.op).map_err(|full| {
         Refusal::new(RefusalCode::Busy, full).with_detail(Bytes::from_static(DISK_FULL))
     })?;
     match local(&core, forward, core.stretch(ATTEMPT)).await {
-        Ok(applied) => {
+        Ok(Err(reason)) => Err(Refusal::new(RefusalCode::NotAllowed, reason)),
+        Ok(Ok(applied)) => {
             Ok(frame::encode(&Answer { revision: applied.revision, outcome: applied.outcome }))
         }
         Err(error @ Error::NotLeader { .. }) => {

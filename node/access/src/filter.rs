@@ -35,6 +35,9 @@ impl Filter {
                 (self.whole, self.shown) = Default::default();
             }
             let mut shown = with_public(&self.shown, &whole);
+            shown.namespaces.follow([&self.whole.namespaces, &whole.namespaces], |it| {
+                self.lens.shows_settings(it)
+            });
             follow_services(&self.lens, &mut shown, &self.whole, &whole);
             follow_objects(&self.lens, &mut shown, &self.whole, &whole);
             (self.whole, self.shown) = (whole, Arc::new(shown));
@@ -92,8 +95,6 @@ fn with_public(shown: &View, whole: &View) -> View {
         is_migrated: whole.is_migrated,
         cluster: whole.cluster.clone(),
         lineage: whole.lineage.clone(),
-        // Handlers look up the settings of the namespace in which they work.
-        namespaces: whole.namespaces.clone(),
         nodes: whole.nodes.clone(),
         removed_nodes: whole.removed_nodes.clone(),
         image_copies: whole.image_copies.clone(),

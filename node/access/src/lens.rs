@@ -54,6 +54,14 @@ impl Lens {
 
     /// Shows everything in `selection` that `rights` can read.
     pub fn readable(rights: &Rights, selection: Selection) -> Self {
+        // All namespaces without a grant share one view, so that asking for them cannot displace other views.
+        if matches!(&selection, Selection::One(it) if rights.rules(Some(it)).next().is_none()) {
+            return Self {
+                namespaces: Some(BTreeSet::new()),
+                reader: Some(Granted::default()),
+                ..Self::WHOLE
+            };
+        }
         Self {
             selection,
             reader: (!rights.is_admin()).then(|| rights.granted.clone()),
@@ -89,6 +97,14 @@ impl Lens {
             || reads(Action::on_place(GET, place))
                 && (place.kind != Kind::Secret
                     || reads(Action::new(GET, SECRETS, Some(&place.namespace))))
+    }
+
+    /// Whether the view has the settings of a namespace. It has those of all objects that it shows.
+    pub(crate) fn shows_settings(&self, namespace: &Namespace) -> bool {
+        let is_granted = |it: &Granted| {
+            it.0.iter().any(|(place, _)| place.as_ref().is_none_or(|it| it == namespace))
+        };
+        self.reaches(namespace) && self.reader.as_ref().is_none_or(is_granted)
     }
 
     /// Whether a Kubernetes object is visible.

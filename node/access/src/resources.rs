@@ -113,6 +113,8 @@ resources! {
     BACKUPS = "swarm", "backups", false;
     /// The recovery from a lost majority.
     RECOVERY = "swarm", "recoveries", false;
+    /// The settings of namespaces.
+    NAMESPACES = "", "namespaces", false;
     /// The audit log.
     AUDIT = "swarm", "audit", false;
     /// Images and their tags.

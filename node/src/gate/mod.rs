@@ -4,9 +4,11 @@
 mod choices;
 mod entrance;
 mod images;
+mod namespaces;
 mod node_calls;
 mod pass;
 mod proposal;
+mod shares;
 mod views;
 mod window;
 
@@ -14,4 +16,5 @@ mod window;
 use crate::backend::Backend;
 pub use entrance::{Gate, Proof, digest};
 pub use pass::Pass;
+pub use shares::Seat;
 pub use views::Views;

@@ -171,6 +171,7 @@ impl Pass {
                 reason: "it has no such task or volume".to_owned(),
             });
         }
+        self.check_session(&ask).map_err(|reason| ReachError::Forbidden { reason })?;
         self.gate.backend.reach(node, ask).await
     }
 

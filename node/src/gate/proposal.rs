@@ -115,6 +115,7 @@ impl Pass {
         self.place_all(&mut op)?;
         crate::audit::note(&self.gate.backend.view(), &op);
         self.judge(&op)?;
+        self.pace().await;
         match self.gate.backend.propose_if(if_revision, self.actor(), request, op, patience).await {
             Err(ProposeError::Rejected(rejection)) => Err(self.redacted(rejection).into()),
             other => other,

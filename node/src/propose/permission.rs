@@ -136,7 +136,8 @@ pub(super) fn check(core: &Core, from: Peer, op: &Op) -> Result<(), Refusal> {
     Err(Refusal::new(RefusalCode::NotAllowed, message))
 }
 
-/// Judges the change of an account again, because the replica of the serving node may lack a revocation.
+/// Judges the change of an account again, because the replica of the serving node may lack a revocation. Returns
+/// whether the caller counts as an administrator. The serving node has judged the users of its socket.
 ///
 /// # Errors
 /// The reason for the refusal.
@@ -145,14 +146,14 @@ pub(super) fn check_user(
     actor: &Actor,
     op: &Op,
     now: Timestamp,
-) -> Result<(), String> {
-    let Some(user) = &actor.user else { return Ok(()) };
+) -> Result<bool, String> {
+    let Some(user) = &actor.user else { return Ok(true) };
     let rights = Rights::of(view, actor.node, &Caller::Account((**user).clone()), now)
         .map_err(|denial| denial.to_string())?;
     if rights.is_on_worker() {
         return Err("accounts make changes only through managers: connect to one".to_owned());
     }
-    judge(view, &rights, op).map_err(|denial| denial.to_string())
+    judge(view, &rights, op).map(|()| rights.is_admin()).map_err(|denial| denial.to_string())
 }
 
 #[cfg(test)]

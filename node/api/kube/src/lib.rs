@@ -24,6 +24,7 @@ mod layout;
 pub mod links;
 mod missing;
 mod names;
+mod namespace;
 mod native;
 mod object;
 mod object_index;
@@ -57,6 +58,7 @@ pub use missing::missing;
 pub use names::{
     REVISION_ANNOTATION, is_label_key, is_label_value, pod_name, secret_key, template_volume,
 };
+pub use namespace::{namespace_settings, quota_status};
 pub use object::{Object, is_manifest, read};
 pub use pod_metadata::PodMetadata;
 pub use record::{HIDDEN, LAST_APPLIED, Recorded, typed};

@@ -242,6 +242,13 @@ async fn delete(
         let what = "is forbidden: this namespace may not be deleted";
         return Err(target.error(StatusCode::FORBIDDEN, what).into());
     }
+    if is_namespace
+        && target.name.parse().is_ok_and(|it| snapshot.view.namespaces.tenant(&it).is_some())
+    {
+        let what =
+            "is a tenant, with accounts and images: remove it with `swarm namespace rm --force`";
+        return Err(target.error(StatusCode::FORBIDDEN, what).into());
+    }
     let options =
         if call.body.is_empty() { Value::Null } else { edit::decode(&call.media, &call.body)? };
     let orphans = options["propagationPolicy"] == "Orphan" || options["orphanDependents"] == true;
@@ -350,6 +357,7 @@ async fn apply(
 /// The warning for the first object of a namespace that was not declared, which may be a typing mistake.
 fn new_namespace(view: &View, name: &str) -> Option<String> {
     let exists = matches!(name, "" | "default")
+        || name.parse().is_ok_and(|it| view.namespaces.get(&it).is_some())
         || view.resources.get(&ResourceKey::new("Namespace", "", name)).is_some()
         || view.resources.linked(&swarm_kube::links::inside(name)).next().is_some();
     (!exists).then(|| format!("the namespace {name} is new: this is its first object"))

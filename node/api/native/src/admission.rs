@@ -8,7 +8,6 @@ use swarm_model::object::{Declaration as _, ObjectSpec};
 use swarm_model::outcome::Rejection;
 use swarm_model::spec_error::SpecError;
 use swarm_node::gate::Pass;
-use swarm_node::standalone_options::StandaloneOptions;
 
 use super::errors::ApiError;
 use super::new_ports;
@@ -21,9 +20,14 @@ pub(super) async fn check(backend: &Pass, op: &Op) -> Result<(), ApiError> {
     if let Some(error) = new_network(backend, op) {
         return Err(ApiError::from(Rejection::Invalid { kind: Kind::Network, error }));
     }
-    if let Some(error) = bound_address(backend, op) {
-        return Err(ApiError::from(Rejection::Invalid { kind: Kind::Service, error }));
+    // Only a change that is allowed may learn which ports the node's programs use.
+    if !backend.rights().is_admin() {
+        let mut placed = op.clone();
+        if backend.place_all(&mut placed).is_err() || backend.judge(&placed).is_err() {
+            return Ok(());
+        }
     }
+    backend.review(op).await.map_err(|it| ApiError::of_proposal(it, Default::default))?;
     new_ports::check(backend, op).await
 }
 
@@ -63,13 +67,4 @@ fn chosen_subnet(backend: &Pass, spec: &ObjectSpec) -> Option<SpecError> {
     let namespace = backend.selection().namespace().unwrap_or_else(|| spec.namespace().clone());
     let reason = backend.view().sandbox(&namespace)?.subnet_refusal(subnet)?;
     Some(SpecError::new("Subnet", reason))
-}
-
-/// Applies the policy for listen addresses to `docker run -p ADDRESS:…`, whose addresses are in an annotation.
-fn bound_address(backend: &Pass, op: &Op) -> Option<SpecError> {
-    let (Op::CreateService { spec, .. } | Op::UpdateService { spec, .. }) = op else { return None };
-    let mut bound = StandaloneOptions::of(&spec.task_template).bound.into_iter();
-    let reason =
-        bound.find_map(|(_, it)| backend.view().sandbox(&spec.namespace)?.listen_refusal(it))?;
-    Some(SpecError::new("ListenAddresses", reason))
 }

@@ -27,6 +27,8 @@ pub(super) struct Records {
     pub(super) removed: Vec<ResourceKey>,
     /// The changes of accounts, roles and grants that follow from the resources.
     pub(super) access: Vec<AccessEdit>,
+    /// The changes of namespaces that follow from the resources.
+    pub(super) settings: Vec<Edit>,
     pub(super) premises: Vec<(Query, u64)>,
 }
 
@@ -49,6 +51,7 @@ impl Records {
         edits.extend(self.removed.iter().map(|key| Edit::RemoveResource { key: key.clone() }));
         edits.extend(steps.steps.iter().filter_map(|step| step.edit.clone()));
         edits.extend(self.access.iter().map(|it| Edit::Access(Box::new(it.clone()))));
+        edits.extend(self.settings.iter().cloned());
         if edits.is_empty() {
             return None;
         }

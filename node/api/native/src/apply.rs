@@ -150,6 +150,10 @@ pub(super) async fn finish(
     let (access, warnings) = super::rbac::edits(&api.backend, stored, &complete.records.removed)?;
     complete.records.access = access;
     complete.fallbacks.extend(warnings);
+    let (settings, warnings) =
+        super::namespace_settings::edits(&api.backend, &read.view, &complete.records)?;
+    complete.records.settings = settings;
+    complete.fallbacks.extend(warnings);
     if is_dry {
         let declared = complete.sealed(api, &read.view, false).await?;
         let steps = declare(&read.view, &declared, &mut RandomIds)?;

@@ -28,6 +28,11 @@ pub(super) struct ApiError {
 }
 
 impl ApiError {
+    /// The caller has too many open requests.
+    pub(super) fn too_many(message: String) -> Self {
+        Self::new(StatusCode::TOO_MANY_REQUESTS, "unavailable", message)
+    }
+
     fn new(status: StatusCode, code: &'static str, message: impl Into<String>) -> Self {
         Self { status, code, message: message.into(), stale: false, revision: None }
     }

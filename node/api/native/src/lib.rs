@@ -48,6 +48,7 @@ mod last_line;
 mod logs;
 mod manifests;
 mod migration;
+mod namespace_settings;
 mod new_ports;
 mod new_subnets;
 mod node_ids;

@@ -6,12 +6,14 @@ use axum::response::Response;
 use http::StatusCode;
 use swarm_access::Selection;
 use swarm_access::resources::{CREATE, DELETE, PATCH, UPDATE};
-use swarm_access::{Action, Denial, Rights};
+use swarm_access::{Action, Denial, Lens, Rights};
 use swarm_control::declare::Set;
 use swarm_kube::{Changes, Finding, Request};
+use swarm_model::id::ServiceId;
 use swarm_model::id::{ObjectId, RequestId};
 use swarm_model::namespace::Namespace;
 use swarm_model::outcome::Rejection;
+use swarm_model::place::Place;
 use swarm_model::view::View;
 
 use super::applied::Records;
@@ -72,6 +74,7 @@ pub(super) async fn apply(
         match Box::pin(commit(&api, write.clone(), read.clone(), changes, &options)).await {
             Ok(mut done) => {
                 done.warnings.splice(..0, warnings);
+                hide_unreadable(own.rights(), &read.view, &mut done);
                 return Ok(if options.is_dry {
                     read.answer(&done)
                 } else {
@@ -150,6 +153,7 @@ pub(super) async fn commit(
         stored: stored.collect(),
         removed: changes.removed_resources,
         access: Vec::new(),
+        settings: Vec::new(),
         premises: changes.premises.into_iter().collect(),
     };
     match apply::finish(api, write, &read, complete, options.is_dry).await {
@@ -158,4 +162,13 @@ pub(super) async fn commit(
         }
         answer => answer,
     }
+}
+
+/// Removes the workloads that follow from a change, if the caller may not read them.
+fn hide_unreadable(rights: &Rights, view: &View, answer: &mut ApplyAnswer) {
+    let readable = Lens::readable(rights, Selection::All);
+    answer.objects.retain(|object| {
+        let service = object.id.parse::<ServiceId>().ok().and_then(|id| view.services.get(&id));
+        service.is_none_or(|it| readable.shows(&Place::of_service(&it.spec)))
+    });
 }

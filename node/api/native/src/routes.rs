@@ -161,7 +161,7 @@ fn of_services() -> Vec<Route> {
 
 /// The routes for accounts and their rights.
 fn of_access() -> Vec<Route> {
-    use super::access::{accounts, credentials, grants, reviews, roles};
+    use super::access::{accounts, credentials, grants, namespaces, reviews, roles};
     vec![
         get("/v1/accounts", PerEntry(LIST, USERS), accounts::list),
         post("/v1/accounts", PerEntry(CREATE, USERS), accounts::create),
@@ -169,6 +169,11 @@ fn of_access() -> Vec<Route> {
         get("/v1/credentials", PerEntry(LIST, CREDENTIALS), credentials::list),
         post("/v1/credentials", PerEntry(CREATE, CREDENTIALS), credentials::create),
         delete("/v1/credentials/{ref}", PerEntry(DELETE, CREDENTIALS), credentials::remove),
+        get("/v1/namespaces", PerEntry(LIST, NAMESPACES), namespaces::list),
+        post("/v1/namespaces", Right(CREATE, NAMESPACES), namespaces::create),
+        get("/v1/namespaces/{ref}", PerEntry(GET, NAMESPACES), namespaces::inspect),
+        post("/v1/namespaces/{ref}/update", Right(UPDATE, NAMESPACES), namespaces::update),
+        delete("/v1/namespaces/{ref}", Right(DELETE, NAMESPACES), namespaces::remove),
         get("/v1/roles", PerEntry(LIST, ROLES), roles::list),
         post("/v1/roles", PerEntry(CREATE, ROLES), roles::create),
         delete("/v1/roles/{ref}", PerEntry(DELETE, ROLES), roles::remove),

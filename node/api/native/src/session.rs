@@ -104,7 +104,7 @@ impl Client {
     /// Responds with status 101, and then forwards chunks. `place` names the node in messages to the client.
     pub(super) fn forward(self, api: &Api, stream: MessageStream, place: NodeName) -> Response {
         let (ending, tasks) = (api.ending.clone(), api.tasks.clone());
-        let backend = Arc::clone(&api.backend);
+        let (backend, ended) = (Arc::clone(&api.backend), api.ended());
         tasks.spawn("session with a task", async move {
             let Self { upgrade, slot } = self;
             let carried = async {
@@ -120,7 +120,7 @@ impl Client {
             };
             tokio::select! {
                 _ = ending.run_until_cancelled(carried) => {}
-                () = backend.ended() => {}
+                () = ended => {}
             }
             drop(slot);
         });

@@ -17,6 +17,7 @@ use swarm_model::view::View;
 use swarm_net::task::TaskGroup;
 use swarm_node::backend::write_limit;
 use swarm_node::gate::Pass;
+use swarm_node::gate::Seat;
 
 use super::admission;
 use super::disk_writes::DiskWrites;
@@ -58,6 +59,8 @@ pub(super) struct Api {
     pub(super) backend: Arc<Pass>,
     /// The first action for which the request has asked for admission.
     pub(super) action: Arc<OnceLock<Action>>,
+    /// Counts the request as open while its response or its session lasts.
+    pub(super) seat: Option<Arc<Seat>>,
     /// Cancelled when the daemon ends, which also ends streams.
     pub(super) ending: CancellationToken,
     /// The amount of data that this daemon writes.
@@ -82,6 +85,7 @@ impl Api {
         Self {
             backend,
             action: Arc::default(),
+            seat: None,
             ending,
             disk_writes,
             tasks,
@@ -103,6 +107,15 @@ impl Api {
             self.action.get_or_init(|| action);
         }
         Ok(Self { backend: Arc::new(self.backend.admit(need)?), ..self })
+    }
+
+    /// See [`Pass::ended`]. The request counts as open while the future exists.
+    pub(super) fn ended(&self) -> impl Future<Output = ()> + Send + use<> {
+        let (ended, seat) = (self.backend.ended(), self.seat.clone());
+        async move {
+            ended.await;
+            drop(seat);
+        }
     }
 
     /// Proposes `op` on behalf of the API request `write`, unless [`admission::check`] refuses it.

@@ -5,6 +5,7 @@ use std::fmt::Debug;
 use std::io;
 use std::sync::Arc;
 
+use crate::errors::ApiError;
 use axum::Router;
 use axum::response::IntoResponse as _;
 use bytes::Bytes;
@@ -128,7 +129,7 @@ impl Native {
 
     /// See [`Pass::ended`].
     pub fn ended(&self) -> impl Future<Output = ()> + Send + use<> {
-        self.backend().ended()
+        self.api().ended()
     }
 
     /// Admits the request to a route of a translator.
@@ -164,6 +165,10 @@ impl Native {
             Err(error) => return error.into_response(),
         };
         native.replica.api.action = Arc::default();
+        native.replica.api.seat = match native.backend().seat() {
+            Ok(seat) => seat.map(Arc::new),
+            Err(reason) => return ApiError::too_many(reason).into_response(),
+        };
         let mut response = match translator {
             None => native.route(request.map(axum::body::Body::new)).await,
             Some(translator) => {

@@ -11,6 +11,7 @@ mod endpoints;
 mod events;
 mod fields;
 mod images;
+mod namespace;
 mod networks;
 mod plan;
 mod port;
@@ -51,6 +52,7 @@ pub use images::{
     ImageBlob, ImageDetails, ImageEntry, ImageLine, ImageName, ImageProgress, ImageRequest,
     ImageStep, ImagesRemoved, RegistryLogin, TagRequest,
 };
+pub use namespace::NamespaceEntry;
 pub use networks::NetworkAddresses;
 pub use plan::{PlanRequest, Planned, Rebalanced};
 pub use port::*;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use imbl::ordmap::DiffItem;
 use imbl::{OrdMap, OrdSet};
 
 use super::amounts::Amounts;
@@ -70,6 +71,19 @@ impl Namespaces {
     /// The cost of a namespace's tasks that may have a process, including those that are stopping.
     pub fn running(&self, namespace: &Namespace) -> Amounts {
         self.totals.get(namespace).map(|it| it.running).unwrap_or_default()
+    }
+
+    /// Keeps a filtered copy up to date, at the cost of what has changed between the two tables.
+    pub fn follow(&mut self, [old, new]: [&Self; 2], shows: impl Fn(&Namespace) -> bool) {
+        for change in old.records.diff(&new.records) {
+            match change {
+                DiffItem::Add(name, it) | DiffItem::Update { new: (name, it), .. } => {
+                    self.records.extend(shows(name).then(|| (name.clone(), it.clone())))
+                }
+                DiffItem::Remove(name, _) => drop(self.records.remove(name)),
+            }
+        }
+        self.totals = new.totals.clone();
     }
 
     /// Stores settings, with empty totals.

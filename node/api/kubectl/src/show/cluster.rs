@@ -71,12 +71,13 @@ pub(super) fn node(entry: &NodeEntry) -> Value {
     })
 }
 
-/// The namespaces that exist without being declared: `default`, and those that contain objects.
+/// The namespaces that exist without being declared: `default`, and those with objects or settings.
 pub(super) fn implied_namespaces(snapshot: &Snapshot) -> Vec<Value> {
     let mut names = super::claims::namespaces(snapshot);
     names.extend(
         snapshot.records.iter().map(|it| it.namespace()).chain(["default"]).map(|it| (it, None)),
     );
+    names.extend(snapshot.view.namespaces.all().keys().map(|it| (it.as_str(), None)));
     let declared = snapshot.records.iter().filter(|it| it.kind() == "Namespace");
     for name in declared.map(|it| it.name()).chain([""]) {
         names.remove(name);

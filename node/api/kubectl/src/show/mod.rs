@@ -141,6 +141,9 @@ fn shown(snapshot: &Snapshot, record: &Record) -> Option<Value> {
             json!({})
         }
         "Secret" => json!({"type": "Opaque"}),
+        "ResourceQuota" => {
+            json!({"status": swarm_kube::quota_status(&object, snapshot.view.quota_used(&record.key().home()))})
+        }
         "Namespace" => {
             object["metadata"]["labels"][cluster::NAME_LABEL] = record.name().into();
             json!({"status": {"phase": "Active"}})

@@ -10,6 +10,7 @@ use swarm_access::{Rights, roles};
 use swarm_model::access::{Access, AccessEdit, Grant, RoleName};
 use swarm_model::id::GrantId;
 use swarm_model::namespace::Namespace;
+use swarm_model::tenant::NamespaceRecord;
 
 use super::change::{by_prefix, commit, current, grantee, missing, parse, respond};
 use crate::consistency::Read;
@@ -117,11 +118,28 @@ pub(crate) async fn create(
     written.id =
         api.backend.access().grants_of(to).find(is_same).map_or(grant.id, |it| it.id).to_string();
     let runs_code = [(CREATE, SERVICES), (UPDATE, SERVICES), (CREATE, TASKS), (CREATE, EXEC)];
-    if runs_code.into_iter().any(|(verb, it)| gives(&access, &grant, &Action::new(verb, it, None)))
+    let is_sandboxed = grant
+        .namespace
+        .as_ref()
+        .and_then(|it| view.namespaces.get(it))
+        .is_some_and(NamespaceRecord::is_sandboxed);
+    if !is_sandboxed
+        && runs_code
+            .into_iter()
+            .any(|(verb, it)| gives(&access, &grant, &Action::new(verb, it, None)))
     {
-        written.warnings.push(format!(
-            "every namespace is privileged: with the role {name}, {subject} can become root on all nodes"
-        ));
+        let place = match &grant.namespace {
+            Some(it) if view.namespaces.tenant(it).is_some() => {
+                format!("the namespace {it} is privileged")
+            }
+            Some(it) => {
+                format!("the namespace {it} is not isolated (see `swarm namespace create`)")
+            }
+            None => "the grant includes privileged namespaces".to_owned(),
+        };
+        written
+            .warnings
+            .push(format!("{place}: with the role {name}, {subject} can become root on all nodes"));
     }
     Ok(answer::json(StatusCode::CREATED, &written))
 }

@@ -5,5 +5,7 @@ pub(super) mod accounts;
 mod change;
 pub(super) mod credentials;
 pub(super) mod grants;
+mod namespace_removal;
+pub(super) mod namespaces;
 pub(super) mod reviews;
 pub(super) mod roles;

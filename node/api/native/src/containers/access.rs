@@ -71,6 +71,11 @@ pub(crate) async fn attach(
 ) -> Result<Response, ApiError> {
     params.allow(&[])?;
     target.found.check_standalone("attach to")?;
+    target
+        .api
+        .backend
+        .check_compliance(target.found.service.id, None)
+        .map_err(ApiError::forbidden)?;
     let client = Client::of(&mut request.into_parts().0, &target.api)?;
     let stream = target.local()?.attach(target.found.service.id).await;
     let place = NodeNames::of(&target.view).get(target.node);
@@ -99,6 +104,11 @@ pub(crate) async fn files(
         session::to_node(&target.api, &place, ask).await?
     } else {
         target.found.check_standalone("copy files of the stopped")?;
+        target
+            .api
+            .backend
+            .check_compliance(target.found.service.id, None)
+            .map_err(ApiError::forbidden)?;
         let local = target.local()?;
         Box::pin(local.copy(&target.found.service, request)).await.map_err(ApiError::conflict)?
     };

@@ -1,0 +1,220 @@
+//! `/v1/namespaces`: tenants, and the level and quota of any namespace.
+
+use std::collections::BTreeSet;
+
+use axum::extract::{Path, State};
+use axum::response::Response;
+use http::StatusCode;
+
+use swarm_model::command::Op;
+use swarm_model::edit::Edit;
+use swarm_model::namespace::Namespace;
+use swarm_model::tenant::{Level, NamespaceEdit, NamespaceSpec};
+use swarm_model::view::View;
+use swarm_state::readers::all_read;
+
+use super::change::{current, missing, parse};
+use super::namespace_removal;
+use crate::consistency::Read;
+use crate::errors::ApiError;
+use crate::namespace_settings::completed;
+use crate::request::{JsonWithFields, Params, Write};
+use crate::state::Api;
+use crate::types::{ErrorBody, NamespaceEntry, Written};
+use crate::{answer, migration, write_response};
+
+/// The namespaces that the caller sees.
+fn names(api: &Api, view: &View) -> BTreeSet<Namespace> {
+    let mut all: BTreeSet<Namespace> =
+        view.namespaces.all().keys().cloned().chain([Namespace::default()]).collect();
+    all.extend(view.services.values().map(|it| it.spec.namespace.clone()));
+    all.extend(view.objects.values().map(|it| it.spec.namespace().clone()));
+    all.extend(view.resources.all().keys().map(|it| it.home()));
+    all.extend(
+        view.resources.of_kind("Namespace", None).filter_map(|it| it.spec.key.name.parse().ok()),
+    );
+    all.extend(api.backend.access().grants().values().filter_map(|it| it.namespace.clone()));
+    all.retain(|it| api.backend.sees(it));
+    all
+}
+
+fn entry(api: &Api, view: &View, name: Namespace) -> NamespaceEntry {
+    let record = view.namespaces.get(&name);
+    NamespaceEntry {
+        version: record.map(|it| it.version),
+        tenant: record.and_then(|it| it.tenant),
+        used: api.backend.quota_used(&name),
+        spec: record.map_or_else(
+            || NamespaceSpec { name, ..NamespaceSpec::default() },
+            |it| it.spec.clone(),
+        ),
+        ..NamespaceEntry::default()
+    }
+}
+
+fn find(api: &Api, reference: &str) -> Result<NamespaceEntry, ApiError> {
+    let (name, view) = (parse(reference)?, migration::preview(api.backend.widest_view()));
+    let exists = view.namespaces.get(&name).is_some() && api.backend.sees(&name)
+        || names(api, &view).contains(&name);
+    exists.then(|| entry(api, &view, name)).ok_or_else(|| missing(format!("namespace {reference}")))
+}
+
+/// Lists namespaces.
+#[utoipa::path(get, path = "/v1/namespaces", tag = "access",
+    params(("stale" = Option<bool>, Query)),
+    responses((status = 200, description = "those that the caller may see", body = [NamespaceEntry]),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(crate) async fn list(
+    State(api): State<Api>,
+    params: Params,
+    read: Read,
+) -> Result<Response, ApiError> {
+    params.allow(&["stale"])?;
+    let view = migration::preview(api.backend.widest_view());
+    Ok(read.answer(
+        &names(&api, &view).into_iter().map(|it| entry(&api, &view, it)).collect::<Vec<_>>(),
+    ))
+}
+
+/// Shows a namespace, with the services that violate its policy.
+#[utoipa::path(get, path = "/v1/namespaces/{ref}", tag = "access",
+    params(("ref" = String, Path, description = "the name, or `-` for that of the request"),
+        ("stale" = Option<bool>, Query)),
+    responses((status = 200, description = "the namespace", body = NamespaceEntry),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(crate) async fn inspect(
+    State(api): State<Api>,
+    Path(reference): Path<String>,
+    params: Params,
+    read: Read,
+) -> Result<Response, ApiError> {
+    params.allow(&["stale"])?;
+    let own = api.backend.selection().namespace().filter(|_| reference == "-");
+    let found = read.found(find(&api, own.as_ref().map_or(&reference, Namespace::as_str)))?;
+    Ok(read
+        .answer(&NamespaceEntry { violations: api.backend.violations(&found.spec.name), ..found }))
+}
+
+/// Creates a tenant. Its level is `baseline` unless the spec has the field `Level`.
+#[utoipa::path(post, path = "/v1/namespaces", tag = "access", request_body = NamespaceSpec,
+    responses((status = 201, description = "stored", body = Written),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(crate) async fn create(
+    State(api): State<Api>,
+    params: Params,
+    write: Write,
+    JsonWithFields(mut spec, fields): JsonWithFields<NamespaceSpec>,
+) -> Result<Response, ApiError> {
+    params.allow(&[])?;
+    fields.keep_if_omitted("Level", &mut spec.level, &Level::Baseline);
+    if spec.name.as_str().contains('.') {
+        return Err(ApiError::invalid(
+            "the name of a tenant is a part of DNS names, and cannot have a dot",
+        ));
+    }
+    let edit = NamespaceEdit::Create(completed(&NamespaceSpec::default(), spec, true)?);
+    Ok(answer::json(StatusCode::CREATED, &commit(&api, &write, edit).await?))
+}
+
+/// Replaces the settings of a namespace. An omitted `Level` stays as it is. No task restarts.
+#[utoipa::path(post, path = "/v1/namespaces/{ref}/update", tag = "access", request_body = NamespaceSpec,
+    params(("ref" = String, Path, description = "the name"),
+        ("version" = Option<u64>, Query, description = "the version that the settings must have")),
+    responses((status = 200, description = "stored", body = Written),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(crate) async fn update(
+    State(api): State<Api>,
+    Path(reference): Path<String>,
+    params: Params,
+    write: Write,
+    JsonWithFields(mut spec, fields): JsonWithFields<NamespaceSpec>,
+) -> Result<Response, ApiError> {
+    let version = params.allow(&["version"])?.version()?;
+    current(&api).await;
+    let old = find(&api, &reference)?;
+    fields.keep_if_omitted("Level", &mut spec.level, &old.spec.level);
+    if !spec.name.is_default() && spec.name != old.spec.name {
+        return Err(ApiError::invalid("Name: a namespace cannot be renamed"));
+    }
+    spec.name = old.spec.name.clone();
+    let edit = NamespaceEdit::Update(
+        completed(&old.spec, spec, old.tenant.is_some())?,
+        version.or(old.version),
+    );
+    Ok(answer::json(StatusCode::OK, &commit(&api, &write, edit).await?))
+}
+
+/// Removes a namespace with its accounts, roles, grants and images.
+#[utoipa::path(delete, path = "/v1/namespaces/{ref}", tag = "access",
+    params(("ref" = String, Path, description = "the name"),
+        ("force" = Option<bool>, Query, description = "also remove its services, volumes and other objects")),
+    responses((status = 200, description = "removed", body = Written),
+        (status = 202, description = "tasks are stopping, as a warning says: repeat the request", body = Written),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(crate) async fn remove(
+    State(api): State<Api>,
+    Path(reference): Path<String>,
+    params: Params,
+    write: Write,
+) -> Result<Response, ApiError> {
+    let is_forced = params.allow(&["force"])?.switch("force")?.unwrap_or(false);
+    migrate(&api).await?;
+    let name = find(&api, &reference)?.spec.name;
+    let edit = NamespaceEdit::Remove(name.clone());
+    api.backend.judge(&op(edit.clone()))?;
+    let whole = api.with(api.backend.translating());
+    if !name.is_default()
+        && let Some(waiting) = namespace_removal::clear(&whole, &write, &name, is_forced).await?
+    {
+        let revision = api.backend.view().revision;
+        let written = Written {
+            id: name.to_string(),
+            version: revision.into(),
+            revision,
+            warnings: vec![waiting],
+        };
+        return Ok(answer::json(StatusCode::ACCEPTED, &written));
+    }
+    Ok(answer::json(StatusCode::OK, &commit(&api, &write, edit).await?))
+}
+
+fn op(edit: NamespaceEdit) -> Op {
+    Op::EditAll { edits: vec![Edit::Namespace(Box::new(edit))] }
+}
+
+/// Until the migration, the Kubernetes objects of all namespaces are in `default`.
+async fn migrate(api: &Api) -> Result<(), ApiError> {
+    current(api).await;
+    let view = api.backend.view();
+    if !all_read(&view, api.backend.node_id(), &op(NamespaceEdit::Remove(Namespace::default()))) {
+        return Err(ApiError::conflict(
+            "this needs version 0.9.0 on all nodes: see `swarm node ls`, and upgrade them",
+        ));
+    }
+    migration::perform(api).await.map(drop)
+}
+
+async fn commit(api: &Api, write: &Write, edit: NamespaceEdit) -> Result<Written, ApiError> {
+    migrate(api).await?;
+    let name = edit.name().clone();
+    let applied = api.propose(write, op(edit)).await?;
+    let (view, mut written) =
+        (api.view_at(applied.revision).await, write_response::of(&applied, &name));
+    let Some(record) = view.namespaces.get(&name) else { return Ok(written) };
+    let warnings = &mut written.warnings;
+    if record.tenant.is_some() && !record.is_sandboxed() {
+        warnings.push(format!(
+            "the namespace {name} is privileged: its editors can become root on all nodes"
+        ));
+    }
+    if !api.backend.quota_used(&name).is_within(record.most()) {
+        warnings.push(format!("the namespace {name} uses more than its quota: its services keep running, but cannot grow"));
+    }
+    warnings.extend(api.backend.violations(&name).iter().map(|(service, fields)| {
+        format!(
+            "service {service} keeps running, but only administrators can change or enter it: {}",
+            fields.join("; ")
+        )
+    }));
+    Ok(written)
+}

@@ -1,0 +1,77 @@
+//! Checks new settings of a namespace, which come from a request or from Kubernetes objects.
+
+use swarm_model::command::Op;
+use swarm_model::edit::Edit;
+use swarm_model::resources::Limits;
+use swarm_model::tenant::{NamespaceEdit, NamespaceSpec};
+use swarm_model::view::View;
+use swarm_node::gate::Pass;
+use swarm_state::readers::all_read;
+
+use crate::applied::Records;
+use crate::errors::ApiError;
+
+const ALLOWANCES_MAX: usize = 256;
+
+/// `new`, with the default limits that its quota implies, and without those that a lifted quota has implied.
+pub(super) fn completed(
+    old: &NamespaceSpec,
+    mut new: NamespaceSpec,
+    is_tenant: bool,
+) -> Result<NamespaceSpec, ApiError> {
+    let mut implied = NamespaceSpec { quota: old.quota, ..NamespaceSpec::default() };
+    implied.complete();
+    new.default_limits
+        .cpu
+        .take_if(|it| new.quota.cpu.is_none() && Some(*it) == implied.default_limits.cpu);
+    new.default_limits
+        .memory
+        .take_if(|it| new.quota.memory.is_none() && Some(*it) == implied.default_limits.memory);
+    new.complete();
+    let Limits { cpu, memory, pids } = new.default_limits;
+    let reason = if cpu.is_some_and(|it| it.0 < 10)
+        || memory.is_some_and(|it| it.0 < 1 << 20)
+        || pids == Some(0)
+    {
+        "DefaultLimits: a task needs at least 0.01 CPUs, 1 MiB and one process"
+    } else if new.allow.len() > ALLOWANCES_MAX {
+        "Allow: a namespace has at most 256 allowances"
+    } else if new.quota.storage.is_some() && !is_tenant {
+        "Quota.StorageBytes: only a tenant has storage of its own: see `swarm namespace create`"
+    } else {
+        return Ok(new);
+    };
+    Err(ApiError::invalid(reason))
+}
+
+/// The changes of settings that follow from the resources of a declaration, and warnings.
+pub(super) fn edits(
+    pass: &Pass,
+    view: &View,
+    records: &Records,
+) -> Result<(Vec<Edit>, Vec<String>), ApiError> {
+    let stored = records.stored.iter().map(|(_, it)| (&it.key, Some(&*it.body)));
+    let written = stored.chain(records.removed.iter().map(|it| (it, None)));
+    let (mut edits, mut warnings) = (Vec::new(), Vec::new());
+    for [old, new] in
+        swarm_kube::namespace_settings(view, written, &mut warnings).map_err(ApiError::invalid)?
+    {
+        let record = view.namespaces.get(&old.name);
+        let new = completed(&old, new, record.is_some_and(|it| it.tenant.is_some()))?;
+        if new != old {
+            edits.push(Edit::Namespace(Box::new(NamespaceEdit::Update(
+                new,
+                record.map(|it| it.version),
+            ))));
+        }
+    }
+    if !edits.is_empty()
+        && (pass.rights().is_on_worker()
+            || !all_read(view, pass.node_id(), &Op::EditAll { edits: edits.clone() }))
+    {
+        let warning = "quotas, default limits and levels change only through a manager, and when all nodes have \
+                       version 0.9.0: apply these objects again then";
+        return Ok((Vec::new(), vec![warning.to_owned()]));
+    }
+    Ok((edits, warnings))
+}

@@ -1,0 +1,142 @@
+//! Finds the objects of a change that violate the policy of their namespace.
+//!
+//! A service that is older than a stricter policy keeps running. It may have the rights of root, so only an
+//! administrator can change it, enter it, or change what it mounts.
+
+use std::collections::BTreeSet;
+
+use imbl::OrdMap;
+use imbl::ordmap::DiffItem;
+use swarm_access::policy;
+use swarm_model::command::Op;
+use swarm_model::feature::Feature;
+use swarm_model::id::{ObjectId, ServiceId};
+use swarm_model::ingress::INGRESS_ID;
+use swarm_model::kind::{Kind, ObjectSpec};
+use swarm_model::service::ServiceSpec;
+use swarm_model::spec_error::SpecError;
+use swarm_model::task::Task;
+use swarm_model::view::View;
+
+use super::standalone;
+
+/// A refusal lists at most this many fields.
+const LINES_MAX: usize = 100;
+
+/// The fields of `spec` that its namespace does not permit.
+pub(crate) fn of_service(view: &View, spec: &ServiceSpec) -> Vec<SpecError> {
+    let Some(record) = view.namespaces.get(&spec.namespace) else { return Vec::new() };
+    [policy::of_service(view, record, spec), standalone::check(view, record, spec)].concat()
+}
+
+/// Like [`of_service`], for the template that a task runs.
+pub(crate) fn of_task(view: &View, task: &Task) -> Vec<SpecError> {
+    let Some(service) = view.services.get(&task.service) else { return Vec::new() };
+    of_service(
+        view,
+        &ServiceSpec { task_template: (*task.template).clone(), ..(*service.spec).clone() },
+    )
+}
+
+fn of_object(view: &View, spec: &ObjectSpec) -> Vec<SpecError> {
+    view.namespaces
+        .get(spec.namespace())
+        .map(|it| policy::of_object(view, it, spec))
+        .unwrap_or_default()
+}
+
+/// What a change creates, changes or names.
+pub(super) struct Touched<'a> {
+    before: &'a View,
+    after: &'a View,
+    pub(super) services: BTreeSet<ServiceId>,
+    pub(super) objects: BTreeSet<ObjectId>,
+}
+
+fn changed<K: Ord + Copy, V: PartialEq>(
+    before: &OrdMap<K, V>,
+    after: &OrdMap<K, V>,
+) -> BTreeSet<K> {
+    let keys = before.diff(after).map(|it| match it {
+        DiffItem::Add(key, _)
+        | DiffItem::Update { new: (key, _), .. }
+        | DiffItem::Remove(key, _) => *key,
+    });
+    keys.collect()
+}
+
+impl<'a> Touched<'a> {
+    pub(super) fn between(before: &'a View, after: &'a View, op: &Op) -> Self {
+        let (mut services, mut objects) =
+            (changed(&before.services, &after.services), changed(&before.objects, &after.objects));
+        // An operation that changes nothing now could undo another one that is committed first.
+        match op {
+            Op::UpdateService { id, .. } | Op::RollbackService { id, .. } | Op::StartRun { id } => {
+                services.extend([id])
+            }
+            Op::UpdateConfig { id, .. } | Op::UpdateObject { id, .. } => objects.extend([id]),
+            // Edits carry their versions.
+            _ => {}
+        }
+        objects.remove(&INGRESS_ID);
+        Self { before, after, services, objects }
+    }
+
+    /// Refuses the change, with a line for each offending field.
+    pub(super) fn check(&self, is_admin: bool) -> Result<(), String> {
+        let (before, after, mut lines) = (self.before, self.after, Vec::new());
+        let mut written = BTreeSet::new();
+        for new in
+            self.services.iter().filter_map(|id| after.services.get(id)).filter(|it| !it.removing)
+        {
+            let old = before.services.get(&new.id).map(|it| &*it.spec);
+            let known = old.map(|it| of_service(after, it)).unwrap_or_default();
+            if let Some(first) = known.first().filter(|_| !is_admin) {
+                return Err(frozen(&new.spec, first, "change it"));
+            }
+            let found = of_service(after, &new.spec).into_iter().filter(|it| !known.contains(it));
+            lines.extend(
+                found.map(|it| (&new.spec.namespace, format!("service {}: {it}", new.spec.name))),
+            );
+            written.extend(new.template.runtime.program().written_volumes());
+        }
+        for new in self.objects.iter().filter_map(|id| after.objects.get(id)) {
+            let (spec, old) = (&new.spec, before.objects.get(&new.id).filter(|_| is_admin));
+            let known = old.map(|it| of_object(after, &it.spec)).unwrap_or_default();
+            let found = of_object(after, spec).into_iter().filter(|it| !known.contains(it));
+            lines
+                .extend(found.map(|it| {
+                    (spec.namespace(), format!("{} {}: {it}", spec.kind(), spec.name()))
+                }));
+            written.extend(matches!(spec.kind(), Kind::Config | Kind::Secret).then_some(new.id));
+        }
+        if let Some((namespace, _)) = lines.first() {
+            let all: Vec<&str> = lines.iter().take(LINES_MAX).map(|it| it.1.as_str()).collect();
+            return Err(format!(
+                "the namespace {namespace} does not permit this, and nothing was changed:\n  {}",
+                all.join("\n  ")
+            ));
+        }
+        written.into_iter().filter(|_| !is_admin).try_for_each(|id| check_users(before, id))
+    }
+}
+
+/// Refuses a write to an object that a service with violations mounts.
+pub(crate) fn check_users(view: &View, id: ObjectId) -> Result<(), String> {
+    let users = view.services_with(Feature::Uses(id));
+    for user in users.filter(|it| it.template.runtime.program().uses().any(|it| it.id == id)) {
+        if let Some(first) = of_service(view, &user.spec).first() {
+            return Err(frozen(&user.spec, first, "change what it mounts"));
+        }
+    }
+    Ok(())
+}
+
+/// The refusal of an action on a service that has violations.
+pub(crate) fn frozen(spec: &ServiceSpec, first: &SpecError, action: &str) -> String {
+    let ServiceSpec { name, namespace, .. } = spec;
+    format!(
+        "service {name} violates the policy of the namespace {namespace} ({first}), so only an \
+         administrator may {action}: ask one, or remove the service"
+    )
+}
