@@ -2,6 +2,7 @@
 
 mod grant;
 mod namespace;
+mod namespace_options;
 mod review;
 mod role;
 mod shared;
