@@ -101,8 +101,10 @@ impl DeployOptions {
         how: &ChangeOptions,
         again: fn(Revision) -> String,
     ) -> Result<(), Failure> {
-        let Content { mut request, builds, externals } = self.sources.objects(&self.stack)?;
+        let Content { mut request, builds, externals, folder } =
+            self.sources.objects(&self.stack)?;
         super::externals::check(client, &externals).await?;
+        super::project_files::send(client, &self.stack, &folder, &mut request).await?;
         self.builds.run(client, builds, &mut request.services, how.dry_run).await?;
         let pull = self.resolve_image == Resolve::Always;
         let switches = [("prune", self.prune), ("pull", pull), ("dry-run", how.dry_run)];

@@ -10,6 +10,7 @@ mod externals;
 mod logs;
 mod lookup;
 mod ls;
+mod project_files;
 mod ps;
 mod rm;
 mod services;

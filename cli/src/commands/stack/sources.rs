@@ -40,6 +40,8 @@ pub(super) struct Content {
     pub(super) request: ApplyRequest,
     pub(super) builds: Vec<Build>,
     pub(super) externals: Vec<External>,
+    /// The project directory.
+    pub(super) folder: PathBuf,
 }
 
 /// Gives the Compose parser access to the user's files and environment variables.
@@ -73,7 +75,8 @@ impl Sources {
     /// # Errors
     /// When the files have mistakes. The message lists all mistakes with their lines.
     pub(super) fn objects(&self, stack: &Name) -> Result<Content, Failure> {
-        let translated = self.read(stack, |request| compose::translate(request, &Machine))?;
+        let (translated, folder) =
+            self.read(stack, |it| Ok((compose::translate(it, &Machine)?, it.folder.to_owned())))?;
         warn(&translated.warnings);
         let request = ApplyRequest {
             configs: translated.configs,
@@ -83,7 +86,7 @@ impl Sources {
             services: translated.services,
             ..ApplyRequest::default()
         };
-        Ok(Content { request, builds: translated.builds, externals: translated.externals })
+        Ok(Content { request, builds: translated.builds, externals: translated.externals, folder })
     }
 
     /// The files merged into one. Variables are only substituted if `replaces` is set.
