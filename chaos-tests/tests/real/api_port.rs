@@ -1,5 +1,8 @@
 //! The API's port: `swarm`, `docker` and `kubectl` on a machine without a node, and the audit log.
 
+mod tenants;
+mod traps;
+
 use std::process::Stdio;
 use std::time::Duration;
 

@@ -1,0 +1,173 @@
+//! The life of a tenant: its quota, a stack from a laptop, a stricter level, and its removal.
+
+use anyhow::{Result, ensure};
+use serde_json::json;
+use swarm_chaos::real::busybox;
+use tokio::time::timeout;
+
+use super::{NEEDS, Office};
+use crate::support::{IDLE, SOON, skip};
+
+const USED: &str = "swarm namespace inspect shop --format '<{{.Used.Tasks}}>'";
+
+impl Office {
+    /// An office in which `shop` is a tenant with the image `app:1`.
+    pub(super) async fn with_tenant(managers: usize, options: &str) -> Result<Option<Self>> {
+        let Some(it) = Self::start(managers).await? else { return Ok(None) };
+        let image = busybox(it.cluster.scratch(), "app", &format!("echo began; {IDLE}"))?;
+        std::fs::rename(image, it.cluster.scratch().join("app.tar"))?;
+        it.run(&format!("root namespace create shop {options}; swarm image import app.tar app:1"))
+            .await?;
+        Ok(Some(it))
+    }
+
+    /// Sends all requests at once, to three managers in turn. Returns the answers.
+    async fn race(&self, requests: impl Iterator<Item = (String, String)>) -> Result<Vec<String>> {
+        let each = requests.enumerate().map(|(at, (path, body))| {
+            format!(
+                "-k -H \"$login\" -o answer{at} -d '{body}' https://10.66.0.{}:2377{path}",
+                at % 3 + 1
+            )
+        });
+        let each: Vec<_> = each.collect();
+        let curl = "login=\"Authorization: Bearer $(cat token)\"; curl -s -Z --parallel-immediate --parallel-max 60";
+        self.run(&format!("{curl} {}", each.join(" --next "))).await?;
+        let read = |at| std::fs::read_to_string(self.cluster.scratch().join(format!("answer{at}")));
+        Ok((0..each.len()).map(read).collect::<Result<_, _>>()?)
+    }
+}
+
+/// A service whose tasks count, but find no node.
+fn waiting(name: &str, replicas: u32, force: u32) -> String {
+    let template = json!({
+        "Runtime": {"Container": {"Image": format!("app:1@sha256:{}", "0".repeat(64))}},
+        "Placement": {"Constraints": ["node.hostname==none"]}, "ForceUpdate": force,
+    });
+    json!({"Name": name, "Mode": {"Replicated": {"Replicas": replicas}}, "TaskTemplate": template})
+        .to_string()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn fifty_clients_never_exceed_a_quota_and_an_update_always_fits() -> Result<()> {
+    let Some(it) = Office::with_tenant(3, "--quota memory=384m --default-limit memory=64m").await?
+    else {
+        return skip(NEEDS);
+    };
+    it.run("root access-token create --for user:alice >token").await?;
+    it.run("swarm service create --name web --replicas 2 --update-order start-first app:1 app")
+        .await?;
+    it.race([("/v1/services".to_owned(), waiting("idle", 1, 0))].into_iter()).await?;
+    for round in 0..3 {
+        let creations =
+            (0..50).map(|at| ("/v1/services".to_owned(), waiting(&format!("r{at}"), 1, 0)));
+        let update = ("/v1/services/idle/update".to_owned(), waiting("idle", 1, round + 1));
+        let answers = it.race(creations.chain([update])).await?;
+        let count = |text: &str| answers.iter().filter(|it| it.contains(text)).count();
+        ensure!(
+            (count("\"ID\""), count("exceeded quota")) == (4, 47) && answers[50].contains("\"ID\""),
+            "{answers:#?}"
+        );
+        it.says(USED, "<6>").await?;
+        if round < 2 {
+            it.run("swarm service rm $(swarm service ls --format '{{.Name}}' | grep ^r)").await?;
+        }
+    }
+    it.run("swarm service update --env-add A=1 web").await?;
+    for more in [
+        "swarm service scale -d web=3",
+        "docker service update -d --limit-memory 65m web",
+        "docker run -d app:1 app",
+        "kubectl create deployment more --image app:1",
+        "swarm service create -d --mode global app:1 app",
+        "root -n shop service scale -d web=3",
+    ] {
+        it.fails(more, "exceeded quota of the namespace shop: memory").await?;
+    }
+    it.says("root namespace update shop --quota memory=64m", "more than its quota").await?;
+    it.run("swarm service scale -d web=1").await?;
+    it.says(USED, "<5>").await
+}
+
+const COMPOSE: &str = "services:\n  web:\n    image: app:1\n    command: app\n    volumes:\n      \
+    - ./app.conf:/etc/app.conf:ro\n      - ./site:/site\n      - ./data:/data\n";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tenant_deploys_project_files_and_is_removed_under_its_user() -> Result<()> {
+    let Some(it) = Office::with_tenant(1, "--quota cpu=4,memory=8g").await? else {
+        return skip(NEEDS);
+    };
+    let deploy = "swarm -n shop stack deploy -c p/compose.yaml shop";
+    it.run(&format!("mkdir -p p/site/a; echo '{COMPOSE}' >p/compose.yaml; echo one >p/app.conf"))
+        .await?;
+    it.says(&format!("(umask 077; echo page >p/site/a/b); {deploy}"), "use the volume shop_data-")
+        .await?;
+    it.says(
+        "swarm exec shop_web sh -c 'echo kept >/data/x; cat /etc/app.conf /site/a/b'",
+        "one\npage",
+    )
+    .await?;
+    it.says("swarm secret ls", "shop_site-a-b").await?;
+    it.run(&format!("echo two >p/app.conf; {deploy}")).await?;
+    it.says("swarm exec shop_web cat /etc/app.conf /data/x", "two\nkept").await?;
+
+    it.says("root namespace update shop --level restricted", "service shop_web keeps running")
+        .await?;
+    for line in
+        ["swarm exec shop_web true", "kubectl exec $(kubectl get pods -o name) -- true", deploy]
+    {
+        it.fails(&format!("echo three >p/app.conf; {line}"), "only an administrator").await?;
+    }
+    it.run(
+        "root -n shop exec shop_web true; root -n shop service update -d --label-add a=b shop_web",
+    )
+    .await?;
+    it.fails("root -n shop service update -d --privileged shop_web", "Privileged").await?;
+
+    it.run("kubectl create configmap c; kubectl create serviceaccount ci").await?;
+    it.fails("root namespace rm shop", "service shop_web").await?;
+    let mut watch = it.stream("kubectl get pods -w").await?;
+    it.run("root namespace rm --force shop").await?;
+    timeout(SOON, watch.wait()).await??;
+    it.fails("swarm -n shop service create -d --privileged app:1", "may not").await?;
+    it.run("root namespace create shop").await?;
+    it.fails("(root grant ls; root user ls; root -n shop volume ls; root -n shop image ls) | grep -e shop -e app", "").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn objects_of_kubernetes_set_the_level_and_the_quota_of_a_namespace() -> Result<()> {
+    let Some(it) = Office::with_tenant(1, "").await? else { return skip(NEEDS) };
+    let label = "pod-security.kubernetes.io/enforce";
+    it.run(
+        "root grant add admin --to alice; root image import app.tar app:1; kubectl create ns blog",
+    )
+    .await?;
+    it.says(
+        "kubectl -n blog create quota q --hard=pods=1,limits.memory=1Gi,secrets=2",
+        "secrets is not enforced",
+    )
+    .await?;
+    it.fails("kubectl -n blog create deploy web --image app:1 --replicas 2", "tasks: needs 2 more")
+        .await?;
+    it.run("kubectl -n blog create deploy web --image app:1 -- app").await?;
+    it.says("kubectl -n blog get quota q -o jsonpath={.status.used}", r#""128Mi","pods":"1""#)
+        .await?;
+    it.run(&format!("kubectl -n blog delete quota q; kubectl label ns blog {label}=baseline"))
+        .await?;
+    it.fails("kubectl -n blog run one --image app:1 --privileged", "level baseline forbids")
+        .await?;
+    it.run(&format!(
+        "kubectl -n blog scale deploy web --replicas 2; kubectl label ns blog {label}-"
+    ))
+    .await?;
+    it.says(
+        "root namespace inspect blog --format '{{.Spec.Level}} {{json .Version}}'",
+        "privileged null",
+    )
+    .await?;
+    it.fails(
+        &format!("kubectl label ns shop {label}=privileged"),
+        "cannot make a tenant privileged",
+    )
+    .await?;
+    it.fails("root namespace create blog", "already has objects").await
+}
