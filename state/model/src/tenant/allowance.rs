@@ -16,8 +16,6 @@ use crate::subnet::Subnet;
 pub enum Allowance {
     /// The first and the last port of a range that may be published.
     Ports(u16, u16),
-    /// A host name, or `*.DOMAIN` for all names below a domain.
-    Host(String),
     /// A directory or file of the nodes.
     Bind(AllowedBind),
     /// The path of a device, or the name of a generic resource.
@@ -74,7 +72,6 @@ impl FromStr for Allowance {
             .then(|| value.to_owned());
         let (found, expected) = match key {
             "port" => (ports(value), "port=NUMBER or port=FIRST-LAST, from 1 to 65535"),
-            "host" => (host(value), "host=NAME or host=*.DOMAIN"),
             "bind" => {
                 (bind(value), "bind=PATH or bind=PATH:ro, with an absolute path other than /")
             }
@@ -98,7 +95,7 @@ impl FromStr for Allowance {
             }
             _ => (
                 None,
-                "port=, host=, bind=, device=, node=, toleration=, priority=, network=, address= or host-users",
+                "port=, bind=, device=, node=, toleration=, priority=, network=, address= or host-users",
             ),
         };
         found
@@ -110,13 +107,6 @@ fn ports(text: &str) -> Option<Allowance> {
     let (first, last) = text.split_once('-').unwrap_or((text, text));
     let (first, last) = (first.parse().ok()?, last.parse().ok()?);
     (0 < first && first <= last).then_some(Allowance::Ports(first, last))
-}
-
-fn host(text: &str) -> Option<Allowance> {
-    let is_label =
-        |it: &str| !it.is_empty() && it.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
-    let is_name = text.strip_prefix("*.").unwrap_or(text).split('.').all(is_label);
-    is_name.then(|| Allowance::Host(text.to_ascii_lowercase()))
 }
 
 fn bind(text: &str) -> Option<Allowance> {
@@ -137,7 +127,6 @@ impl fmt::Display for Allowance {
         match self {
             Self::Ports(first, last) if first == last => write!(f, "port={first}"),
             Self::Ports(first, last) => write!(f, "port={first}-{last}"),
-            Self::Host(name) => write!(f, "host={name}"),
             Self::Bind(it) => {
                 write!(f, "bind={}{}", it.path, if it.read_only { ":ro" } else { "" })
             }
@@ -170,7 +159,7 @@ mod tests {
 
     #[test]
     fn allowances_keep_their_text_and_bad_ones_are_refused() {
-        let good = "port=80 port=8000-8099 host=*.example.com bind=/srv/shop:ro device=/dev/ttyS0 priority=70 \
+        let good = "port=80 port=8000-8099 bind=/srv/shop:ro device=/dev/ttyS0 priority=70 \
                     node=node.labels.team==shop toleration=gpu network=proxy address=172.28.0.0/16 host-users";
         for text in good.split(' ') {
             assert_eq!(text.parse::<Allowance>().map(|it| it.to_string()).as_deref(), Ok(text));
