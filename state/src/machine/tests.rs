@@ -24,6 +24,7 @@ use swarm_model::update::UpdateStep;
 
 use super::*;
 
+mod admissions;
 mod authority;
 mod capacity;
 mod dependencies;

@@ -12,6 +12,7 @@ mod gate;
 mod images;
 mod input;
 mod logs;
+mod migration;
 mod new_ports;
 mod new_subnets;
 mod nodes;
