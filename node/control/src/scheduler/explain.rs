@@ -20,6 +20,7 @@ use super::node_info::NodeSet;
 use super::pending_reason::{GROUPS_MAX, no_suitable_node};
 use super::preempt;
 use super::preferences::{self, Level};
+use super::share::is_rejection;
 use crate::node_names::NodeNames;
 use crate::round_context::RoundContext;
 
@@ -106,7 +107,7 @@ fn lacks_root(service: &Service, node: &Node) -> bool {
 /// The latest error message of each node that rejected the current version of `service`.
 fn rejections<'v>(view: &'v View, service: &Service) -> BTreeMap<NodeId, &'v str> {
     let mut tasks: Vec<&Task> = view.tasks_of(service.id).map(AsRef::as_ref).collect();
-    tasks.retain(|task| class::is_rejection(task, service));
+    tasks.retain(|task| is_rejection(task, service));
     tasks.sort_by_key(|task| task.meta.version);
     tasks.iter().filter_map(|task| Some((task.node?, task.status.error.as_str()))).collect()
 }

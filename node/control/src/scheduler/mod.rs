@@ -14,6 +14,7 @@ mod node_info;
 mod pending_reason;
 mod preempt;
 mod preferences;
+mod share;
 mod tree;
 mod volume_colocation;
 
@@ -36,13 +37,14 @@ use crate::round_context::RoundContext;
 use crate::volume_affinity::{self, Home};
 pub(crate) use balance::{Balance, Gain, Pair};
 use class::Class;
-pub(crate) use class::{REJECTIONS_MAX, is_rejection};
+pub(crate) use class::REJECTIONS_MAX;
 use filter::Refusal;
 use folder_colocation::{FolderColocation, shareable};
 pub(crate) use freed_resources::Fate;
 use node_info::NodeSet;
 use preempt::Preemption;
 pub(crate) use preempt::PreemptionResult;
+pub(crate) use share::is_rejection;
 use volume_colocation::VolumeColocation;
 
 /// A task's own requirement for its node, in addition to the requirements of its service.
