@@ -194,7 +194,7 @@ fn begin(
     let stdin = stdin.map_or_else(null, Ok).map_err(|error| Step::Fork.failed(&error))?;
     let console = terminal.then(|| container::terminal_path(&stdin).ok()).flatten();
     let users = move_in(launch, inside, beside, first, console.as_deref())?;
-    lend_streams(&inside.spec.sandbox, [&stdin, &stdout, &stderr], terminal);
+    lend_streams(&inside.spec.sandbox, [&stdin, &stdout, &stderr]);
     container::enter_users(&inside.spec, users)?;
     // No descriptor of the host may be open when names in the image are looked up.
     descriptors::keep_stdio_and(line, stdin, stdout, stderr).map_err(at(Step::Fork))?;

@@ -3,6 +3,7 @@
 use std::os::fd::OwnedFd;
 
 use rustix::fs::{Gid, Uid, fchown};
+use rustix::termios::isatty;
 
 use super::account::{self, Found};
 use super::launch_record::{Account, Inside};
@@ -77,9 +78,9 @@ pub(super) fn give_streams(uid: u32, terminal: bool) {
 }
 
 /// Gives pipes or a terminal to root of the user namespace, who cannot take them from the host's root.
-pub(super) fn lend_streams(sandbox: &Sandbox, streams: [&OwnedFd; 3], terminal: bool) {
+pub(super) fn lend_streams(sandbox: &Sandbox, streams: [&OwnedFd; 3]) {
     let Some(root) = sandbox.first_id else { return };
-    for stream in streams.into_iter().filter(|it| terminal || pipe_owner::is_pipe(it)) {
+    for stream in streams.into_iter().filter(|it| isatty(it) || pipe_owner::is_pipe(it)) {
         // The program can still use the descriptors that it inherits.
         fchown(stream, Some(Uid::from_raw(root)), Some(Gid::from_raw(root))).ok();
     }
