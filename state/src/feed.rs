@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use swarm_model::event::Event;
 use swarm_model::meta::Revision;
+use swarm_model::units::Timestamp;
 
 /// Number of events that are kept.
 pub const EVENTS_KEPT: usize = 4096;
@@ -67,6 +68,11 @@ impl Feed {
     /// All stored events.
     pub fn all(&self) -> Vec<Arc<Event>> {
         self.events.iter().cloned().collect()
+    }
+
+    /// The leader's time at the newest event.
+    pub fn logged_at(&self) -> Option<Timestamp> {
+        self.events.back().map(|it| it.at)
     }
 }
 

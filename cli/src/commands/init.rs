@@ -93,6 +93,7 @@ impl Init {
                 timing: None,
                 default_network: self.default_network,
                 api_listen: false,
+                oidc: None,
             },
             labels: self.node.labels(),
             offers: self.node.offers.offers(),

@@ -124,6 +124,7 @@ impl Changes {
             timing: self.timing.map_or(old.timing, |pinned| pinned.0),
             default_network: self.default_network.unwrap_or(old.default_network),
             api_listen: self.api_listen.unwrap_or(old.api_listen),
+            oidc: old.oidc.clone(),
         };
         if spec == *old {
             let message = "nothing to change: the cluster already has these settings; `swarm update \

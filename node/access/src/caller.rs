@@ -42,7 +42,7 @@ impl Caller {
     ) -> Result<Self, Denial> {
         let found = valid(access.credential_with(digest).filter(|it| it.kind == kind), now)?;
         let name = access.subject(Grantee::Account(found.account));
-        Ok(Self::Account(User { name, credential: found.id }))
+        Ok(Self::Account(User { name, credential: found.id, signed: None }))
     }
 
     /// The origin of the changes that this caller sends to `node`.

@@ -74,6 +74,8 @@ fn has_admin(access: &Access, now: Timestamp) -> bool {
     access.grants().values().any(|grant| {
         let can_log_in = match grant.to {
             Grantee::SocketGroup => true,
+            // Only the provider knows whether a group has members.
+            Grantee::Group(_) => false,
             Grantee::Account(id) => {
                 access.credentials_of(id).any(|it| valid(Some(it), now).is_ok())
             }
@@ -103,6 +105,8 @@ impl Judge<'_> {
                     &[DELETE_COLLECTION],
                 )
             }
+            AccessEdit::KeepHome(id, home) if self.access.home_of(*id) == Some(home) => Ok(()),
+            AccessEdit::KeepHome(..) => self.rights.check(&Action::on_accounts(UPDATE, None)),
             AccessEdit::AddCredential(new) => self.add_credential(new),
             AccessEdit::RemoveCredential(id) => {
                 let holder = self.access.credentials().get(id).map(|it| it.account);

@@ -106,8 +106,9 @@ impl Rights {
     /// The rights that `subject` has on a manager.
     pub fn of_subject(access: &Access, subject: Grantee) -> Self {
         let user = swarm_model::actor::User {
-            name: access.subject(subject),
+            name: access.subject(subject.clone()),
             credential: Default::default(),
+            signed: None,
         };
         Self {
             caller: Caller::Account(user),

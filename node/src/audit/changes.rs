@@ -153,7 +153,7 @@ fn of_access(access: &Access, edit: &AccessEdit) -> Option<Changed> {
         changed(
             verb,
             it.namespace.as_ref(),
-            format!("grant {} to {}", it.role.name, access.subject(it.to)),
+            format!("grant {} to {}", it.role.name, access.subject(it.to.clone())),
         )
     };
     Some(match edit {
@@ -169,6 +169,7 @@ fn of_access(access: &Access, edit: &AccessEdit) -> Option<Changed> {
         AccessEdit::RemoveRole(it) => {
             changed(DELETE, it.namespace.as_ref(), format!("role {}", it.name))
         }
+        AccessEdit::KeepHome(..) => return None,
         AccessEdit::AddGrant(it) => grant(CREATE, it),
         AccessEdit::RemoveGrant(id) => grant(DELETE, access.grants().get(id)?),
     })

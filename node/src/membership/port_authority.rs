@@ -71,6 +71,7 @@ async fn replace(
         sealed_key: sealing::seal(core, PortAuthority::SECRET, new.key().to_vec().into()).await?,
         former: certificates.into_iter().take(BRIDGES_MAX).cloned().collect(),
         bridges: bridge.into_iter().chain(bridges).take(BRIDGES_MAX).collect(),
+        since: None,
     }));
     core.consensus.propose(&core.own_command(op)).await?.outcome?;
     Ok(())

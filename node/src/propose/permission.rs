@@ -214,6 +214,7 @@ mod tests {
         let (id, account, now, digest, description) = Default::default();
         let (kind, expires_at, namespace, parent) = (CredentialKind::Token, None, None, None);
         let credential = Credential {
+            login: None,
             id,
             account,
             kind,
@@ -233,8 +234,9 @@ mod tests {
             binding: None,
         };
         let edits = [AccessEdit::AddCredential(credential), AccessEdit::AddGrant(grant)];
-        let actor = Caller::Account(User { name: "user:a".to_owned(), credential: id })
-            .actor(NodeId::from_raw(1));
+        let actor =
+            Caller::Account(User { name: "user:a".to_owned(), credential: id, signed: None })
+                .actor(NodeId::from_raw(1));
         let refusal = |count: usize, role| {
             let mut view = View {
                 access: std::sync::Arc::new(edits[..count].iter().cloned().collect()),

@@ -4,7 +4,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::id::{CredentialId, NodeId};
+use crate::id::{AccountId, CredentialId, NodeId, TaskId};
+use crate::units::Timestamp;
 
 /// The origin of a change: a user on a node, or the cluster itself.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -30,6 +31,26 @@ pub struct User {
     pub name: String,
     /// The credential.
     pub credential: CredentialId,
+    /// Set if the credential is not stored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub signed: Option<Signed>,
+}
+
+/// What a signed token stands for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub enum Signed {
+    /// The account of a task, until the task ends.
+    Task(TaskId),
+    /// A service account, for a limited time.
+    Account {
+        /// The account.
+        #[serde(rename = "ID")]
+        id: AccountId,
+        /// The end of the token's validity.
+        #[serde(rename = "Until")]
+        until: Timestamp,
+    },
 }
 
 impl Actor {

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::LimitedToken;
 use crate::config::Data;
 use crate::id::{NodeId, ObjectId, TokenId};
+use crate::units::Timestamp;
 
 /// The earlier CAs of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -61,6 +62,9 @@ pub struct PortAuthority {
     pub former: Vec<Vec<u8>>,
     /// For each earlier CA, the certificate that it has signed for its successor.
     pub bridges: Vec<Vec<u8>>,
+    /// When this CA has replaced the one before it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub since: Option<Timestamp>,
 }
 
 impl PortAuthority {

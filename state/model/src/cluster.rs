@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::access::OidcSpec;
 use crate::authority::{Authority, PortAuthority};
 use crate::epoch::Epoch;
 use crate::id::{ClusterId, NodeId, SealingKeyId, TokenId};
@@ -84,6 +85,9 @@ pub struct ClusterSpec {
     pub default_network: DefaultNetwork,
     /// Whether the managers serve the APIs on a TCP port, which has the number of their cluster port.
     pub api_listen: bool,
+    /// The identity provider for `swarm login`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub oidc: Option<Box<OidcSpec>>,
 }
 
 impl Default for ClusterSpec {
@@ -97,6 +101,7 @@ impl Default for ClusterSpec {
             timing: None,
             default_network: DefaultNetwork::Host,
             api_listen: false,
+            oidc: None,
         }
     }
 }
@@ -116,7 +121,7 @@ impl ClusterSpec {
         if self.max_voters.is_multiple_of(2) || self.max_voters > 7 {
             return Err(SpecError::new("MaxVoters", "must be 1, 3, 5 or 7"));
         }
-        Ok(())
+        self.oidc.as_deref().map_or(Ok(()), OidcSpec::validate)
     }
 }
 

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::access::identity::IdentitySpec;
 use crate::companion::{self, CompanionSpec};
 use crate::image_name::validate_image;
 use crate::labels::Labelled as _;
@@ -98,6 +99,9 @@ pub struct ContainerSpec {
     /// Whether the task has a user namespace, even if it belongs to no tenant.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub own_users: bool,
+    /// The service account of the tasks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub identity: Option<IdentitySpec>,
     /// The taints that do not keep the task off a node.
     #[serde(skip)]
     pub tolerations: Option<Tolerations>,
@@ -226,6 +230,7 @@ impl ContainerSpec {
             + profile
             + self.apparmor_profile.as_ref().map_or(0, String::len)
             + self.ulimits.len() * 32
+            + self.identity.as_ref().map_or(0, IdentitySpec::weight)
             + weight(&self.all_labels())
             + self.standalone.as_ref().map_or(0, |it| weight(&it.annotations))
             + self.companions.iter().map(CompanionSpec::weight).sum::<usize>()
@@ -264,6 +269,7 @@ impl ContainerSpec {
             );
         }
         companion::validate(&self.companions, &self.program.sidecars)?;
+        self.identity.iter().try_for_each(|it| it.validate(self.standalone.is_some()))?;
         if self.network.is_some() && !self.program.networks.is_empty() {
             let reason = "a container uses either the node's network, no network, or cluster networks: choose one";
             return refuse("Network", reason.to_owned());

@@ -6,6 +6,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::access::identity::IdentitySpec;
 use crate::container::ContainerSpec;
 use crate::labels::weight;
 use crate::listen::ListenAddress;
@@ -138,6 +139,11 @@ impl TaskTemplate {
     /// The settings of a standalone container; `None` for all other services.
     pub fn standalone(&self) -> Option<&StandaloneSpec> {
         self.runtime.container()?.standalone.as_ref()
+    }
+
+    /// The service account of the tasks.
+    pub fn identity(&self) -> Option<&IdentitySpec> {
+        self.runtime.container()?.identity.as_ref()
     }
 
     /// The order of updates and rollbacks if the service chooses none. A task that writes to a volume or a bind

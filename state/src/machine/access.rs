@@ -29,7 +29,7 @@ fn check(access: &Access, edit: &AccessEdit) -> Result<String, String> {
     let credential = |id| access.credentials().get(id).ok_or_else(|| gone("credential"));
     let grant = |it: &Grant| {
         let place = it.namespace.as_ref().map(|it| format!(" in {it}")).unwrap_or_default();
-        format!("grant of {} to {}{place}", it.role.name, access.subject(it.to))
+        format!("grant of {} to {}{place}", it.role.name, access.subject(it.to.clone()))
     };
     Ok(match edit {
         AccessEdit::AddAccount(new) => {
@@ -53,6 +53,7 @@ fn check(access: &Access, edit: &AccessEdit) -> Result<String, String> {
         AccessEdit::RemoveCredential(id) => {
             format!("remove credential {id} of {}", account(&credential(id)?.account)?)
         }
+        AccessEdit::KeepHome(id, home) => format!("keep {} in {home}", account(id)?),
         AccessEdit::PutRole(role, _) => format!("store role {}", role.name),
         AccessEdit::RemoveRole(role) => format!("remove role {}", role.name),
         AccessEdit::AddGrant(new) => {
@@ -60,7 +61,9 @@ fn check(access: &Access, edit: &AccessEdit) -> Result<String, String> {
                 account(id)?;
             }
             let is_same = |it: &Grant| *it == Grant { id: it.id, ..new.clone() };
-            if access.grants().contains_key(&new.id) || access.grants_of(new.to).any(is_same) {
+            if access.grants().contains_key(&new.id)
+                || access.grants_of(new.to.clone()).any(is_same)
+            {
                 return Err(format!("the {} already exists", grant(new)));
             }
             format!("create {}", grant(new))

@@ -151,6 +151,7 @@ fn of_access(view: &View, edit: &AccessEdit) -> Option<Namespace> {
         AccessEdit::RemoveAccount(_)
         | AccessEdit::RemoveCredential(_)
         | AccessEdit::RemoveRole(_)
+        | AccessEdit::KeepHome(..)
         | AccessEdit::RemoveGrant(_) => None,
     }
 }

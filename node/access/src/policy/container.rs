@@ -88,6 +88,7 @@ pub(super) fn check(review: &mut Review<'_>, spec: &ContainerSpec) {
         labels,
         companions,
         apparmor_profile,
+        identity: _,
         tolerations,
         oom_score_adj,
         // The node checks the options of a standalone container, whose types belong to the runtime.

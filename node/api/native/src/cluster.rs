@@ -53,6 +53,7 @@ pub(super) async fn update(
     fields.keep_if_omitted("Timing", &mut spec.timing, &stored.timing);
     fields.keep_if_omitted("DefaultNetwork", &mut spec.default_network, &stored.default_network);
     fields.keep_if_omitted("ApiListen", &mut spec.api_listen, &stored.api_listen);
+    fields.keep_if_omitted("Oidc", &mut spec.oidc, &stored.oidc);
     let invalid = |error| ApiError::from(Rejection::Invalid { kind: Kind::Cluster, error });
     spec.validate().map_err(invalid)?;
     let applied = api.propose(&write, Op::UpdateCluster { version, spec }).await?;

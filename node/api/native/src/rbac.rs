@@ -208,7 +208,7 @@ impl Mapping<'_> {
                 Grant { id, to, role, namespace: namespace.clone(), binding: binding.clone() };
             let is_same = |it: &Grant| Grant { id, ..it.clone() } == grant;
             outdated.retain(|it| !is_same(it));
-            if !self.access.grants_of(to).any(is_same) {
+            if !self.access.grants_of(grant.to.clone()).any(is_same) {
                 self.push(AccessEdit::AddGrant(grant));
             }
         }

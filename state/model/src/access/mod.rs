@@ -1,11 +1,14 @@
 //! Accounts, credentials, roles and grants as they are stored. The crate `swarm-access` decides what they allow.
 
+pub mod identity;
+mod oidc;
 mod subject;
 mod table;
 
 use serde::{Deserialize, Serialize};
 
-pub use subject::{AccountName, Grantee, ParseSubjectError, SOCKET_GROUP};
+pub use oidc::{Login, OidcSpec};
+pub use subject::{AccountName, Grantee, ParseSubjectError, SOCKET_GROUP, group_name};
 pub use table::Access;
 
 use crate::id::{AccountId, CredentialId, GrantId};
@@ -60,6 +63,9 @@ pub struct Credential {
     pub description: String,
     /// The credential with which the account registered this one. Removing the parent removes this one too.
     pub parent: Option<CredentialId>,
+    /// Set if an identity provider has confirmed the holder.
+    #[serde(default)]
+    pub login: Option<Login>,
 }
 
 /// Allows each of the verbs on each of the resources. `*` matches any verb, group or resource.
@@ -121,4 +127,6 @@ pub enum AccessEdit {
     AddGrant(Grant),
     /// Removes a grant.
     RemoveGrant(GrantId),
+    /// Keeps the namespace of an account's requests when the account gets a grant elsewhere.
+    KeepHome(AccountId, Namespace),
 }

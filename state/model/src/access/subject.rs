@@ -10,16 +10,38 @@ use crate::namespace::Namespace;
 
 /// The text form of [`Grantee::SocketGroup`].
 pub const SOCKET_GROUP: &str = "group:socket";
+/// Sets a group of the identity provider apart from a group of the cluster with the same name.
+const PROVIDED: &str = "oidc:";
 /// The longest name of an account, in bytes.
 const NAME_MAX: usize = 253;
 
 /// The subject of a grant.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Grantee {
     /// The users who can open a node's socket, other than root and the daemon's user.
     SocketGroup,
     /// One account.
     Account(AccountId),
+    /// The users whom the identity provider has put into the group of this name.
+    Group(String),
+}
+
+impl Grantee {
+    /// The provider's group that `name` stands for; `None` if the name is invalid or reserved.
+    pub fn group(name: &str) -> Option<Self> {
+        let name = name.strip_prefix(PROVIDED).or((!is_reserved(name)).then_some(name))?;
+        let is_valid = (1..=NAME_MAX).contains(&name.len()) && !name.contains(char::is_control);
+        is_valid.then(|| Self::Group(name.to_owned()))
+    }
+}
+
+fn is_reserved(group: &str) -> bool {
+    group == "socket" || group.starts_with("system:") || group.starts_with(PROVIDED)
+}
+
+/// The name under which the cluster knows a group of the provider.
+pub fn group_name(group: &str) -> String {
+    format!("{}{group}", if is_reserved(group) { PROVIDED } else { "" })
 }
 
 /// The name of an account: `user:alice`, or `account:shop/ci` for a service account.

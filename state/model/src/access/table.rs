@@ -5,8 +5,8 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 
 use super::{
-    ADMIN, AccessEdit, Account, AccountName, Credential, Grant, Grantee, RoleName, Rule,
-    SOCKET_GROUP,
+    ADMIN, AccessEdit, Account, AccountName, Credential, Grant, Grantee, Login, RoleName, Rule,
+    SOCKET_GROUP, group_name,
 };
 use crate::id::{AccountId, CredentialId, GrantId};
 use crate::namespace::Namespace;
@@ -25,15 +25,16 @@ pub struct Access {
     digests: OrdMap<String, CredentialId>,
     held: OrdSet<(AccountId, CredentialId)>,
     granted: OrdSet<(Grantee, GrantId)>,
+    homes: OrdMap<AccountId, Namespace>,
 }
 
 impl Default for Access {
     /// The socket's group is an administrator, and there are no accounts.
     fn default() -> Self {
-        let (accounts, credentials, roles, grants, names, digests, held, granted) =
+        let (accounts, credentials, roles, grants, names, digests, held, granted, homes) =
             Default::default();
         let mut access =
-            Self { accounts, credentials, roles, grants, names, digests, held, granted };
+            Self { accounts, credentials, roles, grants, names, digests, held, granted, homes };
         access.apply(&AccessEdit::AddGrant(Grant {
             id: SOCKET_GRANT,
             to: Grantee::SocketGroup,
@@ -84,14 +85,48 @@ impl Access {
 
     /// The grants of one subject.
     pub fn grants_of(&self, to: Grantee) -> impl Iterator<Item = &Grant> {
-        let [first, last] = [0, u128::MAX].map(|raw| (to, GrantId::from_raw(raw)));
+        let [first, last] = [0, u128::MAX].map(|raw| (to.clone(), GrantId::from_raw(raw)));
         self.granted.range(first..=last).filter_map(|(_, id)| self.grants.get(id))
+    }
+
+    /// The namespace that has all grants of an account, or had them before the account got more.
+    pub fn home_of(&self, account: AccountId) -> Option<&Namespace> {
+        self.homes.get(&account).or_else(|| {
+            let mut places =
+                self.grants_of(Grantee::Account(account)).map(|it| it.namespace.as_ref());
+            places.next()?.filter(|first| places.all(|it| it == Some(*first)))
+        })
+    }
+
+    /// The edits that add `grant`, without moving the requests of an account that is in use to another namespace.
+    pub fn granting(&self, grant: Grant) -> Vec<AccessEdit> {
+        let mut edits = Vec::new();
+        if let Grantee::Account(id) = grant.to
+            && self.credentials_of(id).next().is_some()
+            && !self.homes.contains_key(&id)
+        {
+            let home = self
+                .home_of(id)
+                .filter(|it| !it.is_default() && Some(*it) != grant.namespace.as_ref());
+            edits.extend(home.map(|it| AccessEdit::KeepHome(id, it.clone())));
+        }
+        edits.push(AccessEdit::AddGrant(grant));
+        edits
+    }
+
+    /// The login from which a credential stems.
+    pub fn login_of<'a>(&'a self, credential: &'a Credential) -> Option<&'a Login> {
+        std::iter::successors(Some(credential), |it| self.credentials.get(&it.parent?))
+            .last()?
+            .login
+            .as_ref()
     }
 
     /// The text form of a subject; the id of an account that does not exist.
     pub fn subject(&self, grantee: Grantee) -> String {
         match grantee {
             Grantee::SocketGroup => SOCKET_GROUP.to_owned(),
+            Grantee::Group(name) => format!("group:{}", group_name(&name)),
             Grantee::Account(id) => {
                 self.accounts.get(&id).map_or_else(|| id.to_string(), |it| it.name.to_string())
             }
@@ -108,6 +143,7 @@ impl Access {
             AccessEdit::RemoveAccount(id) => {
                 let Some(account) = self.accounts.remove(id) else { return };
                 self.names.remove(&account.name);
+                self.homes.remove(id);
                 let held = self.credentials_of(*id).map(|it| AccessEdit::RemoveCredential(it.id));
                 let grants = self.grants_of(Grantee::Account(*id));
                 let more: Vec<_> =
@@ -135,13 +171,20 @@ impl Access {
             }
             AccessEdit::RemoveRole(name) => drop(self.roles.remove(name)),
             AccessEdit::AddGrant(grant) => {
-                self.granted.insert((grant.to, grant.id));
+                self.granted.insert((grant.to.clone(), grant.id));
                 self.grants.insert(grant.id, grant.clone());
             }
             AccessEdit::RemoveGrant(id) => {
                 let Some(grant) = self.grants.remove(id) else { return };
-                self.granted.remove(&(grant.to, *id));
+                self.granted.remove(&(grant.to.clone(), *id));
+                if let Grantee::Account(account) = grant.to
+                    && let Some(home) = self.homes.get(&account)
+                    && self.grants_of(grant.to).all(|it| it.namespace.as_ref() != Some(home))
+                {
+                    self.homes.remove(&account);
+                }
             }
+            AccessEdit::KeepHome(account, home) => drop(self.homes.insert(*account, home.clone())),
         }
     }
 
@@ -173,6 +216,7 @@ impl Access {
         edits.extend(roles.map(|(name, rules)| AccessEdit::PutRole(name.clone(), rules.to_vec())));
         let added = self.grants.values().filter(|it| it.id != SOCKET_GRANT);
         edits.extend(added.cloned().map(AccessEdit::AddGrant));
+        edits.extend(self.homes.iter().map(|(id, home)| AccessEdit::KeepHome(*id, home.clone())));
         if !self.grants.contains_key(&SOCKET_GRANT) {
             edits.push(AccessEdit::RemoveGrant(SOCKET_GRANT));
         }

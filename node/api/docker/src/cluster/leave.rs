@@ -63,12 +63,13 @@ pub(super) async fn clear(node: &Node, info: &Info) -> Result<(), Error> {
     }
     reset_node(node, info).await?;
     let Cluster { spec, meta, .. } = node.get("/v1/cluster", &[]).await?;
-    let ClusterSpec { max_voters, worker_changes, default_network, api_listen, .. } = spec;
+    let ClusterSpec { max_voters, worker_changes, default_network, api_listen, oidc, .. } = spec;
     let spec = ClusterSpec {
         max_voters,
         worker_changes,
         default_network,
         api_listen,
+        oidc,
         ..ClusterSpec::default()
     };
     let query = [("version", &*meta.version.to_string())];

@@ -141,6 +141,7 @@ pub(crate) async fn create(
         namespace: namespace.or_else(|| parent?.namespace.clone()),
         description,
         parent: parent.map(|it| it.id),
+        login: None,
     };
     let may_tidy = parent.is_some_and(|it| it.parent.is_none() && it.expires_at.is_none())
         || api.backend.rights().is_admin();

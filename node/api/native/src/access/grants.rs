@@ -24,7 +24,7 @@ pub(super) fn entry(access: &Access, grant: &Grant) -> GrantEntry {
     let kind = if grant.namespace.is_some() { "RoleBinding" } else { "ClusterRoleBinding" };
     GrantEntry {
         id: grant.id,
-        subject: access.subject(grant.to),
+        subject: access.subject(grant.to.clone()),
         role: grant.role.name.clone(),
         namespace: grant.namespace.clone(),
         source: grant.binding.as_ref().map(|name| format!("{kind}/{name}")),
@@ -33,7 +33,7 @@ pub(super) fn entry(access: &Access, grant: &Grant) -> GrantEntry {
 
 fn visible<'a>(access: &'a Access, rights: &Rights) -> impl Iterator<Item = &'a Grant> {
     access.grants().values().filter(|it| {
-        rights.grantee() == Some(it.to)
+        rights.grantee() == Some(it.to.clone())
             || rights.allows(&Action::on_grants(LIST, it.namespace.as_ref()))
     })
 }
@@ -115,8 +115,13 @@ pub(crate) async fn create(
         commit(&api, &write, grant.id, vec![AccessEdit::AddGrant(grant.clone())]).await?;
     // A retry has drawn another id than the request that took effect.
     let is_same = |it: &&Grant| **it == Grant { id: it.id, ..grant.clone() };
-    written.id =
-        api.backend.access().grants_of(to).find(is_same).map_or(grant.id, |it| it.id).to_string();
+    written.id = api
+        .backend
+        .access()
+        .grants_of(grant.to.clone())
+        .find(is_same)
+        .map_or(grant.id, |it| it.id)
+        .to_string();
     let runs_code = [(CREATE, SERVICES), (UPDATE, SERVICES), (CREATE, TASKS), (CREATE, EXEC)];
     let is_sandboxed = grant
         .namespace
