@@ -14,6 +14,7 @@ mod error;
 pub mod frame;
 pub mod fuzz;
 pub mod gossip;
+pub mod jwt;
 pub mod late;
 pub mod port;
 pub mod quic;

@@ -23,6 +23,7 @@ pub const TARGETS: &[Target] = &[
     ca::AUTHORITIES,
     ca::IDENTITY,
     ca::TOKEN,
+    crate::jwt::TOKEN,
     crate::quic::beacon::BEACON,
     crate::gossip::fuzz::PACKET,
     crate::gossip::fuzz::EXCHANGE,
