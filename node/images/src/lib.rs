@@ -55,6 +55,7 @@ pub use platform::{Platform, machines_without};
 pub use pull::{Chunks, Held, Progress, Pull, Pulled, Resolved, Source};
 pub use push::{Push, Pushed, Report};
 pub use reference::Reference;
+pub use registry::web_request;
 pub use registry::{Credentials, Fence, Login, Mirrors, Proxies, RegistrySettings, host_addresses};
 pub use scrub::{Damage, Scrub, Scrubbed};
 pub use store::Lease;

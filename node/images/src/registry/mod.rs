@@ -30,6 +30,7 @@ mod tls;
 #[cfg(test)]
 mod tls_tests;
 mod tokens;
+mod web;
 
 use std::fmt;
 use std::path::PathBuf;
@@ -50,6 +51,7 @@ use mirrors::Endpoint;
 pub use mirrors::Mirrors;
 pub use proxy::Proxies;
 pub(crate) use session::{Retries, Session};
+pub use web::web_request;
 
 use crate::{Error, Reference};
 

@@ -48,6 +48,25 @@ pub(super) fn connector(added: &[PathBuf]) -> io::Result<Tls> {
             roots.add(certificate).map_err(|error| failed(error.to_string()))?;
         }
     }
+    trusting(roots, trusted, taken > 0)
+}
+
+/// Trusts only the certificates in `pem`.
+pub(super) fn private(pem: &str) -> io::Result<Tls> {
+    let (mut roots, mut trusted) = (RootCertStore::empty(), BTreeSet::new());
+    for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
+        let certificate = certificate.map_err(io::Error::other)?;
+        trusted.insert(Digest::of(&certificate));
+        roots.add(certificate).map_err(io::Error::other)?;
+    }
+    trusting(roots, trusted, true)
+}
+
+fn trusting(
+    roots: RootCertStore,
+    trusted: BTreeSet<Digest>,
+    has_authorities: bool,
+) -> io::Result<Tls> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = ClientConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()
@@ -63,7 +82,7 @@ pub(super) fn connector(added: &[PathBuf]) -> io::Result<Tls> {
         Err(_no_roots) => config.with_root_certificates(roots),
     };
     let connector = TlsConnector::from(Arc::new(config.with_no_client_auth()));
-    Ok(Tls { connector, has_authorities: taken > 0 })
+    Ok(Tls { connector, has_authorities })
 }
 
 /// Explains why a server was refused. Suggests a remedy if the server's authority is unknown or the server has no
