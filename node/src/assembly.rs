@@ -187,6 +187,7 @@ async fn start_parts(mut parts: Parts) -> Result<Node, AssemblyError> {
         proxy: Proxy::default(),
         relay: Relay::default(),
         sandbox: Default::default(),
+        entrances: Default::default(),
         images: parts.images,
         simulated_images: parts.simulated_images,
         upgrader: parts.upgrader,
@@ -399,6 +400,7 @@ async fn start_agent(
         devices,
         runtimes: core.runtimes.clone(),
         proxy: core.proxy.clone(),
+        identities: crate::identity::Identities::of(core),
         publisher: crate::network::publisher(core),
         images: match &core.images {
             Some(images) => Arc::new(images.clone()),

@@ -28,6 +28,7 @@ use crate::agent::container::ImageProvider;
 use crate::agent::status_table::StatusTable;
 use crate::config::Peers;
 use crate::disk::DiskGuard;
+use crate::identity::Entrances;
 use crate::images::NodeImages;
 use crate::leader::leadership::Leadership;
 use crate::membership::keys::KeyRing;
@@ -89,6 +90,8 @@ pub struct Core {
     pub(crate) relay: Relay,
     /// The addresses that sandboxed tenants must not reach, and their containers that are not tasks.
     pub(crate) sandbox: Sandbox,
+    /// The ways from tasks to the APIs.
+    pub(crate) entrances: Entrances,
     /// The images of this node's containers; `None` if there is no disk to store images on.
     pub images: Option<NodeImages>,
     /// The source of images in a simulation, which has no image store.

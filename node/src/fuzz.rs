@@ -56,6 +56,7 @@ pub const TARGETS: &[Target] = &[
         vec![frame_of(&sample::status(ObservedState::Running))]
     }),
     certificate::fuzz::EXPIRED,
+    crate::identity::signing::ORDER,
     propose::fuzz::FORWARD,
     propose::fuzz::ANSWER,
     proxy::ASK,

@@ -19,6 +19,7 @@ pub mod folders;
 pub mod frontend;
 pub mod fuzz;
 pub mod gate;
+pub mod identity;
 pub mod images;
 pub mod leader;
 mod lifecycle;

@@ -38,6 +38,8 @@ use crate::core::Core;
 use crate::doctor::peer_clocks;
 use crate::doctor::peer_clocks::PeerClock;
 use crate::folders::content::{self, Contents};
+use crate::identity::Arrival;
+use crate::identity::token::TokenOrder;
 use crate::images::NodeImages;
 use crate::membership::keys::ManagerKeys;
 use crate::membership::tokens::{self, TokenSecrets};
@@ -263,6 +265,18 @@ impl Backend for Node {
 
     fn read_barrier(&self) -> BoxFuture<'_, Result<Revision, ReadError>> {
         propose::read_barrier(&self.core).boxed()
+    }
+
+    fn logged_at(&self) -> Option<Timestamp> {
+        self.core.consensus.logged_at()
+    }
+
+    fn arrivals(&self) -> BoxStream<'static, Arrival> {
+        self.core.entrances.arrivals()
+    }
+
+    fn sign_token(&self, order: TokenOrder) -> BoxFuture<'_, Result<String, String>> {
+        async move { Ok(crate::identity::signing::order(&self.core, &order).await?.0) }.boxed()
     }
 
     fn events(&self, after: Option<Revision>) -> Result<Vec<Arc<Event>>, Gone> {

@@ -14,6 +14,7 @@ use tokio::sync::watch;
 
 use crate::core::Core;
 use crate::doctor::peer_clocks;
+use crate::identity::{signing, tunnel};
 use crate::membership::{authority, certificate, departure, join, maintenance, sealing};
 use crate::recovery::{incarnation, readmission};
 use crate::remote::{load, logs, top};
@@ -76,6 +77,7 @@ impl Handler for Router {
             Method::Session => {
                 dispatch::session::serve(core, from.node_id, from.key, hello, stream).boxed()
             }
+            Method::TaskApi => tunnel::serve(core, from.node_id, hello, stream).boxed(),
             Method::TaskLogs => logs::serve(core, hello, stream).boxed(),
             Method::Proxy => proxy::serve(core, from.node_id, hello, stream).boxed(),
             Method::ImageBlob => images::serve::blob(core, hello, stream).boxed(),
@@ -142,6 +144,7 @@ fn member(core: Arc<Core>, peer: Peer, method: Method, body: Bytes) -> Answer {
         Method::RegistryLogin => images::login::serve(core, peer, body).boxed(),
         Method::NetworkKeys => network::serve(core, peer, body).boxed(),
         Method::ImageFind => images::serve::find(core, body).boxed(),
+        Method::SignToken => signing::serve(core, peer, body).boxed(),
         Method::TaskTop => top::serve(core, body).boxed(),
         Method::FolderContent => async move { folders::content::serve(&body).await }.boxed(),
         Method::Firewalls => async move { network::firewalls::serve(&core, &body).await }.boxed(),
@@ -161,6 +164,7 @@ fn member(core: Arc<Core>, peer: Peer, method: Method, body: Bytes) -> Answer {
         | Method::Files
         | Method::Forward
         | Method::Proxy
+        | Method::TaskApi
         | Method::Volume
         | Method::Upgrade => async { Err(not_allowed()) }.boxed(),
     }

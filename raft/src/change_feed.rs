@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use swarm_model::event::Event;
 use swarm_model::meta::Revision;
+use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 use swarm_state::feed::{Feed, Gone};
 use tokio::sync::{broadcast, watch};
@@ -98,6 +99,10 @@ impl Published {
     pub(crate) fn events(&self, after: Option<Revision>) -> Result<Vec<Arc<Event>>, Gone> {
         let feed = self.kept.lock();
         after.map_or_else(|| Ok(feed.all()), |after| feed.since(after))
+    }
+
+    pub(crate) fn logged_at(&self) -> Option<Timestamp> {
+        self.kept.lock().logged_at()
     }
 
     pub(crate) fn news(&self) -> broadcast::Receiver<Arc<News>> {

@@ -269,6 +269,11 @@ impl Consensus {
         self.inner.published.events(after)
     }
 
+    /// The leader's time at the newest event.
+    pub fn logged_at(&self) -> Option<Timestamp> {
+        self.inner.published.logged_at()
+    }
+
     /// The state of the group according to this node. The status is published when this node's Raft role, the
     /// leader, the term or the members change. The log positions and times in the status are not updated in
     /// between. Use [`Consensus::status_now`] for the current values.

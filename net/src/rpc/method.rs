@@ -205,6 +205,10 @@ methods! {
     Firewalls = 52, Rpc Unary Manager;
     /// Searches the callee's audit log.
     Audit = 53, Rpc Unary Manager;
+    /// Signs a token of a service account. A worker gets only the tokens of its own tasks.
+    SignToken = 60, Rpc Unary Member;
+    /// Carries a task's TLS connection to the APIs of the callee.
+    TaskApi = 61, Proxy Stream Member;
     /// The caller and the callee exchange the node statuses that they know (gossip's push/pull).
     GossipSync = 40, Gossip Unary Certified;
 }

@@ -2,10 +2,12 @@
 
 use std::fmt;
 
-use swarm_model::access::{Access, Credential, CredentialKind, Grantee};
-use swarm_model::actor::{Actor, User};
-use swarm_model::id::NodeId;
+use swarm_model::access::{Access, AccountName, Credential, CredentialKind, Grantee};
+use swarm_model::actor::{Actor, Signed, User};
+use swarm_model::id::{CredentialId, NodeId};
+use swarm_model::task::Task;
 use swarm_model::units::Timestamp;
+use swarm_model::view::View;
 
 use crate::denial::Denial;
 
@@ -45,6 +47,15 @@ impl Caller {
         Ok(Self::Account(User { name, credential: found.id, signed: None }))
     }
 
+    /// The holder of a signed token. The id of the task or the account serves as that of the credential.
+    pub fn signed(account: &AccountName, signed: Signed) -> Self {
+        let credential = CredentialId::from_raw(match signed {
+            Signed::Task(id) => id.raw(),
+            Signed::Account { id, .. } => id.raw(),
+        });
+        Self::Account(User { name: account.to_string(), credential, signed: Some(signed) })
+    }
+
     /// The origin of the changes that this caller sends to `node`.
     pub fn actor(&self, node: NodeId) -> Actor {
         match self {
@@ -57,10 +68,56 @@ impl Caller {
     }
 }
 
+/// The service account of a task.
+pub fn account_of(view: &View, task: &Task) -> Option<AccountName> {
+    Some(task.template.identity()?.account_in(&view.services.get(&task.service)?.spec.namespace))
+}
+
+/// The valid credential of `user`. That of a signed token is made up here.
+pub(crate) fn credential_of(
+    view: &View,
+    user: &User,
+    now: Timestamp,
+) -> Result<Credential, Denial> {
+    let access = &*view.access;
+    let (name, expires_at) = match user.signed {
+        None => {
+            let found = valid(access.credentials().get(&user.credential), now)?;
+            let issuer = view.cluster.as_ref().and_then(|it| Some(&it.spec.oidc.as_ref()?.issuer));
+            let is_current = access.login_of(found).is_none_or(|it| Some(&it.issuer) == issuer);
+            return is_current.then(|| found.clone()).ok_or(Denial::LoggedOut);
+        }
+        Some(Signed::Task(id)) => (
+            view.tasks.get(&id).filter(|it| it.holds_node()).and_then(|it| account_of(view, it)),
+            None,
+        ),
+        Some(Signed::Account { id, until }) => {
+            (access.accounts().get(&id).map(|it| it.name.clone()), Some(until))
+        }
+    };
+    let name = name.filter(|it| it.namespace.is_some()).ok_or(Denial::Unknown)?;
+    let account = access.account_named(&name);
+    let credential = Credential {
+        id: user.credential,
+        account: account.map(|it| it.id).unwrap_or_default(),
+        kind: CredentialKind::Token,
+        digest: String::new(),
+        created_at: account.map(|it| it.created_at).unwrap_or_default(),
+        expires_at,
+        namespace: name.namespace.filter(|it| !it.is_default()),
+        description: "signed token".to_owned(),
+        // Like a derived credential, it has no power over the other credentials of its account.
+        parent: Some(user.credential),
+        login: None,
+    };
+    valid(Some(&credential), now).cloned()
+}
+
 /// `found`, if it is a login at the time `now`.
 pub(crate) fn valid(found: Option<&Credential>, now: Timestamp) -> Result<&Credential, Denial> {
     let found = found.filter(|it| it.kind != CredentialKind::Invitation).ok_or(Denial::Unknown)?;
     match found.expires_at {
+        Some(at) if at <= now && found.login.is_some() => Err(Denial::LoggedOut),
         Some(at) if at <= now => Err(Denial::Expired { at, now }),
         Some(_) | None => Ok(found),
     }

@@ -21,6 +21,9 @@ pub enum Denial {
         /// The time of the request.
         now: Timestamp,
     },
+    /// A login through the identity provider has expired, or the cluster has another provider now.
+    #[error("the login has ended: run `swarm login` again")]
+    LoggedOut,
     /// The caller is known, but lacks a right. The text says which.
     #[error("{0}")]
     Forbidden(String),

@@ -32,6 +32,7 @@ type Verdict = Result<(), Denial>;
 /// # Errors
 /// The first missing right, or a reference that leaves its namespace.
 pub fn judge(view: &View, rights: &Rights, op: &Op) -> Verdict {
+    crate::identity::judge(view, rights, op)?;
     let judge = Judge { view, rights };
     match op {
         Op::CreateService { id, spec } | Op::UpdateService { id, spec, .. } => {

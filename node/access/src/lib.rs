@@ -9,6 +9,7 @@ mod caller;
 mod delegation;
 mod denial;
 mod filter;
+mod identity;
 mod judge;
 mod lens;
 mod need;
@@ -18,7 +19,7 @@ mod rights;
 pub mod roles;
 
 pub use action::Action;
-pub use caller::Caller;
+pub use caller::{Caller, account_of};
 pub use denial::Denial;
 pub use filter::Filter;
 pub use judge::judge;

@@ -180,7 +180,7 @@ pub fn plural(kind: &str) -> String {
 }
 
 /// The built-in kinds of Kubernetes: the API group, the plurals with namespaces, and those without.
-const KUBERNETES: [(&str, &str, &str); 16] = [
+const KUBERNETES: [(&str, &str, &str); 17] = [
     ("*", "*", ""),
     ("", "pods services configmaps secrets persistentvolumeclaims serviceaccounts", "nodes"),
     (
@@ -195,6 +195,7 @@ const KUBERNETES: [(&str, &str, &str); 16] = [
     ("networking.k8s.io", "ingresses networkpolicies", "ingressclasses"),
     ("discovery.k8s.io", "endpointslices", ""),
     ("storage.k8s.io", "", "storageclasses csidrivers"),
+    ("authentication.k8s.io", "", "tokenreviews"),
     ("node.k8s.io", "", "runtimeclasses"),
     ("apiextensions.k8s.io", "", "customresourcedefinitions"),
     ("apiregistration.k8s.io", "", "apiservices"),

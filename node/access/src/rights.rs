@@ -13,7 +13,7 @@ use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 
 use crate::action::Action;
-use crate::caller::{Caller, valid};
+use crate::caller::{Caller, credential_of};
 use crate::denial::Denial;
 use crate::resources::{
     ATTACH, BACKUPS, BUILDS, CLUSTER, CREATE, DELETE, EXEC, FORWARD, GET, IMAGES, JOIN_TOKENS,
@@ -62,6 +62,8 @@ pub struct Rights {
     caller: Caller,
     credential: Option<Arc<Credential>>,
     pub(crate) granted: Granted,
+    /// The namespace in which the caller's account has got its first grants.
+    home: Option<Namespace>,
     /// When the rights were looked up.
     pub(crate) at: Timestamp,
     /// The cluster's setting if the node is a worker; `None` on a manager.
@@ -83,11 +85,13 @@ impl Rights {
             }
             Caller::Group { .. } => (Granted::of(access, Grantee::SocketGroup), None),
             Caller::Account(user) => {
-                let found = valid(access.credentials().get(&user.credential), now)?;
-                (
-                    Granted::of(access, Grantee::Account(found.account)),
-                    Some(Arc::new(found.clone())),
-                )
+                let mut found = credential_of(view, user, now)?;
+                let mut granted = Granted::of(access, Grantee::Account(found.account));
+                found.login = access.login_of(&found).cloned();
+                for group in found.login.iter().flat_map(|it| &it.groups) {
+                    granted.0.extend(Granted::of(access, Grantee::Group(group.clone())).0);
+                }
+                (granted, Some(Arc::new(found)))
             }
         };
         let is_manager = view.nodes.get(&node).is_some_and(|it| it.spec.role == Role::Manager);
@@ -95,6 +99,7 @@ impl Rights {
             view.cluster.as_ref().map_or(WorkerChanges::Refuse, |it| it.spec.worker_changes);
         Ok(Self {
             caller: caller.clone(),
+            home: credential.as_ref().and_then(|it| access.home_of(it.account).cloned()),
             credential,
             granted,
             at: now,
@@ -105,16 +110,19 @@ impl Rights {
 
     /// The rights that `subject` has on a manager.
     pub fn of_subject(access: &Access, subject: Grantee) -> Self {
-        let user = swarm_model::actor::User {
-            name: access.subject(subject.clone()),
-            credential: Default::default(),
-            signed: None,
-        };
-        Self {
-            caller: Caller::Account(user),
-            granted: Granted::of(access, subject),
-            ..Self::default()
-        }
+        Self::of_subjects(access, access.subject(subject.clone()), [subject].into_iter())
+    }
+
+    /// The rights that the user `name` has on a manager through the grants of `subjects`.
+    pub fn of_subjects(
+        access: &Access,
+        name: String,
+        subjects: impl Iterator<Item = Grantee>,
+    ) -> Self {
+        let mut granted = Granted::default();
+        granted.0.extend(subjects.flat_map(|it| Granted::of(access, it).0));
+        let user = swarm_model::actor::User { name, credential: Default::default(), signed: None };
+        Self { caller: Caller::Account(user), granted, ..Self::default() }
     }
 
     /// Makes these rights decide with the tenants that `other` knows.
@@ -148,10 +156,16 @@ impl Rights {
         &self.caller
     }
 
-    /// The subject whose grants apply.
-    pub fn grantee(&self) -> Option<Grantee> {
+    /// The groups that the identity provider has stated.
+    pub fn groups(&self) -> &[String] {
+        self.credential().and_then(|it| it.login.as_ref()).map_or(&[], |it| &it.groups)
+    }
+
+    /// The subjects whose grants apply.
+    pub fn grantees(&self) -> impl Iterator<Item = Grantee> {
         let group = matches!(self.caller, Caller::Group { .. }).then_some(Grantee::SocketGroup);
-        self.credential().map(|it| Grantee::Account(it.account)).or(group)
+        let own = self.credential().map(|it| Grantee::Account(it.account)).or(group);
+        own.into_iter().chain(self.groups().iter().cloned().map(Grantee::Group))
     }
 
     /// The credential in use.
@@ -171,10 +185,12 @@ impl Rights {
 
     /// The namespace of requests that name none: that of the credential, or else the one that has all grants.
     pub fn home(&self) -> Option<&Namespace> {
-        self.credential().and_then(|it| it.namespace.as_ref()).or_else(|| {
-            let ((first, _), others) = self.granted.0.split_first()?;
-            first.as_ref().filter(|_| others.iter().all(|(place, _)| place == first))
-        })
+        self.credential().and_then(|it| it.namespace.as_ref()).or(self.home.as_ref()).or_else(
+            || {
+                let ((first, _), others) = self.granted.0.split_first()?;
+                first.as_ref().filter(|_| others.iter().all(|(place, _)| place == first))
+            },
+        )
     }
 
     /// The rules that apply in `namespace`; for `None`, those that apply in the whole cluster.

@@ -13,6 +13,7 @@ mod frames;
 pub mod fuzz;
 pub mod ipv6;
 mod kernel;
+mod listen;
 mod occupant;
 mod plane;
 pub mod relay;
@@ -25,6 +26,7 @@ pub mod topology;
 pub use change::Change;
 pub use dns::DNS_SERVER;
 pub use frames::{Cipher, Start, Ticket};
+pub use listen::listen_inside;
 pub use occupant::{Publisher, occupant};
 pub use plane::{
     ARGUMENT, StandIn, interface, is_running, parse_mac, readdress, remove_leftovers, run_if_asked,

@@ -113,6 +113,8 @@ pub struct Options {
     pub epoch_unclear: watch::Receiver<bool>,
     /// Finds out whether a leader can replace a task that has ended.
     pub leader: Arc<dyn LeaderCheck>,
+    /// Provides the tokens and sockets of tasks that have a service account.
+    pub identities: crate::identity::Identities,
 }
 
 /// Why an agent does not start.

@@ -109,6 +109,8 @@ impl Options {
             waited_for: String::new(),
             healthy_since: None,
             had_turn: false,
+            identities: self.identities.clone(),
+            presence: None,
         })
     }
 }

@@ -192,6 +192,12 @@ impl TaskActor {
         if self.wanted() >= DesiredState::Shutdown {
             return Ok(false);
         }
+        if let Some(order) = self.order.as_ref().filter(|it| it.spec.identity.is_some()) {
+            let provided =
+                Box::pin(self.identities.provide(&order.spec, Arc::make_mut(&mut self.launch)))
+                    .await;
+            self.presence = provided.map_err(|why| Hindrance::Waits(Awaited::Node, why))?;
+        }
         let prepared = match self.runtime.prepare(self.launch.clone()).await {
             // The leader has replaced a crashed task just before the disk was found full.
             Err(swarm_runtime::Failure::DiskFull { .. }) if self.is_pinned_restart() => {

@@ -31,6 +31,7 @@ use super::restart::{self, LeaderCheck};
 use super::secrets::Secrets;
 use super::status_table::StatusTable;
 use super::volume_gate::VolumeGate;
+use crate::identity::{Identities, Presence};
 use crate::proxy::Proxy;
 use crate::storage_quota::Ledger;
 use swarm_runtime::{Exit, Failure, Launch, Started, TaskRuntime};
@@ -101,6 +102,10 @@ pub(super) struct TaskActor {
     /// Whether the task was allowed to start. Its assignment may still say `Ready`: the node may have ended a
     /// restart delay itself, or have failed to store the order to run.
     pub(super) had_turn: bool,
+    /// Provides the identity of a task with a service account.
+    pub(super) identities: Identities,
+    /// Keeps that identity working.
+    pub(super) presence: Option<Presence>,
 }
 
 impl TaskActor {
@@ -108,7 +113,10 @@ impl TaskActor {
     pub(super) async fn run(mut self, beginning: Beginning) -> End {
         let images = self.order.as_ref().map(|order| order.supply.clone());
         self.had_turn = !matches!(beginning, Beginning::Fresh);
-        let end = match self.live(beginning).await {
+        let end = self.live(beginning).await;
+        self.presence = None;
+        self.order.iter().for_each(|it| self.identities.forget(self.launch.task, &it.spec));
+        let end = match end {
             End::Over(end) => end,
             other @ (End::Moves(_) | End::Restart(..) | End::PortTaken) => return other,
         };
@@ -170,6 +178,7 @@ impl TaskActor {
     /// pulled. If it is missing from this node, the task continues with the settings of its service.
     async fn remember(&mut self) {
         let Some(order) = self.order.clone() else { return };
+        self.presence = self.identities.adopt(self.launch.task, &order.spec);
         match order.again(&self.launch, &self.probes).await {
             Ok(ready) => self.take(ready),
             Err(error) => {

@@ -123,6 +123,7 @@ impl Machine {
             work: Blocking::Inline,
             epoch_unclear: self.epoch_unclear.subscribe(),
             leader: self.link.clone(),
+            identities: Default::default(),
         })
         .await
         .expect("starts");

@@ -91,6 +91,8 @@ pub struct AuditQuery {
     pub caller: Option<String>,
     /// The namespace.
     pub namespace: Option<String>,
+    /// Only the newest successful entry of each credential, in each series of files.
+    pub last_uses: bool,
 }
 
 impl AuditQuery {

@@ -1,5 +1,6 @@
 //! The files of the audit log: JSON lines, rotated by size, never synced. All functions block on the disk.
 
+use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, OpenOptionsExt as _};
@@ -7,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use swarm_file::DiskReserve;
 
-use super::entry::{AuditEntry, AuditQuery, ENTRIES_MAX};
+use super::entry::{AuditEntry, AuditQuery, AuditResult, ENTRIES_MAX};
 
 /// The directory in the data directory.
 const DIR: &str = "audit";
@@ -77,7 +78,9 @@ impl Series {
         // All files are opened first, because they may be rotated during the search.
         let files: Vec<_> =
             (0..self.files).map(|age| File::open(self.path(data_dir, age))).collect();
-        let mut found = Vec::new();
+        let (mut found, mut seen) = (Vec::new(), BTreeSet::new());
+        let mut is_last_use =
+            |it: &AuditEntry| it.result == AuditResult::Ok && seen.insert(it.credential.clone());
         for file in files {
             let mut text = Vec::new();
             match file {
@@ -88,7 +91,9 @@ impl Series {
             let entries = text
                 .rsplit(|byte| *byte == b'\n')
                 .filter_map(|line| serde_json::from_slice(line).ok());
-            found.extend(entries.filter(|it| query.matches(it)).take(ENTRIES_MAX - found.len()));
+            let wanted =
+                entries.filter(|it| query.matches(it) && (!query.last_uses || is_last_use(it)));
+            found.extend(wanted.take(ENTRIES_MAX - found.len()));
         }
         found.reverse();
         Ok(found)

@@ -39,6 +39,8 @@ pub use self::tokens::{TokenAnswer, TokenRequest};
 use crate::audit::{AuditEntry, AuditQuery};
 use crate::doctor::peer_clocks::PeerClock;
 pub use crate::folders::content::{Content, Contents};
+use crate::identity::Arrival;
+use crate::identity::token::TokenOrder;
 use crate::images::NodeImages;
 pub use crate::network::firewalls::Traffic;
 use crate::remote::cpu_use::TaskTop;
@@ -70,6 +72,21 @@ pub trait Backend: Debug + Send + Sync + 'static {
 
     /// The wall clock.
     fn now(&self) -> Timestamp;
+
+    /// The leader's time at the newest event.
+    fn logged_at(&self) -> Option<Timestamp> {
+        None
+    }
+
+    /// The connections of tasks to the APIs.
+    fn arrivals(&self) -> BoxStream<'static, Arrival> {
+        Box::pin(futures::stream::empty())
+    }
+
+    /// Signs a token of a service account.
+    fn sign_token(&self, _order: TokenOrder) -> BoxFuture<'_, Result<String, String>> {
+        async { Err(NO_DISK.to_owned()) }.boxed()
+    }
 
     /// 128 random bits for a new id.
     fn draw_id(&self) -> u128;

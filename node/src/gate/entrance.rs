@@ -3,15 +3,17 @@
 use std::sync::Arc;
 
 use ring::digest::SHA256;
-use swarm_access::{Caller, Denial};
+use swarm_access::{Caller, Denial, Rights};
 use swarm_model::access::{AccessEdit, Credential, CredentialKind};
 use swarm_model::command::Op;
 use swarm_model::edit::Edit;
 use swarm_model::id::{CredentialId, RequestId};
 use swarm_model::meta::Revision;
+use swarm_model::units::Timestamp;
 
 use super::window::Windows;
 use crate::backend::{Backend, ProposeError};
+use crate::identity::token;
 
 /// The only way from the APIs to the node. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -58,11 +60,35 @@ impl Gate {
     /// # Errors
     /// When the credential is unknown or has expired.
     pub fn identify(&self, proof: Proof<'_>) -> Result<Caller, Denial> {
+        let (rights, audiences) = self.review(proof)?;
+        audiences
+            .iter()
+            .any(|it| it == token::ISSUER)
+            .then(|| rights.caller().clone())
+            .ok_or(Denial::Unknown)
+    }
+
+    /// The rights that a credential has, and the audiences for which it was made.
+    ///
+    /// # Errors
+    /// When the credential is unknown or has ended.
+    pub fn review(&self, proof: Proof<'_>) -> Result<(Rights, Vec<String>), Denial> {
         let (kind, bytes) = match proof {
             Proof::Token(token) => (CredentialKind::Token, token.as_bytes()),
             Proof::Key(key) => (CredentialKind::Key, key),
         };
-        Caller::identify(&self.backend.view().access, kind, &digest(bytes), self.backend.now())
+        let (view, now) = (self.backend.view(), self.now());
+        let (caller, audiences) =
+            match (Caller::identify(&view.access, kind, &digest(bytes), now), proof) {
+                (Err(Denial::Unknown), Proof::Token(text)) => token::read(&view, text, now)?,
+                (stored, _) => (stored?, vec![token::ISSUER.to_owned()]),
+            };
+        Ok((Rights::of(&view, self.backend.node_id(), &caller, now)?, audiences))
+    }
+
+    /// The time by which credentials expire. A clock that is behind the log does not revive them.
+    pub fn now(&self) -> Timestamp {
+        self.backend.now().max(self.backend.logged_at().unwrap_or_default())
     }
 
     /// Exchanges the invitation `secret` for a credential, and returns it with a revision that has it. A retry
@@ -77,7 +103,7 @@ impl Gate {
         new_digest: String,
         description: String,
     ) -> Result<Option<(Credential, Revision)>, ProposeError> {
-        let (view, now) = (self.backend.view(), self.backend.now());
+        let (view, now) = (self.backend.view(), self.now());
         let id = CredentialId::from_raw(derived_id(&format!("redeemed {new_digest} {secret}")));
         if let Some(known) = view.access.credentials().get(&id) {
             return Ok(Some((known.clone(), view.revision)));

@@ -4,17 +4,20 @@
 mod choices;
 mod entrance;
 mod images;
+mod login;
 mod namespaces;
 mod node_calls;
 mod pass;
 mod proposal;
 mod shares;
+mod signed;
 mod views;
 mod window;
 
 #[cfg(doc)]
 use crate::backend::Backend;
 pub use entrance::{Gate, Proof, digest};
+pub use login::Confirmed;
 pub use pass::Pass;
 pub use shares::Seat;
 pub use views::Views;

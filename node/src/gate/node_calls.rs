@@ -172,6 +172,13 @@ impl Pass {
             });
         }
         self.check_session(&ask).map_err(|reason| ReachError::Forbidden { reason })?;
+        if let Reach::Exec(ExecAsk { task, .. })
+        | Reach::Enter(EnterAsk { task, .. })
+        | Reach::Files(FilesAsk { task, .. }) = &ask
+        {
+            let entry = self.rights().check_entry(&self.gate.backend.view(), *task);
+            entry.map_err(|denial| ReachError::Forbidden { reason: denial.to_string() })?;
+        }
         self.gate.backend.reach(node, ask).await
     }
 
@@ -199,7 +206,7 @@ impl Pass {
     }
 
     /// Refuses an account on a node that may have missed its revocation. The leader checks only changes.
-    async fn check_contact(&self) -> Result<(), String> {
+    pub(super) async fn check_contact(&self) -> Result<(), String> {
         let Consensus { leader, leader_silent, .. } = self.consensus();
         let is_cut_off =
             leader_silent.map_or(leader.is_none(), |it| it > self.timing().stretch(CUT_OFF));

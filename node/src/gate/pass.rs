@@ -190,5 +190,5 @@ impl Pass {
 }
 
 fn rights_now(gate: &Gate, caller: &Caller) -> Result<Rights, Denial> {
-    Rights::of(&gate.backend.view(), gate.backend.node_id(), caller, gate.backend.now())
+    Rights::of(&gate.backend.view(), gate.backend.node_id(), caller, gate.now())
 }

@@ -1,4 +1,4 @@
-//! Creates the CA of the API's port when the port is first opened, and replaces it with the cluster's CA.
+//! Creates the CA of the API's port when it is first needed, and replaces it with the cluster's CA.
 //!
 //! Its key is in the replicated state, encrypted like a secret. Every manager and every backup therefore has it,
 //! and no worker.
@@ -9,6 +9,7 @@ use swarm_model::authority::PortAuthority;
 use swarm_model::cluster::Cluster;
 use swarm_model::command::Op;
 use swarm_net::port::Authority;
+use swarm_state::readers::all_read;
 
 use crate::core::Core;
 use crate::membership::sealing;
@@ -22,7 +23,16 @@ const ATTEMPTS: u32 = 60;
 
 fn is_due(cluster: &Cluster) -> bool {
     let number = cluster.port_authority.as_ref().map(|it| it.number);
-    cluster.spec.api_listen && number != Some(cluster.authority.number)
+    (cluster.spec.api_listen || number.is_some()) && number != Some(cluster.authority.number)
+}
+
+/// Creates the CA for the first token, if this node leads. The state machine keeps the first of several.
+pub(crate) async fn create_first(core: &Core) -> Result<(), String> {
+    let cluster = core.consensus.view().cluster.clone();
+    match cluster.filter(|it| it.port_authority.is_none() && core.leader() == Some(core.id)) {
+        Some(cluster) => replace(core, &cluster, false).await.map_err(|error| error.to_string()),
+        None => Ok(()),
+    }
 }
 
 /// Runs on the leader.
@@ -65,14 +75,18 @@ async fn replace(
     }
     let number = cluster.authority.number;
     let (new, bridge) = Authority::create(cluster.id, number, former.as_ref())?;
-    let op = Op::SetPortAuthority(Box::new(PortAuthority {
+    let mut stored = PortAuthority {
         number,
         certificate: new.certificate().to_vec(),
         sealed_key: sealing::seal(core, PortAuthority::SECRET, new.key().to_vec().into()).await?,
         former: certificates.into_iter().take(BRIDGES_MAX).cloned().collect(),
         bridges: bridge.into_iter().chain(bridges).take(BRIDGES_MAX).collect(),
-        since: None,
-    }));
+        since: former.is_some().then(|| core.clock.now()),
+    };
+    if !all_read(&core.consensus.view(), core.id, &stored) {
+        stored.since = None;
+    }
+    let op = Op::SetPortAuthority(Box::new(stored));
     core.consensus.propose(&core.own_command(op)).await?.outcome?;
     Ok(())
 }

@@ -3,6 +3,7 @@
 //! A deploy must keep working during an upgrade. The model derives nearly the same settings from the stored spec.
 //! What a user asks for explicitly stays in the command, so that the command is refused with the reason.
 
+use swarm_model::access::AccessEdit;
 use swarm_model::command::Op;
 use swarm_model::edit::Edit;
 use swarm_model::failover::FailoverSpec;
@@ -16,6 +17,17 @@ use swarm_state::readers::all_read;
 /// `op` as the node `own` can propose it to the members in `view`.
 pub(super) fn adapt(view: &View, own: NodeId, mut op: Op) -> Op {
     let adapt = |spec: &mut ServiceSpec| {
+        // Before version 0.9.0, pods have no identity.
+        if let RuntimeSpec::Container(container) = &mut spec.task_template.runtime
+            && spec.owner.resource.is_some()
+            && container
+                .identity
+                .as_ref()
+                .is_some_and(|it| it.projections.is_empty() && !it.api_socket)
+            && !all_read(view, own, &*container)
+        {
+            container.identity = None;
+        }
         if !spec.failover.is_default() && !all_read(view, own, &*spec) {
             let is_asked = spec.owner.resource.is_none();
             let after_ms = spec.failover.after_ms.filter(|_| is_asked);
@@ -39,6 +51,10 @@ pub(super) fn adapt(view: &View, own: NodeId, mut op: Op) -> Op {
     if let Op::CreateService { spec, .. } | Op::UpdateService { spec, .. } = &mut op {
         adapt(spec);
     } else if let Op::EditAll { edits } = &mut op {
+        edits.retain(|edit| {
+            !matches!(edit, Edit::Access(it) if matches!(**it, AccessEdit::KeepHome(..)))
+                || all_read(view, own, edit)
+        });
         for edit in edits {
             if let Edit::CreateService { spec, .. } | Edit::UpdateService { spec, .. } = edit {
                 adapt(spec);

@@ -49,7 +49,7 @@ pub(crate) const KINDS: &[Kind] = &[
     kind("Namespace", "v1", Differs("a namespace; it need not be declared")),
     kind("HorizontalPodAutoscaler", "autoscaling/v2 autoscaling/v1", Differs("autoscaling")),
     kind("PodDisruptionBudget", "policy/v1", Differs("`--min-available`")),
-    kind("ServiceAccount", "v1", Differs("an account; pods get no token")),
+    kind("ServiceAccount", "v1", Differs("an account")),
     kind("Role", RBAC, Differs("a role")),
     kind("RoleBinding", RBAC, Differs("grants")),
     kind("ClusterRole", RBAC, Differs("a role")),

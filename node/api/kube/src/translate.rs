@@ -179,7 +179,11 @@ fn differences(
         } else {
             changed.push(key.clone());
         }
-        changes.resources.extend(is_whole.then(|| ResourceSpec { waits, ..record.spec.clone() }));
+        if is_whole {
+            let mut spec = ResourceSpec { waits, ..record.spec.clone() };
+            spec.links.extend(waits.then(|| crate::pod::identity::link(&root)).flatten());
+            changes.resources.push(spec);
+        }
         if is_given {
             changes.resources.extend(history::record(before, &root, &mut natives));
         }

@@ -62,6 +62,18 @@ impl<'a> Sent<'a> {
             },
         })
     }
+
+    /// The texts of a list.
+    pub(crate) fn texts(&self, name: &str, number: u64) -> Result<Vec<String>, Error> {
+        let texts = match self {
+            Self::Json(value) if value[name].is_null() => Ok(Vec::new()),
+            Self::Json(value) => {
+                serde_json::from_value(value[name].clone()).map_err(|error| error.to_string())
+            }
+            Self::Protobuf(bytes) => protobuf::texts(bytes, number),
+        };
+        texts.map_err(|why| Error::bad(format!("{name}: {why}")))
+    }
 }
 
 fn field(bytes: &[u8], number: u64) -> Result<Option<Wire<'_>>, Error> {

@@ -40,8 +40,11 @@ impl Call {
     /// When the body is too large or cannot be read, or the client impersonates another user.
     pub(crate) async fn read(node: Node, request: Request<Incoming>) -> Result<Self, Error> {
         let (head, body) = request.into_parts();
-        if head.headers.contains_key("impersonate-user") {
-            return Err(Error::new(StatusCode::FORBIDDEN, "impersonation is not supported"));
+        if head.headers.contains_key("impersonate-user") && !serves_can_i(head.uri.path()) {
+            return Err(Error::new(
+                StatusCode::FORBIDDEN,
+                "impersonation is not supported, except in `auth can-i`",
+            ));
         }
         let body = Limited::new(body, BODY_MAX).collect().await;
         let body = body.map_err(|error| unreadable(&*error))?.to_bytes();
@@ -85,6 +88,22 @@ fn unreadable(error: &(dyn std::error::Error + Send + Sync + 'static)) -> Error 
         return Error::new(StatusCode::PAYLOAD_TOO_LARGE, "the request body is larger than 3 MiB");
     }
     Error::bad(format!("cannot read the request body: {error}"))
+}
+
+/// Whether `kubectl auth can-i --as` needs this path: discovery, which is the same for all, and the question.
+fn serves_can_i(path: &str) -> bool {
+    matches!(
+        path.split('/').skip(1).collect::<Vec<_>>()[..],
+        ["api" | "apis"]
+            | ["api", _]
+            | ["apis", _, _]
+            | [
+                "apis",
+                "authorization.k8s.io",
+                "v1",
+                "selfsubjectaccessreviews" | "selfsubjectrulesreviews"
+            ]
+    )
 }
 
 #[cfg(test)]

@@ -45,6 +45,7 @@ mod show;
 mod snapshot;
 mod streams;
 mod taints;
+mod tokens;
 mod versions;
 mod virtual_groups;
 mod watch;

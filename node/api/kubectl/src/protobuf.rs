@@ -68,6 +68,19 @@ pub(crate) fn first_field(mut bytes: &[u8], wanted: u64) -> Result<Option<Wire<'
     Ok(None)
 }
 
+/// The texts of a repeated field.
+pub(crate) fn texts(mut bytes: &[u8], wanted: u64) -> Result<Vec<String>, String> {
+    let mut all = Vec::new();
+    while !bytes.is_empty() {
+        if let (number, Wire::Bytes(text)) = field(&mut bytes)?
+            && number == wanted
+        {
+            all.push(String::from_utf8_lossy(text).into_owned());
+        }
+    }
+    Ok(all)
+}
+
 fn unknown(number: u64, message: &str) -> String {
     format!(
         "field number {number} of {message} is unknown: the client may be newer than the server"

@@ -2,9 +2,10 @@
 
 use http::StatusCode;
 use serde_json::{Value, json};
-use swarm_access::Caller;
-use swarm_access::resources::{READS, WRITES};
-use swarm_model::access::Rule;
+use swarm_access::resources::{LIST, READS, WRITES};
+use swarm_access::{Action, Caller, Rights};
+use swarm_model::access::{Grantee, Rule, group_name};
+use swarm_model::namespace::Namespace;
 
 use crate::body_fields::Sent;
 use crate::call::Call;
@@ -15,8 +16,11 @@ pub(crate) const AUTHENTICATION: &str = "authentication.k8s.io/v1";
 pub(crate) const AUTHORIZATION: &str = "authorization.k8s.io/v1";
 /// The user name of the kubeconfig that a node has issued.
 const ADMIN: &str = "admin";
+const SERVICE_ACCOUNT: &str = "system:serviceaccount:";
+/// Maximum number of groups that count in a question.
+const GROUPS_MAX: usize = 256;
 
-fn review(version: &str, kind: &str, status: &Value) -> Reply {
+pub(crate) fn review(version: &str, kind: &str, status: &Value) -> Reply {
     let review =
         json!({"kind": kind, "apiVersion": version, "metadata": {}, "spec": {}, "status": status});
     reply::json(StatusCode::CREATED, &review)
@@ -24,22 +28,58 @@ fn review(version: &str, kind: &str, status: &Value) -> Reply {
 
 /// Tells the client its user name. A client of the Unix socket has no certificate, so its name is `local`.
 pub(crate) fn user(call: &Call) -> Reply {
-    let name = match call.node.0.caller() {
-        Caller::Account(user) => match user.name.strip_prefix("account:") {
-            Some(name) => format!("system:serviceaccount:{}", name.replace('/', ":")),
-            None => user.name.trim_start_matches("user:").to_owned(),
-        },
-        Caller::Anonymous | Caller::Owner { .. } | Caller::Group { .. } => {
-            if call.head.extensions.get::<swarm_native::ViaKubeconfig>().is_some() {
-                ADMIN
-            } else {
-                "local"
-            }
-            .to_owned()
-        }
+    let mut info = user_info(call.node.0.backend().rights());
+    if !matches!(call.node.0.caller(), Caller::Account(_)) {
+        let has_key = call.head.extensions.get::<swarm_native::ViaKubeconfig>().is_some();
+        info["username"] = if has_key { ADMIN } else { "local" }.into();
+    }
+    review(AUTHENTICATION, "SelfSubjectReview", &json!({"userInfo": info}))
+}
+
+/// An account as Kubernetes names it.
+pub(crate) fn user_info(rights: &Rights) -> Value {
+    let subject = rights.caller().to_string();
+    let mut groups: Vec<_> = rights.groups().iter().map(|it| group_name(it)).collect();
+    let mut info = json!({"username": subject.trim_start_matches("user:")});
+    if let Some((namespace, name)) =
+        subject.strip_prefix("account:").and_then(|it| it.split_once('/'))
+    {
+        groups.extend([
+            "system:serviceaccounts".to_owned(),
+            format!("system:serviceaccounts:{namespace}"),
+        ]);
+        info["username"] = format!("{SERVICE_ACCOUNT}{namespace}:{name}").into();
+        info["uid"] = json!(rights.credential().map(|it| it.account));
+    }
+    groups.push("system:authenticated".to_owned());
+    info["groups"] = groups.into();
+    info
+}
+
+/// The rights of a user with these groups.
+fn rights_of(call: &Call, user: &str, groups: &[String]) -> Rights {
+    let name = match user.strip_prefix(SERVICE_ACCOUNT) {
+        Some(rest) => format!("account:{}", rest.replace(':', "/")),
+        None => format!("user:{user}"),
     };
-    let status = json!({"userInfo": {"username": name, "groups": ["system:authenticated"]}});
-    review(AUTHENTICATION, "SelfSubjectReview", &status)
+    let access = call.node.0.backend().access();
+    let account =
+        name.parse().ok().and_then(|it| Some(Grantee::Account(access.account_named(&it)?.id)));
+    let groups = groups.iter().take(GROUPS_MAX).filter_map(|it| Grantee::group(it));
+    Rights::of_subjects(&access, name, account.into_iter().chain(groups))
+}
+
+/// The rights that a question in `namespace` is about: those of `--as`, or else the client's own.
+fn asked(call: &Call, namespace: Option<&Namespace>) -> Result<Rights, Error> {
+    let own = call.node.0.backend().rights();
+    let [users, groups] = ["impersonate-user", "impersonate-group"].map(|name| {
+        let values = call.head.headers.get_all(name).iter();
+        values.map(|it| String::from_utf8_lossy(it.as_bytes()).into_owned()).collect::<Vec<_>>()
+    });
+    let Some(user) = users.first() else { return Ok(own.clone()) };
+    own.check(&Action::on_grants(LIST, namespace))
+        .map_err(|it| Error::new(StatusCode::FORBIDDEN, it.to_string()))?;
+    Ok(rights_of(call, user, &groups))
 }
 
 /// Tells the client whether it has the right to do something.
@@ -62,7 +102,7 @@ pub(crate) fn access(call: &Call) -> Result<Reply, Error> {
     let decision = if url.text("verb", 2)? == "get" {
         Ok(())
     } else {
-        call.node.0.backend().rights().predict(&action)
+        asked(call, action.namespace.as_ref())?.predict(&action)
     };
     let reason = decision.as_ref().err().map(ToString::to_string).unwrap_or_default();
     let status = json!({"allowed": decision.is_ok(), "reason": reason});
@@ -75,7 +115,8 @@ pub(crate) fn access(call: &Call) -> Result<Reply, Error> {
 /// When the node refuses.
 pub(crate) fn rules(call: &Call) -> Result<Reply, Error> {
     let namespace = Sent::of(call)?.part("spec", 2)?.text("namespace", 1)?;
-    let (rights, parsed) = (call.node.0.backend().rights(), namespace.parse().ok());
+    let parsed = namespace.parse().ok();
+    let rights = asked(call, parsed.as_ref())?;
     let mut rules: Vec<Rule> = rights.rules(parsed.as_ref()).cloned().collect();
     if rights.is_on_worker() {
         for rule in &mut rules {

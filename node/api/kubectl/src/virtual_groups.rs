@@ -13,12 +13,14 @@ use crate::{metrics, reviews};
 
 const GROUPS: [&str; 3] = [AUTHENTICATION, AUTHORIZATION, metrics::VERSION];
 /// The API version, name, kind and verbs of each resource.
-const RESOURCES: [(&str, &str, &str, &[&str]); 10] = [
+const RESOURCES: [(&str, &str, &str, &[&str]); 12] = [
     ("v1", "pods/attach", "PodAttachOptions", &["create", "get"]),
     ("v1", "pods/eviction", "Eviction", &["create"]),
     ("v1", "pods/exec", "PodExecOptions", &["create", "get"]),
     ("v1", "pods/log", "Pod", &["get"]),
     ("v1", "pods/portforward", "PodPortForwardOptions", &["create", "get"]),
+    ("v1", "serviceaccounts/token", "TokenRequest", &["create"]),
+    (AUTHENTICATION, "tokenreviews", "TokenReview", &["create"]),
     (AUTHENTICATION, "selfsubjectreviews", "SelfSubjectReview", &["create"]),
     (AUTHORIZATION, "selfsubjectaccessreviews", "SelfSubjectAccessReview", &["create"]),
     (AUTHORIZATION, "selfsubjectrulesreviews", "SelfSubjectRulesReview", &["create"]),
@@ -28,9 +30,9 @@ const RESOURCES: [(&str, &str, &str, &[&str]); 10] = [
 
 /// The entries for the discovery document of an API version.
 fn resources(version: &str) -> impl Iterator<Item = Value> {
-    RESOURCES.into_iter().filter(move |it| it.0 == version).map(|(_, name, kind, verbs)| {
+    RESOURCES.into_iter().filter(move |it| it.0 == version).map(move |(_, name, kind, verbs)| {
         let mut entry = json!({
-            "name": name, "singularName": "", "kind": kind, "namespaced": name.starts_with("pods"),
+            "name": name, "singularName": "", "kind": kind, "namespaced": name == "pods" || version == "v1",
             "verbs": verbs,
         });
         // Without these fields, `kubectl drain` deletes pods instead of evicting them.
@@ -61,6 +63,16 @@ pub(crate) fn announce(path: &[&str], mut document: Value) -> Value {
 
 /// Answers a request for one of the virtual groups; `None` for any other request.
 pub(crate) async fn answer(call: &Call, path: &[&str]) -> Option<Result<Reply, Error>> {
+    if let (
+        &Method::POST,
+        ["api", "v1", "namespaces", namespace, "serviceaccounts", name, "token"],
+    ) = (&call.method, path)
+    {
+        return Some(crate::tokens::request(call, namespace, name).boxed().await);
+    }
+    if let Some(document) = call.node.0.gate().token_document(call.head.uri.path()) {
+        return Some(Ok(reply::ok(&document)));
+    }
     let ["apis", group, version, rest @ ..] = path else { return None };
     let version = GROUPS.into_iter().find(|it| it.split_once('/') == Some((group, version)))?;
     Some(match (call.method.clone(), version, rest) {
@@ -77,6 +89,7 @@ pub(crate) async fn answer(call: &Call, path: &[&str]) -> Option<Result<Reply, E
             let target = Target::of("v1", rest).filter(is_measured)?;
             metrics::answer(call, &target).boxed().await
         }
+        (Method::POST, AUTHENTICATION, ["tokenreviews"]) => crate::tokens::check(call),
         (Method::POST, AUTHENTICATION, ["selfsubjectreviews"]) => Ok(reviews::user(call)),
         (Method::POST, AUTHORIZATION, ["selfsubjectaccessreviews"]) => reviews::access(call),
         (Method::POST, AUTHORIZATION, ["selfsubjectrulesreviews"]) => reviews::rules(call),

@@ -25,18 +25,20 @@ const DEADLINE: Duration = Duration::from_secs(30);
 #[utoipa::path(get, path = "/v1/audit", tag = "cluster",
     params(("since" = Option<String>, Query), ("until" = Option<String>, Query),
         ("denied" = Option<bool>, Query), ("caller" = Option<String>, Query),
-        ("namespace" = Option<String>, Query)),
+        ("namespace" = Option<String>, Query),
+        ("last-uses" = Option<bool>, Query)),
     responses((status = 200, description = "the entries", body = AuditAnswer),
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(crate) async fn audit(
     extract::State(api): extract::State<Api>,
     params: Params,
 ) -> Result<Response, ApiError> {
-    params.allow(&["since", "until", "denied", "caller", "namespace"])?;
+    params.allow(&["since", "until", "denied", "caller", "namespace", "last-uses"])?;
     let query = &AuditQuery {
         since: params.time("since")?,
         until: params.time("until")?,
         denied: params.switch("denied")?.unwrap_or(false),
+        last_uses: params.switch("last-uses")?.unwrap_or(false),
         caller: params.text("caller").map(str::to_owned),
         namespace: params.text("namespace").map(str::to_owned),
     };

@@ -145,6 +145,8 @@ use super::{
         access::grants::create,
         access::grants::remove,
         access::credentials::redeem,
+        access::login::start_login,
+        access::login::finish_login,
         access::reviews::whoami,
         access::reviews::can_i,
     )

@@ -90,8 +90,10 @@ pub(super) fn edits<'a>(
         }
     }
     let only_adds = mapping.edits.iter().all(|edit| {
-        matches!(edit, AccessEdit::AddAccount(_) | AccessEdit::AddGrant(_))
-            || matches!(edit, AccessEdit::PutRole(role, _) if !before.roles().contains_key(role))
+        matches!(
+            edit,
+            AccessEdit::AddAccount(_) | AccessEdit::AddGrant(_) | AccessEdit::KeepHome(..)
+        ) || matches!(edit, AccessEdit::PutRole(role, _) if !before.roles().contains_key(role))
     });
     // A worker that may deploy can still install a chart. The leader refuses it all other changes of access.
     if pass.rights().is_on_worker() && only_adds && !mapping.edits.is_empty() {
@@ -145,6 +147,13 @@ impl Mapping<'_> {
         id
     }
 
+    fn grantee(&mut self, subject: &Reference, binding: &ResourceKey) -> Option<Grantee> {
+        if subject.kind == "Group" {
+            return Grantee::group(&subject.name);
+        }
+        Some(Grantee::Account(self.account(account_name(subject, binding)?)))
+    }
+
     fn service_account(&mut self, key: &ResourceKey, exists: bool) {
         let name = AccountName { namespace: Some(key.home()), name: key.name.clone() };
         if exists {
@@ -190,9 +199,11 @@ impl Mapping<'_> {
             .filter(|it| it.binding == binding && it.namespace == namespace);
         let mut outdated: Vec<Grant> = own.cloned().collect();
         for subject in &body.subjects {
-            let Some((name, role)) = account_name(subject, key).zip(role.clone()) else {
+            let Some((to, role)) =
+                role.clone().and_then(|role| Some((self.grantee(subject, key)?, role)))
+            else {
                 let why = if role.is_some() {
-                    "it is no user or service account"
+                    "it is no user, service account or group of the identity provider"
                 } else {
                     "roleRef is invalid"
                 };
@@ -202,14 +213,13 @@ impl Mapping<'_> {
                 ));
                 continue;
             };
-            let (id, to) =
-                (GrantId::from_raw(self.pass.draw_id()), Grantee::Account(self.account(name)));
+            let id = GrantId::from_raw(self.pass.draw_id());
             let grant =
                 Grant { id, to, role, namespace: namespace.clone(), binding: binding.clone() };
             let is_same = |it: &Grant| Grant { id, ..it.clone() } == grant;
             outdated.retain(|it| !is_same(it));
             if !self.access.grants_of(grant.to.clone()).any(is_same) {
-                self.push(AccessEdit::AddGrant(grant));
+                self.access.granting(grant).into_iter().for_each(|edit| self.push(edit));
             }
         }
         outdated.into_iter().for_each(|it| self.push(AccessEdit::RemoveGrant(it.id)));

@@ -161,7 +161,7 @@ fn of_services() -> Vec<Route> {
 
 /// The routes for accounts and their rights.
 fn of_access() -> Vec<Route> {
-    use super::access::{accounts, credentials, grants, namespaces, reviews, roles};
+    use super::access::{accounts, credentials, grants, login, namespaces, reviews, roles};
     vec![
         get("/v1/accounts", PerEntry(LIST, USERS), accounts::list),
         post("/v1/accounts", PerEntry(CREATE, USERS), accounts::create),
@@ -181,6 +181,8 @@ fn of_access() -> Vec<Route> {
         post("/v1/grants", PerEntry(CREATE, GRANTS), grants::create),
         delete("/v1/grants/{ref}", PerEntry(DELETE, GRANTS), grants::remove),
         post("/v1/invitations/redeem", Nothing, credentials::redeem),
+        post("/v1/login/start", Nothing, login::start_login),
+        post("/v1/login/finish", Nothing, login::finish_login),
         get("/v1/whoami", Login, reviews::whoami),
         get("/v1/can-i", Login, reviews::can_i),
     ]

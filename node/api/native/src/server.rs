@@ -111,7 +111,8 @@ impl Server {
             state: Default::default(),
         };
         let (kubeconfig, own_port) = kubeconfig::Handle::new(served.clone());
-        for port in [own_port.boxed(), managers::run(served.clone()).boxed()] {
+        let of_tasks = crate::port::tasks::run(served.clone()).boxed();
+        for port in [own_port.boxed(), of_tasks, managers::run(served.clone()).boxed()] {
             served.native.spawn(
                 "api port",
                 closing.begun().clone().run_until_cancelled_owned(port).map(drop),

@@ -11,6 +11,7 @@ mod endpoints;
 mod events;
 mod fields;
 mod images;
+mod login;
 mod namespace;
 mod networks;
 mod plan;
@@ -52,6 +53,7 @@ pub use images::{
     ImageBlob, ImageDetails, ImageEntry, ImageLine, ImageName, ImageProgress, ImageRequest,
     ImageStep, ImagesRemoved, RegistryLogin, TagRequest,
 };
+pub use login::*;
 pub use namespace::NamespaceEntry;
 pub use networks::NetworkAddresses;
 pub use plan::{PlanRequest, Planned, Rebalanced};

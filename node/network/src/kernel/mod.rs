@@ -36,7 +36,7 @@ pub(crate) use ipv6::{Ipv6Route, ipv6_interfaces, ipv6_setting, set_ipv6};
 pub(crate) use key::{KeyField, interface_name};
 pub(crate) use legacy_filter::LegacyFilter;
 pub(crate) use link::{Ethernet, Links, VethPair};
-pub(crate) use namespace::{Namespace, in_new_namespace, within};
+pub(crate) use namespace::{NAMES, Namespace, in_new_namespace, within};
 pub(crate) use ports::{Reservation, holder, listeners, owner};
 pub(crate) use route::{PolicyRoute, Route};
 pub(crate) use ruleset::{Contents, tables};

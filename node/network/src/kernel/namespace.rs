@@ -12,7 +12,7 @@ use rustix::mount::{UnmountFlags, mount_bind, unmount};
 use rustix::thread::{LinkNameSpaceType, UnshareFlags, move_into_link_name_space, unshare_unsafe};
 
 /// The directory in which `ip netns` looks.
-const NAMES: &str = "/run/netns";
+pub(crate) const NAMES: &str = "/run/netns";
 /// The file system of namespaces: `NSFS_MAGIC`.
 const NAMESPACES: u32 = 0x6e73_6673;
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use swarm_model::access::identity::IdentitySpec;
 use swarm_model::container::{ContainerSpec, DeviceMapping, Dns, HostEntry, Seccomp, Ulimit};
 
 use super::command;
@@ -56,6 +57,16 @@ pub(super) fn container(
     spec.hosts = service.read("extra_hosts", notes, |item, _| hosts(item)).unwrap_or_default();
     spec.dns = dns(service, notes);
     spec.shm_size = service.parsed("shm_size", notes, quantity::bytes);
+    let (account, api_socket) =
+        (service.text("x-swarm-account", notes), service.flag("x-swarm-api-socket", notes));
+    if api_socket && account.is_none() {
+        notes.refuse(service.fault(
+            service.place_of("x-swarm-api-socket"),
+            "x-swarm-api-socket needs x-swarm-account",
+        ));
+    }
+    spec.identity =
+        account.map(|account| IdentitySpec { account, api_socket, ..IdentitySpec::default() });
     namespaces(service, notes);
     spec
 }

@@ -1,5 +1,6 @@
 //! The intermediate results of translating one pod.
 
+use swarm_model::access::identity::Projection;
 use swarm_model::config::ConfigSpec;
 use swarm_model::id::ObjectId;
 use swarm_model::runtime::{ConfigReference, Program, SecretReference};
@@ -25,13 +26,24 @@ pub(crate) struct Pod<'a> {
     pub(super) configs: Vec<Native>,
     /// The node selectors of the pod's PersistentVolumes.
     pub(super) volume_affinities: Vec<Cursor<'a>>,
+    /// The tokens and certificates in the pod's volumes.
+    pub(super) projections: Vec<Projection>,
 }
 
 impl<'a> Pod<'a> {
     pub(super) fn new(world: &'a ObjectIndex<'a>, root: &Cursor<'a>, mode: ServiceMode) -> Self {
         let (root, spec) = (root.clone(), template(root).get("spec"));
         let (program, configs, volume_affinities) = Default::default();
-        Self { world, root, spec, mode, program, configs, volume_affinities }
+        Self {
+            world,
+            root,
+            spec,
+            mode,
+            program,
+            configs,
+            volume_affinities,
+            projections: Vec::new(),
+        }
     }
 
     /// The template for the pods' names, like `web-{{.Task.ID}}`.

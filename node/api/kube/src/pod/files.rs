@@ -1,5 +1,6 @@
 //! Volumes with the files of ConfigMaps, Secrets and the downward API.
 
+use swarm_model::access::identity::Projection;
 use swarm_model::mount::{MountSource, TmpfsSource};
 use swarm_model::units::Bytes;
 
@@ -36,20 +37,33 @@ impl<'a> Pod<'a> {
         };
         let default = at.get("defaultMode").count().unwrap_or(0o644);
         let mut is_directory = true;
-        for file in sources.iter().flat_map(|(kind, at)| self.list(kind, at)).collect::<Vec<_>>() {
-            let rest = match file.path.strip_prefix(subpath) {
+        let mut place = |path: &str| {
+            let rest = match path.strip_prefix(subpath) {
                 Some(rest) if subpath.is_empty() => format!("/{rest}"),
                 Some(rest) if rest.is_empty() || rest.starts_with('/') => rest.to_owned(),
-                Some(_) | None => continue,
+                Some(_) | None => return None,
             };
             is_directory &= !rest.is_empty();
+            Some(format!("{target}{rest}"))
+        };
+        let mut files = Vec::new();
+        for (kind, at) in &sources {
+            match self.projection(kind, at) {
+                Some(it) => self.projections.extend(
+                    place(&joined(&[&it.target])).map(|target| Projection { target, ..it }),
+                ),
+                None => files.extend(self.list(kind, at)),
+            }
+        }
+        for file in files {
+            let Some(target) = place(&file.path) else { continue };
             let mode = file.mode.unwrap_or(default);
             if mode > 0o777 {
                 at.refuse(format!(
                     "mode {mode} is above 0777: write an octal number with a leading 0"
                 ));
             }
-            self.add_file(format!("{target}{rest}"), &file.source, file.content, mode);
+            self.add_file(target, &file.source, file.content, mode);
         }
         let empty =
             TmpfsSource { size: Some(Bytes(1 << 20)), mode: Some(0o755), ..TmpfsSource::default() };

@@ -5,6 +5,7 @@ mod downward;
 mod draft;
 mod env;
 mod files;
+pub(crate) mod identity;
 mod network;
 mod placement;
 mod probes;
@@ -68,6 +69,7 @@ impl<'a> Pod<'a> {
         task.wait_for_ready |= !mode.is_job() && companions.iter().any(|it| !it.runs_first);
         let mut container = pod.first(own);
         container.companions = companions;
+        container.identity = pod.identity();
         container.edit_labels(|_| ());
         container.start_period_min_ms = delay_ms.or(container.start_period_min_ms);
         container.tolerations = tolerations::of(&spec).or(container.tolerations);

@@ -97,10 +97,11 @@ fn a_malformed_expression_of_a_selector_is_refused() {
 
 #[test]
 fn fields_without_effect_get_a_warning_unless_they_are_empty() {
-    let text = web("", "serviceAccountName: a\n      hostPID: false\n      imagePullSecrets: []");
+    let text =
+        web("", "enableServiceLinks: true\n      hostPID: false\n      imagePullSecrets: []");
     let warnings = apply(&mut State::default(), &text).warnings;
     let paths: Vec<_> = warnings.iter().map(|it| (it.line, it.path.as_str())).collect();
-    assert_eq!(paths, [(11, "spec.template.spec.serviceAccountName")]);
+    assert_eq!(paths, [(11, "spec.template.spec.enableServiceLinks")]);
 }
 
 #[test]

@@ -38,6 +38,10 @@ pub(super) fn grantee(access: &Access, subject: &str) -> Result<Grantee, ApiErro
     if subject == SOCKET_GROUP {
         return Ok(Grantee::SocketGroup);
     }
+    if let Some(name) = subject.strip_prefix("group:") {
+        let why = "a group has 1 to 253 bytes; write a provider's group system:NAME as group:oidc:system:NAME";
+        return Grantee::group(name).ok_or_else(|| ApiError::invalid(why));
+    }
     let found = access.account_named(&parse::<AccountName>(subject)?);
     found.map(|it| Grantee::Account(it.id)).ok_or_else(|| missing(subject))
 }

@@ -27,13 +27,22 @@ const TTL_MAX_MS: u64 = 36_500 * DAY_MS;
 const EXPIRED_KEPT: usize = 64;
 const DESCRIPTION_MAX: usize = 256;
 /// Size limit of the body that a client without a login may send.
-const REDEEM_MAX: usize = 4096;
+pub(super) const REDEEM_MAX: usize = 4096;
 
 pub(super) fn entry(access: &Access, credential: &Credential) -> CredentialEntry {
     let Credential { id, account, kind, created_at, expires_at, namespace, description, .. } =
         credential.clone();
     let subject = access.subject(Grantee::Account(account));
-    CredentialEntry { id, subject, kind, created_at, expires_at, namespace, description }
+    CredentialEntry {
+        id,
+        subject,
+        kind,
+        created_at,
+        expires_at,
+        namespace,
+        description,
+        used_at: None,
+    }
 }
 
 fn visible<'a>(access: &'a Access, rights: &Rights) -> impl Iterator<Item = &'a Credential> {
@@ -44,7 +53,7 @@ fn visible<'a>(access: &'a Access, rights: &Rights) -> impl Iterator<Item = &'a 
     holders.flat_map(|it| access.credentials_of(it.id))
 }
 
-fn validate(digest: &str, description: &str) -> Result<(), ApiError> {
+pub(super) fn validate(digest: &str, description: &str) -> Result<(), ApiError> {
     if digest.len() != 64 || !digest.bytes().all(|it| matches!(it, b'0'..=b'9' | b'a'..=b'f')) {
         return Err(ApiError::invalid("Digest must be a SHA-256 in 64 characters of 0-9 and a-f"));
     }
@@ -124,10 +133,13 @@ pub(crate) async fn create(
     if ttl_ms.is_some_and(|it| !(1..=TTL_MAX_MS).contains(&it)) {
         return Err(ApiError::invalid("TtlMs must be between 1 millisecond and 100 years"));
     }
-    let (access, now) = (current(&api).await, api.backend.now());
+    let (access, now) = (current(&api).await, api.backend.gate().now());
     let (account, creation) = holder(&api, &access, subject.as_deref())?;
     let is_invitation = kind == CredentialKind::Invitation;
-    let parent = api.backend.rights().credential().filter(|it| it.account == account);
+    // A signed token is not stored, so nothing can depend on it.
+    let is_parent =
+        |it: &&Credential| it.account == account && access.credentials().contains_key(&it.id);
+    let parent = api.backend.rights().credential().filter(is_parent);
     let end = ttl_ms
         .or(is_invitation.then_some(DAY_MS))
         .map(|it| Timestamp::from_millis(now.as_millis() + it));

@@ -7,8 +7,8 @@ use http::StatusCode;
 use swarm_access::Action;
 use swarm_access::resources::{CREATE, EXEC, LIST, SERVICES, TASKS, UPDATE};
 use swarm_access::{Rights, roles};
-use swarm_model::access::{Access, AccessEdit, Grant, RoleName};
-use swarm_model::id::GrantId;
+use swarm_model::access::{Access, AccessEdit, Account, AccountName, Grant, Grantee, RoleName};
+use swarm_model::id::{AccountId, GrantId};
 use swarm_model::namespace::Namespace;
 use swarm_model::tenant::NamespaceRecord;
 
@@ -33,7 +33,7 @@ pub(super) fn entry(access: &Access, grant: &Grant) -> GrantEntry {
 
 fn visible<'a>(access: &'a Access, rights: &Rights) -> impl Iterator<Item = &'a Grant> {
     access.grants().values().filter(|it| {
-        rights.grantee() == Some(it.to.clone())
+        rights.grantees().any(|own| own == it.to)
             || rights.allows(&Action::on_grants(LIST, it.namespace.as_ref()))
     })
 }
@@ -102,8 +102,20 @@ pub(crate) async fn create(
     let own = namespace.clone().filter(|_| roles::built_in(&name).is_none());
     let candidates = [own, None].map(|namespace| RoleName { namespace, name: name.clone() });
     let role = candidates.into_iter().find(|it| roles::rules(&access, it).is_some());
-    let (role, to) =
-        (role.ok_or_else(|| missing(format!("role {name}")))?, grantee(&access, &subject)?);
+    let role = role.ok_or_else(|| missing(format!("role {name}")))?;
+    // The account of a service needs no credential, so its first grant creates it.
+    let new = subject
+        .parse::<AccountName>()
+        .ok()
+        .filter(|it| it.namespace.is_some() && access.account_named(it).is_none());
+    let new = new.map(|name| Account {
+        id: AccountId::from_raw(api.backend.draw_id()),
+        name,
+        created_at: api.backend.now(),
+    });
+    let to = new
+        .as_ref()
+        .map_or_else(|| grantee(&access, &subject), |it| Ok(Grantee::Account(it.id)))?;
     let grant =
         Grant { id: GrantId::from_raw(api.backend.draw_id()), to, role, namespace, binding: None };
     // Until the migration, the Kubernetes objects of all namespaces are in `default`.
@@ -111,8 +123,9 @@ pub(crate) async fn create(
     if !view.object_owners.is_empty() && migration::is_possible(&api, &view) {
         migration::perform(&api).await?;
     }
-    let mut written =
-        commit(&api, &write, grant.id, vec![AccessEdit::AddGrant(grant.clone())]).await?;
+    let edits =
+        new.map(AccessEdit::AddAccount).into_iter().chain(access.granting(grant.clone())).collect();
+    let mut written = commit(&api, &write, grant.id, edits).await?;
     // A retry has drawn another id than the request that took effect.
     let is_same = |it: &&Grant| **it == Grant { id: it.id, ..grant.clone() };
     written.id = api

@@ -3,6 +3,7 @@
 use axum::extract::State;
 use axum::response::Response;
 use http::StatusCode;
+use swarm_model::access::group_name;
 
 use swarm_access::resources::LIST;
 use swarm_access::{Action, Rights};
@@ -22,11 +23,12 @@ use crate::types::{ErrorBody, Identity, Verdict};
 pub(crate) async fn whoami(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
     params.allow(&["stale"])?;
     let (access, rights) = (api.backend.access(), api.backend.rights());
-    let own = rights.grantee().into_iter().flat_map(|it| access.grants_of(it));
+    let own = rights.grantees().flat_map(|it| access.grants_of(it));
     let identity = Identity {
         subject: rights.caller().to_string(),
         credential: rights.credential().map(|it| credentials::entry(&access, it)),
         namespace: rights.home().cloned(),
+        groups: rights.groups().iter().map(|it| group_name(it)).collect(),
         grants: own.map(|it| grants::entry(&access, it)).collect(),
     };
     Ok(answer::json(StatusCode::OK, &identity))

@@ -65,8 +65,14 @@ impl Client {
                     &port_info::authorities(&own.backend().view()),
                 ));
             }
-            (Users::Accounts, "/v1/invitations/redeem") => return last(self.redeem(request).await),
-            (Users::Accounts, path) => {
+            (
+                Users::Accounts,
+                "/v1/invitations/redeem" | "/v1/login/start" | "/v1/login/finish",
+            ) => return last(self.redeem(request).await),
+            (Users::Accounts | Users::Tasks, path) => {
+                if let Some(document) = own.gate().token_document(path) {
+                    return last(answer::json(StatusCode::OK, &document));
+                }
                 let dialect = Dialect::of_path(path);
                 let header = request.headers_mut().remove(header::AUTHORIZATION);
                 (dialect, self.identify(header.as_ref()).await)
@@ -119,7 +125,12 @@ impl Client {
             tokio::time::sleep(REPLICATION).await;
             found = identify();
         }
-        found.map_err(|denial| denial.to_string())
+        match (found.map_err(|denial| denial.to_string())?, &self.port.users) {
+            (Caller::Account(user), Users::Tasks) if user.signed.is_none() => {
+                Err("this address accepts only the signed tokens of service accounts".to_owned())
+            }
+            (caller, _) => Ok(caller),
+        }
     }
 
     async fn redeem(&self, request: Request<Incoming>) -> Response {

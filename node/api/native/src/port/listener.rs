@@ -25,7 +25,7 @@ const STRANGER: Duration = Duration::from_secs(15);
 /// Time for the last response, since a request may revoke its own credential or close the port.
 const GRACE: Duration = Duration::from_millis(500);
 /// Maximum size of a request's head in bytes.
-const HEAD_MAX: usize = 64 << 10;
+pub(super) const HEAD_MAX: usize = 64 << 10;
 
 /// Serves clients. Dropping the future closes the port and ends its connections.
 pub(super) async fn serve(socket: TcpListener, port: Arc<Port>) {
@@ -36,20 +36,30 @@ pub(super) async fn serve(socket: TcpListener, port: Arc<Port>) {
             continue;
         };
         if let Some(seat) = port.limits.admit(peer.ip(), Instant::now()) {
-            let served = supervise(port.clone(), stream, peer.ip().to_canonical(), seat);
+            tune(&stream);
+            let (own, peer) = (own_addresses(&port, &stream), peer.ip().to_canonical().to_string());
+            let served = supervise(port.clone(), Box::new(stream), own, peer, seat);
             port.served.native.spawn("connection to the port", served);
         }
     }
 }
 
-async fn supervise(port: Arc<Port>, stream: TcpStream, peer: IpAddr, seat: Seat) {
+/// Serves one connection, with a certificate for the addresses `own`.
+pub(super) async fn supervise(
+    port: Arc<Port>,
+    stream: Box<dyn Duplex>,
+    own: Vec<IpAddr>,
+    peer: String,
+    seat: Seat,
+) {
     let ((user, users), evicted) = (watch::channel(None), seat.evicted.clone());
     let talk = async {
         if !seat.wait.is_zero() {
             sleep(seat.wait).await;
         }
-        let Accepted { stream, key } = shake(&port, stream).await?;
-        let client = Client { port: port.clone(), address: peer.to_string(), key, seat, user };
+        let tls = port.tls.borrow().clone();
+        let Accepted { stream, key } = tls.accept(stream, &own).boxed().await?;
+        let client = Client { port: port.clone(), address: peer.clone(), key, seat, user };
         let (outer, inner) = UnixStream::pair()?;
         let answer = |request| client.answer(request).boxed();
         let requests =
@@ -70,19 +80,16 @@ async fn supervise(port: Arc<Port>, stream: TcpStream, peer: IpAddr, seat: Seat)
     }
 }
 
-async fn shake(port: &Port, stream: TcpStream) -> io::Result<Accepted> {
-    tune(&stream);
+fn own_addresses(port: &Port, stream: &TcpStream) -> Vec<IpAddr> {
     let backend = port.served.native.backend();
     let advertised = backend
         .view()
         .nodes
         .get(&backend.node_id())
         .and_then(|it| it.status.addr.parse::<SocketAddr>().ok());
-    let own = advertised.into_iter().chain([stream.local_addr()?]).map(|it| it.ip().to_canonical());
+    let own = advertised.into_iter().chain(stream.local_addr()).map(|it| it.ip().to_canonical());
     // The near end of a tunnel has the loopback address.
-    let own: Vec<_> = own.chain([[127, 0, 0, 1].into()]).collect();
-    let tls = port.tls.borrow().clone();
-    tls.accept(Box::new(stream), &own).boxed().await
+    own.chain([[127, 0, 0, 1].into()]).collect()
 }
 
 /// Ends when a stranger's time is up, or the caller of the latest request has lost its credential.

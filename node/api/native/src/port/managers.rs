@@ -82,7 +82,7 @@ async fn serve(served: &Served, views: &mut Views, first: PortAuthority) -> Resu
     }
 }
 
-async fn acceptor(served: &Served, stored: &PortAuthority) -> Result<Acceptor, String> {
+pub(super) async fn acceptor(served: &Served, stored: &PortAuthority) -> Result<Acceptor, String> {
     let key =
         served.native.backend().unseal(PortAuthority::SECRET, stored.sealed_key.clone()).await;
     let key = key.map_err(|error| format!("cannot decrypt the key of the API port: {error}"))?;

@@ -9,6 +9,7 @@ mod limits;
 mod listener;
 pub(crate) mod managers;
 mod settings;
+pub(crate) mod tasks;
 
 pub(crate) use settings::Served;
 pub use settings::ViaKubeconfig;

@@ -43,6 +43,8 @@ pub struct ViaKubeconfig;
 pub(super) enum Users {
     /// The cluster's accounts, with all APIs.
     Accounts,
+    /// Service accounts with a signed token, from inside the cluster.
+    Tasks,
     /// The holder of this public key, with the Kubernetes API and the rights of the daemon's user.
     Kubeconfig(Vec<u8>),
 }

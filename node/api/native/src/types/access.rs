@@ -45,6 +45,9 @@ pub struct CredentialEntry {
     /// When it stops being valid.
     #[serde(default)]
     pub expires_at: Option<Timestamp>,
+    /// Its newest entry in the audit log. Only `swarm access-token ls --last-use` fills this in.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub used_at: Option<Timestamp>,
     /// The namespace of requests that name none.
     #[serde(default)]
     pub namespace: Option<Namespace>,
@@ -174,4 +177,7 @@ pub struct Identity {
     pub namespace: Option<Namespace>,
     /// The caller's grants. Root on a socket needs none.
     pub grants: Vec<GrantEntry>,
+    /// The groups that the identity provider has stated.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub groups: Vec<String>,
 }

@@ -1,0 +1,131 @@
+//! The requests of a manager to the identity provider. Nothing is cached, so new keys and settings apply at once.
+
+use std::fmt::Display;
+use std::time::Duration;
+
+use serde::Deserialize as _;
+use serde_json::Value;
+use swarm_model::access::OidcSpec;
+use swarm_model::percent;
+use swarm_net::jwt::{self, Key};
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout_at};
+
+use crate::errors::ApiError;
+
+/// Time limit for all requests of one step. It is below that of a connection without a login.
+const PATIENCE: Duration = Duration::from_secs(8);
+/// The longest text of the provider in a message, in characters.
+const QUOTE_MAX: usize = 200;
+/// Clients without a login cause these requests, so only a few run at once.
+static REQUESTS: Semaphore = Semaphore::const_new(8);
+
+pub(super) struct Provider {
+    pub(super) spec: OidcSpec,
+    /// The discovery document.
+    metadata: Value,
+    end: Instant,
+}
+
+fn quoted(value: &Value) -> String {
+    value
+        .as_str()
+        .unwrap_or_default()
+        .chars()
+        .filter(|it| !it.is_control())
+        .take(QUOTE_MAX)
+        .collect()
+}
+
+/// The error in an answer of the provider.
+pub(super) fn refusal(answer: &Value) -> ApiError {
+    let [code, text] = ["error", "error_description"].map(|name| quoted(&answer[name]));
+    let why = if code.is_empty() {
+        "its answer is incomplete".to_owned()
+    } else {
+        format!("{code} {text}")
+    };
+    ApiError::unauthorized(format!("the identity provider refuses the login: {}", why.trim()))
+}
+
+impl Provider {
+    pub(super) async fn discover(spec: OidcSpec) -> Result<Self, ApiError> {
+        let url = format!("{}/.well-known/openid-configuration", spec.issuer.trim_end_matches('/'));
+        let mut provider = Self { spec, metadata: Value::Null, end: Instant::now() + PATIENCE };
+        provider.metadata = provider.request(&url, None).await?;
+        if provider.metadata["issuer"] != provider.spec.issuer {
+            let own = quoted(&provider.metadata["issuer"]);
+            return Err(provider
+                .fault(format!("it calls itself {own:?}, and --oidc-issuer must be the same")));
+        }
+        Ok(provider)
+    }
+
+    fn fault(&self, why: impl Display) -> ApiError {
+        let issuer = &self.spec.issuer;
+        ApiError::unavailable(format!(
+            "the manager cannot use the identity provider {issuer}: {why}"
+        ))
+    }
+
+    async fn request(&self, url: &str, form: Option<String>) -> Result<Value, ApiError> {
+        let is_post = form.is_some();
+        let request = async {
+            let _turn = REQUESTS.acquire().await;
+            Box::pin(swarm_images::web_request(url, form, &self.spec.authorities)).await
+        };
+        let answer = timeout_at(self.end, request)
+            .await
+            .map_err(|_late| self.fault("it does not answer"))?;
+        // The advice in these errors is for registries.
+        let (status, body) = answer.map_err(|error| match error.to_string() {
+            why if why.contains("unknown authority") => {
+                self.fault("its CA is unknown: see `swarm update --oidc-ca`")
+            }
+            why => self.fault(why.split(" (permit").next().unwrap_or_default()),
+        })?;
+        let is_expected = status.is_success() || is_post && status.is_client_error();
+        let answer = serde_json::from_slice(&body).ok().filter(|_| is_expected);
+        answer
+            .ok_or_else(|| self.fault(format!("{url} answers {status}, without the expected JSON")))
+    }
+
+    pub(super) fn endpoint(&self, name: &str) -> Result<&str, ApiError> {
+        let url = self.metadata[name].as_str().filter(|it| it.starts_with("https://"));
+        url.ok_or_else(|| self.fault(format!("it has no {name} with HTTPS")))
+    }
+
+    /// `openid`, and the scopes for names and groups that the provider offers.
+    pub(super) fn scope(&self) -> String {
+        let wanted =
+            ["profile", "email", "groups", self.spec.groups_claim.as_deref().unwrap_or("groups")];
+        let offered = self.metadata["scopes_supported"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(Value::as_str);
+        offered.filter(|it| wanted.contains(it)).fold("openid".to_owned(), |all, it| all + " " + it)
+    }
+
+    /// `fields` and the client's id, as a query or a body.
+    pub(super) fn form(&self, fields: &[(&str, &str)]) -> String {
+        let first = format!("client_id={}", percent::encode(&self.spec.client));
+        fields
+            .iter()
+            .fold(first, |all, (name, value)| format!("{all}&{name}={}", percent::encode(value)))
+    }
+
+    pub(super) async fn post(
+        &self,
+        endpoint: &str,
+        fields: &[(&str, &str)],
+    ) -> Result<Value, ApiError> {
+        self.request(self.endpoint(endpoint)?, Some(self.form(fields))).await
+    }
+
+    /// The claims of a token, if the provider has signed it.
+    pub(super) async fn claims(&self, token: &str) -> Result<Option<Value>, ApiError> {
+        let set = self.request(self.endpoint("jwks_uri")?, None).await?;
+        Ok(jwt::verify(token, &Vec::<Key>::deserialize(&set["keys"]).unwrap_or_default()))
+    }
+}

@@ -1,0 +1,241 @@
+//! Gives a task its identity before it starts, and keeps its tokens and listeners working while it runs.
+
+use std::net::SocketAddrV4;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use swarm_access::Caller;
+use swarm_model::access::Grantee;
+use swarm_model::access::identity::{IdentitySpec, Projected, TokenMount};
+use swarm_model::actor::Signed;
+use swarm_model::container::{ContainerSpec, Network};
+use swarm_model::id::TaskId;
+use swarm_model::view::View;
+use swarm_net::ca::certificate_pem;
+use swarm_runtime::Launch;
+use swarm_runtime::blocking::Blocking;
+use tokio::net::{TcpListener, UnixListener};
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::DropGuard;
+
+use super::entrances::{Arrival, INSIDE, on_host};
+use super::files::{self, Files};
+use super::token::{self, LIFETIME, TokenOrder};
+use super::{signing, tunnel};
+use crate::core::Core;
+
+/// Pause after a failure.
+const RETRY: Duration = Duration::from_secs(2);
+/// Time for the replica to catch up with a manager.
+const REPLICATION: Duration = Duration::from_secs(2);
+
+/// The source of identities for the agent. The default provides none.
+#[derive(Debug, Clone, Default)]
+pub struct Identities(Option<Arc<Core>>);
+
+/// Keeps the identity of a task working until it is dropped. The files stay, for the next daemon.
+pub(crate) type Presence = DropGuard;
+
+struct Keeper {
+    core: Arc<Core>,
+    task: TaskId,
+    spec: IdentitySpec,
+    files: Files,
+    /// Where the task reaches the APIs; `None` without a network.
+    address: Option<SocketAddrV4>,
+}
+
+type Listeners = (Option<Arc<TcpListener>>, Option<UnixListener>);
+
+impl Identities {
+    /// A simulated node has no files or sockets.
+    pub(crate) fn of(core: &Arc<Core>) -> Self {
+        Self((core.work == Blocking::Threads).then(|| core.clone()))
+    }
+
+    fn keeper(&self, task: TaskId, container: &ContainerSpec) -> Option<Keeper> {
+        let (spec, core) = (container.identity.clone()?, self.0.clone()?);
+        let address = match container.network {
+            _ if !container.program.networks.is_empty() => Some(INSIDE),
+            Some(Network::Host) | None => Some(on_host(core.id)),
+            Some(Network::None) => None,
+        };
+        Some(Keeper { files: Files::of(&core.data_dir, task), core, task, spec, address })
+    }
+
+    /// Adds the identity to the launch of a task. After an error, the task should try again.
+    pub(crate) async fn provide(
+        &self,
+        container: &ContainerSpec,
+        launch: &mut Launch,
+    ) -> Result<Option<Presence>, String> {
+        let Some(keeper) = self.keeper(launch.task, container) else { return Ok(None) };
+        let Keeper { core, task, spec, files, address } = &keeper;
+        let find = |view: &View| token::account(view, Signed::Task(*task));
+        let view = keeper.view_with(|view| find(view).is_some()).await;
+        let account = find(&view);
+        let stored = account.as_ref().and_then(|it| view.access.account_named(it));
+        let has_token = match spec.token {
+            TokenMount::Always => true,
+            TokenMount::IfGranted => stored
+                .is_some_and(|it| view.access.grants_of(Grantee::Account(it.id)).next().is_some()),
+            TokenMount::Never => false,
+        };
+        if !has_token && !spec.api_socket && spec.projections.is_empty() {
+            return Ok(None);
+        }
+        let namespace =
+            account.and_then(|it| it.namespace).ok_or("this node does not know its account yet")?;
+        files
+            .create(spec, &namespace, has_token)
+            .map_err(|error| format!("cannot create the files of its account: {error}"))?;
+        let listeners = keeper.listen()?;
+        let number = match keeper.renew().await {
+            Ok(number) => Some(number),
+            // A node that is cut off still starts its tasks. They get their tokens when a manager is back.
+            Err(_)
+                if core.leader().is_none_or(|it| it != core.id && !core.heard().contains(&it)) =>
+            {
+                None
+            }
+            Err(why) => return Err(format!("it has no token yet: {why}")),
+        };
+        files.mount(container, launch);
+        address.iter().for_each(|it| files::advertise(*it, launch));
+        Ok(Some(keeper.spawn(Some(listeners), number)))
+    }
+
+    /// Takes over the identity that an earlier daemon has given to a task.
+    pub(crate) fn adopt(&self, task: TaskId, container: &ContainerSpec) -> Option<Presence> {
+        Some(self.keeper(task, container).filter(|it| it.files.exist())?.spawn(None, None))
+    }
+
+    /// Removes the files of a task that has ended.
+    pub(crate) fn forget(&self, task: TaskId, container: &ContainerSpec) {
+        self.keeper(task, container).inspect(|it| it.files.remove());
+    }
+}
+
+impl Keeper {
+    fn spawn(self, listeners: Option<Listeners>, number: Option<u64>) -> Presence {
+        let tasks = self.core.tasks.clone();
+        let stop = tasks.token().child_token();
+        let work = async move { tokio::join!(self.serve(listeners), self.keep_fresh(number)) };
+        tasks.spawn(
+            "identity of a task",
+            stop.clone().run_until_cancelled_owned(work.boxed()).map(drop),
+        );
+        stop.drop_guard()
+    }
+
+    /// The newest view, after a short wait for `is_wanted`.
+    async fn view_with(&self, is_wanted: impl Fn(&View) -> bool) -> Arc<View> {
+        let mut views = self.core.consensus.views();
+        timeout(self.core.stretch(REPLICATION), views.wait_for(|it| is_wanted(it)).map(drop))
+            .await
+            .ok();
+        self.core.consensus.view()
+    }
+
+    fn listen(&self) -> Result<Listeners, String> {
+        let port = self.address.map(|at| {
+            self.core
+                .entrances
+                .listener(self.core.id, at)
+                .map_err(|error| format!("cannot serve the API at {at}: {error}"))
+        });
+        let (port, socket) = (port.transpose()?, self.spec.api_socket.then(|| self.files.listen()));
+        Ok((
+            port,
+            socket.transpose().map_err(|error| format!("cannot create its API socket: {error}"))?,
+        ))
+    }
+
+    async fn serve(&self, listeners: Option<Listeners>) {
+        let (is_adopted, mut opened) =
+            (listeners.is_none(), listeners.map_or_else(|| self.listen(), Ok));
+        if let Err(error) = &opened {
+            tracing::warn!(task_id = %self.task, error, "the task cannot reach the API yet");
+        }
+        while opened.is_err() {
+            sleep(RETRY).await;
+            opened = self.listen();
+        }
+        let (port, socket) = opened.unwrap_or_default();
+        let of_port = async {
+            while let Some(port) = &port {
+                match port.accept().await {
+                    Ok((client, from)) => tunnel::accept(&self.core, client, from.ip()),
+                    Err(_no_descriptors) => sleep(RETRY).await,
+                }
+            }
+        };
+        let of_socket = async {
+            while let Some(socket) = &socket {
+                if self.accept(socket).await.is_none() {
+                    sleep(RETRY).await;
+                }
+            }
+        };
+        let remount = async {
+            if is_adopted && socket.is_some() {
+                crate::sockets::remount(self.core.runtimes.clone(), vec![self.files.socket()])
+                    .await;
+            }
+        };
+        tokio::join!(of_port, of_socket, remount);
+    }
+
+    async fn accept(&self, socket: &UnixListener) -> Option<()> {
+        let ((client, _unnamed), signed) = (socket.accept().await.ok()?, Signed::Task(self.task));
+        let account = token::account(&self.core.consensus.view(), signed)?;
+        let share = self.core.entrances.share(account.namespace.clone())?;
+        self.core
+            .entrances
+            .announce(Arrival::Socket(client, Caller::signed(&account, signed), share))
+            .await
+            .then_some(())
+    }
+
+    /// Renews the files when the CA is newer than `number`, and before a token expires.
+    async fn keep_fresh(&self, mut number: Option<u64>) {
+        let expires =
+            self.spec.projections.iter().any(|it| matches!(it.content, Projected::TokenFor(_)));
+        let mut views = self.core.consensus.views();
+        loop {
+            if number.is_some() {
+                let is_newer =
+                    |view: &Arc<View>| token::authority(view).map(|it| it.number) > number;
+                tokio::select! {
+                    is_open = views.wait_for(is_newer).map(|it| it.is_ok()) => if !is_open { return },
+                    () = sleep(LIFETIME / 2), if expires => {}
+                }
+            }
+            number = self.renew().await.ok();
+            sleep(RETRY).await;
+        }
+    }
+
+    /// Writes the tokens and the CA, and returns the number of the oldest CA that has signed one.
+    async fn renew(&self) -> Result<u64, String> {
+        let order = |audiences| TokenOrder { signed: Signed::Task(self.task), audiences };
+        let (own, mut oldest) = signing::order(&self.core, &order(Vec::new())).await?;
+        let view = self
+            .view_with(|view| token::authority(view).is_some_and(|it| it.number >= oldest))
+            .await;
+        let authority = token::authority(&view).ok_or("the API's CA has not reached this node")?;
+        for (path, content) in self.files.contents(&self.spec) {
+            let (text, number) = match content {
+                Projected::Token => (own.clone(), oldest),
+                Projected::TokenFor(audience) => {
+                    signing::order(&self.core, &order(vec![audience])).await?
+                }
+                Projected::Authority => (certificate_pem(&authority.certificate), authority.number),
+            };
+            files::write(&path, &text).map_err(|error| error.to_string())?;
+            oldest = oldest.min(number);
+        }
+        Ok(oldest)
+    }
+}
