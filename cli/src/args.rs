@@ -76,6 +76,7 @@ pub(crate) enum Command {
     Doctor(commands::doctor::Doctor),
     #[command(subcommand)]
     Context(commands::context::ContextCommand),
+    Login(commands::login::Login),
     #[command(flatten)]
     Access(commands::access::Access),
     Audit(commands::audit::Audit),

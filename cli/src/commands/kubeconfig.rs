@@ -24,7 +24,7 @@ use crate::output;
 /// --off closes the port and revokes the key.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
-    (umask 077; swarm kubeconfig > ~/.kube/config)\n  \
+    (umask 077; swarm kubeconfig > ~/swarm.kubeconfig); export KUBECONFIG=~/swarm.kubeconfig\n  \
     kubectl get pods\n  \
     swarm kubeconfig --listen 192.0.2.10:6443     # for other machines\n  \
     swarm kubeconfig --off")]
@@ -80,6 +80,11 @@ async fn of_context(
     let (settings, own) = (remote.settings(), remote.context.key()?);
     let user = match settings.token {
         Some(token) => json!({"token": token}),
+        // The kubeconfig then works after the next login too.
+        None if settings.is_login => {
+            let [certificate, key] = remote.context.key_files();
+            json!({"client-certificate": certificate, "client-key": key})
+        }
         None => key_user(own.certificate, own.key),
     };
     let cluster = cluster(client.destination(), SERVER_NAME, settings.port.certificate);

@@ -25,6 +25,7 @@ pub(crate) mod join;
 pub(crate) mod join_token;
 pub(crate) mod kubeconfig;
 pub(crate) mod leave;
+pub(crate) mod login;
 pub(crate) mod man;
 pub(crate) mod node;
 pub(crate) mod object;
@@ -55,7 +56,7 @@ pub(crate) use shared::{
 };
 
 use crate::args::{Cli, Command, Global};
-use crate::exit::Failure;
+use crate::exit::{Exit, Failure};
 use crate::hosting::arguments;
 use crate::log;
 
@@ -99,10 +100,32 @@ pub(crate) fn run(cli: Cli) -> Result<(), Failure> {
         .enable_all()
         .build()
         .map_err(|error| Failure::failed(format!("cannot start the event loop: {error}")))?;
-    let result = runtime.block_on(Box::pin(dispatch(&global, command)));
+    let mut result = runtime.block_on(Box::pin(dispatch(&global, command)));
+    if let Err(failure) = &mut result
+        && failure.exit == Exit::Unreachable
+        && failure.message.contains(" was lost")
+    {
+        runtime.block_on(Box::pin(explain_loss(&global, failure)));
+    }
     // Do not wait for threads that are still blocked: their results are not needed.
     runtime.shutdown_background();
     result
+}
+
+/// A manager ends the streams of a revoked credential by closing their connections. A new request finds that out.
+async fn explain_loss(global: &Global, failure: &mut Failure) {
+    let Some(client) = global.client().ok().filter(|it| it.destination().remote().is_some()) else {
+        return;
+    };
+    let whoami = client.get::<serde_json::Value>("/v1/whoami", &[]);
+    match tokio::time::timeout(std::time::Duration::from_secs(2), whoami).await {
+        Ok(Err(refusal)) if refusal.exit == Exit::Failed => *failure = refusal,
+        Ok(Ok(_)) => {
+            failure.message +=
+                "; the cluster still answers, so you may have lost a grant: see `swarm whoami`"
+        }
+        Ok(Err(_)) | Err(_) => {}
+    }
 }
 
 /// Keeps the commands that need this machine's node away from contexts.
@@ -158,6 +181,7 @@ async fn dispatch(global: &Global, command: Command) -> Result<(), Failure> {
         Command::Status(command) => command.run(&global.client()?).await,
         Command::Info(command) => command.run(&global.client()?).await,
         Command::Doctor(command) => command.run(global).await,
+        Command::Login(command) => Box::pin(command.run(global)).await,
         Command::Context(command) => Box::pin(command.run(global)).await,
         Command::Access(command) => Box::pin(command.run(global)).await,
         Command::Audit(command) => Box::pin(command.run(global)).await,

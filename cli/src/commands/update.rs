@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::{Value, json};
 use swarm_manifest::duration;
+use swarm_model::access::OidcSpec;
 use swarm_model::cluster::{Cluster, ClusterSpec, DefaultNetwork, WorkerChanges};
 use swarm_model::timing::Timing;
 use swarm_model::unknown_variant::UnknownVariant;
@@ -12,6 +13,7 @@ use swarm_native::types::{PortInfo, Written};
 
 use crate::client::Client;
 use crate::commands::guard::Guard;
+use crate::commands::text_file;
 use crate::exit::Failure;
 use crate::output;
 
@@ -49,6 +51,8 @@ struct Changes {
     /// Whether managers serve the APIs to remote users, on the cluster port's number over TCP: on or off
     #[arg(long, value_name = "WORD", value_parser = switch)]
     api_listen: Option<bool>,
+    #[command(flatten)]
+    oidc: OidcChanges,
     /// Number of ended tasks kept in each slot
     #[arg(long, value_name = "N")]
     task_history_limit: Option<u32>,
@@ -58,6 +62,46 @@ struct Changes {
     /// Validity of node certificates, at least 1h; takes effect at their next renewal
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     cert_expiry: Option<Duration>,
+}
+
+#[derive(Debug, Default, PartialEq, Eq, Args)]
+struct OidcChanges {
+    /// URL of the OpenID Connect provider for `swarm login`, or off; a change ends all logins
+    #[arg(long = "oidc-issuer", value_name = "URL")]
+    issuer: Option<String>,
+    /// Id of the cluster's public client at the provider
+    #[arg(long = "oidc-client", value_name = "ID")]
+    client: Option<String>,
+    /// PEM file with the provider's CA; "" trusts the CAs of the managers' machines
+    #[arg(long = "oidc-ca", value_name = "FILE")]
+    authorities: Option<String>,
+    /// Claim of the ID token that lists the user's groups [default: groups]
+    #[arg(long = "oidc-groups-claim", value_name = "NAME")]
+    groups_claim: Option<String>,
+}
+
+impl OidcChanges {
+    fn applied(&self, old: Option<&OidcSpec>) -> Result<Option<Box<OidcSpec>>, Failure> {
+        if self.issuer.as_deref() == Some("off") || old.is_none() && *self == Self::default() {
+            return Ok(None);
+        }
+        if old.is_none() && (self.issuer.is_none() || self.client.is_none()) {
+            return Err(Failure::usage(
+                "an identity provider needs both --oidc-issuer and --oidc-client",
+            ));
+        }
+        let old = old.cloned().unwrap_or_default();
+        Ok(Some(Box::new(OidcSpec {
+            issuer: self.issuer.clone().unwrap_or(old.issuer),
+            client: self.client.clone().unwrap_or(old.client),
+            authorities: match self.authorities.as_deref() {
+                None => old.authorities,
+                Some("") => String::new(),
+                Some(file) => text_file::read(file.as_ref())?,
+            },
+            groups_claim: self.groups_claim.clone().or(old.groups_claim),
+        })))
+    }
 }
 
 /// The value of `--timing`; `None` stands for `auto`.
@@ -97,6 +141,18 @@ impl Update {
             let port: PortInfo = client.get("/v1/port", &[]).await?;
             output::note(&format!("the APIs are served on {} (TCP)", port.managers.join(", ")));
         }
+        if spec.oidc.is_some() && !spec.api_listen {
+            output::warning(
+                "nobody can log in until the port is open: run `swarm update --api-listen on`",
+            );
+        } else if spec.oidc.is_some()
+            && (spec.oidc != cluster.spec.oidc || !cluster.spec.api_listen)
+        {
+            output::note(&format!(
+                "users log in with: {}",
+                super::login::command_line(client).await?
+            ));
+        }
         Ok(())
     }
 }
@@ -108,6 +164,9 @@ fn body(old: &ClusterSpec, spec: &ClusterSpec) -> Value {
     if let Some(fields) = body.as_object_mut() {
         let is_newer = |name: &str| matches!(name, "Timing" | "DefaultNetwork" | "ApiListen");
         fields.retain(|name, value| !is_newer(name) || *value != old[name.as_str()]);
+        if old.get("Oidc").is_some() {
+            fields.entry("Oidc").or_insert(Value::Null);
+        }
     }
     body
 }
@@ -124,7 +183,7 @@ impl Changes {
             timing: self.timing.map_or(old.timing, |pinned| pinned.0),
             default_network: self.default_network.unwrap_or(old.default_network),
             api_listen: self.api_listen.unwrap_or(old.api_listen),
-            oidc: old.oidc.clone(),
+            oidc: self.oidc.applied(old.oidc.as_deref())?,
         };
         if spec == *old {
             let message = "nothing to change: the cluster already has these settings; `swarm update \

@@ -27,7 +27,7 @@ const KEY: &str = "key.pem";
 const CURRENT: &str = ".current";
 
 /// The content of [`SETTINGS`].
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Settings {
     pub(crate) subject: String,
@@ -39,6 +39,9 @@ pub(crate) struct Settings {
     pub(crate) token: Option<String>,
     /// What the cluster said last about its port.
     pub(crate) port: PortInfo,
+    /// Whether `swarm login` has made the context. Each login replaces its key.
+    #[serde(default)]
+    pub(crate) is_login: bool,
 }
 
 impl std::fmt::Debug for Settings {
@@ -52,6 +55,11 @@ impl Settings {
     pub(crate) fn candidates(&self) -> Vec<String> {
         let mut all =
             if self.addresses.is_empty() { &self.port.managers } else { &self.addresses }.clone();
+        if self.is_login && !self.addresses.is_empty() {
+            all.extend(
+                self.port.managers.iter().filter(|it| !self.addresses.contains(it)).cloned(),
+            );
+        }
         let first = all.iter().position(|it| Some(it) == self.preferred.as_ref());
         all.rotate_left(first.unwrap_or(0));
         all
@@ -155,9 +163,17 @@ impl Context {
     pub(crate) fn create_key(&self) -> Result<KeyAndCertificate, Failure> {
         let own =
             KeyAndCertificate::for_client().map_err(|error| Failure::failed(error.to_string()))?;
+        self.store_key(&own).map(|()| own)
+    }
+
+    pub(crate) fn store_key(&self, own: &KeyAndCertificate) -> Result<(), Failure> {
         write(&self.dir, KEY, &own.key)?;
-        write(&self.dir, CERTIFICATE, &own.certificate)?;
-        Ok(own)
+        write(&self.dir, CERTIFICATE, &own.certificate)
+    }
+
+    /// The files with the client's certificate and its key.
+    pub(crate) fn key_files(&self) -> [String; 2] {
+        [CERTIFICATE, KEY].map(|it| self.dir.join(it).to_string_lossy().into_owned())
     }
 
     pub(crate) fn connector(&self, settings: &Settings) -> Result<Connector, Failure> {

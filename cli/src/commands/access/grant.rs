@@ -22,7 +22,7 @@ pub(crate) enum Grant {
     Add {
         /// The role: see `swarm role ls`
         role: String,
-        /// user:NAME, account:NAMESPACE/NAME, or group:socket for the group of the nodes' sockets
+        /// user:NAME, account:NAMESPACE/NAME, group:NAME of the identity provider, or group:socket
         #[arg(long, value_name = "SUBJECT", value_parser = subject)]
         to: String,
     },

@@ -81,6 +81,7 @@ impl Whoami {
             lines.extend(credential.expires_at.map(|it| ("Expires:", it.to_string())));
         }
         lines.extend(identity.namespace.map(|it| ("Namespace:", it.to_string())));
+        lines.extend(identity.groups.into_iter().map(|it| ("Group:", it)));
         for grant in identity.grants {
             lines
                 .push(("Grant:", format!("{} in {}", grant.role, scope(grant.namespace.as_ref()))));

@@ -6,7 +6,7 @@ use clap::Subcommand;
 use swarm_manifest::duration;
 use swarm_model::access::CredentialKind;
 use swarm_model::namespace::Namespace;
-use swarm_native::types::{CredentialEntry, CredentialRequest, PortInfo};
+use swarm_native::types::{AuditAnswer, CredentialEntry, CredentialRequest, PortInfo};
 use swarm_node::gate::digest;
 
 use super::shared::{remove, subject};
@@ -52,6 +52,9 @@ pub(crate) enum Token {
         /// Show only the credentials of this user or service account
         #[arg(long = "for", value_name = "SUBJECT", value_parser = subject)]
         subject: Option<String>,
+        /// Also show the last use, to within an hour; needs the right to read the audit log
+        #[arg(long)]
+        last_use: bool,
         #[command(flatten)]
         show: ShowOptions,
     },
@@ -64,19 +67,23 @@ pub(crate) enum Token {
     },
 }
 
-const COLUMNS: [Column; 6] = [
+const COLUMNS: [Column; 7] = [
     ("ID", "ID", Cut::Id),
     ("Subject", "SUBJECT", Cut::No),
     ("Kind", "KIND", Cut::No),
     ("CreatedAt", "CREATED", Cut::No),
     ("ExpiresAt", "EXPIRES", Cut::No),
     ("Description", "DESCRIPTION", Cut::Text),
+    ("UsedAt", "LAST USE", Cut::No),
 ];
 
 impl Row for CredentialEntry {
     fn cell(&self, field: &str) -> Option<String> {
         match (field, self.expires_at) {
             ("CreatedAt", _) => Some(clock::ago(self.created_at)),
+            ("UsedAt", _) => {
+                Some(self.used_at.map_or_else(|| "not in the log".to_owned(), clock::ago))
+            }
             ("ExpiresAt", None) => Some("never".to_owned()),
             ("ExpiresAt", Some(at)) if at <= clock::now() => {
                 Some(format!("expired {}", clock::ago(at)))
@@ -117,13 +124,27 @@ impl Token {
                     None => output::line(&secret),
                 }
             }
-            Self::Ls { subject, show } => {
+            Self::Ls { subject, last_use, show } => {
                 let mut all: Vec<CredentialEntry> = client.get("/v1/credentials", &[]).await?;
                 all.retain(|it| subject.as_ref().is_none_or(|subject| *subject == it.subject));
                 all.sort_by(|a, b| (&a.subject, a.created_at).cmp(&(&b.subject, b.created_at)));
-                list::show(&all, &COLUMNS, &show)
+                if last_use {
+                    add_uses(client, &mut all).await?;
+                }
+                list::show(&all, &COLUMNS[..COLUMNS.len() - usize::from(!last_use)], &show)
             }
             Self::Rm { ids } => remove(client, "/v1/credentials", &ids, &[]).await,
         }
     }
+}
+
+async fn add_uses(client: &Client, all: &mut [CredentialEntry]) -> Result<(), Failure> {
+    let log: AuditAnswer = client.get("/v1/audit", &[("last-uses", "true")]).await?;
+    log.warnings.iter().for_each(|it| output::warning(it));
+    for credential in all {
+        let id = credential.id.to_string();
+        credential.used_at =
+            log.entries.iter().filter(|it| it.credential == id).map(|it| it.time).max();
+    }
+    Ok(())
 }

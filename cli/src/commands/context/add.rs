@@ -58,13 +58,7 @@ impl Add {
         let code: Code =
             if self.code == "-" { text_file::read(Path::new("-"))? } else { self.code }.parse()?;
         let port = PortInfo { managers: code.addresses.clone(), ..PortInfo::default() };
-        let mut settings = Settings {
-            subject: String::new(),
-            addresses: self.addresses,
-            preferred: None,
-            token: None,
-            port,
-        };
+        let mut settings = Settings { addresses: self.addresses, port, ..Settings::default() };
         settings.port.certificate = authority(&context, settings.clone(), &code).await?;
         settings.token = (!code.is_invitation()).then(|| code.secret.clone());
         // The key is stored first, so that an unwritable disk does not use up the invitation. If an earlier

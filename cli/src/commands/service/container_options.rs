@@ -16,6 +16,7 @@ use swarm_model::units::Bytes;
 use swarm_options::network::{self, Joined};
 use swarm_options::{key_value, mount};
 
+use super::identity_options::IdentityOptions;
 use super::lists::{add, remove, remove_keys, replace};
 use crate::commands::text_file;
 use crate::exit::Failure;
@@ -63,6 +64,8 @@ pub(super) struct ContainerOptions {
     /// may be repeated
     #[arg(long = "security-opt", value_name = "OPTION")]
     security: Vec<String>,
+    #[command(flatten)]
+    identity: IdentityOptions,
 }
 
 /// Items to add.
@@ -259,6 +262,7 @@ impl ContainerOptions {
             ("--entrypoint", self.entrypoint.is_some()),
             ("--read-only", self.read_only.is_some()),
             ("--init", self.init.is_some()),
+            ("--account", self.identity != IdentityOptions::default()),
             ("--tty", self.tty.is_some()),
             ("--privileged", self.privileged.is_some()),
             ("--shm-size", self.shm_size.is_some()),
@@ -277,6 +281,7 @@ impl ContainerOptions {
         ] {
             *field = given.unwrap_or(*field);
         }
+        self.identity.apply(&mut spec.identity)?;
         spec.shm_size = self.shm_size.or(spec.shm_size);
         spec.oom_score_adj = self.oom_score_adj.or(spec.oom_score_adj).filter(|score| *score != 0);
         // An option overrides the existing spec: an added capability is removed from the drop list, and vice

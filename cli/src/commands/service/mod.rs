@@ -13,6 +13,7 @@ mod explain;
 mod file_options;
 mod history;
 mod hook_options;
+mod identity_options;
 mod inspect;
 mod job_options;
 mod list_options;
