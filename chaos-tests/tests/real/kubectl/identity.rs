@@ -1,0 +1,178 @@
+//! The identity of tasks: a tenant's pod on a worker uses the API with the real kubectl, while the port is closed.
+
+use anyhow::Result;
+use swarm_chaos::real::site::{Site, can_build};
+use swarm_chaos::real::{Cluster, busybox};
+use swarm_model::node::Role;
+
+use super::shell::Shell;
+use crate::images::can_run;
+use crate::support::{IDLE, skip};
+
+const NEEDS: &str = "the identity of tasks needs root, containers, kubectl, docker and curl";
+const WORKER: usize = 3;
+const IN_POD: &str = "swarm --data-dir n3 -n shop exec robot";
+const TOKEN: &str = "/var/run/secrets/kubernetes.io/serviceaccount/token";
+/// The containers get the machine's clients and libraries through bind mounts.
+const SET_UP: &str = r#"
+clients=$(dirname "$(realpath "$(command -v kubectl)")"); sed -i "s|CLIENTS|$clients|" robot.yaml
+ln -s usr/lib usr/lib64 app/; tar -cf app.tar -C app .
+swarm namespace create shop --allow "bind=/usr:ro,bind=$clients:ro"
+swarm node update --label-add edge=yes "$(swarm node ls -q --filter role=worker)"
+swarm image import app.tar app:1; swarm -n shop image import app.tar app:1
+swarm -n shop kubeconfig >.kube/config; kubectl apply -f robot.yaml
+kubectl rollout status deployment/robot --timeout 30s || { swarm -n shop service ps --no-trunc robot; false; }
+"#;
+
+#[test]
+fn tasks_use_the_apis_with_the_rights_of_their_accounts() -> Result<()> {
+    if !can_build() || !can_run() {
+        return skip(NEEDS);
+    }
+    let site = Site::build(4)?;
+    let mut cluster = Cluster::empty()?;
+    let sh = Shell::new(cluster.scratch(), &site.network("0"))?;
+    if sh.run("type kubectl docker /usr/bin/curl").is_err() {
+        return skip(NEEDS);
+    }
+    for role in [None, Some(Role::Manager), Some(Role::Manager), Some(Role::Worker)] {
+        sh.block_on(site.start(&mut cluster, role))?;
+    }
+    sh.block_on(cluster.settled())?;
+    busybox(cluster.scratch(), "app", IDLE)?;
+    sh.write("robot.yaml", include_str!("identity.yaml"))?;
+    sh.run(SET_UP)?;
+    tokens(&sh)?;
+    socket(&sh, &mut cluster)?;
+    editors_gain_nothing(&sh)?;
+
+    sh.run(&format!("{IN_POD} cat {TOKEN} >old; swarm ca --rotate"))?;
+    sh.soon_says(&format!("{IN_POD} cat {TOKEN} | grep -cvFf old"), "1")?;
+    sh.says(&review("$(cat old)", ""), r#""authenticated":true"#)?;
+    sh.run("kubectl --kubeconfig eve rollout restart deployment/robot; kubectl rollout status deployment/robot")?;
+    sh.soon_says(&review("$(cat old)", ""), r#""authenticated":false"#)?;
+
+    let leader = sh.block_on(cluster.leader())?;
+    cluster.node(leader).kill()?;
+    sh.soon_says(
+        &format!("{IN_POD} /clients/kubectl create configmap later 2>&1 || true"),
+        "created|exists",
+    )
+}
+
+/// The command that sends a `TokenReview`.
+fn review(token: &str, audiences: &str) -> String {
+    format!(
+        "curl -s --unix-socket n0/kube.sock http://node/apis/authentication.k8s.io/v1/tokenreviews \
+         -d '{{\"spec\": {{\"token\": \"'{token}'\", \"audiences\": [{audiences}]}}}}'"
+    )
+}
+
+fn tokens(sh: &Shell) -> Result<()> {
+    sh.says(&format!("{IN_POD} /clients/kubectl auth whoami"), "system:serviceaccount:shop:robot")?;
+    sh.says(&format!("{IN_POD} /clients/kubectl create configmap made"), "created")?;
+    sh.refuses(&format!("{IN_POD} /clients/kubectl get pods -n default"), "may not list pods")?;
+    let curl = |token: &str, path: &str| {
+        format!(
+            "{IN_POD} /usr/bin/curl -sS --cacert /vault/ca.crt --oauth2-bearer {token} https://kubernetes.default{path}"
+        )
+    };
+    let (pods, vault) = ("/api/v1/namespaces/shop/pods", format!("$({IN_POD} cat /vault/token)"));
+    sh.says(&curl("$(kubectl create token robot)", pods), "PodList")?;
+    for other in [&vault, "$(kubectl create token robot --audience vault)"] {
+        sh.says(&curl(other, pods), "Unauthorized")?;
+        sh.says(&review(other, r#""vault""#), "system:serviceaccount:shop:robot")?;
+    }
+    sh.says(&review(&vault, ""), "another audience")?;
+    sh.says(
+        &curl("$(swarm access-token create --for account:shop/robot)", pods),
+        "only the signed tokens",
+    )?;
+    sh.says(&curl("none", "/openid/v1/jwks"), "ES256")?;
+    sh.says("kubectl auth can-i get secrets --as system:serviceaccount:shop:robot", "^yes")?;
+    sh.refuses("kubectl auth can-i get secrets --as nobody", "^no")?;
+    sh.refuses("kubectl get secrets --as nobody", "impersonation")?;
+
+    let count = |name: &str, spec: &str| {
+        format!(
+            "kubectl -n default run {name} -qi --restart Never --image app:1 --overrides '{{\"spec\": {{{spec}}}}}' \
+             -- sh -c 'echo port=$KUBERNETES_SERVICE_PORT'"
+        )
+    };
+    sh.says(&count("plain", ""), "port=$")?;
+    sh.run("swarm grant add metrics --to account:default/default")?;
+    sh.says(&count("granted", ""), "port=443")?;
+    sh.says(&count("opted-out", r#""automountServiceAccountToken": false"#), "port=$")
+}
+
+fn socket(sh: &Shell, cluster: &mut Cluster) -> Result<()> {
+    sh.run(
+        "swarm -n shop service create --name proxy --account robot --api-socket --user 1000 \
+         -v /usr:/usr:ro --stop-grace-period 0s --constraint node.role==worker app:1 app",
+    )?;
+    let curl = "swarm -n shop exec proxy /usr/bin/curl -sS --unix-socket /var/run/docker.sock";
+    sh.says(&format!("{curl} http://node/services"), r#""Name":"robot""#)?;
+    sh.says(&format!("{curl} -H 'Swarm-Namespace: default' http://node/services"), "may not list")?;
+    sh.says(&format!("{curl} -X DELETE http://node/services/robot"), "can only read")?;
+    sh.run("swarm -n shop service ps -q proxy robot >tasks")?;
+    sh.block_on(async {
+        cluster.node(WORKER).kill()?;
+        cluster.node(WORKER).restart()?;
+        cluster.node(WORKER).serving().await
+    })?;
+    sh.soon_says(&format!("{curl} http://node/services"), r#""Name":"robot""#)?;
+    sh.soon_says(&format!("{IN_POD} /clients/kubectl get configmaps"), "made")?;
+    sh.run("swarm -n shop service ps -q proxy robot | cmp tasks").map(drop)
+}
+
+/// The account `robot` is an owner, and `weak` a viewer. Eve is an editor who may also create tokens.
+fn editors_gain_nothing(sh: &Shell) -> Result<()> {
+    sh.run(
+        "swarm update --api-listen on; swarm user invite eve | swarm context add eve -
+         export SWARM_NAMESPACE=shop
+         swarm role create minter --rule create:serviceaccounts/token
+         swarm grant add editor --to eve; swarm grant add minter --to eve
+         swarm grant add viewer --to account:shop/weak; swarm --context eve kubeconfig >eve",
+    )?;
+    let eve = |line: &str| {
+        format!(
+            "unset SWARM_DATA_DIR; export SWARM_CONTEXT=eve KUBECONFIG=eve; eval \"$(swarm docker-env)\"; {line}"
+        )
+    };
+    let waiting = "sed -n '/^apiVersion: apps/,$p' robot.yaml | \
+        sed 's/Name: robot/Name: WHO/; s/: robot}/: waits}/; s/name: script/name: absent/' | kubectl apply -f -";
+    for line in [
+        "kubectl create token WHO",
+        "swarm service create --name own --replicas 0 --account WHO app:1 app",
+        r#"kubectl run pod --image app:1 --overrides '{"spec": {"serviceAccountName": "WHO"}}' -- app"#,
+        waiting,
+    ] {
+        sh.refuses(&eve(&line.replace("WHO", "robot")), "has more rights")?;
+        sh.run(&eve(&line.replace("WHO", "weak")))?;
+    }
+    let on_proxy = [
+        "swarm exec proxy cat /version",
+        "swarm cp proxy:/version copy",
+        "docker exec $(swarm service ps -q --filter desired-state=running proxy) cat /version",
+        "docker service update -d --env-add A=b proxy",
+    ];
+    let on_pod = [
+        "kubectl exec deployment/robot -- cat /version",
+        "kubectl set env deployment/robot A=b",
+        r#"kubectl patch configmap script -p '{"data": {"run": "false"}}'"#,
+    ];
+    on_proxy
+        .iter()
+        .chain(&on_pod)
+        .try_for_each(|line| sh.refuses(&eve(line), "has more rights"))?;
+    sh.run(&eve("swarm service update --account weak --update-monitor 0s proxy"))?;
+    sh.refuses(&eve("swarm service rollback proxy"), "has more rights")?;
+    sh.refuses(&eve("docker service rollback -d proxy"), "has more rights")?;
+    sh.run(&eve(&on_proxy.join("; ")))?;
+    sh.says("swarm -n shop service inspect proxy", r#""Account": "weak""#)?;
+    sh.says(
+        "swarm grant add viewer --to eve -n default; swarm --context eve whoami",
+        "Namespace: +shop",
+    )?;
+    sh.says("swarm access-token ls --for eve --last-use", "user:eve.*(ago|now) *$")
+}
