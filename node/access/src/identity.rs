@@ -1,11 +1,12 @@
 //! Tasks with a service account. Control of such a task gives the account's rights, so it needs all of them.
 
 use swarm_model::access::identity::RUNS_AS;
-use swarm_model::access::{Access, AccountName, Grantee};
+use swarm_model::access::{Access, AccessEdit, AccountName, Grant, Grantee};
 use swarm_model::command::Op;
 use swarm_model::edit::Edit;
 use swarm_model::feature::Feature;
 use swarm_model::id::{ObjectId, ServiceId, TaskId};
+use swarm_model::kind::Kind;
 use swarm_model::object::ObjectSpec;
 use swarm_model::runtime::RuntimeSpec;
 use swarm_model::service::ServiceSpec;
@@ -41,6 +42,25 @@ impl Rights {
     pub fn check_entry(&self, view: &View, task: TaskId) -> Verdict {
         let account = view.tasks.get(&task).and_then(|it| account_of(view, it));
         account.map_or(Ok(()), |it| self.check_covers(&view.access, &it, "enter a task of"))
+    }
+
+    /// Checks that the caller gains no right from changing a config, a secret or the files of a volume.
+    ///
+    /// # Errors
+    /// A right that only the account of one of the object's users has.
+    pub fn check_files(&self, view: &View, id: ObjectId) -> Verdict {
+        let of_services =
+            view.services_with(Feature::Uses(id)).map(|it| (it.id, &it.spec.task_template));
+        let of_tasks = view.tasks_with(Feature::Uses(id)).map(|it| (it.service, &*it.template));
+        for (service, template) in of_services.chain(of_tasks) {
+            if let Some((identity, service)) = template.identity().zip(view.services.get(&service))
+                && template.runtime.program().uses().any(|it| it.id == id)
+            {
+                let account = identity.account_in(&service.spec.namespace);
+                self.check_covers(&view.access, &account, "change a file of the tasks of")?;
+            }
+        }
+        Ok(())
     }
 }
 
@@ -84,6 +104,7 @@ impl Judge<'_> {
                 self.service(*id, spec)
             }
             Edit::UpdateObject { id, spec, .. } => self.object(*id, spec),
+            Edit::Access(edit) => self.grant(edit),
             // The request that ends the wait may be an administrator's.
             Edit::PutResource { spec, .. } if spec.waits => {
                 spec.links.iter().filter_map(|it| it.strip_prefix(RUNS_AS)).try_for_each(|name| {
@@ -97,6 +118,33 @@ impl Judge<'_> {
         }
     }
 
+    /// An unwanted grant does harm. It makes an account stronger than the people who run its tasks, and it decides
+    /// the namespace in which the members of a group work.
+    fn grant(&self, edit: &AccessEdit) -> Verdict {
+        let AccessEdit::AddGrant(Grant { to, namespace: Some(place), .. }) = edit else {
+            return Ok(());
+        };
+        let (view, access) = (self.view, &self.view.access);
+        let is_foreign = match to {
+            Grantee::SocketGroup => false,
+            Grantee::Account(id) => {
+                let home = access.accounts().get(id).and_then(|it| it.name.namespace.as_ref());
+                home.is_some_and(|it| view.separates(it, place))
+            }
+            Grantee::Group(_) => {
+                view.is_tenant(place)
+                    && access.grants_of(to.clone()).all(|it| it.namespace.as_ref() != Some(place))
+            }
+        };
+        if !is_foreign {
+            return Ok(());
+        }
+        let subject = access.subject(to.clone());
+        Err(Denial::Forbidden(format!(
+            "{subject} does not belong to the namespace {place}: this grant needs the role admin"
+        )))
+    }
+
     fn runs_as(&self, account: &AccountName) -> Verdict {
         self.rights.check_covers(&self.view.access, account, "run a task as")
     }
@@ -108,8 +156,24 @@ impl Judge<'_> {
         for task in texts.flat_map(|it| it.split('"')).filter_map(|it| it.parse().ok()) {
             self.rights.check_entry(self.view, task)?;
         }
-        let Some(identity) = template.identity() else { return Ok(()) };
         let before = self.view.services.get(&id).map(|it| &*it.spec);
+        let was_written = |id: &ObjectId| {
+            before.is_some_and(|it| {
+                it.task_template.runtime.program().written_volumes().any(|it| it == *id)
+            })
+        };
+        for mount in template.runtime.program().volumes().filter(|it| !it.read_only) {
+            let named = || {
+                Some(
+                    self.view
+                        .object_from(before.unwrap_or(spec).home(), Kind::Volume, &mount.name)?
+                        .id,
+                )
+            };
+            let new = mount.volume.or_else(named).filter(|it| !was_written(it));
+            new.map_or(Ok(()), |it| self.rights.check_files(self.view, it))?;
+        }
+        let Some(identity) = template.identity() else { return Ok(()) };
         // A template can have the service's labels as placeholders.
         if before.is_some_and(|it| {
             it.labels == spec.labels && program(&it.task_template) == program(template)
@@ -125,24 +189,7 @@ impl Judge<'_> {
         if !is_file || self.view.objects.get(&id).is_none_or(|it| it.spec == *new) {
             return Ok(());
         }
-        let of_services =
-            self.view.services_with(Feature::Uses(id)).map(|it| (it.id, &it.spec.task_template));
-        let of_tasks =
-            self.view.tasks_with(Feature::Uses(id)).map(|it| (it.service, &*it.template));
-        for (service, template) in of_services.chain(of_tasks) {
-            if let Some((identity, service)) =
-                template.identity().zip(self.view.services.get(&service))
-                && template.runtime.program().uses().any(|it| it.id == id)
-            {
-                let account = identity.account_in(&service.spec.namespace);
-                self.rights.check_covers(
-                    &self.view.access,
-                    &account,
-                    "change a file of the tasks of",
-                )?;
-            }
-        }
-        Ok(())
+        self.rights.check_files(self.view, id)
     }
 }
 

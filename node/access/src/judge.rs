@@ -32,7 +32,12 @@ type Verdict = Result<(), Denial>;
 /// # Errors
 /// The first missing right, or a reference that leaves its namespace.
 pub fn judge(view: &View, rights: &Rights, op: &Op) -> Verdict {
-    crate::identity::judge(view, rights, op)?;
+    // In this order, a refusal does not name the account of a hidden service.
+    by_objects(view, rights, op)?;
+    crate::identity::judge(view, rights, op)
+}
+
+fn by_objects(view: &View, rights: &Rights, op: &Op) -> Verdict {
     let judge = Judge { view, rights };
     match op {
         Op::CreateService { id, spec } | Op::UpdateService { id, spec, .. } => {

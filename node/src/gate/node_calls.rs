@@ -172,13 +172,17 @@ impl Pass {
             });
         }
         self.check_session(&ask).map_err(|reason| ReachError::Forbidden { reason })?;
-        if let Reach::Exec(ExecAsk { task, .. })
-        | Reach::Enter(EnterAsk { task, .. })
-        | Reach::Files(FilesAsk { task, .. }) = &ask
-        {
-            let entry = self.rights().check_entry(&self.gate.backend.view(), *task);
-            entry.map_err(|denial| ReachError::Forbidden { reason: denial.to_string() })?;
-        }
+        let (rights, whole) = (self.rights(), self.gate.backend.view());
+        let entry = match &ask {
+            Reach::Exec(ExecAsk { task, .. })
+            | Reach::Enter(EnterAsk { task, .. })
+            | Reach::Files(FilesAsk { task, .. }) => rights.check_entry(&whole, *task),
+            Reach::Volume(ask) if !matches!(ask.transfer, VolumeOperation::Export) => {
+                rights.check_files(&whole, ask.volume)
+            }
+            Reach::Volume(_) | Reach::Forward(_) | Reach::Upgrade(_) => Ok(()),
+        };
+        entry.map_err(|denial| ReachError::Forbidden { reason: denial.to_string() })?;
         self.gate.backend.reach(node, ask).await
     }
 

@@ -108,7 +108,7 @@ fn tokens(sh: &Shell) -> Result<()> {
 fn socket(sh: &Shell, cluster: &mut Cluster) -> Result<()> {
     sh.run(
         "swarm -n shop service create --name proxy --account robot --api-socket --user 1000 \
-         -v /usr:/usr:ro --stop-grace-period 0s --constraint node.role==worker app:1 app",
+         -v /usr:/usr:ro -v robot:/data --stop-grace-period 0s --constraint node.role==worker app:1 app",
     )?;
     let curl = "swarm -n shop exec proxy /usr/bin/curl -sS --unix-socket /var/run/docker.sock";
     sh.says(&format!("{curl} http://node/services"), r#""Name":"robot""#)?;
@@ -139,10 +139,17 @@ fn editors_gain_nothing(sh: &Shell) -> Result<()> {
             "unset SWARM_DATA_DIR; export SWARM_CONTEXT=eve KUBECONFIG=eve; eval \"$(swarm docker-env)\"; {line}"
         )
     };
+    let grant = |to: &str| {
+        format!("{IN_POD} /clients/kubectl create rolebinding more --clusterrole view {to}")
+    };
+    sh.refuses(&grant("--serviceaccount default:default"), "does not belong")?;
+    sh.refuses(&grant("--group devs"), "does not belong")?;
+    sh.run(&grant("--serviceaccount shop:weak"))?;
     let waiting = "sed -n '/^apiVersion: apps/,$p' robot.yaml | \
         sed 's/Name: robot/Name: WHO/; s/: robot}/: waits}/; s/name: script/name: absent/' | kubectl apply -f -";
     for line in [
         "kubectl create token WHO",
+        "swarm service create --name writer --replicas 0 -v WHO:/data app:1 app",
         "swarm service create --name own --replicas 0 --account WHO app:1 app",
         r#"kubectl run pod --image app:1 --overrides '{"spec": {"serviceAccountName": "WHO"}}' -- app"#,
         waiting,
