@@ -113,6 +113,14 @@ fn root_of_a_tenant_is_root_only_in_its_container() -> Result<()> {
             "not permitted",
         )?;
 
+        let gains = "--security-opt no-new-privileges=false app:1 sleep 999";
+        ends_up(node, "cron", gains, "Running +Running")?;
+        node.run(&inside("cron", "echo >/proc/1/fd/1"))?;
+        node.refuses(
+            &inside("cron", "busybox arping -D -c 1 -w 1 -I lo 127.0.0.1"),
+            "not permitted",
+        )?;
+
         let tasks = node.run("swarm -n shop service ps -q web")?;
         node.run("swarm namespace update shop --default-limit pids=88")?;
         node.stop()?;
@@ -120,16 +128,17 @@ fn root_of_a_tenant_is_root_only_in_its_container() -> Result<()> {
         node.soon_says(&inside("web", "cat /t/copy /proc/self/uid_map"), &ids(1))?;
         assert_eq!(node.run("swarm -n shop service ps -q web")?, tasks);
 
-        tenant(node, "bank", "--level restricted")?;
-        let create = format!("swarm -n bank {CREATE} --cap-drop ALL --init");
-        node.run(&format!("{create} --name good --user web app:1 sleep 999"))?;
-        node.says("swarm -n bank exec good cat /proc/1/uid_map", &ids(2))?;
-        node.refuses("swarm -n bank exec --user 0 good hostname", "level restricted")?;
-        node.refuses(
-            &format!("{create} --name bad --user toor app:1 sleep 999"),
-            "its user is root",
-        )
+        restricted_tenant_has_no_root(node)
     })
+}
+
+fn restricted_tenant_has_no_root(node: &Node) -> Result<()> {
+    tenant(node, "bank", "--level restricted")?;
+    let create = format!("swarm -n bank {CREATE} --cap-drop ALL --init");
+    node.run(&format!("{create} --name good --user web app:1 sleep 999"))?;
+    node.says("swarm -n bank exec good cat /proc/1/uid_map", &ids(2))?;
+    node.refuses("swarm -n bank exec --user 0 good hostname", "level restricted")?;
+    node.refuses(&format!("{create} --name bad --user toor app:1 sleep 999"), "its user is root")
 }
 
 #[test]

@@ -71,8 +71,10 @@ pub(crate) fn drop_privileges(
         // namespace, the capability has no effect, because the network belongs to the host.
         bounding |= keep & CapabilitySet::NET_RAW;
     }
-    keep.remove(withheld);
+
     let no_new_privileges = spec.no_new_privileges || spec.sandbox.refuses_set_id;
+    // Otherwise root gains the bounding set at its `exec`, and the kernel then closes its files in `/proc`.
+    keep = if no_new_privileges { keep.difference(withheld) } else { bounding };
     let filter = seccomp::filter(spec, keep).map_err(invalid).of(Part::Walls)?;
     kernel::leave_keyring();
     limits::set_ulimits(&spec.ulimits)?;
