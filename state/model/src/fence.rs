@@ -20,7 +20,7 @@ pub enum Barrier {
     NotAllowed,
     /// The node cannot give the task user ids of its own.
     #[error(
-        "no user namespaces, which need root and Linux 6.3 (a tenant can get --allow host-users)"
+        "no user namespaces, which need root, Linux 5.19 and idmapped mounts (or --allow host-users)"
     )]
     HostUsers,
 }

@@ -17,7 +17,7 @@ use rustix::thread::{self, CapabilitiesSecureBits, ThreadNameSpaceType};
 use swarm_model::tenant::Tenant;
 
 use super::kernel::{self, MountChange};
-use super::mounts::{PLAIN, again, attach, fresh};
+use super::mounts::{again, attach};
 use super::setup_error::{Of as _, Part, Result};
 use super::spec::Container;
 use super::{limits, privileges};
@@ -28,8 +28,11 @@ static IS_SUPPORTED: OnceLock<bool> = OnceLock::new();
 pub fn probe_user_namespaces(data_dir: &Path) {
     let attempt = || {
         let users = UserNamespace::new(Tenant(0).first_id())?;
-        // Linux 6.3 can map a tmpfs, and has everything else that is needed.
-        users.map(fresh("tmpfs", &[], PLAIN)?)?;
+        let release = rustix::system::uname().release().to_string_lossy().into_owned();
+        let numbers = release.split(|it: char| !it.is_ascii_digit()).flat_map(str::parse::<u32>);
+        if numbers.lt([5, 19]) {
+            return Err(io::Error::other("overlayfs accepts idmapped layers since Linux 5.19"));
+        }
         users.map(again(File::open(data_dir)?, "")?)
     };
     let note =

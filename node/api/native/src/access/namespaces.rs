@@ -207,6 +207,10 @@ async fn commit(api: &Api, write: &Write, edit: NamespaceEdit) -> Result<Written
             "the namespace {name} is privileged: its editors can become root on all nodes"
         ));
     }
+    let fence = view.namespaces.fence(&name);
+    if let Some(Some(why)) = view.nodes.values().map(|it| fence.check(it).err()).min() {
+        warnings.push(format!("no node can run the containers of the namespace {name}: {why}"));
+    }
     if !api.backend.quota_used(&name).is_within(record.most()) {
         warnings.push(format!("the namespace {name} uses more than its quota: its services keep running, but cannot grow"));
     }
