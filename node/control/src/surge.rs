@@ -29,10 +29,11 @@ impl Surge {
             .plus(placed)
             .plus(cost)
             .is_within(record.most().times(2));
-        // Restarts and updates go on under a lowered quota, but a slot cannot pile up tasks that are stopping.
+        // Restarts and updates go on under a lowered quota, but a slot can neither grow nor pile up stopping tasks.
         let earlier = || view.tasks_in(service.id, slot).filter(|it| it.node.is_some());
-        let replaces =
-            earlier().next().is_some() && earlier().filter(|it| it.holds_node()).count() < 2;
+        let replaces = earlier()
+            .any(|it| cost.is_within(Amounts::of_task(&it.template.resources, record.limits())))
+            && earlier().filter(|it| it.holds_node()).count() < 2;
         (!fits && !replaces).then(|| {
             "waits for other tasks of its namespace to end: they use twice the quota".into()
         })
