@@ -115,7 +115,7 @@ fn root_of_a_tenant_is_root_only_in_its_container() -> Result<()> {
 
         let gains = "--security-opt no-new-privileges=false app:1 sleep 999";
         ends_up(node, "cron", gains, "Running +Running")?;
-        node.run(&inside("cron", "echo >/proc/1/fd/1"))?;
+        node.run(&inside("cron", "echo >/proc/1/fd/1; busybox chmod 4755 /version"))?;
         node.refuses(
             &inside("cron", "busybox arping -D -c 1 -w 1 -I lo 127.0.0.1"),
             "not permitted",
@@ -159,7 +159,7 @@ fn allowed_bind_leads_nowhere_else_and_gets_no_set_user_id_files() -> Result<()>
         }
         node.says("stat -c %u:%a srv/file", "^0:755$")?;
         ends_up(node, "reader", "-v $PWD/srv:/srv:ro app:1 sleep 999", "Running +Running")?;
-        node.run(&inside("reader", "busybox chmod 4755 /version"))?;
+        node.refuses(&inside("reader", "busybox chmod 4755 /version"), "not permitted")?;
         for (name, mount, pattern) in [
             ("link", "-v $PWD/srv/link:/x", "symbolic link"),
             ("below", "-v $PWD/srv/link/new:/x", "symbolic link"),

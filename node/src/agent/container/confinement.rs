@@ -51,7 +51,9 @@ pub(super) fn sandbox(
     if sandbox.tenant.is_none() {
         return;
     }
-    sandbox.refuses_set_id = spec.program.mounts.iter().any(|mount| match &mount.source {
+    // A task without the mount could get a descriptor from a task that has it.
+    sandbox.refuses_set_id = restricting.is_some_and(|it| it.binds.iter().any(|it| !it.read_only));
+    sandbox.refuses_set_id |= spec.program.mounts.iter().any(|mount| match &mount.source {
         MountSource::Bind(bind) => !bind.read_only,
         MountSource::Volume(volume) => !volume.read_only && volume.file_system.is_some(),
         MountSource::Tmpfs(_) => false,
