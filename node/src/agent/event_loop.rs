@@ -399,6 +399,8 @@ impl Agent {
         let context = launch::context(assignment, &here);
         let uses = assignment.template.runtime.program().uses();
         let contents = uses.filter_map(|it| Some((it.id, ConfigSpec::of(view.used(&it)?.1)?)));
+        // A spec may name one config many times.
+        let contents = contents.collect::<BTreeMap<_, _>>().into_iter();
         let contents = contents.map(|(id, config)| Ok((id, config.content(&context)?)));
         contents.collect::<Result<_, _>>().map(Some)
     }

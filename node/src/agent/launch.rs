@@ -179,7 +179,7 @@ pub(super) fn launch(record: &Record, here: &Here<'_>) -> Result<Launch, templat
         path: reference.target.clone(),
         content: configs
             .get(&reference.config)
-            .map(|data| bytes::Bytes::copy_from_slice(data.as_slice()))
+            .map(|data| bytes::Bytes::from_owner(Shared(data.clone())))
             .unwrap_or_default(),
         mode: reference.mode,
         uid: reference.uid,
@@ -376,6 +376,31 @@ fn awaited_ports(assignment: &Assignment) -> Vec<u16> {
 fn log_limits(template: &TaskTemplate) -> swarm_runtime::logs::LogLimits {
     let of_service = template.runtime.container().and_then(|it| it.log).unwrap_or_default();
     StandaloneOptions::of(template).log.unwrap_or(of_service.into())
+}
+
+/// The content of a config without a copy. A spec may name one config many times.
+struct Shared(Data);
+
+impl AsRef<[u8]> for Shared {
+    fn as_ref(&self) -> &[u8] {
+        self.0.as_slice()
+    }
+}
+
+/// Refuses a tenant's task whose templates could fill the daemon's memory with copies of a long label.
+pub(super) fn check_expansion(assignment: &Assignment) -> Result<(), String> {
+    const BYTES_MAX: usize = 1 << 20;
+    if !assignment.confinement.as_ref().is_some_and(|it| it.is_sandboxed()) {
+        return Ok(());
+    }
+    let labels = assignment.service_labels.values().chain(assignment.node_labels.values());
+    let longest = labels.map(String::len).max().unwrap_or(0);
+    let uses =
+        serde_json::to_string(&*assignment.template).unwrap_or_default().matches(".Labels").count();
+    if uses.saturating_mul(longest) > BYTES_MAX {
+        return Err(format!("its templates insert labels {uses} times, which may exceed 1MiB"));
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -57,6 +57,7 @@ impl Options {
             }
         }
         launch::check_options(&assignment.template)?;
+        launch::check_expansion(assignment)?;
         let name = assignment.template.runtime.runtime();
         let runtime =
             self.runtimes.find(name).ok_or_else(|| format!("this node cannot run {name} tasks"))?;

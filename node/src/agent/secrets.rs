@@ -123,14 +123,20 @@ impl Secrets {
     /// # Errors
     /// The name of a missing secret, and the reason.
     pub(super) async fn files(&self, secrets: &[SecretFile]) -> Result<Vec<ConfigFile>, Hindrance> {
-        let mut files = Vec::new();
+        let (mut files, mut known) = (Vec::new(), BTreeMap::<SecretVersion, Bytes>::new());
         for SecretFile { name, version, file } in secrets {
+            // A spec may name one secret many times.
+            if let Some(content) = known.get(version).cloned() {
+                files.push(ConfigFile { content, ..file.clone() });
+                continue;
+            }
             let data = self.read(*version).await;
             let data = data.map_err(|why| {
                 let text = format!("no secret {name}: {why}");
                 if why == NOT_ARRIVED { Hindrance::Waits(Awaited::Node, text) } else { text.into() }
             })?;
             let content = Bytes::copy_from_slice(data.as_slice());
+            known.insert(*version, content.clone());
             files.push(ConfigFile { content, ..file.clone() });
         }
         Ok(files)

@@ -128,6 +128,9 @@ fn root_of_a_tenant_is_root_only_in_its_container() -> Result<()> {
         node.soon_says(&inside("web", "cat /t/copy /proc/self/uid_map"), &ids(1))?;
         assert_eq!(node.run("swarm -n shop service ps -q web")?, tasks);
 
+        node.run("head -c 400000 /dev/zero | swarm -n shop config create big -")?;
+        let many = "$(seq -f --config=source=big,target=/%g 50) app:1 sleep 999";
+        ends_up(node, "many", many, "configs and secrets have 20000000 bytes")?;
         restricted_tenant_has_no_root(node)
     })
 }

@@ -92,10 +92,15 @@ fn own(root: &OwnedFd, sandbox: &Sandbox) -> rustix::io::Result<OwnedFd> {
     for (to, name) in LINKS {
         symlinkat(to, &dev, name)?;
     }
+    // All containers of the node share `kernel.pty.max`.
+    let most = sandbox.tenant.map(|_| ("max", "128"));
     let tty_group = sandbox.host_id(5).to_string();
     let terminals =
         [("newinstance", ""), ("ptmxmode", "0666"), ("mode", "0620"), ("gid", tty_group.as_str())];
-    attach(fresh("devpts", &terminals, nosuid | noexec)?, path_lookup::own(&dev, "pts")?)?;
+    attach(
+        fresh("devpts", &[&terminals[..], most.as_slice()].concat(), nosuid | noexec)?,
+        path_lookup::own(&dev, "pts")?,
+    )?;
     attach(fresh("mqueue", &[], PLAIN)?, path_lookup::own(&dev, "mqueue")?)?;
     Ok(dev)
 }

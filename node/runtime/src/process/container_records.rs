@@ -29,6 +29,7 @@ pub(super) const TERMINAL_KIND: &str = "xterm";
 /// is left.
 pub(super) fn prepare(inner: &Inner, launch: &Launch, spec: &Container) -> Result<(), Failure> {
     let dir = inner.run_dir(launch.task);
+    check_file_bytes(launch, spec)?;
     let mut spec = Container { mounts: mounts(launch, spec)?, ..spec.clone() };
     super::container_dirs::place(&inner.config.root, &mut spec)?;
     let mut own = launch.companions.values().filter_map(|it| it.own.as_deref());
@@ -335,6 +336,19 @@ fn missing_group(user: &str, added: &[String]) -> String {
             format!("its image lacks one of the groups {}: give numeric ids", names.join(", "))
         }
     }
+}
+
+/// Limits the configs and secrets of a tenant's task, which pass through memory outside of its cgroup.
+pub(super) fn check_file_bytes(launch: &Launch, spec: &Container) -> Result<(), Failure> {
+    const BYTES_MAX: u64 = 16 << 20;
+    let most = launch.limits.memory.map_or(BYTES_MAX, |it| it.0.min(BYTES_MAX));
+    let bytes: u64 =
+        launch.configs.iter().chain(&launch.secrets).map(|it| it.content.len() as u64).sum();
+    if spec.sandbox.tenant.is_some() && bytes > most {
+        let why = format!("its configs and secrets have {bytes} bytes, and may have {most}");
+        return Err(Failure::Container { why });
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -51,6 +51,9 @@ pub(super) fn renew(inner: &Inner, launch: &Launch, signal: Signal) -> Result<()
         let configs = inner.files_dir(launch.task);
         files::replace(&configs, &launch.configs, record.account.as_ref())?;
     }
+    if let Some(inside) = &record.inside {
+        container_records::check_file_bytes(launch, &inside.spec)?;
+    }
     if let Some(contents) = container_records::files(launch)? {
         replace_mounted(inner, &dir, contents)?;
     }
