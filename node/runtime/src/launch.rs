@@ -150,6 +150,7 @@ impl Launch {
         };
         let has_host_ids = confinement.host_users && crate::container::lacks_user_namespaces();
         container.sandbox.tenant = confinement.tenant;
+        container.sandbox.allocation_max = confinement.storage.map(|it| it.0);
         container.sandbox.first_id =
             confinement.tenant.filter(|_| !has_host_ids).map(|it| it.first_id());
     }

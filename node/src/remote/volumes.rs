@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
 use swarm_control::task_name;
+use swarm_model::fence::Barrier;
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::task::Task;
 use swarm_model::task_state::ObservedState;
@@ -121,17 +122,14 @@ async fn import(
     // The requesting node has checked that the volume is unused, but a task may have started since.
     let read = propose::read_barrier(core).await;
     read.map_err(|error| format!("volume {name} cannot be imported now: {error}"))?;
+    confine_import(core, id)
+        .map_err(|why| format!("volume {name} cannot be imported on this node: {why}"))?;
     let scope = scope(core, id, &name, lost, slot).await?;
     let input = PackedReader { parts: arriving, part: Bytes::new(), is_over: false };
     let called = name.clone();
     let unpacking =
         tokio::task::spawn_blocking(move || unpack(&store, before, &called, input, scope, replace));
-    let namespace = core.consensus.view().objects.get(&id).map(|it| it.spec.namespace().clone());
-    let namespace = namespace.unwrap_or_default();
-    // After a refusal, the unpacking thread finds the archive incomplete and removes its files.
-    while let Some(message) =
-        core.storage.within(&namespace, from.recv_unless_silent(silence)).await?
-    {
+    while let Some(message) = from.recv_unless_silent(silence).await {
         let part = match Chunk::of_message(message) {
             Ok(Chunk::Ping) => continue,
             Ok(Chunk::Input(part)) => Some(part),
@@ -159,6 +157,16 @@ async fn import(
              tasks may start on other nodes"
         )),
     }
+}
+
+/// Applies the allowed nodes and the storage quota of the volume's namespace.
+fn confine_import(core: &Core, id: ObjectId) -> Result<(), Barrier> {
+    let view = core.consensus.view();
+    let Some(namespace) = view.objects.get(&id).map(|it| it.spec.namespace()) else {
+        return Ok(());
+    };
+    core.volumes.set_budget(id, core.storage.budget(namespace.clone()));
+    view.nodes.get(&core.id).map_or(Ok(()), |node| view.namespaces.fence(namespace).check(node))
 }
 
 /// The part of a volume that an import restores.

@@ -4,7 +4,10 @@
 //! whose file size limit is 0. It lets users delete files in a volume.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
+use swarm_file::Budget;
 use swarm_model::id::TaskId;
 use swarm_model::namespace::Namespace;
 use swarm_model::task_template::TaskTemplate;
@@ -33,6 +36,8 @@ struct Account {
     usage: Usage,
     /// The total up to which cleaners run. It is set once the excess has stopped growing.
     ceiling: Option<u64>,
+    /// What imports have written since the measurement.
+    imported: AtomicU64,
     /// The tasks that are being stopped, with the reason.
     stopped: BTreeMap<TaskId, String>,
 }
@@ -68,6 +73,11 @@ pub(super) fn is_cleaner(template: &TaskTemplate) -> bool {
 pub struct Ledger(watch::Sender<BTreeMap<Namespace, Account>>);
 
 impl Ledger {
+    /// The room for imports into the volumes of a namespace. A small archive may unpack to any size.
+    pub(crate) fn budget(&self, namespace: Namespace) -> Arc<dyn Budget> {
+        Arc::new(Room(self.clone(), namespace))
+    }
+
     /// Why a task cannot start now.
     pub(crate) fn refusal(&self, namespace: &Namespace, template: &TaskTemplate) -> Option<String> {
         self.0.borrow().get(namespace)?.refusal(namespace, is_cleaner(template))
@@ -118,6 +128,7 @@ impl Ledger {
             let settled =
                 (usage.total <= before.total).then(|| usage.total.saturating_add(CLEANERS_BYTES));
             account.ceiling = account.ceiling.or(settled).filter(|_| usage.total > usage.quota);
+            account.imported = AtomicU64::new(0);
             account.stopped.retain(|task, _| usage.tasks.contains_key(task));
             for (task, bytes) in &usage.tasks {
                 let has_grown = *bytes == UNMEASURABLE || before.tasks.get(task) < Some(bytes);
@@ -130,4 +141,27 @@ impl Ledger {
         });
         stops
     }
+}
+
+#[derive(Debug)]
+struct Room(Ledger, Namespace);
+
+impl Budget for Room {
+    fn take(&self, bytes: u64) -> bool {
+        let Self(Ledger(accounts), namespace) = self;
+        if let Some(account) = accounts.borrow().get(namespace) {
+            account.imported.fetch_add(bytes, Ordering::Relaxed);
+        }
+        self.has_room(0)
+    }
+
+    fn has_room(&self, bytes: u64) -> bool {
+        let Self(Ledger(accounts), namespace) = self;
+        accounts.borrow().get(namespace).is_none_or(|it| {
+            it.imported.load(Ordering::Relaxed).saturating_add(bytes)
+                <= it.usage.quota.saturating_sub(it.usage.total)
+        })
+    }
+
+    fn invalidate(&self) {}
 }

@@ -10,12 +10,12 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use rustix::fs::{CWD, RenameFlags, renameat_with, syncfs};
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
-use swarm_file::RESERVE_BYTES;
+use swarm_file::{Budget, DiskReserve, RESERVE_BYTES};
 use swarm_images::files;
 use swarm_model::id::ObjectId;
 
@@ -48,6 +48,8 @@ pub struct Volumes {
     next: AtomicU64,
     /// How often each volume was given to a task. This lock is also held while a directory is renamed.
     given: Mutex<BTreeMap<ObjectId, u64>>,
+    /// The quotas that imports into these volumes are charged to.
+    budgets: Mutex<BTreeMap<ObjectId, Arc<dyn Budget>>>,
 }
 
 /// How often a volume had been given to tasks before an import or a deletion began. A higher count later shows
@@ -77,8 +79,17 @@ struct About {
 impl Volumes {
     /// The volumes in a data directory. This does not read or write the disk yet.
     pub fn new(data_dir: &Path) -> Self {
-        let (next, given) = (AtomicU64::default(), Mutex::default());
-        Self { dir: data_dir.join(DIR), reserve: RESERVE_BYTES, next, given }
+        let (next, given, budgets) = Default::default();
+        Self { dir: data_dir.join(DIR), reserve: RESERVE_BYTES, next, given, budgets }
+    }
+
+    /// Charges all later imports into a volume to `budget`.
+    pub fn set_budget(&self, id: ObjectId, budget: Arc<dyn Budget>) {
+        self.budgets().insert(id, budget);
+    }
+
+    fn budgets(&self) -> MutexGuard<'_, BTreeMap<ObjectId, Arc<dyn Budget>>> {
+        self.budgets.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The node's data directory.
@@ -223,6 +234,7 @@ impl Volumes {
             let mut given = self.naming();
             self.discard(id)?;
             given.remove(&id);
+            self.budgets().remove(&id);
         }
         self.sweep(id)
     }
@@ -414,7 +426,7 @@ impl Volumes {
         };
         drop(checked()?);
         let new = self.begin(IMPORT, id, name)?;
-        let imported = self.fill(&new, archive).and_then(|()| {
+        let imported = self.fill(id, &new, archive).and_then(|()| {
             let _naming = checked()?;
             install(&new)
         });
@@ -459,8 +471,9 @@ impl Volumes {
     }
 
     /// Unpacks an archive into a directory with a temporary name, durably.
-    fn fill(&self, new: &Path, archive: impl Read + Send) -> Result<(), Error> {
-        let unpacked = files::unpack_volume(archive, &new.join(DATA), self.reserve);
+    fn fill(&self, id: ObjectId, new: &Path, archive: impl Read + Send) -> Result<(), Error> {
+        let reserve = DiskReserve::new(self.reserve).within(self.budgets().get(&id).cloned());
+        let unpacked = files::unpack_volume(archive, &new.join(DATA), reserve);
         unpacked.map_err(|error| Error::Archive(Box::new(error)))?;
         let filled = File::create(new.join(FILLED)).map(drop);
         let durable = || syncfs(File::open(new)?).map_err(io::Error::from);

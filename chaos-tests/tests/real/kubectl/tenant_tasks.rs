@@ -185,8 +185,15 @@ fn storage_quota_stops_the_writer_and_the_tenant_can_recover() -> Result<()> {
         tenant(node, "shop", "--quota storage=20m")?;
         ends_up(node, "quiet", "app:1 sleep 999", "Running +Running")?;
         ends_up(node, "web", "-v data:/data app:1 sleep 999", "Running +Running")?;
+        node.run("head -c 30000000 /dev/zero | tr -c x x >big; tar czf big.tgz big")?;
+        node.run("swarm volume create new; swarm volume import new - <big.tgz; swarm -n shop volume create new")?;
+        node.refuses("swarm -n shop volume import new - <big.tgz", "quota")?;
         // A task counts as growing until it has been measured once.
-        node.run(&inside("web", "sleep 3; busybox fallocate -l 30000000 /data/big"))?;
+        node.run(&inside("web", "sleep 3"))?;
+        node.run(&inside(
+            "web",
+            "for at in 0 15000000; do busybox fallocate -o $at -l 15000000 /data/big; done",
+        ))?;
         let tasks = "swarm -n shop service ps --no-trunc web";
         node.soon_says(tasks, "Failed.*storage quota is 20MiB")?;
         node.soon_says(tasks, "Preparing.*storage quota is 20MiB")?;

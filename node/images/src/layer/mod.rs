@@ -105,8 +105,12 @@ pub fn unpack_files(
 ///
 /// # Errors
 /// After an error, the directory contains some of the files and must be removed.
-pub fn unpack_volume(archive: impl Read + Send, into: &Path, reserve: u64) -> Result<(), Error> {
-    let tree = Tree::new(Form::Files, into, LowerLayers::default(), DiskReserve::new(reserve))?;
+pub fn unpack_volume(
+    archive: impl Read + Send,
+    into: &Path,
+    reserve: DiskReserve,
+) -> Result<(), Error> {
+    let tree = Tree::new(Form::Files, into, LowerLayers::default(), reserve)?;
     write_files(archive, tree.of_volume())
 }
 

@@ -294,7 +294,7 @@ fn only_the_files_of_a_volume_get_trusted_attributes() {
     ];
     let archive = Tar::new().pax(records).file("a", "one").bytes();
     let (files, volume) = (plain(&archive).unwrap(), tempfile::tempdir().unwrap());
-    unpack_volume(archive.as_slice(), volume.path(), 0).unwrap();
+    unpack_volume(archive.as_slice(), volume.path(), 0_u64.into()).unwrap();
     let (file, kept) = (files.path().join("a"), volume.path().join("a"));
     assert_eq!(xattr(&file, "trusted.overlay.redirect"), None);
     assert_eq!(xattr(&kept, "trusted.overlay.redirect").as_deref(), Some(b"/etc".as_slice()));

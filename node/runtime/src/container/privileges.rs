@@ -87,6 +87,9 @@ pub(crate) fn drop_privileges(
         }
     }
     clear_ambient_capability_set().of(Part::Walls)?;
+    if let Some(filter) = spec.sandbox.allocation_max.and_then(seccomp::with_allocation_max) {
+        kernel::load_filter(&filter).of(Part::Walls)?;
+    }
     let mut last = PendingFilter(filter);
     if !no_new_privileges {
         // Load the filter now. Without `no_new_privs`, loading needs a capability that is dropped next.

@@ -26,6 +26,8 @@ pub struct Sandbox {
     /// Whether the task can neither create nor use programs that gain privileges. Users of the host could run
     /// such a program if it is in a bind mount.
     pub refuses_set_id: bool,
+    /// The most bytes that one `fallocate` may take. That call fills a disk faster than any measurement.
+    pub allocation_max: Option<u64>,
 }
 
 impl Sandbox {

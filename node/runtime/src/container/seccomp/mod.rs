@@ -7,7 +7,7 @@ mod compile;
 mod multiplexers;
 mod profile;
 mod rules;
-mod set_id;
+mod sandbox;
 mod table;
 
 use std::borrow::Cow;
@@ -82,7 +82,16 @@ fn combine(arch: Arch, own: &Rules, second: Option<Rules>) -> Vec<Instruction> {
 
 /// The additional filter that refuses set-user-ID and set-group-ID modes; `None` on an unknown architecture.
 pub(super) fn without_set_id(allows_openat2: bool) -> Option<Vec<Instruction>> {
-    let of = |arch| compile::compile(&set_id::rules(arch, allows_openat2), arch);
+    additional(|arch| sandbox::set_id(arch, allows_openat2))
+}
+
+/// The additional filter that limits `fallocate`.
+pub(super) fn with_allocation_max(most: u64) -> Option<Vec<Instruction>> {
+    additional(|arch| sandbox::allocation(arch, most))
+}
+
+fn additional(rules: impl Fn(Arch) -> Rules) -> Option<Vec<Instruction>> {
+    let of = |arch| compile::compile(&rules(arch), arch);
     let own = Arch::OWN?;
     Some(own.second().map(of).into_iter().fold(of(own), compile::chain))
 }

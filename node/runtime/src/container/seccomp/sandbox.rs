@@ -1,4 +1,4 @@
-//! The rules that keep programs from creating set-user-ID and set-group-ID files.
+//! The rules of the additional filters of a tenant's containers.
 
 use super::rules::{Condition, Rule, Rules, Test, Verdict};
 use super::table::{Arch, syscalls};
@@ -8,8 +8,10 @@ const MODES: [u64; 2] = [0o4000, 0o2000];
 /// `O_CREAT` and `__O_TMPFILE`. Without them, the mode of `open` is ignored and may have any value.
 const CREATING: [u64; 2] = [0o100, 0o2000_0000];
 
-/// The rules. A filter cannot read the mode of `openat2`, so only the runtime's own code may keep that call.
-pub(super) fn rules(arch: Arch, allows_openat2: bool) -> Rules {
+/// Refuses set-user-ID and set-group-ID modes.
+///
+/// A filter cannot read the mode of `openat2`, so only the runtime's own code may keep that call.
+pub(super) fn set_id(arch: Arch, allows_openat2: bool) -> Rules {
     let has =
         |argument, bit| Condition { argument, test: Test::Masked(bit), value: bit, is_int: true };
     let refuse = |when| Rule { when, then: Verdict::REFUSED };
@@ -31,4 +33,25 @@ pub(super) fn rules(arch: Arch, allows_openat2: bool) -> Rules {
         Some((call.number, rules))
     });
     Rules { by_number: by_number.collect(), otherwise: Verdict::Allow }
+}
+
+/// Refuses an `fallocate` of more than `most` bytes as unsupported, so that programs write the bytes instead.
+pub(super) fn allocation(arch: Arch, most: u64) -> Rules {
+    const EOPNOTSUPP: u16 = 95;
+    let above = |argument, value, is_int| Rule {
+        when: vec![Condition { argument, test: Test::Greater, value, is_int }],
+        then: Verdict::Errno(EOPNOTSUPP),
+    };
+    let rules = || match arch {
+        Arch::X86_64 | Arch::Aarch64 => vec![above(3, most, false)],
+        // The length is split into two arguments.
+        Arch::X86 | Arch::Arm => {
+            vec![above(4, most.min(u32::MAX.into()), true), above(5, most >> 32, true)]
+        }
+    };
+    let calls = syscalls(arch).filter(|call| call.name == "fallocate");
+    Rules {
+        by_number: calls.map(|call| (call.number, rules())).collect(),
+        otherwise: Verdict::Allow,
+    }
 }
