@@ -12,7 +12,7 @@ use crate::support::skip;
 
 /// `by TENANT COMMAND` runs a client as an editor of the tenant.
 const BY: &str = r#"#!/bin/bash
-export SWARM_CONTEXT=$1 KUBECONFIG=$HOME/$1.kube; source ~/$1.env; shift; exec "$@""#;
+unset SWARM_DATA_DIR; export SWARM_CONTEXT=$1 KUBECONFIG=$HOME/$1.kube; source ~/$1.env; shift; exec "$@""#;
 /// The image serves the name of its namespace. `get` prints one word for each address: the page, or `no`.
 const IMAGE: &str = r#"mkdir -p image/bin; cp /bin/busybox image/bin
 for it in sh httpd wget nslookup timeout sleep hostname; do ln -s busybox image/bin/$it; done
