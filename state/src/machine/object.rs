@@ -159,10 +159,15 @@ impl Change<'_> {
 
     /// Checks that `template` refers only to existing objects.
     pub(super) fn check_uses(&self, spec: &ServiceSpec) -> Result<(), SpecError> {
-        let (template, implicit) =
-            (&spec.task_template, self.view.missing_network(spec).map(|it| it.0));
+        let (template, is_tenant) = (&spec.task_template, self.view.is_tenant(&spec.namespace));
+        let (implicit, _) = self.view.implicit_network(&spec.namespace);
         // The implicit network need not exist yet, because the cluster creates that network itself.
-        let mut uses = template.runtime.program().uses().filter(|it| Some(it.id) != implicit);
+        // Replicas of earlier versions accept its id for any kind, and have no tenants.
+        let mut uses = template
+            .runtime
+            .program()
+            .uses()
+            .filter(|it| it.id != implicit || is_tenant && it.kind != Kind::Network);
         let Some(missing) = uses.find(|it| self.view.used(it).is_none()) else { return Ok(()) };
         let (kind, name) = (missing.kind, missing.name);
         let reason = match missing.version {
