@@ -51,7 +51,7 @@ pub struct Topology {
 pub struct Sandbox {
     /// The addresses of this machine.
     pub own: BTreeSet<Ipv4Addr>,
-    /// The addresses of the other nodes' machines.
+    /// The addresses of the other nodes' machines, and of metadata services.
     pub others: BTreeSet<Ipv4Addr>,
 }
 

@@ -144,6 +144,10 @@ async fn follow(core: &Core, listen: SocketAddr, told: watch::Sender<u64>) {
                 continue;
             }
         };
+        if tenants::has_sandbox(&core.consensus.view()) {
+            // A topology without the addresses of the nodes would open them for the tenants that are running.
+            drop(tokio::time::timeout(PATIENCE, facts.wait_for(|it| !it.own.is_empty())).await);
+        }
         let mut earliest_end = pin!(tokio::time::sleep(RETRY));
         let mut tracker = tracker::Tracker::new(core.id, listen);
         let mut interfaces = reconnect::Interfaces::default();

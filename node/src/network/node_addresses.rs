@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use swarm_model::id::NodeId;
 use swarm_net::gossip::StatusKey;
+use swarm_runtime::process::DATA_PLANE;
 
 use super::tenants::has_sandbox;
 use crate::core::Core;
@@ -18,6 +19,11 @@ use crate::membership::interfaces;
 const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(3));
 /// The most addresses that a node publishes. IPv4 addresses come first.
 const ADDRESSES_MAX: usize = 256;
+/// The file in the data plane's directory that keeps the addresses closed after a restart, until gossip has them.
+const FILE: &str = "node-addresses";
+
+/// The addresses of each node, one on each line.
+type Lists = BTreeMap<NodeId, String>;
 
 /// Keeps [`Core::sandbox`] up to date until the node stops.
 pub(crate) async fn run(core: Arc<Core>) {
@@ -27,8 +33,12 @@ pub(crate) async fn run(core: Arc<Core>) {
 async fn follow(core: &Core) {
     let (mut views, mut pause) = (core.consensus.views(), PAUSES.0);
     // A restarted daemon begins with an empty status, so the last list of each node is kept.
-    let mut lists = BTreeMap::<NodeId, Bytes>::new();
+    let (mut lists, mut stored) = (Lists::new(), None);
     while views.wait_for(|view| has_sandbox(view)).await.is_ok() {
+        if stored.is_none() {
+            lists = load(core).await;
+            stored = Some(lists.clone());
+        }
         let own = match core.work.run(interfaces::addresses).await {
             Ok(all) => BTreeSet::from_iter(all),
             Err(_unreadable) => core.sandbox.0.borrow().own.clone(),
@@ -42,10 +52,10 @@ async fn follow(core: &Core) {
                 core.gossip
                     .status(node.id)
                     .get(&StatusKey::Addresses)
-                    .map(|it| (node.id, it.clone())),
+                    .map(|it| (node.id, String::from_utf8_lossy(it).into_owned())),
             );
         }
-        for list in lists.values().map(|it| String::from_utf8_lossy(it)) {
+        for list in lists.values() {
             nodes.extend(
                 list.lines().take(ADDRESSES_MAX).filter_map(|it| it.parse::<IpAddr>().ok()),
             );
@@ -55,6 +65,9 @@ async fn follow(core: &Core) {
             (facts.own, facts.nodes) = (own, nodes);
             is_changed
         });
+        if stored.as_ref() != Some(&lists) && store(core, &lists).await {
+            stored = Some(lists.clone());
+        }
         pause = if is_changed { PAUSES.0 } else { PAUSES.1.min(pause * 2) };
         tokio::time::sleep(pause).await;
     }
@@ -68,4 +81,17 @@ fn publish(core: &Core, own: &BTreeSet<IpAddr>) {
     {
         tracing::warn!(%error, "cannot tell the other nodes the addresses of this node");
     }
+}
+
+async fn load(core: &Core) -> Lists {
+    let path = core.data_dir.join(DATA_PLANE).join(FILE);
+    let text = core.work.run(move || swarm_file::read(&path)).await;
+    text.ok().and_then(|it| serde_json::from_slice(&it).ok()).unwrap_or_default()
+}
+
+/// Fails until a data plane has created its directory.
+async fn store(core: &Core, lists: &Lists) -> bool {
+    let path = core.data_dir.join(DATA_PLANE).join(FILE);
+    let text = serde_json::to_string(lists).expect("node ids are strings") + "\n";
+    core.work.run(move || swarm_file::write(&path, text.as_bytes())).await.is_ok()
 }

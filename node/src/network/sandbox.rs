@@ -1,10 +1,17 @@
 //! What the sandbox of tenants needs to know beyond the replica.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use swarm_model::id::TaskId;
 use tokio::sync::watch;
+
+/// The metadata services of clouds that are not link-local: those of Alibaba, Azure and AWS.
+pub(super) const METADATA: [IpAddr; 3] = [
+    IpAddr::V4(Ipv4Addr::new(100, 100, 100, 200)),
+    IpAddr::V4(Ipv4Addr::new(168, 63, 129, 16)),
+    IpAddr::V6(Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x254)),
+];
 
 /// A handle to the newest [`Facts`].
 #[derive(Debug, Clone, Default)]
@@ -31,6 +38,25 @@ impl Sandbox {
         let is_special = is_local || address.is_loopback() || address.is_multicast();
         let may_be_node =
             facts.own.is_empty() || facts.own.contains(&address) || facts.nodes.contains(&address);
-        !is_special && !may_be_node
+        !is_special && !may_be_node && !METADATA.contains(&address)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_outside_addresses_are_reachable_and_none_before_the_own_are_known() {
+        let (sandbox, ip) = (Sandbox::default(), |text: &str| text.parse::<IpAddr>().unwrap());
+        assert!(!sandbox.may_reach(ip("192.0.2.9")));
+        sandbox.0.send_modify(|it| {
+            (it.own, it.nodes) = ([ip("192.0.2.1")].into(), [ip("192.0.2.2")].into())
+        });
+        assert!(sandbox.may_reach(ip("192.0.2.9")));
+        let closed = "192.0.2.1 ::ffff:192.0.2.2 127.0.0.2 0.0.0.0 :: ::1 169.254.7.7 fe80::1";
+        for address in closed.split(' ').map(ip).chain(METADATA) {
+            assert!(!sandbox.may_reach(address), "{address}");
+        }
     }
 }

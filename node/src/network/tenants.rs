@@ -11,7 +11,7 @@ use swarm_model::task::Task;
 use swarm_model::view::View;
 use swarm_network::topology::{LocalTask, Network, Sandbox, Service, Topology};
 
-use super::sandbox::Facts;
+use super::sandbox::{Facts, METADATA};
 use super::scope::Scope;
 use crate::standalone_options::StandaloneOptions;
 
@@ -89,7 +89,8 @@ pub(super) fn add_sandbox(topology: &mut Topology, view: &View, facts: &Facts) {
         return;
     }
     let advertised = view.nodes.values().filter_map(|it| it.status.addr.parse::<SocketAddr>().ok());
-    let others = ipv4(advertised.map(|it| it.ip()).chain(facts.nodes.iter().copied()));
+    let others =
+        ipv4(advertised.map(|it| it.ip()).chain(facts.nodes.iter().copied()).chain(METADATA));
     topology.sandbox = Some(Sandbox { own: ipv4(facts.own.iter().copied()), others });
     if facts.guests.is_empty() {
         return;

@@ -78,9 +78,7 @@ pub(super) fn part(view: &View, scope: &Scope, own: NodeId, heard: &BTreeSet<Nod
     topology.ports.sort_unstable_by_key(|it| (it.protocol, it.published));
     if tenants::has_sandbox(view) {
         let is_open = |task: &&Task| {
-            task.template.shares_node_network()
-                || addresses(view, task).next().is_some()
-                    && !ports::has_closed_ports(view, &task.template)
+            addresses(view, task).next().is_some() && !ports::has_closed_ports(view, &task.template)
         };
         let tasks = scope.tasks(view).into_iter().map(|task| &**task).filter(is_open);
         tenants::expose(&mut topology, (view, scope, own), tasks);

@@ -39,7 +39,10 @@ impl NamespaceSpec {
 
     /// Why users may not choose a subnet or an address; `None` if they may.
     pub fn subnet_refusal(&self, wanted: Subnet) -> Option<String> {
-        let covers = |it: &Allowance| matches!(*it, Allowance::Address(all) if all.overlaps(wanted) && all.prefix() <= wanted.prefix());
+        let covers = |it: &Allowance| {
+            let Allowance::Address(all) = *it else { return false };
+            all.overlaps(wanted) && all.prefix() <= wanted.prefix()
+        };
         (!self.allow.iter().any(covers))
             .then(|| format!("leave it out, or ask an administrator for --allow address={wanted}"))
     }

@@ -15,7 +15,7 @@ use super::new_ports;
 /// Checks the networks and the published ports that `op` adds to the cluster.
 ///
 /// # Errors
-/// When a new network has a reserved name, or a new port is in use on this node.
+/// When a new network has a reserved name or a forbidden subnet, or a new port is in use on this node.
 pub(super) async fn check(backend: &Pass, op: &Op) -> Result<(), ApiError> {
     if let Some(error) = new_network(backend, op) {
         return Err(ApiError::from(Rejection::Invalid { kind: Kind::Network, error }));
@@ -65,6 +65,6 @@ fn reserved_name(spec: &ObjectSpec) -> Option<SpecError> {
 fn chosen_subnet(backend: &Pass, spec: &ObjectSpec) -> Option<SpecError> {
     let subnet = NetworkSpec::of(spec)?.subnet?;
     let namespace = backend.selection().namespace().unwrap_or_else(|| spec.namespace().clone());
-    let reason = backend.view().sandbox(&namespace)?.subnet_refusal(subnet)?;
+    let reason = backend.widest_view().sandbox(&namespace)?.subnet_refusal(subnet)?;
     Some(SpecError::new("Subnet", reason))
 }
