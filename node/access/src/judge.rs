@@ -207,7 +207,7 @@ impl Judge<'_> {
     fn references(&self, before: Option<&ServiceSpec>, spec: &ServiceSpec) -> Verdict {
         let (home, program) = (before.unwrap_or(spec).home(), spec.task_template.runtime.program());
         let mut used: Vec<_> =
-            program.uses().map(|it| (it.id, it.name, self.view.used(&it).map(|it| it.1))).collect();
+            program.uses().map(|it| (it.id, it.name, self.view.any_version(it.id))).collect();
         for mount in program.volumes().filter(|it| it.volume.is_none()) {
             if let Some(found) = self.view.object_from(home, Kind::Volume, &mount.name) {
                 used.push((found.id, &mount.name, Some(&found.spec)));

@@ -58,6 +58,17 @@ impl View {
         self.objects.get(self.object_names.get(&(kind, name.clone(), namespace.clone()))?)
     }
 
+    /// The spec of an object, or an earlier one if the object was removed. All versions have the same namespace.
+    pub fn any_version(&self, id: ObjectId) -> Option<&ObjectSpec> {
+        let former = || {
+            self.former_objects
+                .range((id, Version(0))..=(id, Version(u64::MAX)))
+                .next()
+                .map(|it| &**it.1)
+        };
+        self.objects.get(&id).map(|it| &it.spec).or_else(former)
+    }
+
     /// The service that a spec means by `name`.
     pub fn service_from(&self, home: Home<'_>, name: &Name) -> Option<&Arc<Service>> {
         let global = || {

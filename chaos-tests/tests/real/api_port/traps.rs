@@ -2,13 +2,21 @@
 //! work in a privileged namespace, which shows that the policy is what refuses them.
 
 use anyhow::{Context as _, Result, bail, ensure};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{NEEDS, Office};
 use crate::support::skip;
 
 const STATE: &str = "for list in service volume config secret grant; do swarm $list ls -q; done; docker ps -aq; \
     swarm service inspect --format '{{json .Spec}}' web pod earlier; kubectl get deployments,quota -o name";
+
+/// A request that no client would send, with the ids of another namespace's objects.
+fn post(plural: &str, body: &Value) -> String {
+    format!(
+        "echo '{body}' | sed \"s/OTHER/$(cat container-id)/; s/SECRET/$(cat secret-id)/\" | curl -sk -d @- \
+         --fail-with-body -H \"Authorization: Bearer $(cat token)\" https://10.66.0.1:2377/v1/{plural}/create"
+    )
+}
 
 /// The command for a row, and whether it works in a privileged namespace.
 fn command(way: &str, arguments: &str) -> Result<(String, bool)> {
@@ -29,20 +37,21 @@ fn command(way: &str, arguments: &str) -> Result<(String, bool)> {
              {{metadata: {{labels: {{a: b}}}}, spec: {{containers: [{{name: c, image: 'app:1'}}], {arguments}}}}}}}\nE"
         ),
         "options" => {
-            let standalone = json!({"NodeID": "NODE", "Annotations": {"swarm.options": arguments}});
+            let standalone = json!({"Annotations": {"swarm.options": arguments}});
             let runtime = json!({"Container": {"Image": "app:1", "Network": "none", "Standalone": standalone}});
-            let mode = json!({"ReplicatedJob": {"TotalCompletions": 1}});
-            let spec =
-                json!({"Name": "forged", "Mode": mode, "TaskTemplate": {"Runtime": runtime}});
-            format!(
-                "echo '{spec}' | sed \"s/OTHER/$(cat container-id)/; s/NODE/$(cat node-id)/\" | curl -sk \
-                 --fail-with-body -H \"Authorization: Bearer $(cat token)\" -d @- https://10.66.0.1:2377/v1/containers"
+            post("containers", &json!({"Name": "forged", "TaskTemplate": {"Runtime": runtime}}))
+        }
+        "program" => {
+            let runtime = json!({"Container": {"Image": "app:1", "Program": serde_json::from_str::<Value>(arguments)?}});
+            post(
+                "services",
+                &json!({"Name": "forged", "Mode": {"Global": {}}, "TaskTemplate": {"Runtime": runtime}}),
             )
         }
         "plain" | "never" => arguments.to_owned(),
         other => bail!("{other} is no way"),
     };
-    Ok((line, !matches!(way, "never" | "options")))
+    Ok((line, !matches!(way, "never" | "options" | "program")))
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -57,7 +66,7 @@ async fn each_trap_is_refused_and_changes_nothing() -> Result<()> {
         "swarm service create -d --replicas 0 --name earlier --cap-add SYS_ADMIN app:1",
         "swarm service update -d --cap-drop SYS_ADMIN earlier; root namespace update shop --level baseline",
         "root namespace create shop2; echo x | root -n shop2 secret create key - >secret-id",
-        "root image import app.tar app:1; root node inspect self --format '{{.ID}}' >node-id",
+        "root image import app.tar app:1",
         "env -i $(command -v docker) -H unix://$PWD/n0/docker.sock create app:1 app >container-id",
         &format!("({STATE}) >before"),
     ] {

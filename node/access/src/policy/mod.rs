@@ -22,6 +22,7 @@ pub fn of_service(view: &View, record: &NamespaceRecord, spec: &ServiceSpec) -> 
     if record.spec.level > Level::Privileged {
         service::check(&mut review, spec);
     }
+    storage::references(&mut review, spec.task_template.runtime.program());
     network::service(&mut review, spec);
     review.found
 }

@@ -2,13 +2,39 @@
 
 use swarm_model::config::ConfigSpec;
 use swarm_model::file_system::FileSystem;
-use swarm_model::kind::Declaration as _;
+use swarm_model::ingress::INGRESS_ID;
+use swarm_model::kind::{Declaration as _, Kind};
 use swarm_model::mount::{BindSource, Mount, MountSource, Propagation, TmpfsSource, VolumeSource};
+use swarm_model::runtime::Program;
 use swarm_model::secret::SecretSpec;
 use swarm_model::tenant::{Allowance, AllowedBind, Level};
 use swarm_model::volume::VolumeSpec;
 
 use super::review::Review;
+
+/// The most configs and secrets that a tenant's task mounts.
+const FILES_MAX: usize = 1000;
+
+/// A tenant's configs, secrets and volumes are its own, at any level.
+pub(super) fn references(review: &mut Review<'_>, program: &Program) {
+    let (view, own) = (review.view, &review.record.spec.name);
+    if review.record.tenant.is_none() {
+        return;
+    }
+    for it in program.uses().filter(|it| it.kind != Kind::Network) {
+        if it.id == INGRESS_ID
+            || view.any_version(it.id).is_some_and(|found| found.namespace() != own)
+        {
+            review.refuse(
+                "Program",
+                format!("{} {} is not available in the namespace {own}", it.kind, it.name),
+            );
+        }
+    }
+    if program.configs.len() + program.secrets.len() > FILES_MAX {
+        review.refuse("Configs", format!("a task mounts at most {FILES_MAX} configs and secrets"));
+    }
+}
 
 pub(super) fn mount(review: &mut Review<'_>, Mount { target, source }: &Mount) {
     let field = format!("Mounts[{target}]");
