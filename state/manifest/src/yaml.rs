@@ -1,7 +1,7 @@
 //! Parses YAML and records the line of each value. Accepts anchors, aliases and merged fields (`<<`).
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, Span, StrInput, Tag};
 
@@ -52,7 +52,8 @@ pub fn documents(text: &str) -> Result<Vec<Node>, Fault> {
 /// lines. That is safe because indentation has no meaning within brackets.
 fn read(text: &str, allows_marks: bool) -> Result<Vec<Node>, Fault> {
     let (mut text, mut last) = (Cow::Borrowed(text), 0);
-    for _ in 0..INDENTED_MAX {
+    // Each attempt reads the text from its start.
+    for _ in 0..INDENTED_MAX.min((COPIES_MAX_MIB << 21) / (text.len() + 1)) {
         match read_strictly(&text, allows_marks) {
             Err(fault) if fault.reason.starts_with(INDENTATION) && fault.line != last => {
                 last = fault.line;
@@ -203,7 +204,7 @@ impl<'a> Reader<'a> {
     }
 
     fn fields(&mut self, depth: usize) -> Result<Value, Fault> {
-        let (mut fields, mut merged) = (Vec::new(), Vec::new());
+        let (mut fields, mut merged) = (Vec::<Field>::new(), Vec::<Field>::new());
         loop {
             let (event, span) = self.next()?;
             let line = span.start.line();
@@ -227,10 +228,9 @@ impl<'a> Reader<'a> {
                 add(&mut fields, Field { name, line, node })?;
             }
         }
-        for field in merged {
-            if fields.iter().all(|own| own.name != field.name) {
-                fields.push(field);
-            }
+        if !merged.is_empty() {
+            let mut names: BTreeSet<String> = fields.iter().map(|it| it.name.clone()).collect();
+            fields.extend(merged.into_iter().filter(|it| names.insert(it.name.clone())));
         }
         Ok(Value::Fields(fields))
     }
@@ -289,6 +289,12 @@ fn size(node: &Node) -> Size {
         }
         Value::Marked(_, node) => add(root(0), (0, &**node)),
     }
+}
+
+/// The estimated bytes that a tree takes in memory.
+pub fn weight(node: &Node) -> usize {
+    let Size { values, bytes, .. } = size(node);
+    values * VALUE_BYTES + bytes
 }
 
 #[cfg(test)]

@@ -153,6 +153,9 @@ impl VolumeSource {
                 }
                 (_unknown, None) => return,
             }
+            if name.len() > crate::name::NAME_MAX {
+                return;
+            }
             rest = after;
         }
         self.name = name + rest;

@@ -90,6 +90,7 @@ pub fn read(file: &str, text: &str, namespace: &str) -> Result<Vec<Object>, Find
     };
     let mut objects = Vec::new();
     let mut trees = documents(text).map_err(mistake)?;
+    trees.iter().try_for_each(swarm_manifest::tree::check_width).map_err(mistake)?;
     trees.reverse();
     while let Some(tree) = trees.pop() {
         let is_list = self::text(&tree, "kind").is_some_and(|kind| kind.ends_with("List"));
@@ -131,4 +132,11 @@ fn key(tree: &Node, namespace: &str) -> Result<Key, Fault> {
 /// The object that a record stores; `None` if the text is not that of the object `key`.
 pub(crate) fn recorded(key: &Key, body: &str) -> Option<Object> {
     read("", body, crate::names::DEFAULT).ok()?.pop().filter(|it| it.key == *key)
+}
+
+impl Object {
+    /// The estimated bytes that the object takes in memory.
+    pub fn weight(&self) -> usize {
+        yaml::weight(&self.tree)
+    }
 }

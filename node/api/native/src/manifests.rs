@@ -28,6 +28,9 @@ use super::{answer, migration, sets};
 
 /// How often a request is translated again because what it read has changed.
 const TRIES: usize = 8;
+const NAME_BYTES_MAX: usize = 4096;
+/// The most memory that the objects of one request take. Aliases make them larger than their text.
+const OBJECTS_BYTES_MAX: usize = 64 << 20;
 
 /// Applies or deletes Kubernetes objects, all or none.
 #[utoipa::path(post, path = "/v1/manifests", tag = "services", request_body = ManifestRequest,
@@ -49,13 +52,12 @@ pub(super) async fn apply(
     let mut request =
         Request { delete: sent.delete, set, prune: options.prune, ..Request::default() };
     let home = api.backend.selection().namespace().unwrap_or_default();
-    for file in &sent.files {
-        // An object without the name of a file would count as one that the cluster stores.
-        let name = if file.name.is_empty() { "request" } else { &file.name };
-        let objects =
-            swarm_kube::read(name, &file.text, sent.namespace.as_deref().unwrap_or(home.as_str()));
-        request.objects.extend(objects.map_err(|it| refused(&[it]))?);
+    let (files, namespace) = (sent.files, sent.namespace.unwrap_or_else(|| home.to_string()));
+    // Each object gets a copy of both.
+    if namespace.len() > NAME_BYTES_MAX || files.iter().any(|it| it.name.len() > NAME_BYTES_MAX) {
+        return Err(ApiError::invalid("the namespace or the name of a file is too long"));
     }
+    request.objects = api.reading.alone(move || read_all(&files, &namespace)).await??;
     let (own, api) = (&api.backend, api.with(api.backend.translating()));
     let mut tries = 1..TRIES;
     loop {
@@ -171,4 +173,24 @@ fn hide_unreadable(rights: &Rights, view: &View, answer: &mut ApplyAnswer) {
         let service = object.id.parse::<ServiceId>().ok().and_then(|id| view.services.get(&id));
         service.is_none_or(|it| readable.shows(&Place::of_service(&it.spec)))
     });
+}
+
+fn read_all(
+    files: &[crate::types::ManifestFile],
+    namespace: &str,
+) -> Result<Vec<swarm_kube::Object>, ApiError> {
+    let (mut all, mut bytes) = (Vec::new(), 0);
+    for file in files {
+        // An object without the name of a file would count as one that the cluster stores.
+        let name = if file.name.is_empty() { "request" } else { &file.name };
+        let objects = swarm_kube::read(name, &file.text, namespace).map_err(|it| refused(&[it]))?;
+        bytes += objects.iter().map(|it| it.weight() + name.len() + namespace.len()).sum::<usize>();
+        if bytes > OBJECTS_BYTES_MAX {
+            return Err(ApiError::too_large(
+                "the objects take more than 64 MiB, with aliases: apply fewer at once",
+            ));
+        }
+        all.extend(objects);
+    }
+    Ok(all)
 }

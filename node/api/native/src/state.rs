@@ -73,6 +73,8 @@ pub(super) struct Api {
     pub(super) commits: Arc<Semaphore>,
     /// Lets the API compute only one forecast or rebalance at a time.
     pub(super) planning: Planning,
+    /// Parses the manifests of one request at a time.
+    pub(super) reading: Planning,
     /// A counter for selecting the tasks of a service round-robin.
     pub(super) turn: Arc<AtomicUsize>,
 }
@@ -86,6 +88,7 @@ impl Api {
             backend,
             action: Arc::default(),
             seat: None,
+            reading: Planning::default(),
             ending,
             disk_writes,
             tasks,

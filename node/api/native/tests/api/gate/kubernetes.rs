@@ -151,3 +151,14 @@ async fn pruning_spares_the_set_of_the_same_name_in_another_namespace() {
     root.within("shop").ok(&prune, &file("shop", &config_map("c"))).await;
     root.refused("GET /v1/services/web.shop", &Value::Null, "404").await;
 }
+
+#[tokio::test]
+async fn aliases_have_one_budget_for_all_files_of_a_request() {
+    let text = format!(
+        "{{apiVersion: v1, kind: ConfigMap, a: &a {}, b: [{}]}}",
+        "x".repeat(20_000),
+        "*a,".repeat(1000)
+    );
+    let files = vec![json!({"Name": "a.yaml", "Text": text}); 5];
+    User::root().refused(APPLY, &json!({"Files": files}), "more than 64 MiB").await;
+}
