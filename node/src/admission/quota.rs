@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
+use imbl::ordmap::DiffItem;
 use swarm_model::access::Access;
+use swarm_model::kind::Kind;
 use swarm_model::namespace::Namespace;
 use swarm_model::tenant::{Amounts, Charge};
 use swarm_model::units::{Bytes, MilliCpu};
@@ -29,11 +31,33 @@ pub(super) fn charge(
             recounted.quota_used(namespace)
         };
         growth = needed.minus(used);
+        // Scaling down adds only to the history.
+        let current = |view: &View, all: Amounts| {
+            all.state.saturating_sub(view.namespaces.retained(namespace))
+        };
+        if needed.tasks < used.tasks && current(after, needed) <= current(before, used) {
+            growth.state = 0;
+        }
         check(namespace, [growth, most.minus(used), most])?;
+        // A run that takes the room of another run needs new room if that one ends first.
+        if growth.tasks == 0
+            && before.runs.diff(&after.runs).any(|it| matches!(it, DiffItem::Add(..)))
+        {
+            growth = needed;
+        }
         slack =
             most.minus(needed).zip(growth, |left, added| if added == 0 { u64::MAX } else { left });
+        let changes_access = !Arc::ptr_eq(&before.access, &after.access);
+        let adds_network = before
+            .objects
+            .diff(&after.objects)
+            .any(|it| matches!(it, DiffItem::Add(_, it) if it.spec.kind() == Kind::Network));
+        // Networks and accounts have limits of their own, which hold only if nothing overtakes the change.
+        if record.tenant.is_some() && (changes_access || adds_network) {
+            (growth.state, slack.state) = (growth.state.max(1), 0);
+        }
         if record.tenant.is_some()
-            && !Arc::ptr_eq(&before.access, &after.access)
+            && changes_access
             && size(&after.access, namespace)
                 > size(&before.access, namespace).max(ACCESS_BYTES_MAX)
         {
@@ -67,7 +91,7 @@ fn check(namespace: &Namespace, all: [Amounts; 3]) -> Result<(), String> {
         line("reserved-cpu", all.map(|it| it.reserved_cpu), cores),
         line("reserved-memory", all.map(|it| it.reserved_memory), bytes),
         line("tasks", all.map(|it| it.tasks), |it| it.to_string()),
-        line("stored specs, configs and secrets", all.map(|it| it.state), bytes),
+        line("specs, configs, secrets and their histories", all.map(|it| it.state), bytes),
     ];
     let lines = lines.into_iter().flatten().collect::<Vec<_>>().join("; ");
     if lines.is_empty() {

@@ -13,9 +13,10 @@ use swarm_model::feature::Feature;
 use swarm_model::id::{ObjectId, ServiceId};
 use swarm_model::ingress::INGRESS_ID;
 use swarm_model::kind::{Kind, ObjectSpec};
-use swarm_model::service::ServiceSpec;
+use swarm_model::service::{Service, ServiceSpec};
 use swarm_model::spec_error::SpecError;
 use swarm_model::task::Task;
+use swarm_model::tenant::Amounts;
 use swarm_model::view::View;
 
 use super::standalone;
@@ -36,6 +37,35 @@ pub(crate) fn of_task(view: &View, task: &Task) -> Vec<SpecError> {
         view,
         &ServiceSpec { task_template: (*task.template).clone(), ..(*service.spec).clone() },
     )
+}
+
+/// The violations of the earlier templates from which `service` can still get tasks.
+fn of_earlier(view: &View, service: &Service) -> Vec<SpecError> {
+    let former = view
+        .former(service)
+        .map(|it| ServiceSpec { task_template: (*it.template).clone(), ..(*it.spec).clone() });
+    former.into_iter().chain(view.way_back(service)).flat_map(|it| of_service(view, &it)).collect()
+}
+
+/// A running standalone container keeps its limits until a separate request, so lower ones free no quota.
+fn check_shrinking(before: &View, old: &ServiceSpec, new: &Service) -> Result<(), String> {
+    let Some(record) =
+        before.namespaces.get(&old.namespace).filter(|_| new.template.standalone().is_some())
+    else {
+        return Ok(());
+    };
+    let [was, is] =
+        [old, &new.spec].map(|it| Amounts::of_task(&it.task_template.resources, record.limits()));
+    let quota = record.spec.quota;
+    let shrinks =
+        quota.cpu.is_some() && is.cpu < was.cpu || quota.memory.is_some() && is.memory < was.memory;
+    if shrinks && before.tasks_of(new.id).any(|it| it.holds_node()) {
+        return Err(format!(
+            "the namespace {} has a quota: stop the container to lower its limits",
+            old.namespace
+        ));
+    }
+    Ok(())
 }
 
 fn of_object(view: &View, spec: &ObjectSpec) -> Vec<SpecError> {
@@ -94,6 +124,14 @@ impl<'a> Touched<'a> {
             if let Some(first) = known.first().filter(|_| !is_admin) {
                 return Err(frozen(&new.spec, first, "change it"));
             }
+            if let Some(first) = of_earlier(after, new).first().filter(|_| !is_admin) {
+                return Err(frozen(
+                    &new.spec,
+                    first,
+                    "make a change that can bring that earlier version back",
+                ));
+            }
+            old.map_or(Ok(()), |old| check_shrinking(before, old, new))?;
             let found = of_service(after, &new.spec).into_iter().filter(|it| !known.contains(it));
             lines.extend(
                 found.map(|it| (&new.spec.namespace, format!("service {}: {it}", new.spec.name))),
@@ -123,10 +161,16 @@ impl<'a> Touched<'a> {
 
 /// Refuses a write to an object that a service with violations mounts.
 pub(crate) fn check_users(view: &View, id: ObjectId) -> Result<(), String> {
-    let users = view.services_with(Feature::Uses(id));
-    for user in users.filter(|it| it.template.runtime.program().uses().any(|it| it.id == id)) {
-        if let Some(first) = of_service(view, &user.spec).first() {
-            return Err(frozen(&user.spec, first, "change what it mounts"));
+    for user in view.services_with(Feature::Uses(id)) {
+        let older = view
+            .tasks_of(user.id)
+            .filter(|it| it.holds_node() && it.template_version != user.template_version);
+        let mut found = of_service(view, &user.spec)
+            .into_iter()
+            .chain(of_earlier(view, user))
+            .chain(older.flat_map(|it| of_task(view, it)));
+        if let Some(first) = found.next() {
+            return Err(frozen(&user.spec, &first, "change what it mounts"));
         }
     }
     Ok(())

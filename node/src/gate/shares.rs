@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use super::Pass;
 
 /// Open requests, streams and sessions of one party.
-const OPEN_MAX: usize = 256;
+const OPEN_MAX: usize = 128;
 /// A party makes 50 writes a second, after a burst of 250.
 const WRITE_COST: Duration = Duration::from_millis(20);
 const BURST: Duration = Duration::from_secs(5);

@@ -1,5 +1,8 @@
 //! What a namespace uses of its quota: what its services declare, not what their tasks consume.
 
+use crate::id::ObjectId;
+use crate::kind::ObjectSpec;
+use crate::meta::Version;
 use crate::namespace::Namespace;
 use crate::resources::Limits;
 use crate::service::{Service, ServiceMode, ServiceSpec};
@@ -7,6 +10,8 @@ use crate::tenant::{Allowance, Amounts, NamespaceRecord};
 use crate::units::{Bytes, MilliCpu};
 use crate::update::{FailureAction, UpdateKind};
 use crate::view::View;
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 impl View {
     /// Stores the settings of a namespace, and counts its objects again, because default limits change their cost.
@@ -15,10 +20,14 @@ impl View {
         all.put(record);
         for service in self.services.values().filter(|it| it.spec.namespace == name) {
             all.count_service([None, Some(service)]);
+            all.count_history([None, self.histories.get(&service.id).map(|it| &**it)]);
             self.tasks_of(service.id).for_each(|it| all.count_task(&name, [None, Some(it)]));
         }
         for object in self.objects.values().filter(|it| *it.spec.namespace() == name) {
             all.count_object([None, Some(&object.spec)]);
+        }
+        for former in self.former_objects.values().filter(|it| *it.namespace() == name) {
+            all.count_former([None, Some(former)]);
         }
         self.namespaces = all;
     }
@@ -34,9 +43,11 @@ impl View {
     pub fn quota_used(&self, namespace: &Namespace) -> Amounts {
         let found = self.namespaces.get(namespace).zip(self.namespaces.totals.get(namespace));
         let Some((record, totals)) = found else { return Amounts::default() };
-        let stored = Amounts { state: self.resources.bytes_in(namespace), ..Amounts::default() };
-        let varying =
-            totals.varying.iter().filter_map(|id| self.services.get(id)).filter(|it| !it.removing);
+        let stored = Amounts {
+            state: self.resources.bytes_in(namespace) + totals.retained.state,
+            ..Amounts::default()
+        };
+        let varying = totals.varying.iter().filter_map(|id| self.services.get(id));
         varying.map(|it| self.cost(record, it)).fold(totals.constant.plus(stored), Amounts::plus)
     }
 
@@ -51,28 +62,70 @@ impl View {
         }
     }
 
+    /// The spec to which the open update of `service` returns by itself if it fails, at its largest scale.
+    pub fn way_back(&self, service: &Service) -> Option<ServiceSpec> {
+        let may_return =
+            service.spec.update.failure_action.is_none_or(|it| it == FailureAction::Rollback)
+                && service
+                    .update
+                    .as_ref()
+                    .is_some_and(|it| it.is_open() && it.kind == UpdateKind::Update);
+        let history = self.histories.get(&service.id).filter(|_| may_return)?;
+        let back = history.proven(service.template_version)?;
+        let scaled = service.spec.autoscale.map(|it| ServiceMode::Replicated { replicas: it.max });
+        let mode = scaled.or_else(|| history.scaled_since(back.version)).unwrap_or(back.spec.mode);
+        Some(ServiceSpec { mode, ..(*back.spec).clone() })
+    }
+
+    /// Stores or forgets an earlier version of an object.
+    pub fn set_former_object(&mut self, key: (ObjectId, Version), spec: Option<Arc<ObjectSpec>>) {
+        let before = self.former_objects.remove(&key);
+        self.namespaces.count_former([before.as_deref(), spec.as_deref()]);
+        self.former_objects.extend(spec.map(|it| (key, it)));
+    }
+
     fn cost(&self, record: &NamespaceRecord, service: &Service) -> Amounts {
         let cost = |spec: &ServiceSpec, mode| {
             Amounts::of_task(&spec.task_template.resources, record.limits())
                 .times(self.width(record, spec, mode))
         };
-        let (spec, own) = (&service.spec, cost(&service.spec, service.spec.mode));
-        if spec.mode.is_job() {
-            let may_run =
-                spec.schedule.is_some() || self.runs_of(service.id).any(|it| it.is_active());
-            return own.times(may_run.into());
+        let spec = &*service.spec;
+        // The limits of a standalone container can rise while it runs, so its task does not tell them.
+        if service.template.standalone().is_some()
+            && self.tasks_of(service.id).any(|it| it.holds_node())
+        {
+            return cost(spec, spec.mode);
         }
-        // Nobody is asked before an automatic rollback, so its room stays reserved.
-        let may_return = spec.update.failure_action == Some(FailureAction::Rollback)
-            && service
-                .update
-                .as_ref()
-                .is_some_and(|it| it.is_open() && it.kind == UpdateKind::Update);
-        let back = self.histories.get(&service.id).filter(|_| may_return).and_then(|history| {
-            let back = history.proven(service.template_version)?;
-            Some(cost(&back.spec, history.scaled_since(back.version).unwrap_or(back.spec.mode)))
-        });
-        own.zip(back.unwrap_or_default(), u64::max)
+        if service.removing {
+            return Amounts::default();
+        }
+        let declared = if spec.mode.is_job() {
+            let runs = self.runs_of(service.id).filter(|it| it.is_active()).map(|run| {
+                let mut mode = spec.mode;
+                if let ServiceMode::ReplicatedJob { completions, .. } = &mut mode {
+                    *completions = run.completions;
+                }
+                cost(spec, mode)
+            });
+            [
+                cost(spec, spec.mode).times(spec.schedule.is_some().into()),
+                runs.fold(Amounts::default(), Amounts::plus),
+            ]
+        } else {
+            // Nobody is asked before an automatic rollback, so its room stays reserved.
+            [
+                cost(spec, spec.mode),
+                self.way_back(service).map(|it| cost(&it, it.mode)).unwrap_or_default(),
+            ]
+        };
+        // A stalled update keeps the tasks of earlier templates.
+        let mut slots = BTreeMap::<_, Amounts>::new();
+        for task in self.tasks_of(service.id).filter(|it| it.is_active() && it.holds_node()) {
+            let most = slots.entry(task.slot).or_default();
+            *most = most.zip(Amounts::of_task(&task.template.resources, record.limits()), u64::max);
+        }
+        let live = slots.into_values().fold(Amounts::default(), Amounts::plus);
+        declared.into_iter().fold(live, |most, it| most.zip(it, u64::max))
     }
 
     /// The number of tasks that run at once.

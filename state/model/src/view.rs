@@ -387,6 +387,7 @@ impl View {
     /// Stores the history of a service and updates the indexes.
     pub fn put_history(&mut self, id: ServiceId, history: Arc<History>) {
         let before = self.histories.insert(id, history.clone());
+        self.namespaces.count_history([before.as_deref(), Some(&history)]);
         self.features.update_history(id, [before.as_deref(), Some(&history)]);
     }
 
@@ -395,7 +396,9 @@ impl View {
         let service = self.services.remove(&id)?;
         self.namespaces.count_service([Some(&service), None]);
         self.features.update_service(id, [Some(&service), None]);
-        self.features.update_history(id, [self.histories.remove(&id).as_deref(), None]);
+        let history = self.histories.remove(&id);
+        self.namespaces.count_history([history.as_deref(), None]);
+        self.features.update_history(id, [history.as_deref(), None]);
         self.confine(id.raw(), false);
         let runs: Vec<_> = self.runs_of(id).map(|run| run.number).collect();
         runs.into_iter().for_each(|run| drop(self.runs.remove(&(id, run))));

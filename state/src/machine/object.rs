@@ -95,7 +95,7 @@ impl Change<'_> {
         }
         self.place_balancer(id, spec)?;
         let former = std::mem::replace(&mut object.spec, spec.clone());
-        self.view.former_objects.insert((id, have), Arc::new(former));
+        self.view.set_former_object((id, have), Some(Arc::new(former)));
         object.meta.touch(self.at, self.now);
         Ok(self.put_object(object, Action::Update))
     }
@@ -150,7 +150,7 @@ impl Change<'_> {
         if kind == Kind::Volume {
             self.delete_data(object.clone());
         }
-        self.view.former_objects.insert((id, object.meta.version), Arc::new(object.spec));
+        self.view.set_former_object((id, object.meta.version), Some(Arc::new(object.spec)));
         self.forget_former_objects();
         self.emit(Subject::Object(kind, id), Action::Remove, &name, &[]);
         self.locate(place);
@@ -218,7 +218,7 @@ impl Change<'_> {
     pub(super) fn forget_former_objects(&mut self) {
         for &(id, version) in self.view.former_objects.clone().keys() {
             if !self.view.is_version_used(id, version) {
-                self.view.former_objects.remove(&(id, version));
+                self.view.set_former_object((id, version), None);
             }
         }
     }

@@ -99,8 +99,7 @@ impl Change<'_> {
             self.view.remove_object(*id);
             // A service may mount the config.
             self.view
-                .former_objects
-                .insert((*id, object.meta.version), Arc::new(object.spec.clone()));
+                .set_former_object((*id, object.meta.version), Some(Arc::new(object.spec.clone())));
             self.view.resources.put(Arc::new(Resource { id: *id, meta: object.meta, spec }));
         }
         self.forget_former_objects();

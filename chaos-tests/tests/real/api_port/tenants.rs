@@ -56,10 +56,10 @@ async fn fifty_clients_never_exceed_a_quota_and_an_update_always_fits() -> Resul
     it.run("root access-token create --for user:alice >token").await?;
     it.run("swarm service create --name web --replicas 2 --update-order start-first app:1 app")
         .await?;
-    it.race([("/v1/services".to_owned(), waiting("idle", 1, 0))].into_iter()).await?;
+    it.race([("/v1/services/create".to_owned(), waiting("idle", 1, 0))].into_iter()).await?;
     for round in 0..3 {
         let creations =
-            (0..50).map(|at| ("/v1/services".to_owned(), waiting(&format!("r{at}"), 1, 0)));
+            (0..50).map(|at| ("/v1/services/create".to_owned(), waiting(&format!("r{at}"), 1, 0)));
         let update = ("/v1/services/idle/update".to_owned(), waiting("idle", 1, round + 1));
         let answers = it.race(creations.chain([update])).await?;
         let count = |text: &str| answers.iter().filter(|it| it.contains(text)).count();
@@ -83,6 +83,11 @@ async fn fifty_clients_never_exceed_a_quota_and_an_update_always_fits() -> Resul
     ] {
         it.fails(more, "exceeded quota of the namespace shop: memory").await?;
     }
+    // The update cannot proceed, so the larger tasks stay, and may return.
+    it.run("swarm service update -d --limit-memory 8m --constraint-add node.hostname==none web")
+        .await?;
+    it.fails("swarm service scale -d idle=2", "exceeded quota").await?;
+    it.run("swarm service rollback web").await?;
     it.says("root namespace update shop --quota memory=64m", "more than its quota").await?;
     it.run("swarm service scale -d web=1").await?;
     it.says(USED, "<5>").await
@@ -112,13 +117,15 @@ async fn a_tenant_deploys_project_files_and_is_removed_under_its_user() -> Resul
 
     it.says("root namespace update shop --level restricted", "service shop_web keeps running")
         .await?;
-    for line in
-        ["swarm exec shop_web true", "kubectl exec $(kubectl get pods -o name) -- true", deploy]
-    {
+    for line in [
+        "swarm exec shop_web sh -c :",
+        "kubectl exec $(kubectl get pods -o name) -- sh -c :",
+        deploy,
+    ] {
         it.fails(&format!("echo three >p/app.conf; {line}"), "only an administrator").await?;
     }
     it.run(
-        "root -n shop exec shop_web true; root -n shop service update -d --label-add a=b shop_web",
+        "root -n shop exec shop_web sh -c :; root -n shop service update -d --label-add a=b shop_web",
     )
     .await?;
     it.fails("root -n shop service update -d --privileged shop_web", "Privileged").await?;

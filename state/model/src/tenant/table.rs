@@ -8,6 +8,7 @@ use imbl::{OrdMap, OrdSet};
 use super::amounts::Amounts;
 use super::spec::{Confinement, NamespaceRecord, Tenant};
 use crate::encoding::{Format, encode};
+use crate::history::History;
 use crate::id::ServiceId;
 use crate::kind::ObjectSpec;
 use crate::namespace::Namespace;
@@ -35,6 +36,8 @@ pub(crate) struct Totals {
     pub(crate) varying: OrdSet<ServiceId>,
     /// The cost of the tasks that may have a process.
     running: Amounts,
+    /// The cost of the earlier versions that are kept for rollbacks.
+    pub(crate) retained: Amounts,
 }
 
 impl Namespaces {
@@ -130,6 +133,29 @@ impl Namespaces {
             let Some((_, totals)) = self.totals_mut(spec.namespace()) else { continue };
             adjust(&mut totals.constant, Amounts::of_entry(size(spec)), is_new);
         }
+    }
+
+    /// Like [`Self::count_service`], for an earlier version of an object.
+    pub(crate) fn count_former(&mut self, both: [Option<&ObjectSpec>; 2]) {
+        for (spec, is_new) in sides(both) {
+            let Some((_, totals)) = self.totals_mut(spec.namespace()) else { continue };
+            adjust(&mut totals.retained, Amounts::of_entry(size(spec)), is_new);
+        }
+    }
+
+    /// Like [`Self::count_service`], for the history of a service.
+    pub(crate) fn count_history(&mut self, both: [Option<&History>; 2]) {
+        for (history, is_new) in sides(both) {
+            for record in history.records() {
+                let Some((_, totals)) = self.totals_mut(&record.spec.namespace) else { break };
+                adjust(&mut totals.retained, Amounts::of_entry(size(&*record.spec)), is_new);
+            }
+        }
+    }
+
+    /// The bytes of a namespace's earlier versions.
+    pub fn retained(&self, namespace: &Namespace) -> u64 {
+        self.totals.get(namespace).map_or(0, |it| it.retained.state)
     }
 
     /// Like [`Self::count_service`], for a task in `namespace`.
