@@ -38,7 +38,11 @@ impl Change<'_> {
             let named =
                 self.view.object_from(home, Kind::Volume, &volume.name).map(|object| object.id);
             let id = volume.volume.or(named).unwrap_or_else(|| {
-                let id = self.derive_id(service, &volume.name);
+                let mut id = self.derive_id(service, &volume.name);
+                // The name could steer the hash to the id of another object, but not these random bits.
+                if self.view.is_tenant(home.namespace) {
+                    id = ObjectId::from_raw(id.raw() << 64 | service.raw() & u128::from(u64::MAX));
+                }
                 let file_system = volume.file_system.clone();
                 let mut spec =
                     VolumeSpec { file_system, ..VolumeSpec::new(name, volume.labels.clone()) };
