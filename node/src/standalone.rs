@@ -184,9 +184,11 @@ impl LocalContainers {
         request: ExecRequest,
     ) -> Result<MessageStream, String> {
         let (core, runtime) = (self.0.clone(), self.runtime()?);
+        let view = core.consensus.view();
+        let fence = view.nodes.get(&core.id).map(|it| view.namespaces.fence_of(service).check(it));
+        fence.transpose().map_err(|why| format!("the container cannot run on this node: {why}"))?;
         let images = core.images.clone().ok_or("this node has no images")?;
-        let images =
-            images.of_tenant(core.consensus.view().namespaces.tenant(&service.spec.namespace))?;
+        let images = images.of_tenant(view.namespaces.tenant(&service.spec.namespace))?;
         let volumes = VolumeDisk {
             volumes: core.volumes.clone(),
             mounts: core.mounts.clone(),

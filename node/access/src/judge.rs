@@ -318,9 +318,14 @@ impl Judge<'_> {
             let slots = self.view.tasks_of(service.id).map(|it| it.slot);
             let mut slots = slots.chain((1..=IDLE_SLOTS).map(Slot::Replica));
             slots.any(|slot| stores(&service.spec, &service.template, slot).any(|it| it.id == id))
-                && self.check(&Action::on_place(UPDATE, &Place::of_service(&service.spec))).is_ok()
         };
-        if self.view.services.values().any(|it| is_user(it)) {
+        // Services of the same name in two namespaces share the record of a folder.
+        let users = self.view.services.values().filter(|it| is_user(it));
+        if users
+            .map(|it| self.check(&Action::on_place(UPDATE, &Place::of_service(&it.spec))).is_ok())
+            .min()
+            == Some(true)
+        {
             Ok(())
         } else {
             self.cluster(UPDATE, VOLUMES)

@@ -11,6 +11,7 @@ pub mod file_name;
 pub mod fuzz;
 pub mod json;
 pub mod quantity;
+pub mod shape;
 pub mod toml;
 pub mod tree;
 pub mod typed;

@@ -2,8 +2,8 @@
 
 /// Maximum depth of nested values.
 pub const DEPTH_MAX: usize = 64;
-/// The most fields that an object in a request may have. Fields are found by a linear search.
-const FIELDS_MAX: usize = 10_000;
+/// The most fields of an object, or items of a list, in a request. Both are found by a linear search.
+pub(crate) const FIELDS_MAX: usize = 10_000;
 
 /// A value and its position.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -115,7 +115,7 @@ impl Node {
 /// # Errors
 /// When the object already has a field with this name.
 pub fn add(fields: &mut Vec<Field>, field: Field) -> Result<(), Fault> {
-    // A wider object is either a stored one, or fails `check_width`.
+    // A wider object is either a stored one, or fails `shape::check`.
     if fields.len() <= FIELDS_MAX
         && let Some(first) = fields.iter().find(|other| other.name == field.name)
     {
@@ -124,20 +124,4 @@ pub fn add(fields: &mut Vec<Field>, field: Field) -> Result<(), Fault> {
     }
     fields.push(field);
     Ok(())
-}
-
-/// Checks that a tree is cheap to search.
-///
-/// # Errors
-/// When an object has too many fields.
-pub fn check_width(node: &Node) -> Result<(), Fault> {
-    match &node.value {
-        Value::Fields(fields) if fields.len() > FIELDS_MAX => {
-            Err(Fault::new(node.line, format!("more than {FIELDS_MAX} fields in one object")))
-        }
-        Value::Fields(fields) => fields.iter().try_for_each(|it| check_width(&it.node)),
-        Value::List(items) => items.iter().try_for_each(check_width),
-        Value::Marked(_, inner) => check_width(inner),
-        Value::Nothing | Value::Word(_) | Value::Text(_) => Ok(()),
-    }
 }

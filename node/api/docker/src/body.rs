@@ -6,6 +6,7 @@ use http_body_util::BodyExt as _;
 use serde::de::DeserializeOwned;
 use serde_ignored::Path;
 use serde_json::Value;
+use swarm_manifest::shape;
 use swarm_native::Body;
 use tokio::time::timeout;
 
@@ -67,6 +68,10 @@ pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<Parsed<T>, Error
     let invalid =
         |error: serde_json::Error| Error::invalid(format!("invalid request body: {error}"));
     let mut whole: Value = serde_json::from_slice(body).map_err(invalid)?;
+    if body.len() > shape::HARMLESS_BYTES {
+        shape::check_json(&whole.to_string())
+            .map_err(|why| Error::invalid(format!("invalid request body: {why}")))?;
+    }
     drop_nulls(&mut whole);
     loop {
         let (mut warnings, mut lower) = (Vec::new(), Vec::new());

@@ -3,7 +3,7 @@
 //! The table is needed because Docker's API spreads one session over several requests that share an id. The ids
 //! need not survive a restart of the daemon, because the programs do not survive it either.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use serde::Deserialize;
@@ -16,6 +16,7 @@ use super::error::Error;
 
 /// Maximum number of exec instances. This limit is higher than a node's limit for concurrent `exec` sessions.
 const EXECS_MAX: usize = 1024;
+const BYTES_MAX: usize = 16 << 20;
 
 /// The body of `POST /containers/{id}/exec`.
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -50,6 +51,17 @@ pub(crate) struct Exec {
 }
 
 impl Exec {
+    /// The estimated bytes of this entry.
+    fn size(&self) -> usize {
+        let Config { cmd, env, user, detach_keys, working_dir, .. } = &self.config;
+        1024 + cmd
+            .iter()
+            .chain(env)
+            .chain([user, detach_keys, working_dir])
+            .map(|it| 24 + it.len())
+            .sum::<usize>()
+    }
+
     /// Whether the session is still open. The session holds the receiver of `size`.
     pub(crate) fn is_running(&self) -> bool {
         self.exit_code.is_none() && !self.size.is_closed()
@@ -79,9 +91,18 @@ impl Execs {
     /// oldest of all if every instance is running.
     pub(crate) fn add(&self, exec: Exec) -> String {
         let mut all = self.all.lock().unwrap_or_else(PoisonError::into_inner);
-        if all.len() >= EXECS_MAX {
-            let oldest = all.iter().position(|(_, exec)| !exec.is_running());
-            all.remove(oldest.unwrap_or_default());
+        while all.len() >= EXECS_MAX || all.iter().map(|it| it.1.size()).sum::<usize>() > BYTES_MAX
+        {
+            // The party that takes the most gives way. All service accounts of a namespace are one party.
+            let mut sizes = BTreeMap::<_, usize>::new();
+            all.iter().for_each(|(key, it)| {
+                *sizes.entry(key.0.split('/').next()).or_default() += it.size()
+            });
+            let party = sizes.into_iter().max_by_key(|it| it.1).and_then(|it| it.0);
+            let own =
+                all.iter().enumerate().filter(|(_, (key, _))| key.0.split('/').next() == party);
+            let oldest = own.min_by_key(|(_, (_, exec))| exec.is_running()).map_or(0, |it| it.0);
+            all.remove(oldest);
         }
         let id = format!("{:032x}", rand::random::<u128>());
         all.push_back(((self.account.clone(), id.clone()), exec));

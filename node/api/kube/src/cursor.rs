@@ -13,6 +13,8 @@ use crate::names::Key;
 use crate::names::Names as _;
 use crate::object::{Object, field};
 
+const FINDINGS_MAX: usize = 10_000;
+
 /// Points to a field, which may be missing.
 #[derive(Clone)]
 pub(crate) struct Cursor<'a> {
@@ -167,6 +169,14 @@ impl<'a> Cursor<'a> {
     }
 
     fn report(&self, reason: String, is_refusal: bool) {
+        // A further finding matters only if it is a refusal that is more serious than the last one.
+        let is_final =
+            |it: &Finding| it.is_refusal && !it.file.is_empty() && !it.is_about_missing();
+        if let Some([.., last]) = self.findings.borrow().get(FINDINGS_MAX..)
+            && (!is_refusal || is_final(last))
+        {
+            return;
+        }
         let (file, object) = (self.object.file.clone(), self.key().title());
         let (line, path) = (self.line, self.path.clone());
         self.findings.borrow_mut().push(Finding { file, line, object, path, reason, is_refusal });

@@ -81,3 +81,10 @@ pub(crate) fn secrets(view: &View, root: &Cursor<'_>) -> Vec<Native> {
     };
     bytes(root).into_iter().filter(|(_, bytes)| !bytes.is_empty()).map(secret).collect()
 }
+
+impl Content {
+    /// The bytes that a copy takes.
+    pub(crate) fn size(&self) -> usize {
+        if let Self::Plain(bytes) = self { bytes.len() } else { 0 }
+    }
+}

@@ -59,12 +59,13 @@ pub use names::{
     REVISION_ANNOTATION, is_label_key, is_label_value, pod_name, secret_key, template_volume,
 };
 pub use namespace::{namespace_settings, quota_status};
-pub use object::{Object, is_manifest, read};
+pub use object::{KEY_BYTES_MAX, Object, is_manifest, read};
 pub use pod_metadata::PodMetadata;
 pub use record::{HIDDEN, LAST_APPLIED, Recorded, typed};
 pub use retention::is_retained;
 pub use selector::selects_labels;
 pub use state::{Changes, Request};
+pub use swarm_manifest::shape;
 pub use table::{add_schemas, matrix, schema};
 pub use translate::translate;
 pub use unmanaged::{template_of, workload_of};

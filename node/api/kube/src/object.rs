@@ -90,7 +90,6 @@ pub fn read(file: &str, text: &str, namespace: &str) -> Result<Vec<Object>, Find
     };
     let mut objects = Vec::new();
     let mut trees = documents(text).map_err(mistake)?;
-    trees.iter().try_for_each(swarm_manifest::tree::check_width).map_err(mistake)?;
     trees.reverse();
     while let Some(tree) = trees.pop() {
         let is_list = self::text(&tree, "kind").is_some_and(|kind| kind.ends_with("List"));
@@ -102,7 +101,15 @@ pub fn read(file: &str, text: &str, namespace: &str) -> Result<Vec<Object>, Find
                 if is_kustomization(file, &tree) {
                     return Err(Finding::in_file(file, tree.line, NO_KUSTOMIZE.to_owned()));
                 }
+                swarm_manifest::shape::check(&tree).map_err(mistake)?;
                 let key = key(&tree, namespace).map_err(mistake)?;
+                if key.kind.len() + key.namespace.len() + key.name.len() > KEY_BYTES_MAX {
+                    return Err(Finding::in_file(
+                        file,
+                        tree.line,
+                        "the kind, namespace or name is too long",
+                    ));
+                }
                 let bookkeeping = serde_json::Map::new();
                 objects.push(Object { key, file: file.to_owned(), tree, bookkeeping });
             }
@@ -140,3 +147,6 @@ impl Object {
         yaml::weight(&self.tree)
     }
 }
+
+/// Each finding has a copy of the key. The exact limits of its parts are checked later.
+pub const KEY_BYTES_MAX: usize = 1024;

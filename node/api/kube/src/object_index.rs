@@ -42,13 +42,15 @@ pub(crate) struct ObjectIndex<'a> {
     pub(crate) findings: RefCell<Vec<Finding>>,
     /// The bytes that variables have inserted in the objects of the request so far.
     pub(crate) inserted: Rc<Cell<usize>>,
+    /// The bytes that all pods, also stored ones, have copied from ConfigMaps and Secrets.
+    copied: Cell<usize>,
 }
 
 impl<'a> ObjectIndex<'a> {
     /// The objects that `view` stores.
     pub(crate) fn new(view: &'a View) -> Self {
-        let (given, reads, findings, inserted) = Default::default();
-        Self { view, resources: view.resources.clone(), given, reads, findings, inserted }
+        let (given, reads, findings, inserted, copied) = Default::default();
+        Self { view, resources: view.resources.clone(), given, reads, findings, inserted, copied }
     }
 
     pub(crate) fn note(&self, query: Query) {
@@ -148,5 +150,17 @@ impl<'a> ObjectIndex<'a> {
     pub(crate) fn volume(&self, key: &Key, name: &Name) -> Option<&'a VolumeSpec> {
         let home = Home { namespace: &key.home(), is_global: true };
         VolumeSpec::of(&self.view.object_from(home, Kind::Volume, name.as_str())?.spec)
+    }
+}
+
+impl ObjectIndex<'_> {
+    /// Counts a copy of `bytes`, and returns whether it is within the limit. Reports an excess once.
+    pub(crate) fn may_copy(&self, bytes: usize, at: &Cursor<'_>) -> bool {
+        const COPIED_MAX: usize = 256 << 20;
+        let before = self.copied.replace(self.copied.get().saturating_add(bytes + 128));
+        if before <= COPIED_MAX && self.copied.get() > COPIED_MAX {
+            at.refuse("the affected pods take more than 256 MiB of files and variables");
+        }
+        self.copied.get() <= COPIED_MAX
     }
 }

@@ -22,6 +22,9 @@ pub(crate) fn admit(call: &mut Call) -> Result<(), Error> {
     if path.iter().any(|it| it.contains('/')) {
         return Err(Error::bad("a segment of the path contains a slash"));
     }
+    if path.iter().any(|it| it.len() > swarm_kube::KEY_BYTES_MAX) {
+        return Err(Error::bad("a segment of the path is too long"));
+    }
     let (group, rest) = match &path[..] {
         ["api", _version, rest @ ..] => ("", rest),
         ["apis", group, _version, rest @ ..] => (*group, rest),

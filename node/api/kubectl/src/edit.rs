@@ -3,6 +3,7 @@
 
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
+use swarm_kube::shape;
 use swarm_kube::{Object, has_namespace, schema};
 
 use crate::field_managers::{self, Manager};
@@ -73,6 +74,15 @@ pub(crate) struct Existing {
 /// # Errors
 /// When the body does not match its media type.
 pub(crate) fn decode(media: &str, body: &[u8]) -> Result<Value, Error> {
+    let value = parse(media, body)?;
+    if body.len() > shape::HARMLESS_BYTES {
+        shape::check_json(&value.to_string())
+            .map_err(|why| Error::bad(format!("the body cannot be read: {why}")))?;
+    }
+    Ok(value)
+}
+
+fn parse(media: &str, body: &[u8]) -> Result<Value, Error> {
     if media.ends_with("protobuf") {
         protobuf::object(body).map_err(|why| Error::bad(format!("the body cannot be read: {why}")))
     } else if media.ends_with("yaml") {
@@ -268,6 +278,14 @@ impl Edit {
             )));
         }
         let mut object = swarm_kube::typed(&only(&object.to_string(), "")?);
+        // A number has become a text only now.
+        if object["metadata"]["namespace"].as_str().is_some_and(|it| {
+            !it.is_empty() && !target.namespace.is_empty() && it != target.namespace
+        }) {
+            return Err(Error::bad(
+                "the namespace of the object does not match that of the request",
+            ));
+        }
         secret::encode_strings(&mut object);
         if let Some(metadata) = object["metadata"].as_object_mut() {
             // Drop empty maps, as Kubernetes does. `kubectl diff` would show an empty map as a change.

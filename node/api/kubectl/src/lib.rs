@@ -50,6 +50,7 @@ mod versions;
 mod virtual_groups;
 mod watch;
 mod write;
+mod write_locks;
 
 use std::sync::Arc;
 
@@ -57,22 +58,14 @@ use futures::future::BoxFuture;
 use http::{Request, Response};
 use hyper::body::Incoming;
 use swarm_native::{Body, Dialect, Native, Translator};
-use tokio::sync::Semaphore;
 
 /// The name of the socket in a data directory.
 pub const SOCKET_NAME: &str = "kube.sock";
 
 /// The API of Kubernetes.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct Kubernetes {
-    /// Allows only one change at a time through this node, because each change is a read-modify-write.
-    write_lock: Arc<Semaphore>,
-}
-
-impl Default for Kubernetes {
-    fn default() -> Self {
-        Self { write_lock: Arc::new(Semaphore::new(1)) }
-    }
+    write_locks: Arc<write_locks::WriteLocks>,
 }
 
 impl Translator for Kubernetes {
@@ -85,7 +78,7 @@ impl Translator for Kubernetes {
         native: Native,
         request: Request<Incoming>,
     ) -> BoxFuture<'static, Response<Body>> {
-        routes::answer(native, self.write_lock.clone(), request)
+        routes::answer(native, self.write_locks.clone(), request)
     }
 
     fn dialect(&self) -> Dialect {

@@ -15,6 +15,7 @@ use crate::node::Node;
 use crate::reply::{self, Error, Reply};
 use crate::resource::Target;
 use crate::snapshot::Snapshot;
+use crate::write_locks::WriteLocks;
 use crate::{
     claim_deletion, collection, discovery, enrichment, eviction, logs, node_change, streams,
     virtual_groups, write,
@@ -29,10 +30,10 @@ const NO_DEBUG: &str = "containers cannot be added to a running pod: use `kubect
 const NO_QUORUM: &str =
     "no quorum: this answer comes from the node's local state, which may be outdated";
 
-/// Answers a request. A request that applies or deletes objects holds `write_lock` while it does so.
+/// Answers a request. A request that applies or deletes objects holds a write lock while it does so.
 pub(crate) fn answer(
     native: Native,
-    write_lock: Arc<Semaphore>,
+    write_locks: Arc<WriteLocks>,
     request: Request<Incoming>,
 ) -> BoxFuture<'static, Reply> {
     let node = Node::new(native);
@@ -41,7 +42,14 @@ pub(crate) fn answer(
         reader.0.admit(Need::Login)?;
         let mut call = Call::read(reader, request).await?;
         crate::access::admit(&mut call)?;
-        route(call, &write_lock).await
+        let namespace = call
+            .path
+            .iter()
+            .skip_while(|it| *it != "namespaces")
+            .nth(1)
+            .and_then(|it| it.parse().ok());
+        let tenant = namespace.and_then(|it| call.node.0.backend().view().namespaces.tenant(&it));
+        route(call, &write_locks.of(tenant)).await
     };
     let finish = move |result: Result<Reply, Error>| {
         // A refusal needs the warning too: an object that is not found may exist.

@@ -66,6 +66,9 @@ pub(crate) async fn answer(call: &Call, mut target: Target) -> Result<Reply, Err
         target.name = edit.body["metadata"]["name"].as_str().unwrap_or_default().to_owned();
     }
 
+    if target.name.len() > swarm_kube::KEY_BYTES_MAX {
+        return Err(Error::bad("the name is too long"));
+    }
     for _try in 0..TRIES {
         let (snapshot, reading) = Snapshot::about(&call.node, &call.method, &target).await?;
         let warning = new_namespace(&snapshot.view, &target.namespace);

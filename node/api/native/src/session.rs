@@ -34,6 +34,7 @@ use swarm_model::task_state::ObservedState;
 use swarm_model::view::View;
 use swarm_net::transport::{MessageReceiver, MessageSender, MessageStream};
 use swarm_node::gate::Pass;
+use swarm_node::gate::Seat;
 
 use super::consistency::Read;
 use super::errors::ApiError;
@@ -54,7 +55,7 @@ const LOST: u8 = 5;
 #[derive(Debug)]
 pub(super) struct Client {
     upgrade: OnUpgrade,
-    slot: OwnedSemaphorePermit,
+    slot: (OwnedSemaphorePermit, Option<Seat>),
 }
 
 impl Client {
@@ -84,7 +85,8 @@ impl Client {
                 "this node has too many open sessions with tasks: end some, or use another node",
             )
         })?;
-        Ok(Self { upgrade, slot })
+        // One request of kubectl can open many sessions.
+        Ok(Self { upgrade, slot: (slot, api.backend.seat().map_err(ApiError::too_many)?) })
     }
 
     /// Starts a session with the task `reference`.
@@ -104,7 +106,7 @@ impl Client {
     /// Responds with status 101, and then forwards chunks. `place` names the node in messages to the client.
     pub(super) fn forward(self, api: &Api, stream: MessageStream, place: NodeName) -> Response {
         let (ending, tasks) = (api.ending.clone(), api.tasks.clone());
-        let (backend, ended) = (Arc::clone(&api.backend), api.ended());
+        let (backend, ended) = (Arc::clone(&api.backend), api.backend.ended());
         tasks.spawn("session with a task", async move {
             let Self { upgrade, slot } = self;
             let carried = async {

@@ -36,6 +36,10 @@ pub(super) async fn resolve(
     (own, networks): (&str, &[NetworkReference]),
     warnings: &mut Vec<String>,
 ) -> Result<BTreeMap<String, Link>, Error> {
+    // Each link copies the environment of its target.
+    if texts.len() > 256 {
+        return Err(Error::invalid("a container has at most 256 links"));
+    }
     let mut links = BTreeMap::new();
     let is_default = networks.iter().any(|it| it.name == BRIDGE);
     for text in texts {

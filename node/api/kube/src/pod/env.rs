@@ -225,12 +225,19 @@ impl<'a> Pod<'a> {
                     reference.get("optional").is_true(),
                 );
                 for (key, content) in found.iter().flat_map(|it| variables(self.world.view, it)) {
-                    env.take(&format!("{}{key}", from.get("prefix").str()), content, &reference);
+                    let name = format!("{}{key}", from.get("prefix").str());
+                    if !self.world.may_copy(name.len() + content.size(), &reference) {
+                        return env;
+                    }
+                    env.take(&name, content, &reference);
                 }
             }
         }
         for variable in container.get("env").items() {
             self.variable(container, &variable, &mut env);
+        }
+        if !self.world.may_copy(env.inserted.get().min(INSERTED_MAX_MIB << 20), container) {
+            return Env::default();
         }
         env.check_references(&container.get("env"));
         for (name, secret) in env.secret.clone() {

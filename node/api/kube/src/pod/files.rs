@@ -57,6 +57,9 @@ impl<'a> Pod<'a> {
         }
         for file in files {
             let Some(target) = place(&file.path) else { continue };
+            if !self.world.may_copy(target.len(), at) {
+                break;
+            }
             let mode = file.mode.unwrap_or(default);
             if mode > 0o777 {
                 at.refuse(format!(
@@ -109,15 +112,23 @@ impl<'a> Pod<'a> {
                 content,
                 mode: None,
             };
-            return contents.into_iter().map(whole).collect();
+            return contents
+                .into_iter()
+                .take_while(|it| self.world.may_copy(it.0.len() + it.1.size(), at))
+                .map(whole)
+                .collect();
         }
         let chosen = |item: &Cursor<'_>| {
             let key = item.get("key");
-            let content = contents.get(key.str()).cloned();
+            let content = contents.get(key.str());
             if content.is_none() && !is_optional {
                 key.refuse(missing_key(&found.key().title(), key.str()));
             }
-            Some(file(item, source(key.str()), content?))
+            Some(file(
+                item,
+                source(key.str()),
+                content.filter(|it| self.world.may_copy(it.size(), at))?.clone(),
+            ))
         };
         items.iter().filter_map(chosen).collect()
     }
