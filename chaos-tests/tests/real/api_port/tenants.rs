@@ -94,7 +94,7 @@ async fn fifty_clients_never_exceed_a_quota_and_an_update_always_fits() -> Resul
 }
 
 const COMPOSE: &str = "services:\n  web:\n    image: app:1\n    command: app\n    volumes:\n      \
-    - ./app.conf:/etc/app.conf:ro\n      - ./site:/site\n      - ./data:/data\n";
+    - ./app.conf:/etc/app.conf:ro\n      - ./site:/site:ro\n      - ./data:/data\n";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_tenant_deploys_project_files_and_is_removed_under_its_user() -> Result<()> {
@@ -115,6 +115,8 @@ async fn a_tenant_deploys_project_files_and_is_removed_under_its_user() -> Resul
     it.run(&format!("echo two >p/app.conf; {deploy}")).await?;
     it.says("swarm exec shop_web cat /etc/app.conf /data/x", "two\nkept").await?;
 
+    it.fails(&format!("mkdir p/data; touch p/data/x; {deploy}"), "add :ro").await?;
+    it.run("rm p/data/x").await?;
     it.says("root namespace update shop --level restricted", "service shop_web keeps running")
         .await?;
     for line in [

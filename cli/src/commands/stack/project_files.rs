@@ -1,5 +1,5 @@
 //! Sends the files that a stack mounts from its project directory, if its namespace may not mount that directory
-//! on the nodes. Files become configs, or secrets if not everybody may read them. Writable folders become volumes.
+//! on the nodes. Files become configs, or secrets if not everybody may read them. Empty folders become volumes.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -93,7 +93,21 @@ impl Project<'_> {
         target: &str,
     ) -> Result<(), Failure> {
         let source = normal(Path::new(&bind.path));
-        let files = files(&source)?;
+        let mut files = files(&source)?;
+        if !bind.read_only && source.is_dir() {
+            files.retain(|it| {
+                ![".gitkeep", ".gitignore", ".keep"].iter().any(|name| it.ends_with(name))
+            });
+            // Copies of the files would hide the data in the volume, and leaving them out may break the service.
+            if !files.is_empty() {
+                return Err(Failure::usage(format!(
+                    "{} has files, and is not on the nodes: add :ro to the mount to send them, or mount the \
+                     volume {} to keep data in the cluster",
+                    source.display(),
+                    self.name(&source)?
+                )));
+            }
+        }
         for file in &files {
             let target: PathBuf = Path::new(target)
                 .components()
@@ -103,11 +117,11 @@ impl Project<'_> {
         }
         if !bind.read_only && !files.is_empty() {
             output::warning(&format!(
-                "{}: the tasks get read-only copies of these files",
+                "{}: the tasks get a read-only copy of this file",
                 source.display()
             ));
         }
-        if files.is_empty() || !bind.read_only && source.is_dir() {
+        if files.is_empty() {
             let name = self.name(&source)?;
             let volume = VolumeSource {
                 name: name.to_string(),
