@@ -8,6 +8,7 @@ use swarm_model::id::ServiceId;
 use swarm_model::kind::Kind;
 use swarm_model::node::Availability;
 use swarm_model::service::{ServiceMode, ServiceSpec};
+use swarm_model::tenant::NamespaceEdit;
 use swarm_model::view::View;
 
 /// Whether `op` may free space, or is needed to finish such a change.
@@ -30,14 +31,15 @@ pub(crate) fn is_cleanup(view: &View, op: &Op) -> bool {
                 AccessEdit::RemoveAccount(_)
                     | AccessEdit::RemoveCredential(_)
                     | AccessEdit::RemoveGrant(_)
+                    | AccessEdit::RemoveRole(_)
             ),
+            Edit::Namespace(edit) => matches!(**edit, NamespaceEdit::Remove(_)),
             Edit::UpdateService { id, spec, .. } => stops_tasks(view, *id, spec),
             // A client marks a volume first, and removes it when its users are gone.
             Edit::UpdateObject { spec, .. } => spec.kind() == Kind::Volume,
             Edit::CreateObject { .. }
             | Edit::CreateService { .. }
             | Edit::PutResource { .. }
-            | Edit::Namespace(_)
             | Edit::Require { .. } => false,
         };
         let creates = |edit: &Edit| matches!(edit, Edit::CreateService { .. });

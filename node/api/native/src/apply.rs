@@ -175,6 +175,15 @@ pub(super) async fn finish(
     }
     let write = write.after_registry(api);
     let mut answer = make(api, &write, read, &complete).await?;
+    for edit in &complete.records.settings {
+        let (view, Edit::Namespace(edit)) = (api.view_at(answer.revision).await, edit) else {
+            continue;
+        };
+        let record = view.namespaces.get(edit.name());
+        answer.warnings.extend(
+            record.iter().flat_map(|it| super::namespace_settings::consequences(&api.backend, it)),
+        );
+    }
     answer.warnings.extend(complete.fallbacks);
     Ok(answer)
 }

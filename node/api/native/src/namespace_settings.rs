@@ -3,7 +3,7 @@
 use swarm_model::command::Op;
 use swarm_model::edit::Edit;
 use swarm_model::resources::Limits;
-use swarm_model::tenant::{NamespaceEdit, NamespaceSpec};
+use swarm_model::tenant::{NamespaceEdit, NamespaceRecord, NamespaceSpec};
 use swarm_model::view::View;
 use swarm_node::gate::Pass;
 use swarm_state::readers::all_read;
@@ -74,4 +74,29 @@ pub(super) fn edits(
         return Ok((Vec::new(), vec![warning.to_owned()]));
     }
     Ok((edits, warnings))
+}
+
+/// Warnings about what stored settings mean for the services that exist.
+pub(super) fn consequences(pass: &Pass, record: &NamespaceRecord) -> Vec<String> {
+    let (name, view, mut all) = (&record.spec.name, pass.widest_view(), Vec::new());
+    if !pass.quota_used(name).is_within(record.most()) {
+        all.push(format!("the namespace {name} uses more than its quota: its services keep running, but cannot grow"));
+    }
+    let own = view.services.values().filter(|it| it.spec.namespace == *name && !it.removing);
+    let unlimited: Vec<_> = own
+        .filter(|it| it.template.resources.limits.memory.is_none())
+        .map(|it| it.spec.name.as_str())
+        .collect();
+    if let Some(limit) = record.spec.default_limits.memory.filter(|_| !unlimited.is_empty()) {
+        all.push(format!(
+            "new tasks of {} get the default memory limit of {limit}: give them their own, or use `swarm \
+             namespace update {name} --default-limit`", unlimited.join(", ")));
+    }
+    all.extend(pass.violations(name).iter().map(|(service, fields)| {
+        format!(
+            "service {service} keeps running, but only administrators can change or enter it: {}",
+            fields.join("; ")
+        )
+    }));
+    all
 }

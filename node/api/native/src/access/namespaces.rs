@@ -17,7 +17,7 @@ use super::change::{current, missing, parse};
 use super::namespace_removal;
 use crate::consistency::Read;
 use crate::errors::ApiError;
-use crate::namespace_settings::completed;
+use crate::namespace_settings::{completed, consequences};
 use crate::request::{JsonWithFields, Params, Write};
 use crate::state::Api;
 use crate::types::{ErrorBody, NamespaceEntry, Written};
@@ -211,14 +211,6 @@ async fn commit(api: &Api, write: &Write, edit: NamespaceEdit) -> Result<Written
     if let Some(Some(why)) = view.nodes.values().map(|it| fence.check(it).err()).min() {
         warnings.push(format!("no node can run the containers of the namespace {name}: {why}"));
     }
-    if !api.backend.quota_used(&name).is_within(record.most()) {
-        warnings.push(format!("the namespace {name} uses more than its quota: its services keep running, but cannot grow"));
-    }
-    warnings.extend(api.backend.violations(&name).iter().map(|(service, fields)| {
-        format!(
-            "service {service} keeps running, but only administrators can change or enter it: {}",
-            fields.join("; ")
-        )
-    }));
+    warnings.extend(consequences(&api.backend, record));
     Ok(written)
 }
