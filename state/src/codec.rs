@@ -520,8 +520,8 @@ mod tests {
         let good = encode_command(&small()).expect("small");
         assert!(matches!(decode_command(&[]), Err(CodecError::Empty)));
         assert!(matches!(
-            decode_command(&[10, 1]),
-            Err(CodecError::UnknownFormat { found: 10, known: 9 })
+            decode_command(&[11, 1]),
+            Err(CodecError::UnknownFormat { found: 11, known: 10 })
         ));
         assert!(matches!(decode_command(&good[..5]), Err(CodecError::Malformed(_))));
         let long = [good, vec![0]].concat();

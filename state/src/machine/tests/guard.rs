@@ -218,6 +218,7 @@ fn retry_gets_its_answer_although_its_own_change_came_after_the_revision() {
     let command = Command {
         request: Some(RequestId::from_raw(5)),
         at: Timestamp::from_millis(9000),
+        admission: None,
         actor: Actor::default(),
         op: scaled(2),
         if_revision: Some(Revision(5)),

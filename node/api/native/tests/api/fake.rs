@@ -99,7 +99,11 @@ pub(crate) struct Fake {
 impl Fake {
     pub(crate) fn new(nodes: u128) -> Self {
         let fake = Self {
-            core: Mutex::default(),
+            // No leader admits the commands; the gate makes the same checks.
+            core: Mutex::new(Core {
+                machine: Machine::trial(Default::default()),
+                ..Core::default()
+            }),
             views: watch::Sender::new(Arc::default()),
             log_lines: watch::Sender::default(),
             nodes: (1..=nodes).map(node_id).collect(),
@@ -167,7 +171,7 @@ impl Fake {
     ) -> (Revision, Outcome) {
         let mut core = self.core.lock().unwrap();
         let revision = Revision(core.machine.view().revision.0 + 1);
-        let command = Command { request, at: self.now(), actor, op, if_revision };
+        let command = Command { request, at: self.now(), actor, op, if_revision, admission: None };
         let (outcome, events) = core.machine.apply(revision, TERM, &command);
         core.feed.push(events.into_iter().map(Arc::new));
         core.last_caller = Some(command.actor);
@@ -461,7 +465,8 @@ impl Backend for Fake {
                 self.must(other);
             }
             let (request, actor) = (Some(request), caller.clone());
-            let command = Command { request, at: self.now(), actor, op, if_revision };
+            let command =
+                Command { request, at: self.now(), actor, op, if_revision, admission: None };
             if let Err(CodecError::TooLarge { bytes: size, .. }) = encode_command(&command) {
                 return Err(ProposeError::TooLarge { size, limit: COMMAND_BYTES_MAX });
             }

@@ -15,9 +15,12 @@ const MARKER: &str = "marker";
 const ROLES: [&str; 6] = ["metrics", "viewer", "operator", "editor", "owner", "admin"];
 
 /// A node with the object `it` of each kind in `shop`, and the callers, weakest first. Root is the last.
-async fn callers() -> Vec<(String, User)> {
+async fn callers(are_tenants: bool) -> Vec<(String, User)> {
     let root = User::root();
     for (number, namespace, name) in [(1, "shop", "it"), (2, "shop2", MARKER)] {
+        if are_tenants {
+            root.ok("POST /v1/namespaces", &json!({"Name": namespace})).await;
+        }
         let here = root.within(namespace);
         let (plain, filled) = (json!([{"Name": name}]), json!([{"Name": name, "Data": "eA=="}]));
         let mut all =
@@ -129,7 +132,16 @@ async fn is_admitted(name: &str, user: &User, route: &str, need: Option<Need>) -
 
 #[tokio::test(start_paused = true)]
 async fn each_route_admits_only_the_callers_in_the_table() {
-    let mut all = callers().await;
+    check(false, "tests/api/gate/routes.txt").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_route_of_a_tenant_admits_only_the_callers_in_the_table() {
+    check(true, "tests/api/gate/tenant_routes.txt").await;
+}
+
+async fn check(are_tenants: bool, path: &str) {
+    let mut all = callers(are_tenants).await;
     let declared = swarm_native::needs().into_iter().chain(swarm_docker::needs());
     let mut routes: Vec<_> =
         declared.map(|(method, path, need)| (format!("{method} {path}"), Some(need))).collect();
@@ -143,10 +155,14 @@ async fn each_route_admits_only_the_callers_in_the_table() {
         assert_eq!(admitted.last().map(|it| it.as_str()), Some("root"), "{route}");
         table += &format!("{:<14} {route}\n", admitted[0]);
         if all[0].1.fake.view().revision != before {
-            all = callers().await;
+            all = callers(are_tenants).await;
         }
     }
-    let path = "tests/api/gate/routes.txt";
+    // The second table has only the rules that differ.
+    if are_tenants {
+        let common = std::fs::read_to_string("tests/api/gate/routes.txt").unwrap();
+        table = table.split_inclusive('\n').filter(|it| !common.contains(it)).collect();
+    }
     if std::env::var_os("SWARM_WRITE_DOCS").is_some() {
         std::fs::write(path, &table).unwrap();
     }

@@ -4,4 +4,5 @@ mod delegation;
 mod kubernetes;
 mod matrix;
 mod namespaces;
+mod tenants;
 mod world;
