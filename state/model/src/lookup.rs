@@ -126,7 +126,7 @@ impl View {
         resource: Option<&ResourceKey>,
     ) -> impl Iterator<Item = &Arc<Service>> {
         self.service_owners
-            .range((resource.cloned().map(Box::new), ServiceId::from_raw(0))..)
+            .range((resource.cloned().map(Arc::new), ServiceId::from_raw(0))..)
             .take_while(move |(owner, _)| owner.as_deref() == resource)
             .filter_map(|(_, id)| self.services.get(id))
     }
@@ -134,7 +134,7 @@ impl View {
     /// The named objects that were made from `resource`.
     pub fn objects_owned_by(&self, resource: &ResourceKey) -> impl Iterator<Item = &Arc<Object>> {
         self.object_owners
-            .range((Box::new(resource.clone()), ObjectId::from_raw(0))..)
+            .range((Arc::new(resource.clone()), ObjectId::from_raw(0))..)
             .take_while(move |(owner, _)| **owner == *resource)
             .filter_map(|(_, id)| self.objects.get(id))
     }

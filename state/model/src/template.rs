@@ -219,6 +219,10 @@ pub fn stored(text: &str) -> String {
 
 /// Converts a stored template back to the syntax that users write.
 pub fn written(text: &str) -> String {
+    // Every field begins with a dot.
+    if !text.contains('.') {
+        return text.to_owned();
+    }
     let braces = text.replace(&format!("{{{{{BRACES_FIELD}}}}}"), BRACES);
     let fields = NEWER_FIELDS.iter();
     fields.fold(braces, |text, (written, stored)| text.replace(stored, written))

@@ -62,17 +62,20 @@ impl fmt::Display for Timestamp {
         let nanos = i128::from(self.0.min(LAST_MILLIS)) * 1_000_000;
         let moment =
             OffsetDateTime::from_unix_timestamp_nanos(nanos).map_err(|_range| fmt::Error)?;
-        write!(
-            f,
-            "{:04}-{:02}-{:02}T{:02}:{:02}:{:02}.{:03}Z",
-            moment.year(),
-            u8::from(moment.month()),
-            moment.day(),
-            moment.hour(),
-            moment.minute(),
-            moment.second(),
-            moment.millisecond()
-        )
+        let (year, month, day) = moment.to_calendar_date();
+        let (hour, minute, second, milli) = moment.to_hms_milli();
+        let [month, day, hour, minute, second] =
+            [month.into(), day, hour, minute, second].map(u32::from);
+        // Padded numbers in `write!` take several times as long.
+        let mut text = *b"0000-00-00T00:00:00.000Z";
+        let numbers = [year.unsigned_abs(), month, day, hour, minute, second, milli.into()];
+        for (digits, mut number) in text.split_mut(|it| *it != b'0').zip(numbers) {
+            for digit in digits.iter_mut().rev() {
+                *digit += (number % 10) as u8;
+                number /= 10;
+            }
+        }
+        f.write_str(str::from_utf8(&text).map_err(|_ascii| fmt::Error)?)
     }
 }
 

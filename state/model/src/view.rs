@@ -103,9 +103,9 @@ pub struct View {
     /// The namespace that a request has selected, if this is its filtered view.
     pub selected: Option<Namespace>,
     /// Index: the services that are not being removed, by the resource that they were made from.
-    pub service_owners: OrdSet<(Option<Box<ResourceKey>>, ServiceId)>,
+    pub service_owners: OrdSet<(Option<Arc<ResourceKey>>, ServiceId)>,
     /// Index: the named objects that were made from a resource.
-    pub object_owners: OrdSet<(Box<ResourceKey>, ObjectId)>,
+    pub object_owners: OrdSet<(Arc<ResourceKey>, ObjectId)>,
     /// Index: the ids of the services and objects that a request sees only if it names their namespace.
     pub confined: OrdSet<u128>,
     /// Index: services, tasks and objects by their ports, labels and references.
@@ -369,7 +369,7 @@ impl View {
         if !service.removing {
             let spec = &service.spec;
             self.service_names.insert((spec.name.clone(), spec.namespace.clone()), service.id);
-            self.service_owners.insert((spec.owner.resource.clone(), service.id));
+            self.service_owners.insert((spec.owner.resource.clone().map(Arc::from), service.id));
             for name in &service.spec.depends_on {
                 self.dependents.insert((name.clone(), service.id));
             }
@@ -412,7 +412,8 @@ impl View {
         if self.service_names.get(&name) == Some(&service.id) {
             self.service_names.remove(&name);
         }
-        self.service_owners.remove(&(service.spec.owner.resource.clone(), service.id));
+        self.service_owners
+            .remove(&(service.spec.owner.resource.clone().map(Arc::from), service.id));
     }
 
     fn confine(&mut self, id: u128, is_confined: bool) {
@@ -435,7 +436,8 @@ impl View {
         let spec = &object.spec;
         self.object_names
             .insert((spec.kind(), spec.name().clone(), spec.namespace().clone()), object.id);
-        self.object_owners.extend(spec.owner().resource.clone().map(|it| (it, object.id)));
+        self.object_owners
+            .extend(spec.owner().resource.clone().map(|it| (Arc::from(it), object.id)));
         self.namespaces.count_object([None, Some(spec)]);
         self.confine(
             object.id.raw(),
@@ -454,7 +456,7 @@ impl View {
         let spec = &object.spec;
         self.object_names.remove(&(spec.kind(), spec.name().clone(), spec.namespace().clone()));
         if let Some(owner) = spec.owner().resource.clone() {
-            self.object_owners.remove(&(owner, id));
+            self.object_owners.remove(&(Arc::from(owner), id));
         }
         Some(object)
     }

@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use super::known::Owner;
+use super::known::{Owner, key};
 use super::number::put;
 
 /// A default that is not encoded as zero.
@@ -44,7 +44,7 @@ const DEFAULTS: [(&str, &str, Value); 18] = [
     ("UpdatePolicy", "StartTimeoutMs", Number(300_000)),
 ];
 
-static ENCODED: LazyLock<BTreeMap<(&str, &str), Vec<u8>>> = LazyLock::new(|| {
+static ENCODED: LazyLock<BTreeMap<(usize, Owner), Vec<u8>>> = LazyLock::new(|| {
     let encoded = |value| {
         let mut bytes = Vec::new();
         match value {
@@ -56,12 +56,12 @@ static ENCODED: LazyLock<BTreeMap<(&str, &str), Vec<u8>>> = LazyLock::new(|| {
         }
         bytes
     };
-    DEFAULTS.into_iter().map(|(name, field, value)| ((name, field), encoded(value))).collect()
+    DEFAULTS.into_iter().map(|(name, field, value)| (key((name, field)), encoded(value))).collect()
 });
 
 /// The encoded default of `field`, used when the field was omitted. The first argument names the type that has the
 /// field and, for an enum, the variant.
 pub(super) fn encoded((name, variant): Owner, field: &'static str) -> &'static [u8] {
-    let found = if variant.is_empty() { ENCODED.get(&(name, field)) } else { None };
+    let found = if variant.is_empty() { ENCODED.get(&key((name, field))) } else { None };
     found.map_or(&[0], Vec::as_slice)
 }

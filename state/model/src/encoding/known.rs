@@ -22,8 +22,15 @@ const VARIANTS: &str = "::";
 #[derive(Debug)]
 pub(super) struct Names([Vec<&'static str>; Format::ALL.len() - 1]);
 
-static KNOWN: LazyLock<BTreeMap<Owner, Names>> =
-    LazyLock::new(|| include_str!("known.txt").lines().map(parse).collect());
+static KNOWN: LazyLock<BTreeMap<(usize, Owner), Names>> = LazyLock::new(|| {
+    include_str!("known.txt").lines().map(parse).map(|(owner, names)| (key(owner), names)).collect()
+});
+
+/// The key of an owner in a table. It begins with a number, so that a search compares few texts.
+pub(super) fn key(owner: Owner) -> (usize, Owner) {
+    let mark = |name: &str| (name.len() << 8) | usize::from(name.bytes().next().unwrap_or(0));
+    ((mark(owner.0) << 16) | mark(owner.1), owner)
+}
 
 fn parse(line: &'static str) -> (Owner, Names) {
     let mut words = line.split(' ');
@@ -45,12 +52,12 @@ impl Names {
 
 /// The known fields of `owner`; `None` if it is not listed.
 pub(super) fn fields(owner: Owner) -> Option<&'static Names> {
-    KNOWN.get(&owner)
+    KNOWN.get(&key(owner))
 }
 
 /// The oldest format that knows a variant.
 pub(super) fn variant_since(name: &'static str, variant: &str) -> Format {
-    KNOWN.get(&(name, VARIANTS)).map_or(Format::First, |names| names.since(variant))
+    fields((name, VARIANTS)).map_or(Format::First, |names| names.since(variant))
 }
 
 #[cfg(test)]
