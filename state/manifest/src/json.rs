@@ -35,6 +35,9 @@ impl<'a> Walk<'a> {
 
     /// Skips white space and returns the next byte without consuming it.
     fn peek(&mut self) -> Option<u8> {
+        if let Some(byte @ b'!'..=b'~') = self.rest.bytes().next() {
+            return Some(byte);
+        }
         let spaces = self.rest.len() - self.rest.trim_start().len();
         self.line += self.take(spaces).matches('\n').count();
         self.rest.bytes().next()
@@ -48,6 +51,9 @@ impl<'a> Walk<'a> {
             ends
         });
         let quoted = self.take(end.map_or(self.rest.len(), |end| end + 2));
+        if end.is_some() && !quoted.as_bytes().contains(&b'\\') {
+            return Ok(quoted[1..quoted.len() - 1].to_owned());
+        }
         serde_json::from_str(quoted).map_err(|error| Fault::new(self.line, error.to_string()))
     }
 

@@ -22,7 +22,8 @@ pub(crate) struct Cursor<'a> {
     findings: &'a RefCell<Vec<Finding>>,
     pub(crate) node: Option<&'a Node>,
     line: usize,
-    path: String,
+    /// `None` in a cursor that only reads.
+    path: Option<String>,
 }
 
 impl<'a> Cursor<'a> {
@@ -33,7 +34,7 @@ impl<'a> Cursor<'a> {
             findings,
             node: Some(&object.tree),
             line: object.tree.line,
-            path: String::new(),
+            path: Some(String::new()),
         }
     }
 
@@ -48,17 +49,27 @@ impl<'a> Cursor<'a> {
     }
 
     fn below(&self, name: &str, line: usize, node: Option<&'a Node>) -> Self {
-        let dot = if self.path.is_empty() || name.starts_with('[') { "" } else { "." };
-        let node = node.filter(|node| node.value != Value::Nothing);
-        Self { node, line, path: format!("{}{dot}{name}", self.path), ..*self }
+        let path = self.path.as_deref().map(|path| {
+            let dot = if path.is_empty() || name.starts_with('[') { "" } else { "." };
+            [path, dot, name].concat()
+        });
+        let node = node.filter(|node| !matches!(node.value, Value::Nothing));
+        Self { node, line, path, ..*self }
+    }
+
+    /// A cursor that moves faster, because it keeps no path for findings.
+    pub(crate) fn for_reading(&self) -> Self {
+        Self { path: None, ..*self }
     }
 
     /// The field at a path like `spec.template`.
     pub(crate) fn get(&self, path: &str) -> Self {
-        path.split('.').fold(self.clone(), |at, name| {
-            let found = at.node.and_then(|node| field(node, name));
-            at.below(name, found.map_or(at.line, |it| it.line), found.map(|it| &it.node))
-        })
+        let (mut node, mut line) = (self.node, self.line);
+        for name in path.split('.') {
+            let found = node.and_then(|node| field(node, name));
+            (node, line) = (found.map(|it| &it.node), found.map_or(line, |it| it.line));
+        }
+        self.below(path, line, node)
     }
 
     /// This cursor; `None` if the field is missing.
@@ -113,12 +124,16 @@ impl<'a> Cursor<'a> {
 
     /// The items of a list, as strings.
     pub(crate) fn texts(&self) -> Vec<&'a str> {
-        self.items().iter().map(Self::str).collect()
+        self.for_reading().items().iter().map(Self::str).collect()
     }
 
     /// The fields of an object as strings, by name.
     pub(crate) fn map(&self) -> BTreeMap<String, String> {
-        self.fields().into_iter().map(|(name, at)| (name.to_owned(), at.str().to_owned())).collect()
+        self.for_reading()
+            .fields()
+            .into_iter()
+            .map(|(name, at)| (name.to_owned(), at.str().to_owned()))
+            .collect()
     }
 
     /// A whole number. 0644 is octal, because Kubernetes reads YAML 1.1.
@@ -178,7 +193,7 @@ impl<'a> Cursor<'a> {
             return;
         }
         let (file, object) = (self.object.file.clone(), self.key().title());
-        let (line, path) = (self.line, self.path.clone());
+        let (line, path) = (self.line, self.path.clone().unwrap_or_default());
         self.findings.borrow_mut().push(Finding { file, line, object, path, reason, is_refusal });
     }
 }

@@ -68,8 +68,8 @@ pub(crate) fn clear_wrong_shapes(value: &mut Json, form: &str) {
             fields.values_mut().for_each(|it| clear_wrong_shapes(it, inner));
         }
         (Json::Object(fields), _, _, Some(known)) => {
-            for field in known {
-                if let Some(part) = fields.get_mut(field.name) {
+            for (name, part) in fields {
+                for field in known.iter().filter(|it| it.name == name) {
                     clear_wrong_shapes(part, field.form);
                 }
             }
@@ -202,13 +202,15 @@ fn hide_copies(secret: &mut Json) {
 /// YAML scalar keeps its own type.
 pub(crate) fn json(at: &Cursor<'_>, form: &str) -> Json {
     let Some(node) = at.node else { return if form == "text" { "".into() } else { Json::Null } };
+    let at = at.for_reading();
     let inner = form.get(2..).filter(|_| form.starts_with(['[', '{']));
     let typed = match (&node.value, form) {
         (Value::List(_), _) => {
             return at.items().iter().map(|it| json(it, inner.unwrap_or("any"))).collect();
         }
         (Value::Fields(_), _) => {
-            let known = |name| TYPES.get(form)?.iter().find(|it| it.name == name).map(|it| it.form);
+            let table = TYPES.get(form);
+            let known = |name| table?.iter().find(|it| it.name == name).map(|it| it.form);
             let fields =
                 at.fields().into_iter().filter(|(_, it)| it.node.is_some() || inner.is_some());
             let fields = fields.map(|(name, it)| {

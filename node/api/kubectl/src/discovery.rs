@@ -42,7 +42,9 @@ const IN_ALL: [&str; 6] =
 
 /// The discovery document at a path; `None` if the path is not a discovery path.
 pub(crate) fn document(path: &[&str]) -> Option<Value> {
-    let versions: BTreeSet<&str> = Resource::all().iter().map(|it| it.version).collect();
+    let versions = std::cell::LazyCell::new(|| {
+        BTreeSet::from_iter(Resource::all().iter().map(|it| it.version))
+    });
     let known = |version: String| versions.get(&*version).copied();
     Some(match path {
         // Typed clients also require the fields that describe a build of Kubernetes.

@@ -43,15 +43,20 @@ fn entries(object: &Value) -> Vec<Entry> {
 }
 
 /// Writes the entries into an object. Fields that the object does not have are left out of the entries.
-fn store(mut object: Value, mut entries: Vec<Entry>) -> Value {
-    let present = Fields::of(&object).values;
-    entries.iter_mut().for_each(|it| it.fields.retain(|path| present.contains_key(path)));
+fn store(mut object: Value, entries: Vec<Entry>) -> Value {
+    object["metadata"]["managedFields"] = encode(&object, &Fields::of(&object), entries);
+    object
+}
+
+fn encode(object: &Value, present: &Fields<'_>, mut entries: Vec<Entry>) -> Value {
+    entries.iter_mut().for_each(|it| it.fields.retain(|path| present.values.contains_key(path)));
     entries.retain(|it| !it.fields.is_empty());
     let entry = |it: &Entry| {
         let mut entry = json!({
             "manager": it.manager.name, "operation": if it.manager.applies { "Apply" } else { "Update" },
-            "apiVersion": object["apiVersion"], "fieldsType": "FieldsV1", "fieldsV1": fields::encode(&it.fields),
+            "apiVersion": object["apiVersion"], "fieldsType": "FieldsV1",
         });
+        entry["fieldsV1"] = fields::encode(&it.fields);
         if it.time.is_string() {
             entry["time"] = it.time.clone();
         }
@@ -60,8 +65,7 @@ fn store(mut object: Value, mut entries: Vec<Entry>) -> Value {
         }
         entry
     };
-    object["metadata"]["managedFields"] = entries.iter().map(entry).collect();
-    object
+    entries.iter().map(entry).collect()
 }
 
 /// Removes the entry of a manager from the list, and returns the entry with its position. Returns a new entry if
@@ -78,7 +82,7 @@ fn take(entries: &mut Vec<Entry>, manager: &Manager) -> (usize, Entry) {
 
 /// Records a creation, replacement or patch: the manager becomes the owner of the fields that the request has
 /// changed. `old` is null for a new object.
-pub(crate) fn update(old: &Value, new: Value, manager: &Manager, now: &str) -> Value {
+pub(crate) fn update(old: &Value, mut new: Value, manager: &Manager, now: &str) -> Value {
     // A client may edit `managedFields`. An empty list does not count as an edit, since old clients drop the
     // field.
     let (given, before) = (entries(&new), Fields::of(old));
@@ -89,7 +93,8 @@ pub(crate) fn update(old: &Value, new: Value, manager: &Manager, now: &str) -> V
         // the first apply.
         return store(new, entries);
     }
-    let changed = Fields::of(&new).changed_since(&before);
+    let after = Fields::of(&new);
+    let changed = after.changed_since(&before);
     let (place, mut own) = take(&mut entries, manager);
     entries.iter_mut().for_each(|it| it.fields.retain(|path| !changed.contains(path)));
     if !changed.is_empty() {
@@ -97,7 +102,9 @@ pub(crate) fn update(old: &Value, new: Value, manager: &Manager, now: &str) -> V
     }
     own.fields.extend(changed);
     entries.insert(place, own);
-    store(new, entries)
+    let managers = encode(&new, &after, entries);
+    new["metadata"]["managedFields"] = managers;
+    new
 }
 
 /// Server-side apply: merges the configuration into the object. A field is removed if `manager` no longer sends

@@ -43,7 +43,7 @@ impl Shape {
             (Self::Message(_) | Self::Map, Value::Object(fields)) => Some(
                 fields
                     .iter()
-                    .map(|(name, it)| (format!("f:{name}"), self.field(name), it))
+                    .map(|(name, it)| (["f:", name].concat(), self.field(name), it))
                     .collect(),
             ),
             (Self::List(list), Value::Array(items)) => Some(

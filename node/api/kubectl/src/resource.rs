@@ -28,9 +28,12 @@ impl Resource {
     /// resources without objects. Clients therefore send requests for these kinds to the server, which can then
     /// explain why it refuses them.
     pub(crate) fn all() -> Vec<Self> {
-        let refused = refused_kinds().filter(|it| !DERIVED.contains(it));
-        let all = recorded_kinds().chain(DERIVED).chain(refused);
-        all.map(|(kind, version)| Self { kind, version }).collect()
+        static ALL: std::sync::LazyLock<Vec<Resource>> = std::sync::LazyLock::new(|| {
+            let refused = refused_kinds().filter(|it| !DERIVED.contains(it));
+            let all = recorded_kinds().chain(DERIVED).chain(refused);
+            all.map(|(kind, version)| Resource { kind, version }).collect()
+        });
+        ALL.clone()
     }
 
     /// The resource's name in paths.

@@ -178,8 +178,8 @@ async fn change(
         secret::reveal(&call.node, &mut old.declared).await?;
         secret::reveal(&call.node, &mut old.shown).await?;
     }
-    let new = edit.result(target, old.as_ref())?;
-    let object = to_record(target, &new, old.as_ref().map(|it| &it.declared))?;
+    let mut new = edit.result(target, old.as_ref())?;
+    let object = to_record(target, &mut new, old.as_ref().map(|it| &it.declared))?;
     let mut changes = translate(target, vec![object.clone()], false, &snapshot)?;
     if is_settled && old.as_ref().is_some_and(|old| noop_update::is_echo(&new, old)) {
         // The client has sent back the object that it read, so store only the record. Applying the translation
@@ -191,12 +191,13 @@ async fn change(
         }
     }
     let record = changes.resources.iter().find(|it| it.key == target.key());
-    let planned = record.and_then(|it| Recorded::of(it, &snapshot.view)).map(|it| it.json);
     let is_dry = !call.get("dryRun").is_empty();
+    let planned =
+        record.filter(|_| is_dry).and_then(|it| Recorded::of(it, &snapshot.view)).map(|it| it.json);
     let warnings = apply(call, reading, target, changes, is_dry).await?;
     let after =
         if is_dry { snapshot } else { Snapshot::about(&call.node, &call.method, target).await?.0 };
-    let result = match planned.filter(|_| is_dry) {
+    let result = match planned {
         Some(planned) => show::planned(after, target, planned),
         None => show::find(&after, target),
     };
@@ -215,12 +216,14 @@ async fn change(
 
 /// Turns `new` into the input of the translation. Adds the metadata that the object's record must store: the
 /// managed fields and, for a Secret, the generation.
-fn to_record(target: &Target, new: &Value, old: Option<&Value>) -> Result<Object, Error> {
+fn to_record(target: &Target, new: &mut Value, old: Option<&Value>) -> Result<Object, Error> {
+    // The managers are half of the text, and the translation does not read them.
+    let managers = new["metadata"]["managedFields"].take();
     let mut object = edit::only(&new.to_string(), &target.namespace)?;
-    let managers = &new["metadata"]["managedFields"];
     if managers.as_array().is_some_and(|it| !it.is_empty()) {
         object.bookkeeping.insert("managedFields".to_owned(), managers.clone());
     }
+    new["metadata"]["managedFields"] = managers;
     if let Some(old) = old.filter(|_| target.resource.kind == "Secret") {
         // The record of a Secret has no values. Instead, the record counts how often the values have changed, so
         // that watches see each change.
