@@ -45,7 +45,8 @@ impl Digest {
 
     /// The 64 digits without the prefix, as used in file names.
     pub fn hex(&self) -> String {
-        self.0.iter().map(|byte| format!("{byte:02x}")).collect()
+        let digits = self.0.iter().flat_map(|byte| [byte >> 4, byte & 15]);
+        digits.map(|it| char::from(b"0123456789abcdef"[usize::from(it)])).collect()
     }
 
     /// Parses the 64 digits.

@@ -10,6 +10,7 @@ use swarm_model::units::Timestamp;
 use tokio::sync::Notify;
 
 use crate::contents::stacked;
+use crate::known_volumes::KnownVolumes;
 use crate::last_needed::LastNeeded;
 use crate::manifest::Descriptor;
 use crate::pull::Arrivals;
@@ -65,6 +66,7 @@ struct Inner {
     settings: Settings,
     registries: Registries,
     confirmed: KnownManifests,
+    volumes: KnownVolumes,
     arrivals: Arrivals,
     blobs: Blobs,
     layers: Layers,
@@ -139,6 +141,7 @@ impl Images {
             settings,
             registries,
             confirmed: KnownManifests::default(),
+            volumes: KnownVolumes::default(),
             arrivals,
             blobs,
             layers,
@@ -194,6 +197,10 @@ impl Images {
 
     pub(crate) fn arrivals(&self) -> &Arrivals {
         &self.0.arrivals
+    }
+
+    pub(crate) fn known_volumes(&self) -> &KnownVolumes {
+        &self.0.volumes
     }
 
     pub(crate) fn layers(&self) -> &Layers {

@@ -19,6 +19,7 @@ mod digest;
 mod error;
 mod history;
 mod images;
+mod known_volumes;
 mod last_needed;
 mod layer;
 mod manage;

@@ -14,6 +14,7 @@ mod source;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::io::Read;
 use std::sync::Arc;
@@ -133,6 +134,20 @@ impl Images {
     pub async fn defaults(&self, name: &Reference, how: &Pull) -> Result<ImageConfig, Error> {
         let job = self.lookup(name, how).await?;
         job.defaults(name.digest().ok_or_else(|| Error::Unknown { image: name.familiar() })?).await
+    }
+
+    /// The volumes that the image `name` declares. Every deploy asks, so the answer is kept.
+    ///
+    /// # Errors
+    /// The same as for [`Self::defaults`].
+    pub async fn volumes(&self, name: &Reference, how: &Pull) -> Result<BTreeSet<String>, Error> {
+        let digest = name.digest().ok_or_else(|| Error::Unknown { image: name.familiar() })?;
+        if let Some(known) = self.known_volumes().of(digest) {
+            return Ok(known);
+        }
+        let paths = Box::pin(self.defaults(name, how)).await?.volumes;
+        self.known_volumes().add(digest, &paths);
+        Ok(paths)
     }
 
     /// A file with capabilities in the image `name`, which must have a digest. If the image is not on this node,

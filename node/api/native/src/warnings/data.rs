@@ -166,11 +166,11 @@ async fn of_image(api: &Api, spec: &ServiceSpec, image: &str, root: String) -> O
         image.parse::<Reference>().ok()?,
         Access::for_lookup(api, &image_pins::namespace_of(api, spec)).ok()?,
     );
-    let defaults = async {
+    let volumes = async {
         let how = access.pull(&images, &name).await;
-        images.here().defaults(&name, &how).await
+        images.here().volumes(&name, &how).await
     };
-    let volumes = timeout(PATIENCE, defaults).await.ok()?.ok()?.volumes;
+    let volumes = timeout(PATIENCE, volumes).await.ok()?.ok()?;
     Some(volumes.iter().map(|path| format!("{root}/{}", path.trim_start_matches('/'))).collect())
 }
 
