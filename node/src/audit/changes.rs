@@ -1,6 +1,5 @@
 //! Names the objects that a request changes. The path of a request often lacks their names.
 
-use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use swarm_access::resources::{CREATE, DELETE, UPDATE};
@@ -32,7 +31,7 @@ pub struct Changed {
 
 /// The changes that one request has proposed.
 #[derive(Debug, Clone, Default)]
-pub struct Changes(Arc<Mutex<BTreeSet<Changed>>>);
+pub struct Changes(Arc<Mutex<Vec<Changed>>>);
 
 impl Changes {
     /// Collects what `answer` proposes.
@@ -41,8 +40,11 @@ impl Changes {
     }
 
     /// Returns the changes, and forgets them.
-    pub fn take(&self) -> BTreeSet<Changed> {
-        std::mem::take(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+    pub fn take(&self) -> Vec<Changed> {
+        let mut all = std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner));
+        all.sort();
+        all.dedup();
+        all
     }
 }
 
@@ -83,7 +85,7 @@ fn of_op(view: &View, op: &Op) -> Option<Changed> {
         | Op::StopRun { id, .. } => service(UPDATE, &view.services.get(id)?.spec),
         Op::RemoveService { id } => service(DELETE, &view.services.get(id)?.spec),
         Op::CreateConfig { spec, .. } => {
-            changed(CREATE, Some(&spec.namespace), format!("config {}", spec.name))
+            changed(CREATE, Some(&spec.namespace), ["config ", spec.name.as_str()].concat())
         }
         Op::CreateObject { spec, .. } => object(CREATE, spec),
         Op::UpdateConfig { id, .. } | Op::UpdateObject { id, .. } => {

@@ -56,10 +56,7 @@ impl Series {
             file.read_exact_at(&mut last, end)?;
         }
         let mut text = if last == [b'\n'] { Vec::new() } else { vec![b'\n'] };
-        for entry in entries {
-            serde_json::to_writer(&mut text, entry)?;
-            text.push(b'\n');
-        }
+        super::lines::append(&mut text, entries)?;
         file.write_all(&text)
     }
 

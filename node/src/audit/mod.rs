@@ -5,6 +5,7 @@
 mod changes;
 mod entry;
 mod files;
+mod lines;
 mod repeats;
 mod writer;
 

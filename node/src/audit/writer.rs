@@ -111,6 +111,10 @@ impl Writer {
     /// Removes the entries that are over their caller's budget. A line in `actions` marks the first of them.
     fn take_overflow(&mut self, actions: &mut Vec<AuditEntry>, now: Instant) -> Vec<AuditEntry> {
         self.spent.retain(|_, (_, end)| now < *end);
+        let is_over = |it: &AuditEntry| self.spent.get(&it.caller).is_some_and(|it| it.0 > BUDGET);
+        if actions.iter().all(is_over) {
+            return std::mem::take(actions);
+        }
         let mut overflow = Vec::new();
         for entry in std::mem::take(actions) {
             let (spent, _end) = self.spent.entry(entry.caller.clone()).or_insert((0, now + HOUR));
@@ -150,9 +154,10 @@ impl Writer {
         let (dir, node) = (self.data_dir.clone(), self.node.clone());
         let append = move || {
             entries.iter_mut().for_each(|it| it.node.clone_from(&node));
-            series.append(&dir, &entries)
+            (series.append(&dir, &entries), entries)
         };
-        if let Err(error) = Blocking::Threads.run(append).await {
+        // The entries are freed here, where the next requests can reuse their memory.
+        if let (Err(error), _entries) = Blocking::Threads.run(append).await {
             self.lost.fetch_add(count, Relaxed);
             if lost == 0 {
                 tracing::warn!(%error, "cannot write the audit log: requests are only counted");

@@ -113,7 +113,7 @@ impl<'a> Recording<'a> {
                 add(verb.to_string(), namespace.as_ref().map(ToString::to_string), object);
             }
             _ => changes.for_each(|it| {
-                add(it.verb.into(), it.namespace.map(|it| it.to_string()), it.object)
+                add(it.verb.into(), it.namespace.map(|it| it.as_str().to_owned()), it.object)
             }),
         }
     }
@@ -122,6 +122,18 @@ impl<'a> Recording<'a> {
     fn segments(&self) -> impl Iterator<Item = String> {
         let segments = self.uri.path().split('/').filter(|it| !it.is_empty());
         segments.map(|it| percent::decode(it).chars().take(SEGMENT_MAX).collect())
+    }
+
+    fn request(&self) -> String {
+        let (method, path) = (self.method.as_str(), self.uri.path());
+        let is_plain = path.len() <= SEGMENT_MAX
+            && path.starts_with('/')
+            && !path.ends_with('/')
+            && !path.as_bytes().windows(2).any(|it| matches!(it, [b'%', _] | [b'/', b'/']));
+        if is_plain {
+            return [method, " ", path].concat();
+        }
+        format!("{method} /{}", self.segments().collect::<Vec<_>>().join("/"))
     }
 
     /// The object that the path names. A task gets the name of its service, which outlasts it.
@@ -149,7 +161,7 @@ impl<'a> Recording<'a> {
                 Origin::Socket => "socket".into(),
                 Origin::Port(address) => address.into(),
             },
-            request: format!("{} /{}", self.method, self.segments().collect::<Vec<_>>().join("/")),
+            request: self.request(),
             result,
             ..AuditEntry::default()
         }
