@@ -4,9 +4,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarm_model::event::Subject;
 use swarm_model::id::{NodeId, ServiceId};
 use swarm_model::standalone::StandaloneSpec;
+use swarm_raft::News;
 use swarm_runtime::process::KeptFiles;
+use tokio::sync::broadcast::error::RecvError;
 
 use crate::core::Core;
 use crate::propose;
@@ -19,22 +22,33 @@ const RETRY: Duration = Duration::from_secs(2);
 /// Deletes the files of removed containers, until the daemon exits.
 pub(crate) async fn run(core: Arc<Core>) {
     LocalContainers(core.clone()).end_commit().await;
-    let mut views = core.consensus.views();
+    let mut news = core.consensus.news();
     let follow = async {
         loop {
-            let seen = views.borrow_and_update().services.clone();
             while !sweep(&core).await {
                 tokio::time::sleep(RETRY).await;
             }
-            // Sweep after any change to the services. Looking only for removed services would miss a container
-            // that was created and removed between two views.
-            let changed = views.wait_for(|view| !view.services.ptr_eq(&seen));
-            if changed.await.is_err() {
-                return;
+            loop {
+                match news.recv().await {
+                    Ok(news) if !may_free_files(&core, &news) => {}
+                    Ok(_) | Err(RecvError::Lagged(_)) => break,
+                    Err(RecvError::Closed) => return,
+                }
             }
+            // The next sweep covers the news that have arrived so far.
+            news = news.resubscribe();
         }
     };
     let _stopped = core.tasks.token().run_until_cancelled(follow).await;
+}
+
+/// Whether a service is gone, or a standalone container has changed.
+fn may_free_files(core: &Core, news: &News) -> bool {
+    let News::Applied { events, .. } = news else { return true };
+    events.iter().any(|event| {
+        let Subject::Service(id) = event.subject else { return false };
+        core.consensus.view().services.get(&id).is_none_or(|it| it.template.standalone().is_some())
+    })
 }
 
 /// Whether `container` might mount a volume of the container `owner` on `node`. A container with unreadable

@@ -177,7 +177,11 @@ impl Core {
 
     /// Time since the last contact with a leader; on the leader itself, since the last contact with a majority.
     pub(crate) fn silence(&self) -> Option<Duration> {
-        let status = self.consensus.status_now();
+        self.silence_in(&self.consensus.status_now())
+    }
+
+    /// Like [`Self::silence`], with a status that was just read.
+    pub(crate) fn silence_in(&self, status: &swarm_raft::Status) -> Option<Duration> {
         match status.is_leader() {
             // A single voter is a majority by itself, and needs no acknowledgement.
             true if status.voters.len() == 1 => Some(Duration::ZERO),

@@ -149,7 +149,7 @@ impl Backend for Node {
         Consensus {
             leader: status.leader,
             term: status.term,
-            leader_silent: self.core.silence(),
+            leader_silent: self.core.silence_in(&status),
             voters: status.voters,
             learners: status.learners,
         }

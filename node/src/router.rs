@@ -70,7 +70,7 @@ impl Handler for Router {
                 core.consensus.handle_stream(from, method, hello, stream)
             }
             Method::RaftTail => {
-                let (views, node) = (core.consensus.views(), from.node_id);
+                let (views, node) = (core.consensus.cluster_views(), from.node_id);
                 let serving = core.consensus.handle_stream(from, method, hello, stream);
                 while_member(views, node, serving).boxed()
             }

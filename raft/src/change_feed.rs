@@ -55,6 +55,7 @@ impl SharedFeed {
 #[derive(Debug)]
 pub(crate) struct Publisher {
     views: watch::Sender<Arc<View>>,
+    cluster_views: watch::Sender<Arc<View>>,
     news: broadcast::Sender<Arc<News>>,
     kept: SharedFeed,
 }
@@ -63,6 +64,7 @@ pub(crate) struct Publisher {
 #[derive(Debug, Clone)]
 pub(crate) struct Published {
     views: watch::Receiver<Arc<View>>,
+    cluster_views: watch::Receiver<Arc<View>>,
     news: broadcast::Sender<Arc<News>>,
     kept: SharedFeed,
 }
@@ -70,10 +72,18 @@ pub(crate) struct Published {
 /// Creates the sending and the receiving side, starting with the empty state.
 pub(crate) fn channel() -> (Publisher, Published) {
     let (views, viewer) = watch::channel(Arc::new(View::default()));
+    let (cluster_views, cluster_viewer) = watch::channel(viewer.borrow().clone());
     let (news, _) = broadcast::channel(NEWS_KEPT);
     let kept = SharedFeed::default();
-    let publisher = Publisher { views, news: news.clone(), kept: kept.clone() };
-    (publisher, Published { views: viewer, news, kept })
+    let publisher = Publisher { views, cluster_views, news: news.clone(), kept: kept.clone() };
+    (publisher, Published { views: viewer, cluster_views: cluster_viewer, news, kept })
+}
+
+fn is_same_cluster(old: &View, new: &View) -> bool {
+    old.cluster.as_ref().map(Arc::as_ptr) == new.cluster.as_ref().map(Arc::as_ptr)
+        && old.nodes.ptr_eq(&new.nodes)
+        && old.removed_nodes.ptr_eq(&new.removed_nodes)
+        && old.namespaces.all().ptr_eq(new.namespaces.all())
 }
 
 impl Publisher {
@@ -81,7 +91,11 @@ impl Publisher {
     /// listener always finds the change in the view, and a reader of the view always finds the matching events.
     pub(crate) fn publish(&self, view: Arc<View>, news: News) {
         self.kept.add(&news);
-        self.views.send_replace(view);
+        let old = self.views.send_replace(view.clone());
+        self.cluster_views.send_if_modified(|newest| {
+            *newest = view;
+            !is_same_cluster(&old, newest)
+        });
         // This fails only if there are no listeners.
         drop(self.news.send(Arc::new(news)));
     }
@@ -94,6 +108,10 @@ impl Published {
 
     pub(crate) fn views(&self) -> watch::Receiver<Arc<View>> {
         self.views.clone()
+    }
+
+    pub(crate) fn cluster_views(&self) -> watch::Receiver<Arc<View>> {
+        self.cluster_views.clone()
     }
 
     pub(crate) fn events(&self, after: Option<Revision>) -> Result<Vec<Arc<Event>>, Gone> {

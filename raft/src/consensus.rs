@@ -254,6 +254,12 @@ impl Consensus {
         self.inner.published.views()
     }
 
+    /// Like [`Self::views`], but the receiver is notified only if the cluster's record, the nodes or the records of
+    /// namespaces have changed. Other writes do not wake its task.
+    pub fn cluster_views(&self) -> watch::Receiver<Arc<View>> {
+        self.inner.published.cluster_views()
+    }
+
     /// The changes that are applied from now on. A listener that lags too far behind must start again from a view.
     pub fn news(&self) -> broadcast::Receiver<Arc<News>> {
         self.inner.published.news()

@@ -85,7 +85,7 @@ pub async fn serve(
             }
             () = collect(node, &leadership, up) => {}
             () = record_key => {}
-            () = overwritten(core.consensus.views(), node, life) => {}
+            () = overwritten(core.consensus.cluster_views(), node, life) => {}
         }
     };
     tokio::select! {

@@ -45,10 +45,11 @@ pub(crate) async fn run(core: Arc<Core>) {
             let view = views.borrow_and_update().clone();
             let is_complete = record_all(&core, &view, &mut done).await;
             drop(view);
-            tokio::time::sleep(PAUSE).await;
+            let pause = tokio::time::sleep(PAUSE);
             if is_complete && views.changed().await.is_err() {
                 return;
             }
+            pause.await;
         }
     };
     cancel.run_until_cancelled(Box::pin(work)).await;

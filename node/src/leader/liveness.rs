@@ -36,7 +36,7 @@ async fn nodes(core: &Core) {
     // The recorded state of each node, and when this leader first saw that state.
     let mut recorded: BTreeMap<NodeId, (Incarnation, Reachability, Instant)> = BTreeMap::new();
     let mut members = core.gossip.members();
-    let mut views = core.consensus.views();
+    let mut views = core.consensus.cluster_views();
     let epoch = core.members.epoch().unwrap_or_default();
     let patient_until =
         Instant::now() + time_to_follow(epoch, core.consensus.status_now().voters.len());

@@ -19,6 +19,8 @@ mod voters;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
 use tokio::sync::mpsc;
 
 use crate::core::Core;
@@ -62,18 +64,20 @@ pub async fn run(core: Arc<Core>) {
         core.leadership.send_replace(Some(leadership.clone()));
         let work = async {
             // All of these loops are needed, so all of them end as soon as one exits.
-            tokio::select! {
-                () = reconciler::run(&core, term) => {}
-                () = recorder::run(&core, waiting) => {}
-                () = liveness::run(&core, &leadership) => {}
-                () = voters::run(&core, asked) => {}
-                () = autoscaler::run(&core, term) => {}
-                () = sealing::run(&core) => {}
-                () = authority::run(&core) => {}
-                () = port_authority::run(&core) => {}
-                () = lineage::run(&core) => {}
-                () = released_volumes::run(&core) => {}
-            }
+            // Unlike `select!`, the set polls only the loop that was woken.
+            let loops = [
+                reconciler::run(&core, term).boxed(),
+                recorder::run(&core, waiting).boxed(),
+                liveness::run(&core, &leadership).boxed(),
+                voters::run(&core, asked).boxed(),
+                autoscaler::run(&core, term).boxed(),
+                sealing::run(&core).boxed(),
+                authority::run(&core).boxed(),
+                port_authority::run(&core).boxed(),
+                lineage::run(&core).boxed(),
+                released_volumes::run(&core).boxed(),
+            ];
+            FuturesUnordered::from_iter(loops).next().await;
         };
         tokio::select! {
             () = work => {}

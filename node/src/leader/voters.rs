@@ -57,7 +57,7 @@ struct Leader {
 
 /// Adjusts the group until the term ends.
 pub(super) async fn run(core: &Core, mut requests: mpsc::Receiver<ReadmissionRequest>) {
-    let mut views = core.consensus.views();
+    let mut views = core.consensus.cluster_views();
     let mut status = core.consensus.status();
     let mut refused = BTreeMap::new();
     let (mut request, mut tried) = (None, None);

@@ -201,7 +201,7 @@ pub(crate) fn authorities(cluster: &Cluster) -> Authorities {
 
 /// Tells the mesh which CAs are valid, and stores them for the next start. Runs until the daemon exits.
 pub(crate) async fn follow(core: &Core) {
-    let mut views = core.consensus.views();
+    let mut views = core.consensus.cluster_views();
     loop {
         let known = core.identity.borrow().authorities().clone();
         let newer = |view: &View| {
@@ -233,7 +233,7 @@ fn complete(view: &View) -> Option<u64> {
 
 /// Runs on the leader: stops trusting earlier CAs when no reachable node needs them.
 pub(crate) async fn run(core: &Core) {
-    let mut views = core.consensus.views();
+    let mut views = core.consensus.cluster_views();
     loop {
         let completed = views.wait_for(|view| complete(view).is_some()).await;
         // A closed channel means that the daemon is shutting down.

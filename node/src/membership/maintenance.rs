@@ -51,7 +51,7 @@ pub(crate) async fn run(core: Arc<Core>, peers: Peers) {
 
 /// Passes the members' addresses to the mesh and to gossip, and stores the addresses for the next start.
 async fn follow_members(core: &Core, mut kept: Peers) {
-    let mut views = core.consensus.views();
+    let mut views = core.consensus.cluster_views();
     let mut known = View::default();
     loop {
         let changed = views.wait_for(|view| {
@@ -91,7 +91,7 @@ async fn keep_peers(core: &Core, peers: Peers) {
 
 /// Renews certificate and keys when the role, the CA or the time requires it.
 async fn keep_credentials(core: &Core) {
-    let mut views = core.consensus.views();
+    let mut views = core.consensus.cluster_views();
     let mut retry = RETRY.0;
     loop {
         let of = |view: &View| {

@@ -35,7 +35,7 @@ fn lacks_key(view: &View, own: NodeId, node: NodeId, key: PublicKey) -> bool {
 /// Records the key of `node` if necessary. Runs on the leader during a session with `node`, which has presented a
 /// certificate with `key`.
 pub(crate) async fn record(core: &Core, node: NodeId, key: PublicKey) {
-    let mut views = core.consensus.views();
+    let mut views = core.consensus.cluster_views();
     let lacks = |view: &Arc<View>| lacks_key(view, core.id, node, key);
     while views.wait_for(lacks).await.is_ok() {
         core.members.is_only_key(node, key);

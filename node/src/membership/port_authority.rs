@@ -37,7 +37,7 @@ pub(crate) async fn create_first(core: &Core) -> Result<(), String> {
 
 /// Runs on the leader.
 pub(crate) async fn run(core: &Core) {
-    let (mut views, mut failures) = (core.consensus.views(), 0);
+    let (mut views, mut failures) = (core.consensus.cluster_views(), 0);
     loop {
         let due = views.wait_for(|view| view.cluster.as_deref().is_some_and(is_due)).await;
         // A closed channel means that the daemon is shutting down.

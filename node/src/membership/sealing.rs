@@ -279,7 +279,7 @@ pub(crate) async fn serve_hold(core: Arc<Core>, body: Bytes) -> Result<Bytes, Re
 
 /// Runs on the leader: replaces the key after a manager was demoted or removed.
 pub(crate) async fn run(core: &Core) {
-    let mut views = core.consensus.views();
+    let mut views = core.consensus.cluster_views();
     let is_outdated = |view: &Arc<View>| sealing_key(view).is_some_and(|key| key.outdated);
     while views.wait_for(is_outdated).await.is_ok() {
         if let Err(error) = draw(core).await {

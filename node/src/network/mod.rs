@@ -161,10 +161,14 @@ async fn follow(core: &Core, listen: SocketAddr, told: watch::Sender<u64>) {
                 break;
             }
             if let Some(request) = tracker.advance(core.with_own_statuses(&view), core.heard()) {
+                // The keys and the relay depend on the peers, which only a whole topology changes.
+                let is_whole = matches!(request, Request::Set(_));
                 if !set(core, request).await {
                     break;
                 }
-                told.send_modify(|count| *count += 1);
+                if is_whole {
+                    told.send_modify(|count| *count += 1);
+                }
             }
             interfaces.follow(core, &view).await;
             tokio::select! {

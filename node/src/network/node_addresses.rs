@@ -31,7 +31,7 @@ pub(crate) async fn run(core: Arc<Core>) {
 }
 
 async fn follow(core: &Core) {
-    let (mut views, mut pause) = (core.consensus.views(), PAUSES.0);
+    let (mut views, mut pause) = (core.consensus.cluster_views(), PAUSES.0);
     // A restarted daemon begins with an empty status, so the last list of each node is kept.
     let (mut lists, mut stored) = (Lists::new(), None);
     while views.wait_for(|view| has_sandbox(view)).await.is_ok() {

@@ -363,7 +363,7 @@ pub(crate) async fn watch_for_a_double(core: Arc<Core>) {
 /// Waits until the replicated state shows a newer incarnation of this node. Returns the address of that
 /// incarnation.
 async fn recorded_double(core: &Core) -> Option<String> {
-    let mut views = core.consensus.views();
+    let mut views = core.consensus.cluster_views();
     let mine = core.incarnation.boot();
     let newer = views.wait_for(|view| {
         let recorded = view.nodes.get(&core.id).map(|node| node.status.incarnation);

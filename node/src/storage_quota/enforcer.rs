@@ -26,7 +26,7 @@ const PAUSE_FACTOR: u32 = 20;
 
 /// Runs until the node shuts down. Each namespace has its own pace, so one with many files delays no other.
 pub(crate) async fn run(core: Arc<Core>) {
-    let (mut views, cancel) = (core.consensus.views(), core.tasks.token());
+    let (mut views, cancel) = (core.consensus.cluster_views(), core.tasks.token());
     let (mut watched, mut watchers) = (BTreeSet::new(), FuturesUnordered::new());
     loop {
         let records = views.borrow_and_update().namespaces.all().clone();
