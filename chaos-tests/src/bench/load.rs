@@ -25,6 +25,8 @@ pub(super) trait Writer: Send + 'static {
 pub(super) struct Load {
     /// Writes per second.
     pub(super) rate: f64,
+    /// The number of writes, with those of the warm-up.
+    pub(super) writes: u32,
     /// Latencies of the writes.
     pub(super) latencies: Samples,
 }
@@ -44,8 +46,9 @@ pub(super) async fn drive<W: Writer>(
     }
     let (mut writers, mut load) = (Vec::new(), Load::default());
     while let Some(ended) = running.join_next().await {
-        let (writer, samples) = ended.context("a writer panicked")??;
+        let (writer, samples, writes) = ended.context("a writer panicked")??;
         writers.push(writer);
+        load.writes += writes;
         load.latencies.extend(samples);
     }
     let count = u32::try_from(load.latencies.len())?;
@@ -58,18 +61,19 @@ async fn one<W: Writer>(
     prefix: String,
     from: Instant,
     until: Instant,
-) -> Result<(W, Samples)> {
-    let mut samples = Samples::new();
-    for number in 0_u64.. {
+) -> Result<(W, Samples, u32)> {
+    let (mut samples, mut number) = (Samples::new(), 0);
+    loop {
         let start = Instant::now();
         if start >= until {
             break;
         }
         writer.write(format!("{prefix}-{number}"), vec![b'v'; VALUE]).await?;
         let end = Instant::now();
+        number += 1;
         if start >= from && end <= until {
             samples.push(end - start);
         }
     }
-    Ok((writer, samples))
+    Ok((writer, samples, number))
 }

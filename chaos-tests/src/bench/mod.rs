@@ -16,6 +16,7 @@ mod overlay;
 mod processor_time;
 mod pull;
 mod raw;
+mod released;
 mod report;
 mod rolling;
 mod runc;

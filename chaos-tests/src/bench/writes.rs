@@ -61,6 +61,11 @@ impl Figures {
 
 /// Measures each number of clients in `CLIENTS`, and adds a row for each to the report.
 pub(super) async fn run(aim: Aim, runs: usize, report: &mut Report) -> Result<()> {
+    if let Some(program) = std::env::var_os("SWARM_RELEASED").filter(|_| aim == Aim::Leader) {
+        for clients in CLIENTS {
+            Box::pin(super::released::compare(Path::new(&program), clients, runs, report)).await?;
+        }
+    }
     let cluster = Cluster::start(3, 0).await?;
     let etcd = if etcd::is_installed() {
         Some(Etcd::start(cluster.scratch()).await?)

@@ -30,6 +30,8 @@ pub struct Cluster {
     // Dropped first, which kills the daemons.
     nodes: Vec<NodeProcess>,
     block: Block,
+    /// The wrapper command of new nodes.
+    wrapper: Vec<String>,
     tasks: TaskGroup,
     // Dropped after the nodes and before the directories.
     disks: Vec<Disk>,
@@ -45,7 +47,14 @@ impl Cluster {
         let mut scratch = tempfile::Builder::new().prefix("swarm-").tempdir()?;
         scratch.disable_cleanup(std::env::var_os(KEEP).is_some());
         let (nodes, disks) = (Vec::new(), Vec::new());
-        Ok(Self { nodes, block: Block::take(), tasks: TaskGroup::new(), disks, scratch })
+        Ok(Self {
+            nodes,
+            block: Block::take(),
+            wrapper: Vec::new(),
+            tasks: TaskGroup::new(),
+            disks,
+            scratch,
+        })
     }
 
     /// Starts a cluster and waits until it has settled.
@@ -54,6 +63,24 @@ impl Cluster {
     /// When a node does not start or the cluster does not settle.
     pub async fn start(managers: usize, workers: usize) -> Result<Self> {
         Self::start_with(managers, workers, &[]).await
+    }
+
+    /// Starts managers that run another `swarm` program.
+    ///
+    /// # Errors
+    /// When a node does not start or join.
+    pub async fn of_program(program: &Path, managers: usize) -> Result<Self> {
+        let mut cluster = Self::empty()?;
+        // The shell replaces the wrapped program with `program`.
+        cluster.wrapper = ["sh", "-c", r#"shift; exec "$0" "$@""#, &program.to_string_lossy()]
+            .map(str::to_owned)
+            .into();
+        cluster.init(&[]).await?;
+        for _ in 1..managers {
+            cluster.join(Role::Manager).await?;
+        }
+        cluster.settled().await?;
+        Ok(cluster)
     }
 
     /// The same as [`Cluster::start`], with additional options for `swarm init`.
@@ -176,7 +203,8 @@ impl Cluster {
         let number = self.nodes.len();
         let dir = self.scratch.path().join(format!("n{number}"));
         self.nodes.push(NodeProcess::new(dir, self.block.node(number)?, self.tasks.clone()));
-        self.nodes.last_mut().context("no node was added")
+        self.nodes[number].wrap(self.wrapper.clone());
+        Ok(&mut self.nodes[number])
     }
 
     /// Creates the first node with `swarm init --foreground`.

@@ -1,0 +1,90 @@
+//! Compares the writes of this program with those of the release that `SWARM_RELEASED` names.
+//!
+//! Two new clusters take many short turns, so that other load on the machine affects both alike.
+
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+
+use super::load::drive;
+use super::processor_time::processor_time;
+use super::report::{Report, Row};
+use crate::real::{Client, Cluster};
+
+const TURN: Duration = Duration::from_millis(300);
+const TURNS_PER_RUN: usize = 4;
+/// By how much the rate may be lower, and the processor time higher.
+const TOLERANCE: f64 = 0.05;
+
+/// One cluster, and the sums of its turns.
+struct Side {
+    cluster: Cluster,
+    clients: Vec<Client>,
+    turns: u32,
+    rates: f64,
+    writes: u32,
+    /// The processor time of the daemons before the first turn.
+    used: Duration,
+}
+
+impl Side {
+    async fn new(cluster: Cluster, clients: usize) -> Result<Self> {
+        let leader = cluster.leader().await?;
+        let clients = (0..clients).map(|_| cluster.client(leader)).collect();
+        let used = used_by(&cluster)?;
+        Ok(Self { cluster, clients, turns: 0, rates: 0.0, writes: 0, used })
+    }
+
+    async fn turn(&mut self) -> Result<()> {
+        let prefix = format!("turn-{}", self.turns);
+        let (clients, load) = drive(std::mem::take(&mut self.clients), &prefix, TURN).await?;
+        self.clients = clients;
+        self.turns += 1;
+        self.rates += load.rate;
+        self.writes += load.writes;
+        Ok(())
+    }
+
+    /// Writes per second, and microseconds per write. These include the work between the turns.
+    fn figures(&self) -> Result<(f64, f64)> {
+        let micros = (used_by(&self.cluster)? - self.used).as_secs_f64() * 1e6;
+        Ok((self.rates / f64::from(self.turns), micros / f64::from(self.writes)))
+    }
+}
+
+fn used_by(cluster: &Cluster) -> Result<Duration> {
+    cluster
+        .nodes()
+        .iter()
+        .map(|it| processor_time(it.pid().context("a node is not running")?))
+        .sum()
+}
+
+/// Adds a row with the rate and with the processor time of all daemons for one write.
+pub(super) async fn compare(
+    program: &Path,
+    clients: usize,
+    runs: usize,
+    report: &mut Report,
+) -> Result<()> {
+    let clusters = (Cluster::start(3, 0).await?, Cluster::of_program(program, 3).await?);
+    let mut sides = [Side::new(clusters.0, clients).await?, Side::new(clusters.1, clients).await?];
+    for turn in 0..runs * TURNS_PER_RUN {
+        sides[turn % 2].turn().await?;
+        sides[1 - turn % 2].turn().await?;
+    }
+    let (ours, theirs) = (sides[0].figures()?, sides[1].figures()?);
+    let shown =
+        |(rate, micros): (f64, f64)| format!("{rate:.0}/s, {micros:.0} µs of processor time each");
+    let (rate, time) = (ours.0 / theirs.0, ours.1 / theirs.1);
+    report.add(Row {
+        what: format!("writes against the release, {clients} clients"),
+        figure: shown(ours),
+        raw: format!("release {}", shown(theirs)),
+        ratio: format!("{rate:.2}, {time:.2}"),
+        target: format!("≥ {:.2}, ≤ {:.2}", 1.0 - TOLERANCE, 1.0 + TOLERANCE),
+        met: Some(rate >= 1.0 - TOLERANCE && time <= 1.0 + TOLERANCE),
+    });
+    Ok(())
+}
