@@ -24,6 +24,9 @@ use std::process::ExitCode;
 use clap::Parser as _;
 use swarm_runtime::process;
 
+#[global_allocator]
+static ALLOCATOR: process::allocator::Allocator = process::allocator::Allocator;
+
 fn main() -> ExitCode {
     if cfg!(panic = "abort") {
         hosting::core_files::prevent_after_panic();

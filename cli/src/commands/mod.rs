@@ -46,6 +46,7 @@ pub(crate) mod version;
 pub(crate) mod volume;
 
 use clap::CommandFactory as _;
+use swarm_runtime::process::allocator::Allocator;
 use swarm_runtime::process::close_inherited;
 use tokio::runtime::Builder;
 
@@ -88,6 +89,8 @@ pub(crate) fn run(cli: Cli) -> Result<(), Failure> {
     let mut builder = if is_daemon {
         let mut builder = Builder::new_multi_thread();
         builder.worker_threads(DAEMON_THREADS).thread_stack_size(DAEMON_STACK);
+        // Only the workers park, so the many threads for blocking work get no cache.
+        builder.on_thread_park(Allocator::open_cache).on_thread_stop(Allocator::close_cache);
         builder
     } else {
         Builder::new_current_thread()

@@ -4,6 +4,7 @@
 //! daemon continues as if it had started the tasks itself. See docs/design/runtime.md.
 
 mod account;
+pub mod allocator;
 mod attach;
 mod cgroup_update;
 mod children;
