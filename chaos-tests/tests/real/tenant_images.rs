@@ -57,7 +57,11 @@ impl Office {
         it.restart(0).await?;
         it.cluster.settled().await?;
         for name in ["base", "mine", "theirs"] {
-            busybox(it.cluster.scratch(), name, "echo I am $(cat /version); exec sleep 86400")?;
+            busybox(
+                it.cluster.scratch(),
+                name,
+                "echo I am $(cat /version); trap exit TERM; sleep 86400 & wait",
+            )?;
         }
         it.run(
             "mkdir context; root update --api-listen on; root image import base.tar base:1
@@ -209,10 +213,12 @@ async fn digests_lead_nowhere(it: &Office) -> Result<()> {
         "image=$PRIVATE/app@$(cat id)
         blog swarm service create --name digest $image app
         shop swarm service create -d --name digest $image app
-        shop kubectl create deployment pair --image app:1 --image $PRIVATE/other@$(cat id)",
+        shop kubectl create deployment pair --image app:1 --image $PRIVATE/other@$(cat id) \
+            --dry-run=client -o yaml | sed 's/resources: {}/command: [app]/' | shop kubectl apply -f -",
     )
     .await?;
     it.soon("shop swarm service ps --no-trunc digest", "no node provides").await?;
+    it.soon("shop swarm service ps --no-trunc pair", "no node provides").await?;
     it.run("shop swarm service rm digest; shop kubectl delete deployment pair").await?;
     it.fails(
         "build 'shop swarm' \"COPY --from=$PRIVATE/app@$(cat id) /version /\"",
@@ -381,10 +387,25 @@ async fn quotas_hold(it: &Office) -> Result<()> {
         "root -n small image pull $PRIVATE/big",
         "build 'root -n small' 'RUN busybox head -c 20000000 /dev/zero >/big; sleep 600'",
         "build 'root -n small' 'RUN --mount=type=cache,target=/c busybox head -c 20000000 /dev/zero >/c/big'",
+        "build 'root -n small' 'RUN exec 3>/f; busybox rm /f; busybox head -c 20000000 /dev/zero >&3; sleep 600'",
+        "build 'root -n small' \"RUN busybox mkdir -p $(printf 'd/%.0s' {1..140})\"",
     ] {
         it.fails(line, "storage quota").await?;
         it.run("[ $(du -sm n0/tenants/3 | cut -f1) -le 16 ]").await?;
     }
+    it.fails(
+        "build 'shop swarm' \"$(printf 'ENV a=%0500000d\\nLABEL ' 0; echo k{1..300}=\\$a)\"",
+        "expand to more",
+    )
+    .await?;
+    it.fails(
+        "build 'root -n small' 'RUN echo begun-$((1+1)); sleep 600' &>log &
+        until grep -qs begun-2 log; do sleep 0.1; done
+        root -n small service create -d --name all --limit-memory 60m base:1 app
+        wait $! || { cat log; root -n small service rm all; false; }",
+        "leaves no memory",
+    )
+    .await?;
     let hungry = "'RUN busybox dd if=/dev/zero of=/dev/null bs=100M count=1'";
     it.fails(&format!("build 'root -n small' {hungry}"), "memory").await?;
     it.run(&format!("build 'shop swarm' {hungry}; build 'root -n small' 'RUN echo >/small'")).await

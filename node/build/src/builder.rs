@@ -60,8 +60,14 @@ impl Builder {
             data_plane: config(data_dir).data_plane,
             ..config(&dir)
         });
-        let shared =
-            Shared { images, runtime, logs, caches: Caches::new(dir.join("caches")), clock };
+        let shared = Shared {
+            images,
+            dir: dir.clone(),
+            runtime,
+            logs,
+            caches: Caches::new(dir.join("caches")),
+            clock,
+        };
         Self { dir, shared, recovered: OnceCell::new() }
     }
 

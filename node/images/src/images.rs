@@ -33,7 +33,7 @@ pub struct Settings {
     pub registries: RegistrySettings,
     /// The clock for [`Images::tagged_at`]. Without a clock, no times are recorded.
     pub clock: Option<Arc<dyn Clock>>,
-    /// Limits the disk space of the store and its builds. A store with a budget also has a limited number of names.
+    /// Limits the disk space of the store and its builds. With a budget, the number of names is limited too.
     pub budget: Option<Arc<dyn Budget>>,
     /// The signal for [`Images::added`], which several stores may share.
     pub added: Arc<Notify>,

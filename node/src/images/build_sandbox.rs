@@ -1,18 +1,26 @@
 //! Confines the builds of tenants: one at a time, with the tenant's user ids, and within what its quota has left.
 
 use std::any::Any;
+use std::sync::Arc;
 
 use swarm_build::{Caller, Error, Received, Sandbox};
 use swarm_file::blocking::Blocking;
 use swarm_images::Digest;
+use swarm_model::resources::Limits;
+use swarm_model::tenant::Confinement;
 use swarm_runtime::{Launch, Network};
 
-use super::NodeImages;
+use super::{Cluster, NodeImages};
 
-/// The least memory, in bytes, and the least CPU, in thousandths of a core, with which a step starts.
+/// The least memory, in bytes, and the least CPU, in thousandths of a core, with which a step runs.
 const LEAST: (u64, u64) = (16 << 20, 10);
 
 impl NodeImages {
+    fn confined(&self) -> Result<(Arc<dyn Cluster>, Confinement), &'static str> {
+        let confinement = self.0.tenancy.as_ref().and_then(|it| it.confinement());
+        self.cluster().zip(confinement).ok_or("the namespace has been removed")
+    }
+
     /// Builds an image. The build of a tenant waits for its earlier builds, and gets the tenant's sandbox.
     ///
     /// # Errors
@@ -44,10 +52,19 @@ impl NodeImages {
 }
 
 impl Sandbox for NodeImages {
+    fn limits(&self) -> Result<Limits, String> {
+        let (cluster, Confinement { namespace, limits, .. }) = self.confined()?;
+        let Limits { cpu, memory, pids } = cluster.view().quota_room(&namespace);
+        if memory.is_some_and(|it| it.0 < LEAST.0) || cpu.is_some_and(|it| it.0 < LEAST.1) {
+            return Err(format!(
+                "the quota of {namespace} leaves no memory or CPU for a build: scale a service down"
+            ));
+        }
+        Ok(Limits { cpu: cpu.or(limits.cpu), memory: memory.or(limits.memory), pids })
+    }
+
     fn confine(&self, launch: &mut Launch) -> Result<Box<dyn Any + Send>, String> {
-        let confinement = self.0.tenancy.as_ref().and_then(|it| it.confinement());
-        let (cluster, confinement) =
-            self.cluster().zip(confinement).ok_or("the namespace has been removed")?;
+        let (cluster, confinement) = self.confined()?;
         let (view, namespace) = (cluster.view(), &confinement.namespace);
         let node = view.nodes.get(&cluster.id()).ok_or("this node is not a member")?;
         if let Err(why) = view.namespaces.fence(namespace).check(node) {
@@ -55,22 +72,15 @@ impl Sandbox for NodeImages {
                 "this node runs no containers of {namespace} ({why}): build on another node, or load the image"
             ));
         }
-        let room = view.quota_room(namespace);
-        if room.memory.is_some_and(|it| it.0 < LEAST.0) || room.cpu.is_some_and(|it| it.0 < LEAST.1)
-        {
-            return Err(format!(
-                "the quota of {namespace} leaves no memory or CPU for a build: scale a service down"
-            ));
-        }
-        launch.limits = room;
+        launch.limits = self.limits()?;
         launch.confine(&confinement);
         let container = launch.container.as_mut().filter(|_| confinement.is_sandboxed());
         let Some(container) = container.filter(|it| it.network == Network::Host) else {
             return Ok(Box::new(()));
         };
-        let guest = cluster.admit_guest(launch.task)?;
+        let (interface, guest) = cluster.admit_guest(launch.task)?;
         container.network = Network::None;
-        launch.interface = Some(guest.interface());
-        Ok(Box::new(guest))
+        launch.interface = Some(interface);
+        Ok(guest)
     }
 }

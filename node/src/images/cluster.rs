@@ -1,5 +1,6 @@
 //! Connects the images of this node with the images of the other nodes.
 
+use std::any::Any;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::{Arc, Weak};
@@ -10,6 +11,7 @@ use swarm_model::id::{NodeId, TaskId};
 use swarm_model::tenant::Tenant;
 use swarm_model::view::View;
 use swarm_net::transport::Transport;
+use swarm_runtime::Interface;
 
 use super::{Cluster, copies, garbage_collection, login, scrub};
 use crate::core::Core;
@@ -49,8 +51,9 @@ impl Cluster for Core {
         self.sandbox.may_reach(address)
     }
 
-    fn admit_guest(&self, task: TaskId) -> Result<Guest, String> {
-        Guest::admit(self, task)
+    fn admit_guest(&self, task: TaskId) -> Result<(Interface, Box<dyn Any + Send>), String> {
+        let guest = Guest::admit(self, task)?;
+        Ok((guest.interface(), Box::new(guest)))
     }
 
     fn login<'a>(

@@ -8,7 +8,7 @@ use swarm_model::feature::Feature;
 use swarm_model::object::Declaration as _;
 use swarm_model::view::View;
 
-use super::Connection;
+use super::connection::Connection;
 
 /// Finds mirrors in the newest state of the cluster. No mirrors are found until the node is connected to the
 /// cluster.

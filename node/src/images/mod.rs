@@ -10,6 +10,7 @@ mod build;
 mod build_sandbox;
 pub(crate) mod cluster;
 mod conflicts;
+mod connection;
 mod copies;
 mod copy_order;
 mod declared_volumes;
@@ -32,17 +33,16 @@ mod tenants;
 mod workers;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, Weak};
 
-use futures::future::{BoxFuture, join_all};
+use futures::future::join_all;
 use swarm_build::Builder;
 use swarm_images::{
     Credentials, Digest, Error, Images, Login, Proxies, Pull, Reference, Settings, Source,
 };
 use swarm_model::feature::{Feature, base_name};
-use swarm_model::id::{NodeId, TaskId};
+use swarm_model::id::NodeId;
 use swarm_model::meta::Version;
 use swarm_model::node::Role;
 use swarm_model::runtime::RuntimeSpec;
@@ -50,55 +50,22 @@ use swarm_model::tenant::Tenant;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 use swarm_net::late::Late;
-use swarm_net::transport::Transport;
 use tokio::sync::Notify;
 
 pub(crate) use garbage_collection::needed;
 pub(crate) use tenants::build_dirs;
 
+use self::connection::{Cluster, Connection};
 use self::messages::Named;
 use self::suspect_layers::SuspectLayers;
 use self::tasks::RunDirs;
 use self::tenancy::Tenancy;
 use crate::clock::SystemClock;
-use crate::network::guests::Guest;
 
 /// The folder for images in a data directory.
 pub const DIR: &str = "images";
 /// The folder for running builds and their cache mounts.
 pub const BUILDS: &str = "builds";
-
-/// Access to the other nodes.
-pub(crate) trait Cluster: Send + Sync {
-    /// This node.
-    fn id(&self) -> NodeId;
-
-    /// The newest state that this node has applied.
-    fn view(&self) -> Arc<View>;
-
-    /// The other nodes that can be reached now.
-    fn heard(&self) -> BTreeSet<NodeId>;
-
-    /// Calls and streams to other nodes.
-    fn transport(&self) -> &Arc<dyn Transport>;
-
-    /// Whether the requests of sandboxed tenants may go to `address`.
-    fn tenants_may_reach(&self, address: IpAddr) -> bool;
-
-    /// Gives the container of a build step a network that only leads out of the cluster.
-    fn admit_guest(&self, task: TaskId) -> Result<Guest, String>;
-
-    /// The login that `tenant`, or else the cluster, has for the registry of `image`.
-    fn login<'a>(
-        &'a self,
-        tenant: Option<Tenant>,
-        image: &'a Reference,
-    ) -> BoxFuture<'a, Option<Credentials>>;
-}
-
-/// Access to the other nodes, once this node has started. The reference is weak to avoid a cycle, because the
-/// node's shared state owns the images.
-type Connection = Late<Weak<dyn Cluster>>;
 
 /// The image that a service runs under some name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -40,6 +40,7 @@ impl ImageProvider for NodeImages {
                 return Ok(image);
             }
             progress(format!("{PULLS}{}", short(&name)));
+            let _permit = images.transfer_permit().await;
             let mut how = images.pull(&name).await;
             how.is_for_task = true;
             let said = Downloads::new(&name, progress);

@@ -8,8 +8,10 @@ use swarm_images::{InUse, Tasks};
 use swarm_model::tenant::Tenant;
 use swarm_runtime::process::containers;
 
-use super::tenants::TENANTS;
 use crate::disk::memory_dir;
+
+/// The folder for the stores of tenants in a data directory.
+pub(super) const TENANTS: &str = "tenants";
 
 /// The two directories that contain a node's run directories: one on the disk, and one in memory.
 #[derive(Debug)]

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
 use swarm_file::Budget;
 use swarm_images::Fence;
@@ -12,11 +12,15 @@ use swarm_model::tenant::{Confinement, Tenant};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
-use super::Connection;
-use crate::disk::tree::bytes_in;
+use super::connection::Connection;
+use crate::disk::tree::charged_bytes_in;
 
 /// After a measurement, this fraction of the quota must be free. Otherwise each further write would measure again.
 const SLACK_SHARE: u64 = 64;
+/// The size of a folder whose directories are nested too deeply to be measured.
+const UNMEASURABLE: u64 = 1 << 60;
+/// Maximum number of a tenant's transfers at a time. Each holds threads for as long as its other end likes.
+const TRANSFERS_MAX: usize = 8;
 
 /// What distinguishes the store of a tenant from that of the cluster.
 #[derive(Debug)]
@@ -28,6 +32,7 @@ pub(super) struct Tenancy {
     pub(super) retired: CancellationToken,
     /// Held by the one build that runs.
     pub(super) turn: Semaphore,
+    pub(super) transfers: Arc<Semaphore>,
     /// The size of the tenant's volumes, writable layers and output.
     pub(super) other_bytes: AtomicU64,
     cluster: Connection,
@@ -52,6 +57,7 @@ impl Tenancy {
             dir,
             retired,
             turn: Semaphore::new(1),
+            transfers: Arc::new(Semaphore::new(TRANSFERS_MAX)),
             other_bytes,
             cluster,
             namespace,
@@ -78,8 +84,10 @@ impl Tenancy {
     /// The size of the folder. Blocks on the disk if anything has changed.
     pub(super) fn bytes(&self) -> u64 {
         let mut size = self.size();
-        let bytes =
-            size.measured.filter(|_| size.written == 0).unwrap_or_else(|| bytes_in(&self.dir));
+        let bytes = size
+            .measured
+            .filter(|_| size.written == 0)
+            .unwrap_or_else(|| charged_bytes_in(&self.dir).unwrap_or(UNMEASURABLE));
         *size = Size { measured: Some(bytes), written: 0 };
         bytes
     }

@@ -11,11 +11,10 @@ use std::sync::{MutexGuard, PoisonError};
 use swarm_file::blocking::Blocking;
 use swarm_model::tenant::Tenant;
 use swarm_model::view::View;
+use tokio::sync::OwnedSemaphorePermit;
 
+use super::tasks::TENANTS;
 use super::{BUILDS, NodeImages};
-
-/// The folder for the stores of tenants in a data directory.
-pub(super) const TENANTS: &str = "tenants";
 
 /// The folder of `tenant`.
 pub(super) fn dir_of(data_dir: &Path, tenant: Tenant) -> PathBuf {
@@ -77,6 +76,12 @@ impl NodeImages {
     /// The stores of the cluster and of all tenants.
     pub(crate) fn all(&self) -> Vec<Self> {
         [self].into_iter().chain(self.tenants().values()).cloned().collect()
+    }
+
+    /// Waits until the owner of these images may begin another transfer. The transfer has to keep the result.
+    pub async fn transfer_permit(&self) -> Option<OwnedSemaphorePermit> {
+        let transfers = self.0.tenancy.as_ref()?.transfers.clone();
+        transfers.acquire_owned().await.ok()
     }
 
     /// The disk space of a tenant's images and builds. Blocks on the disk.

@@ -58,6 +58,7 @@ pub(super) async fn write(
     };
     let tags: Vec<_> =
         params.allow(&["name"])?.texts("name").into_iter().map(tag).collect::<Result<_, _>>()?;
+    let _permit = images(&api)?.transfer_permit().await;
     let store = move |images: &swarm_images::Images| {
         let (digest, size) = images.receive_blob(&mut body).map_err(failed)?;
         let named = if tags.is_empty() { Ok(()) } else { images.receive_image(digest, &tags) };

@@ -41,6 +41,7 @@ pub(super) async fn build(
     params.allow(&[])?;
     let images = images(&api)?;
     images.builder().recover().await;
+    let _permit = images.transfer_permit().await;
     let own = images.clone();
     let received =
         Blocking::Threads.run(move || own.builder().receive(&mut body)).await.map_err(failed)?;

@@ -51,6 +51,7 @@ pub(super) async fn pull(
     let access = Access::of(&api);
     let (images, name) = (images(&api)?, parse(&wanted.name)?);
     Ok(with_progress(&api, move |report| async move {
+        let _permit = images.transfer_permit().await;
         let how = pull_settings(&images, access, wanted, &name).await;
         let how = Pull { progress: Some(report), ..how };
         let pulled = images.fetch(&name, &how, is_fresh).await;
@@ -72,6 +73,7 @@ pub(super) async fn push(
     params.allow(&[])?;
     let (images, name) = (images(&api)?, parse(&wanted.name)?);
     Ok(with_progress(&api, |report| async move {
+        let _permit = images.transfer_permit().await;
         let login = match own_login(wanted, &name) {
             Some(login) => Login::Given(login),
             None => images.login(&name).await.into(),
@@ -156,6 +158,7 @@ pub(super) async fn load(
     archive: Body,
 ) -> Result<Response, ApiError> {
     params.allow(&[])?;
+    let _permit = images(&api)?.transfer_permit().await;
     let archive = BodyReader::new(archive, &api.tasks);
     let loaded = with_images(&api, move |images| images.load(archive).map_err(failed)).await?;
     let loaded = loaded.iter().map(|loaded| image(loaded.name.as_ref(), loaded.digest));
@@ -183,6 +186,7 @@ pub(super) async fn import(
     let config = serde_json::from_str::<ImageConfig>(params.text("config").unwrap_or("{}"));
     let config = config.map_err(|error| ApiError::invalid(format!("parameter config: {error}")))?;
     let created = params.switch("dated")?.unwrap_or(false).then(|| api.backend.now().to_string());
+    let _permit = images(&api)?.transfer_permit().await;
     let archive = BodyReader::new(archive, &api.tasks);
     let import = move |images: &swarm_images::Images| {
         let digest = images.import_at(archive, &name, config, created).map_err(failed)?;
@@ -210,8 +214,12 @@ pub(super) async fn save(State(api): State<Api>, params: Params) -> Result<Respo
         names.iter().map(|name| named(images, name)).collect::<Result<Vec<_>, _>>()
     };
     let names = with_images(&api, find).await?;
+    let permit = images(&api)?.transfer_permit().await;
     let images = images(&api)?.here().clone();
-    let archive = written(&api.tasks, move |to| images.save(&names, to).map_err(Box::new));
+    let archive = written(&api.tasks, move |to| {
+        let _permit = permit;
+        images.save(&names, to).map_err(Box::new)
+    });
     let archive = archive.await.map_err(|error| failed(*error))?;
     let mut response = Response::new(archive);
     let kind = HeaderValue::from_static("application/x-tar");

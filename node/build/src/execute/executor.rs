@@ -10,6 +10,7 @@ use std::time::{Duration, SystemTime};
 use futures::future::BoxFuture;
 use swarm_images::build::{Draft, Layer, Workspace};
 use swarm_images::{Digest, Platform, Reference, Root};
+use swarm_model::resources::Limits;
 use swarm_runtime::Launch;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -39,6 +40,12 @@ pub trait Supply: Debug + Send + Sync {
 
 /// Confines the containers of a build.
 pub trait Sandbox: Debug + Send + Sync {
+    /// The limits that apply now. They can change while a step runs.
+    ///
+    /// # Errors
+    /// Why no step may run.
+    fn limits(&self) -> Result<Limits, String>;
+
     /// Gives a step its limits, ids and network. The result is kept until the container has been removed.
     ///
     /// # Errors

@@ -10,6 +10,7 @@ use swarm_images::Root;
 use swarm_images::build::Layer;
 use swarm_model::id::TaskId;
 use swarm_model::runtime::Signal;
+use swarm_runtime::process::TaskFiles;
 use swarm_runtime::{Access, Container, Failure, Launch, Network, TaskRuntime as _};
 
 use super::executor::{Executor, Stack};
@@ -23,6 +24,8 @@ use crate::plan::Run;
 
 /// Interval at which the free space is checked while a program runs.
 const DISK_POLL: Duration = Duration::from_millis(100);
+/// Interval at which a step gets the current limits of its sandbox.
+const LIMITS_POLL: Duration = Duration::from_secs(1);
 /// After this many checks, the files of a budget are measured even if the free space has not fallen.
 const POLLS_PER_COUNT: u32 = 50;
 /// The files that the runtime mounts in every container.
@@ -122,9 +125,10 @@ impl Executor<'_> {
         let exit = tokio::select! {
             exit = runtime.wait(task) => exit,
             never = follow => never,
+            Err(why) = self.follow_limits(&launch) => return Err(Error::Failed(why)),
             () = self.caller.cancel.cancelled() => return Err(Error::Cancelled),
             () = self.disk_fills() => return Err(Error::disk_full()),
-            () = self.budget_ends() => return Err(swarm_images::Error::OverQuota.into()),
+            () = self.budget_ends(task) => return Err(swarm_images::Error::OverQuota.into()),
         };
         output.forward(false).await;
         if let Some(code) = exit.code.filter(|code| *code != 0) {
@@ -133,7 +137,7 @@ impl Executor<'_> {
         match exit.describe(&launch.limits) {
             Some(_why) if self.is_disk_full() => Err(Error::disk_full()),
             Some(why) => Err(Error::Failed(why)),
-            None if !self.is_within_budget(None).await => {
+            None if !self.is_within_budget(task, None).await => {
                 Err(swarm_images::Error::OverQuota.into())
             }
             None => Ok(()),
@@ -147,8 +151,26 @@ impl Executor<'_> {
         }
     }
 
-    /// Resolves when the budget is used up. The fall of the free space is an estimate of what the step has written.
-    async fn budget_ends(&self) {
+    /// Applies each change of the sandbox's limits to a running step. Fails if the step no longer fits.
+    async fn follow_limits(&self, launch: &Launch) -> Result<(), String> {
+        let Some(sandbox) = &self.caller.sandbox else { return Ok(()) };
+        let mut applied = launch.limits;
+        loop {
+            tokio::time::sleep(LIMITS_POLL).await;
+            let limits = sandbox.limits()?;
+            if limits != applied {
+                match self.shared.runtime.limit(launch.task, limits, Default::default()).await {
+                    Ok(()) | Err(Failure::NotRunning { .. }) => applied = limits,
+                    Err(why) => {
+                        return Err(format!("the step no longer fits into the quota: {why}"));
+                    }
+                }
+            }
+        }
+    }
+
+    /// Resolves when the budget is used up. The fall of the free space estimates what the step has written.
+    async fn budget_ends(&self, task: TaskId) {
         if self.shared.images.budget().is_none() {
             return std::future::pending().await;
         }
@@ -157,7 +179,7 @@ impl Executor<'_> {
         for poll in (0..POLLS_PER_COUNT).cycle() {
             tokio::time::sleep(DISK_POLL).await;
             let now = free();
-            if !self.is_within_budget((poll > 0).then(|| before.saturating_sub(now))).await {
+            if !self.is_within_budget(task, (poll > 0).then(|| before.saturating_sub(now))).await {
                 return;
             }
             before = now;
@@ -165,13 +187,15 @@ impl Executor<'_> {
     }
 
     /// Counts `written` bytes; with `None`, measures all files.
-    async fn is_within_budget(&self, written: Option<u64>) -> bool {
+    async fn is_within_budget(&self, task: TaskId, written: Option<u64>) -> bool {
         let Some(budget) = self.shared.images.budget().cloned() else { return true };
+        let files = TaskFiles::of(&self.shared.dir, task);
         let check = move || {
-            if written.is_none() {
-                budget.invalidate();
+            if let Some(written) = written {
+                return budget.take(written);
             }
-            budget.take(written.unwrap_or(0))
+            budget.invalidate();
+            budget.has_room(files.deleted_bytes())
         };
         Blocking::Threads.run(check).await
     }

@@ -18,6 +18,8 @@ use crate::error::Error;
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) images: Images,
+    /// The data directory of `runtime`.
+    pub(crate) dir: PathBuf,
     /// Separate from the agent's runtime, so the agent never sees build containers.
     pub(crate) runtime: ProcessRuntime,
     pub(crate) logs: LogStore,

@@ -76,6 +76,7 @@ impl Planner<'_> {
         self.planned.insert(position, None);
         let from = file.location(&written.from);
         let (base, mut scope, platform) = self.base(position).map_err(|it| it.at(&from))?;
+        scope.spent = self.global.spent.clone();
         let text = written.from.text.clone();
         let mut steps =
             vec![Step { location: from.clone(), text, action: None, origins: Vec::new() }];
@@ -99,6 +100,7 @@ impl Planner<'_> {
             let step = self.step(instruction, &mut scope).map_err(|it| it.at(&location))?;
             steps.push(Step { location, ..step });
         }
+        scope.spend_on_stage().map_err(|why| Error::from(why).at(&from))?;
         let (config, author) = (scope.config.clone(), scope.author.clone());
         self.plan.stages.push(Stage { base, platform, steps, config, author });
         let planned = (self.plan.stages.len() - 1, scope);
@@ -176,6 +178,7 @@ impl Planner<'_> {
     /// Applies an instruction to `scope`. The caller sets the location of the step.
     fn step(&mut self, instruction: &Instruction, scope: &mut Scope) -> Result<Step, StepError> {
         let (arguments, mut froms, mut action) = (&instruction.arguments, Froms::new(), None);
+        scope.spend_on_step(instruction)?;
         match instruction.keyword {
             Keyword::Run => action = Some(Action::Run(scope.run(instruction, &mut froms)?)),
             Keyword::Copy | Keyword::Add => {

@@ -1,6 +1,8 @@
 //! The variables and settings that are in effect at one line of a Dockerfile stage.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 use swarm_images::ImageConfig;
 
@@ -9,6 +11,10 @@ use crate::expand::Expander;
 
 /// Size limit of all variables together, in bytes.
 const VARIABLES_MAX: usize = 512 << 10;
+/// Maximum size of all that a plan expands and copies. A short Dockerfile could otherwise exhaust the memory.
+const PLAN_MAX: usize = 128 << 20;
+/// The memory that a text takes in addition to its bytes.
+const TEXT_OVERHEAD: usize = 64;
 
 /// Names and values.
 pub(super) type Values = BTreeMap<String, String>;
@@ -23,9 +29,43 @@ pub(super) struct Scope {
     /// Whether this stage has its own `CMD`. `ENTRYPOINT` clears an inherited `CMD`.
     pub(super) has_cmd: bool,
     pub(super) escape: char,
+    /// The size of the plan so far, which all its scopes share.
+    pub(super) spent: Rc<Cell<usize>>,
 }
 
 impl Scope {
+    /// Counts `times` copies of `texts` towards the size of the plan.
+    pub(super) fn spend<'a>(
+        &self,
+        times: usize,
+        texts: impl IntoIterator<Item = &'a String>,
+    ) -> Result<(), String> {
+        let size: usize = texts.into_iter().map(|it| it.len() + TEXT_OVERHEAD).sum();
+        self.spent.set(self.spent.get().saturating_add(size.saturating_mul(times)));
+        if self.spent.get() > PLAN_MAX {
+            return Err(format!("the instructions expand to more than {} MiB", PLAN_MAX >> 20));
+        }
+        Ok(())
+    }
+
+    /// Counts the variables and settings that the step of `instruction` may copy.
+    pub(super) fn spend_on_step(&self, instruction: &Instruction) -> Result<(), String> {
+        let ImageConfig { env, shell, user, working_dir, .. } = &self.config;
+        self.spend(1 + instruction.flag("mount").count(), [user, working_dir])?;
+        self.spend(
+            1,
+            env.iter().chain(shell).chain(self.arguments.keys()).chain(self.arguments.values()),
+        )
+    }
+
+    /// Counts the three copies of the settings that a stage keeps.
+    pub(super) fn spend_on_stage(&self) -> Result<(), String> {
+        let ImageConfig { env, shell, cmd, entrypoint, labels, volumes, exposed_ports, .. } =
+            &self.config;
+        self.spend(3, [env, shell, cmd, entrypoint].into_iter().flatten())?;
+        self.spend(3, labels.keys().chain(labels.values()).chain(volumes).chain(exposed_ports))
+    }
+
     /// The value of a variable. `ENV` takes precedence over `ARG`.
     fn value(&self, name: &str) -> Option<&str> {
         let mut env = self.config.env.iter().filter_map(|it| it.split_once('='));
@@ -35,12 +75,14 @@ impl Scope {
 
     /// `text` with its variables replaced and its quotes removed.
     pub(super) fn word(&self, text: &str) -> Result<String, String> {
-        Expander { lookup: &|name| self.value(name), escape: self.escape }.word(text)
+        let word = Expander { lookup: &|name| self.value(name), escape: self.escape }.word(text)?;
+        self.spend(1, [&word]).map(|()| word)
     }
 
     /// The content of a here-document with its variables replaced.
     pub(super) fn heredoc(&self, text: &str) -> Result<String, String> {
-        Expander { lookup: &|name| self.value(name), escape: '\\' }.heredoc(text)
+        let text = Expander { lookup: &|name| self.value(name), escape: '\\' }.heredoc(text)?;
+        self.spend(1, [&text]).map(|()| text)
     }
 
     /// The value of a flag, unless it is missing or empty.

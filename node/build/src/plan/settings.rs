@@ -71,7 +71,10 @@ impl Scope {
     /// `EXPOSE`. A variable may expand to several ports.
     pub(super) fn expose(&mut self, arguments: &str) -> Result<(), String> {
         for word in self.word(arguments)?.split_whitespace() {
-            self.config.exposed_ports.extend(ports(word)?);
+            for port in ports(word)? {
+                self.spend(1, [&port])?;
+                self.config.exposed_ports.insert(port);
+            }
         }
         Ok(())
     }

@@ -89,7 +89,10 @@ pub(crate) async fn size(params: Params, target: Target) -> Result<Response, Api
 pub(crate) async fn export(params: Params, target: Target) -> Result<Response, ApiError> {
     params.allow(&[])?;
     let open = with_files(&target, "export")?;
+    let images = images_in(&target.api, &target.found.service.spec.namespace)?;
+    let permit = images.transfer_permit().await;
     let archive = written(&target.api.tasks, move |mut to| {
+        let _permit = permit;
         open(move |files: &ContainerFiles, _: &Images| files.export(&mut to))
     });
     let mut response = Response::new(archive.await.map_err(failed)?);
