@@ -399,11 +399,12 @@ async fn quotas_hold(it: &Office) -> Result<()> {
     )
     .await?;
     it.fails(
-        "build 'root -n small' 'RUN echo begun-$((1+1)); sleep 600' &>log &
-        until grep -qs begun-2 log; do sleep 0.1; done
+        "build 'root -n small' \
+            'RUN while busybox dd if=/dev/zero of=/dev/null bs=30M count=1; do sleep 0.2; done; false'  &>log &
+        until grep -qs 'records out' log; do sleep 0.1; done
         root -n small service create -d --name all --limit-memory 60m base:1 app
-        wait $! || { cat log; root -n small service rm all; false; }",
-        "leaves no memory",
+        wait $! || { cat log; false; }",
+        "records out",
     )
     .await?;
     let hungry = "'RUN busybox dd if=/dev/zero of=/dev/null bs=100M count=1'";

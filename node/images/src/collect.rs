@@ -170,7 +170,7 @@ impl Images {
     /// [`Error::DiskFull`] names only the reserve, because the size of the image is not known yet.
     pub(crate) fn keep_document(&self, bytes: &[u8]) -> Result<(), Error> {
         let first = self.blobs().put(bytes);
-        if !matches!(first, Err(Error::DiskFull { .. })) {
+        if !matches!(first, Err(Error::DiskFull { .. } | Error::OverQuota)) {
             return first.map(drop);
         }
         let needs = self.settings().reserve_bytes.saturating_add(bytes.len() as u64);

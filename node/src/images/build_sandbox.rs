@@ -8,12 +8,13 @@ use swarm_file::blocking::Blocking;
 use swarm_images::Digest;
 use swarm_model::resources::Limits;
 use swarm_model::tenant::Confinement;
+use swarm_model::units::{Bytes, MilliCpu};
 use swarm_runtime::{Launch, Network};
 
 use super::{Cluster, NodeImages};
 
-/// The least memory, in bytes, and the least CPU, in thousandths of a core, with which a step runs.
-const LEAST: (u64, u64) = (16 << 20, 10);
+/// A step gets at least this fraction of the quota, like an update, so that a full quota blocks no deploy.
+const LEAST_SHARE: u64 = 4;
 
 impl NodeImages {
     fn confined(&self) -> Result<(Arc<dyn Cluster>, Confinement), &'static str> {
@@ -54,12 +55,11 @@ impl NodeImages {
 impl Sandbox for NodeImages {
     fn limits(&self) -> Result<Limits, String> {
         let (cluster, Confinement { namespace, limits, .. }) = self.confined()?;
-        let Limits { cpu, memory, pids } = cluster.view().quota_room(&namespace);
-        if memory.is_some_and(|it| it.0 < LEAST.0) || cpu.is_some_and(|it| it.0 < LEAST.1) {
-            return Err(format!(
-                "the quota of {namespace} leaves no memory or CPU for a build: scale a service down"
-            ));
-        }
+        let view = cluster.view();
+        let quota = view.namespaces.get(&namespace).map(|it| it.spec.quota).unwrap_or_default();
+        let Limits { cpu, memory, pids } = view.quota_room(&namespace);
+        let cpu = cpu.max(quota.cpu.map(|it| MilliCpu(it.0 / LEAST_SHARE)));
+        let memory = memory.max(quota.memory.map(|it| Bytes(it.0 / LEAST_SHARE)));
         Ok(Limits { cpu: cpu.or(limits.cpu), memory: memory.or(limits.memory), pids })
     }
 
