@@ -68,6 +68,11 @@ pub(crate) async fn start(
             Err(error) if !is_active && error.status == StatusCode::BAD_REQUEST => {
                 Some(error.message.trim_start_matches("invalid service: Networks: ").to_owned())
             }
+            // `docker run --rm` shows the refusal only after the container is gone.
+            Err(error) if !is_active && error.status == StatusCode::FORBIDDEN => {
+                drop(Box::pin(target.halt(&write, KILL)).await);
+                return Err(error);
+            }
             other => other?,
         },
         Err(obstacle) => Some(obstacle.message),
