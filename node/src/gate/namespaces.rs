@@ -41,7 +41,10 @@ impl Pass {
             };
             match admission::admit(&view, &command, self.rights().is_admin()) {
                 Ok(_) | Err(ProposeError::Rejected(_)) => Ok(()),
-                Err(refusal) => Err(refusal),
+                Err(refusal) => {
+                    crate::audit::note(&view, &command.op);
+                    Err(refusal)
+                }
             }
         };
         if once().is_ok() {

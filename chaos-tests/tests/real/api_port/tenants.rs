@@ -76,7 +76,7 @@ async fn fifty_clients_never_exceed_a_quota_and_an_update_always_fits() -> Resul
     for more in [
         "swarm service scale -d web=3",
         "docker service update -d --limit-memory 65m web",
-        "docker run -d app:1 app",
+        "docker run --rm app:1 app",
         "kubectl create deployment more --image app:1",
         "swarm service create -d --mode global app:1 app",
         "root -n shop service scale -d web=3",
@@ -178,5 +178,6 @@ async fn objects_of_kubernetes_set_the_level_and_the_quota_of_a_namespace() -> R
         "cannot make a tenant privileged",
     )
     .await?;
+    it.fails("root grant add editor --to alice -n sohp", "namespace sohp not found").await?;
     it.fails("root namespace create blog", "already has objects").await
 }

@@ -7,8 +7,9 @@ use std::time::Duration;
 use clap::Subcommand;
 use serde::Serialize;
 use serde_json::Value;
+use swarm_model::meta::Version;
 use swarm_model::namespace::Namespace as Name;
-use swarm_model::tenant::{Allowance, Level, NamespaceSpec, STATE_BYTES_MAX};
+use swarm_model::tenant::{Allowance, Level, NamespaceRecord, NamespaceSpec, STATE_BYTES_MAX};
 use swarm_model::units::{Bytes, MilliCpu};
 use swarm_native::types::NamespaceEntry;
 
@@ -187,7 +188,10 @@ fn describe(entry: &NamespaceEntry) -> String {
     fn row<T: Display>(name: &str, cells: [Option<T>; 3]) -> Vec<String> {
         [name.to_owned()].into_iter().chain(cells.map(or_dash)).collect()
     }
-    let NamespaceSpec { name, level, quota, default_limits: limits, allow } = &entry.spec;
+    let NamespaceSpec { name, level, quota, default_limits: _, allow } = &entry.spec;
+    let limits =
+        NamespaceRecord { version: Version(0), tenant: entry.tenant, spec: entry.spec.clone() }
+            .limits();
     let used = entry.version.map(|_| entry.used);
     let rows = [
         row("cpu", [used.map(|it| MilliCpu(it.cpu)), quota.cpu, limits.cpu]),
@@ -198,7 +202,7 @@ fn describe(entry: &NamespaceEntry) -> String {
             [used.map(|it| Bytes(it.reserved_memory)), quota.reserved_memory, None],
         ),
         row("tasks", [used.map(|it| it.tasks), quota.tasks, None]),
-        row("storage", [None, quota.storage, None]),
+        row("storage on each node", [None, quota.storage, None]),
         row("pids", [None, None, limits.pids]),
         row(
             "stored specs",

@@ -29,8 +29,9 @@ const CAPABILITIES: [&str; 12] = [
 ];
 
 /// The sysctls that affect only the container.
-const SYSCTLS: [&str; 10] = [
+const SYSCTLS: [&str; 11] = [
     "kernel.shm_rmid_forced",
+    "net.core.somaxconn",
     "net.ipv4.ip_local_port_range",
     "net.ipv4.ip_local_reserved_ports",
     "net.ipv4.ip_unprivileged_port_start",

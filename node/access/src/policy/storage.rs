@@ -77,7 +77,12 @@ fn bind(review: &mut Review<'_>, field: &str, source: &BindSource) {
     } else if path == "/" || !needed.covers(path, *read_only) {
         review.refuse_if(true, field, &format!("the path {path}"));
     } else if !review.record.spec.binds().any(|it| it.covers(path, *read_only)) {
-        review.lacks(field, &Allowance::Bind(needed));
+        let (name, needed) = (&review.record.spec.name, Allowance::Bind(needed));
+        let reason = format!(
+            "a path of the nodes needs `swarm namespace update {name} --allow {needed}`; for your own files, use \
+             a config, a secret or `swarm stack deploy`"
+        );
+        review.refuse(field, reason);
     }
 }
 

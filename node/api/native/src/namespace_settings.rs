@@ -3,7 +3,7 @@
 use swarm_model::command::Op;
 use swarm_model::edit::Edit;
 use swarm_model::resources::Limits;
-use swarm_model::tenant::{NamespaceEdit, NamespaceRecord, NamespaceSpec};
+use swarm_model::tenant::{Amounts, NamespaceEdit, NamespaceRecord, NamespaceSpec};
 use swarm_model::view::View;
 use swarm_node::gate::Pass;
 use swarm_state::readers::all_read;
@@ -81,6 +81,16 @@ pub(super) fn consequences(pass: &Pass, record: &NamespaceRecord) -> Vec<String>
     let (name, view, mut all) = (&record.spec.name, pass.widest_view(), Vec::new());
     if !pass.quota_used(name).is_within(record.most()) {
         all.push(format!("the namespace {name} uses more than its quota: its services keep running, but cannot grow"));
+    }
+    if !Amounts::of_task(&Default::default(), record.limits()).is_within(record.most()) {
+        all.push("a task with the default limits does not fit into the quota".to_owned());
+    }
+    for other in view.namespaces.iter().filter(|it| it.spec.name != *name) {
+        let shared = record.spec.ports().find(|it| other.spec.has_port(*it));
+        all.extend(
+            shared
+                .map(|it| format!("the namespace {} may publish port {it}, too", other.spec.name)),
+        );
     }
     let own = view.services.values().filter(|it| it.spec.namespace == *name && !it.removing);
     let unlimited: Vec<_> = own

@@ -99,6 +99,7 @@ pub(crate) async fn create(
     let GrantRequest { subject, role: name, namespace } = request;
     api.backend.rights().check(&Action::on_grants(CREATE, namespace.as_ref()))?;
     let access = current(&api).await;
+    namespace.iter().try_for_each(|it| super::namespaces::check_exists(&api, it))?;
     let own = namespace.clone().filter(|_| roles::built_in(&name).is_none());
     let candidates = [own, None].map(|namespace| RoleName { namespace, name: name.clone() });
     let role = candidates.into_iter().find(|it| roles::rules(&access, it).is_some());

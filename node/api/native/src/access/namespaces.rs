@@ -59,6 +59,19 @@ fn find(api: &Api, reference: &str) -> Result<NamespaceEntry, ApiError> {
     exists.then(|| entry(api, &view, name)).ok_or_else(|| missing(format!("namespace {reference}")))
 }
 
+/// A grant in a mistyped namespace would make a tenant's user root. Without tenants, a grant may name a new one.
+pub(super) fn check_exists(api: &Api, name: &Namespace) -> Result<(), ApiError> {
+    if api.backend.widest_view().namespaces.iter().all(|it| it.tenant.is_none())
+        || !api.backend.sees(name)
+        || find(api, name.as_str()).is_ok()
+    {
+        return Ok(());
+    }
+    Err(ApiError::no_route(format!(
+        "namespace {name} not found: see `swarm namespace ls`, or create it first"
+    )))
+}
+
 /// Lists namespaces.
 #[utoipa::path(get, path = "/v1/namespaces", tag = "access",
     params(("stale" = Option<bool>, Query)),

@@ -37,6 +37,9 @@ async fn callers(are_tenants: bool) -> Vec<(String, User)> {
             name,
         );
     }
+    if are_tenants {
+        root.ok("POST /v1/namespaces", &json!({"Name": "blog"})).await;
+    }
     let revoked = root.user("revoked", &["admin"]).await;
     root.delete("/v1/accounts/user:revoked").await;
     let mut all = vec![
