@@ -43,7 +43,7 @@ pub(crate) struct ObjectIndex<'a> {
     /// The bytes that variables have inserted in the objects of the request so far.
     pub(crate) inserted: Rc<Cell<usize>>,
     /// The bytes that all pods, also stored ones, have copied from ConfigMaps and Secrets.
-    copied: Cell<usize>,
+    pub(crate) copied: Cell<usize>,
 }
 
 impl<'a> ObjectIndex<'a> {
