@@ -162,6 +162,8 @@ async fn a_cluster_of_0_6_opens_whole_and_is_upgraded_without_a_restart() -> Res
         sample.ask(&format!("swarm service rm {name}")).await?;
         // The first write after the last upgrade migrates the Kubernetes objects.
         sample.ask(&format!("kubectl -n till create configmap {name}")).await?;
+        sample.ask("kubectl -n till create deployment mixed --image tiny:1 --replicas 0").await?;
+        sample.ask("kubectl -n till delete deployment mixed").await?;
     }
     let configs = sample.ask("swarm config ls").await?.to_string();
     ensure!(!configs.contains("kube."), "records are still configs: {configs}");

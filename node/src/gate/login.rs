@@ -63,7 +63,7 @@ impl Gate {
         digest: String,
         description: String,
     ) -> Result<(Credential, Revision), ProposeError> {
-        let (Confirmed { mut login, subject, nickname }, now) = (user, self.now());
+        let (Confirmed { mut login, subject, nickname }, now) = (user, self.backend.now());
         let account = AccountId::from_raw(derived_id(&format!("oidc {} {subject}", login.issuer)));
         let access = self.backend.view().access.clone();
         let grants = |group: &String| access.grants_of(Grantee::Group(group.clone()));

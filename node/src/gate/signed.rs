@@ -48,7 +48,7 @@ impl Pass {
                 reason: "only managers create tokens: use one".to_owned(),
             });
         }
-        let until = self.gate.now().after(ttl.min(LIFETIME));
+        let until = self.now().after(ttl.min(LIFETIME));
         let order = TokenOrder { signed: Signed::Account { id: account.id, until }, audiences };
         let signed = self.gate.backend.sign_token(order).await;
         Ok((signed.map_err(|reason| ProposeError::Unavailable { reason })?, until))

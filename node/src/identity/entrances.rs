@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddrV4};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
 use futures::stream::{self, BoxStream, StreamExt as _};
 use swarm_access::Caller;
@@ -12,7 +12,7 @@ use swarm_model::namespace::Namespace;
 use swarm_network::DNS_SERVER;
 use tokio::io::DuplexStream;
 use tokio::net::{TcpListener, UnixStream};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 /// The address of the APIs for tasks in networks.
 pub const INSIDE: SocketAddrV4 = SocketAddrV4::new(DNS_SERVER, 443);
@@ -43,6 +43,8 @@ pub(crate) struct Entrances {
     arrivals: Mutex<Option<mpsc::Receiver<Arrival>>>,
     listeners: Mutex<BTreeMap<SocketAddrV4, Weak<TcpListener>>>,
     shares: Mutex<BTreeMap<Option<Namespace>, Weak<()>>>,
+    /// The number of the API's CA, once a task has needed it.
+    pub(super) authority: OnceLock<watch::Receiver<Option<u64>>>,
 }
 
 /// The address of the APIs for tasks on the network of `node`. Several nodes can share a machine.
@@ -58,7 +60,13 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 impl Default for Entrances {
     fn default() -> Self {
         let ((queue, arrivals), (listeners, shares)) = (mpsc::channel(QUEUE), Default::default());
-        Self { queue, arrivals: Mutex::new(Some(arrivals)), listeners, shares }
+        Self {
+            queue,
+            arrivals: Mutex::new(Some(arrivals)),
+            listeners,
+            shares,
+            authority: OnceLock::new(),
+        }
     }
 }
 

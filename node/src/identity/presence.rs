@@ -16,6 +16,7 @@ use swarm_net::ca::certificate_pem;
 use swarm_runtime::Launch;
 use swarm_runtime::blocking::Blocking;
 use tokio::net::{TcpListener, UnixListener};
+use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::DropGuard;
 
@@ -202,13 +203,13 @@ impl Keeper {
     async fn keep_fresh(&self, mut number: Option<u64>) {
         let expires =
             self.spec.projections.iter().any(|it| matches!(it.content, Projected::TokenFor(_)));
-        let mut views = self.core.consensus.views();
+        let mut numbers =
+            self.core.entrances.authority.get_or_init(|| follow_authority(&self.core)).clone();
         loop {
             if number.is_some() {
-                let is_newer =
-                    |view: &Arc<View>| token::authority(view).map(|it| it.number) > number;
+                let newer = numbers.wait_for(|it| *it > number).map(|it| it.is_ok());
                 tokio::select! {
-                    is_open = views.wait_for(is_newer).map(|it| it.is_ok()) => if !is_open { return },
+                    is_open = newer => if !is_open { return },
                     () = sleep(LIFETIME / 2), if expires => {}
                 }
             }
@@ -238,4 +239,21 @@ impl Keeper {
         }
         Ok(oldest)
     }
+}
+
+/// Publishes the number of the API's CA, so that a revision does not wake each keeper.
+fn follow_authority(core: &Core) -> watch::Receiver<Option<u64>> {
+    let ((sender, numbers), mut views) = (watch::channel(None::<u64>), core.consensus.views());
+    let follow = async move {
+        loop {
+            let number = token::authority(&views.borrow_and_update()).map(|it| it.number);
+            sender.send_if_modified(|known| std::mem::replace(known, number) != number);
+            if views.changed().await.is_err() {
+                return;
+            }
+        }
+    };
+    core.tasks
+        .spawn("CA of the API", core.tasks.token().run_until_cancelled_owned(follow).map(drop));
+    numbers
 }

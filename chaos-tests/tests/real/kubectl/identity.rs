@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use swarm_chaos::real::site::{Site, can_build};
-use swarm_chaos::real::{Cluster, busybox};
+use swarm_chaos::real::{ClockLeftovers, Cluster, busybox, wrong_clock};
 use swarm_model::node::Role;
 
 use super::shell::Shell;
@@ -12,7 +12,7 @@ use crate::support::{IDLE, skip};
 const NEEDS: &str = "the identity of tasks needs root, containers, kubectl, docker and curl";
 const WORKER: usize = 3;
 const IN_POD: &str = "swarm --data-dir n3 -n shop exec robot";
-const TOKEN: &str = "/var/run/secrets/kubernetes.io/serviceaccount/token";
+const TOKEN_DIR: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 /// The containers get the machine's clients and libraries through bind mounts.
 const SET_UP: &str = r#"
 clients=$(dirname "$(realpath "$(command -v kubectl)")"); sed -i "s|CLIENTS|$clients|" robot.yaml
@@ -30,6 +30,7 @@ fn tasks_use_the_apis_with_the_rights_of_their_accounts() -> Result<()> {
         return skip(NEEDS);
     }
     let site = Site::build(4)?;
+    let mut leftovers = ClockLeftovers::default();
     let mut cluster = Cluster::empty()?;
     let sh = Shell::new(cluster.scratch(), &site.network("0"))?;
     if sh.run("type kubectl docker /usr/bin/curl").is_err() {
@@ -45,9 +46,11 @@ fn tasks_use_the_apis_with_the_rights_of_their_accounts() -> Result<()> {
     tokens(&sh)?;
     socket(&sh, &mut cluster)?;
     editors_gain_nothing(&sh)?;
+    stack_on_the_network_of_a_manager(&sh)?;
+    expiry_on_a_manager_whose_clock_is_behind(&sh, &mut cluster, &mut leftovers)?;
 
-    sh.run(&format!("{IN_POD} cat {TOKEN} >old; swarm ca --rotate"))?;
-    sh.soon_says(&format!("{IN_POD} cat {TOKEN} | grep -cvFf old"), "1")?;
+    sh.run(&format!("{IN_POD} cat {TOKEN_DIR}/token >old; swarm ca --rotate"))?;
+    sh.soon_says(&format!("{IN_POD} cat {TOKEN_DIR}/token | grep -cvFf old"), "1")?;
     sh.says(&review("$(cat old)", ""), r#""authenticated":true"#)?;
     sh.run("kubectl --kubeconfig eve rollout restart deployment/robot; kubectl rollout status deployment/robot")?;
     sh.soon_says(&review("$(cat old)", ""), r#""authenticated":false"#)?;
@@ -115,6 +118,10 @@ fn socket(sh: &Shell, cluster: &mut Cluster) -> Result<()> {
     sh.says(&format!("{curl} -H 'Swarm-Namespace: default' http://node/services"), "may not list")?;
     sh.says(&format!("{curl} -X DELETE http://node/services/robot"), "can only read")?;
     sh.run("swarm -n shop service ps -q proxy robot >tasks")?;
+    for automount in [false, true] {
+        let patch = format!(r#"{{"automountServiceAccountToken": {automount}}}"#);
+        sh.run(&format!("kubectl patch sa robot -p '{patch}'; kubectl replace -f <(kubectl get deploy/robot -o json)"))?;
+    }
     sh.block_on(async {
         cluster.node(WORKER).kill()?;
         cluster.node(WORKER).restart()?;
@@ -181,5 +188,47 @@ fn editors_gain_nothing(sh: &Shell) -> Result<()> {
         "swarm grant add viewer --to eve -n default; swarm --context eve whoami",
         "Namespace: +shop",
     )?;
+
     sh.says("swarm access-token ls --for eve --last-use", "user:eve.*(ago|now) *$")
+}
+
+fn stack_on_the_network_of_a_manager(sh: &Shell) -> Result<()> {
+    let stack = "services: {ci: {image: 'app:1', command: app, network_mode: host, volumes: ['/usr:/usr:ro'], \
+        x-swarm-account: ci, x-swarm-api-socket: true, deploy: {placement: {constraints: [node.role==manager]}}}}";
+    sh.write("stack.yaml", stack)?;
+    sh.run("swarm grant add editor --to account:default/ci -n default; swarm stack deploy -c stack.yaml s")?;
+    let curl =
+        |rest: &str| format!("swarm exec s_ci sh -c 'cd {TOKEN_DIR}; /usr/bin/curl -sS {rest}'");
+    let whoami = "--cacert ca.crt --oauth2-bearer $(cat token) \
+        https://$KUBERNETES_SERVICE_HOST:$KUBERNETES_SERVICE_PORT/v1/whoami";
+    sh.soon_says(&curl(whoami), "account:default/ci")?;
+    let create = r#"--unix-socket /var/run/docker.sock --json {\"Name\":\"made\"} http://node/volumes/create"#;
+    sh.says(&curl(create), r#""Name":"made""#)
+}
+
+fn expiry_on_a_manager_whose_clock_is_behind(
+    sh: &Shell,
+    cluster: &mut Cluster,
+    leftovers: &mut ClockLeftovers,
+) -> Result<()> {
+    let Some(clock) = wrong_clock("-30") else { return skip("a wrong clock needs libfaketime") };
+    let node = cluster.node(1);
+    node.set_environment(clock);
+    sh.block_on(async {
+        node.kill()?;
+        node.restart()?;
+        leftovers.of(node.pid());
+        node.serving().await
+    })?;
+    let add = "swarm access-token create --for eve --ttl 3s --code >code
+        swarm context add behind - --address 10.66.0.2:2377 <code";
+    sh.soon_says(add, "logged in")?;
+    sh.refuses(
+        "swarm context add right - --address 10.66.0.1:2377 <code; swarm --context right events",
+        "expired",
+    )?;
+    sh.refuses(
+        "swarm --data-dir n1 grant add metrics --to eve; swarm --context behind whoami",
+        "expired",
+    )
 }

@@ -18,6 +18,7 @@ use crate::names::REVISION_ANNOTATION;
 use crate::names::key_of;
 use crate::native::Native;
 use crate::object_index::{ObjectIndex, WORKLOADS};
+use crate::pod::identity::keep_token;
 use crate::{drift, record};
 
 /// Size limit for the earlier templates of a workload. The newest of these templates is always kept.
@@ -135,6 +136,7 @@ pub(crate) fn record(
         && let Some(Native::Service(service)) = natives.last_mut()
     {
         kept.put_on(&mut service.task_template);
+        live.into_iter().for_each(|live| keep_token(live, &mut service.task_template));
     }
     all.retain(|it| it.hash != hash);
     let mut texts: Vec<String> = all.iter().map(|it| it.stored().to_string()).collect();

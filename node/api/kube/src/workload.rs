@@ -41,7 +41,7 @@ pub(crate) fn service(world: &ObjectIndex<'_>, root: &Cursor<'_>) -> Vec<Native>
     };
     Fingerprint::new(&record::json(root, kind), &task).put_on(&mut task);
     if let Some(live) = world.live(root.key()) {
-        crate::pod::identity::keep_absent(&live.task_template, &mut task);
+        crate::pod::identity::keep_token(&live.task_template, &mut task);
     }
     let is_replaced = kind == "Pod" && !bare_pod::keep_labels(world, root, &mut task);
     let mut service = ServiceSpec::new(root.key().native(world.view), mode, task);

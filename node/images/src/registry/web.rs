@@ -16,8 +16,8 @@ use super::tls;
 const ANSWER_MAX: usize = 512 << 10;
 const CONNECT: Duration = Duration::from_secs(5);
 
-/// Gets `url`, or posts `form` to it. Trusts only the CAs in `authorities` (PEM), or those of this machine if there
-/// are none. The caller must limit the time.
+/// Gets `url`, or posts `form` to it. Trusts only the CAs in `authorities` (PEM), or those of this machine
+/// if there are none. The caller must limit the time.
 ///
 /// # Errors
 /// When the server cannot be reached, is not trusted, or sends too much.

@@ -32,17 +32,20 @@ pub(crate) fn link(root: &Cursor<'_>) -> Option<String> {
     Some(format!("{RUNS_AS}{}", named(&spec).unwrap_or(DEFAULT_ACCOUNT)))
 }
 
-/// Pods without an identity get one only with a new pod template. Neither an upgrade nor a change of the
+/// Pods gain or lose their token only with a new pod template. Neither an upgrade nor a change of the
 /// ServiceAccount replaces them.
-pub(crate) fn keep_absent(old: &TaskTemplate, new: &mut TaskTemplate) {
-    let Some(now) = Fingerprint::of(new).filter(|_| old.identity().is_none()) else { return };
-    // A client sends back the changes of `swarm service update` as a part of the pod template.
-    let is_same =
-        |before: Fingerprint| before.hash == now.hash || !before.matches(old) && now.matches(old);
-    if Fingerprint::of(old).is_some_and(is_same)
+pub(crate) fn keep_token(old: &TaskTemplate, new: &mut TaskTemplate) {
+    let Some(now) = Fingerprint::of(new) else { return };
+    if Fingerprint::of(old).is_some_and(|before| before.hash == now.hash)
         && let RuntimeSpec::Container(container) = &mut new.runtime
     {
-        container.identity.take_if(|it| it.projections.is_empty());
+        container.identity = match (old.identity(), container.identity.take()) {
+            (Some(old), Some(new)) if old.account == new.account => {
+                Some(IdentitySpec { token: old.token, ..new })
+            }
+            (Some(old), new) => new.or_else(|| Some(old.clone())),
+            (None, new) => new.filter(|it| !it.projections.is_empty()),
+        };
     }
 }
 

@@ -133,7 +133,7 @@ pub(crate) async fn create(
     if ttl_ms.is_some_and(|it| !(1..=TTL_MAX_MS).contains(&it)) {
         return Err(ApiError::invalid("TtlMs must be between 1 millisecond and 100 years"));
     }
-    let (access, now) = (current(&api).await, api.backend.gate().now());
+    let (access, now) = (current(&api).await, api.backend.now());
     let (account, creation) = holder(&api, &access, subject.as_deref())?;
     let is_invitation = kind == CredentialKind::Invitation;
     // A signed token is not stored, so nothing can depend on it.

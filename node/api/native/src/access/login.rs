@@ -117,7 +117,7 @@ async fn finish(api: &Api, request: LoginFinish) -> Result<LoginState, ApiError>
     let nonce = browser.as_ref().map(|it| nonce(api, &digest, it));
     let user = claims
         .ok_or("no public key of the provider has signed it")
-        .and_then(|it| id_token::check(&it, &provider.spec, nonce.as_deref(), gate.now()))
+        .and_then(|it| id_token::check(&it, &provider.spec, nonce.as_deref(), api.backend.now()))
         .map_err(|why| {
             ApiError::unauthorized(format!("the provider's ID token is refused: {why}"))
         })?;
