@@ -29,7 +29,7 @@ impl Surge {
             .plus(placed)
             .plus(cost)
             .is_within(record.most().times(2));
-        // Restarts and updates go on under a lowered quota, but a slot can neither grow nor pile up stopping tasks.
+        // Restarts and updates go on under a lowered quota, but a slot can neither grow nor pile up tasks.
         let earlier = || view.tasks_in(service.id, slot).filter(|it| it.node.is_some());
         let replaces = earlier()
             .any(|it| cost.is_within(Amounts::of_task(&it.template.resources, record.limits())))

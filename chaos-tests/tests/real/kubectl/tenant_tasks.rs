@@ -131,8 +131,20 @@ fn root_of_a_tenant_is_root_only_in_its_container() -> Result<()> {
         node.run("head -c 400000 /dev/zero | swarm -n shop config create big -")?;
         let many = "$(seq -f --config=source=big,target=/%g 50) app:1 sleep 999";
         ends_up(node, "many", many, "configs and secrets have 20000000 bytes")?;
+        older_service_restarts_under_a_stricter_level(node)?;
         restricted_tenant_has_no_root(node)
     })
+}
+
+fn older_service_restarts_under_a_stricter_level(node: &Node) -> Result<()> {
+    let script = "until busybox rm /end; do sleep 0.2; done";
+    node.run(&format!(
+        "swarm -n old {CREATE} --name probe -v /proc:/host:ro app:1 sh -c '{script}'"
+    ))?;
+    node.run("swarm namespace update old --level restricted")?;
+    node.run("swarm -n old exec probe busybox touch /first /end || true")?;
+    node.soon_says("swarm -n old service ps probe", "Complete")?;
+    node.soon_says("swarm -n old exec probe sh -c 'test ! -e /first && busybox id -u'", "^0$")
 }
 
 fn restricted_tenant_has_no_root(node: &Node) -> Result<()> {

@@ -42,7 +42,8 @@ pub(super) fn sandbox(
     }
     let Some(container) = &mut launch.container else { return };
     let sandbox = &mut container.sandbox;
-    sandbox.refuses_root = restricting.is_some_and(|it| it.level == Level::Restricted);
+    sandbox.refuses_root =
+        restricting.is_some_and(|it| it.level == Level::Restricted) && is_restricted(spec);
     if spec.own_users {
         // No tenant has the number 0.
         sandbox.first_id =
@@ -66,6 +67,20 @@ pub(super) fn sandbox(
             *shared = Propagation::Slave;
         }
     }
+}
+
+/// Whether the level `restricted` admits the privileges of this spec. Any other spec is older than the level.
+fn is_restricted(spec: &ContainerSpec) -> bool {
+    let is_all = |name: &String| name.to_ascii_uppercase().trim_start_matches("CAP_") == "ALL";
+    let user = spec.program.user.as_deref().and_then(|it| it.split(':').next());
+    spec.capability_drop.iter().any(is_all)
+        && !spec.new_privileges
+        && !matches!(user, Some("0" | "root"))
+}
+
+/// Whether the node checks a path. Outside of tenants, a path without an allowance is older than the level.
+pub(super) fn guards(confinement: &Confinement, path: &str) -> bool {
+    confinement.tenant.is_some() || confinement.binds.iter().any(|it| it.covers(path, true))
 }
 
 /// Checks the source of a bind mount, creates it if that is asked for, and returns the path to mount. `path` has

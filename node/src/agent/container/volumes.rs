@@ -179,7 +179,9 @@ impl VolumeDisk {
                 (asked.map(|asked| &asked.source), &mut mount.source)
             {
                 let (source, target) = (path.clone(), mount.target.clone());
-                if let Some(confined) = confined.cloned() {
+                if let Some(confined) =
+                    confined.filter(|it| confinement::guards(it, &bind.path)).cloned()
+                {
                     let (bind, dir) = (bind.clone(), self.volumes.data_dir().to_owned());
                     let check = move || confinement::bind_source(&bind, source, &confined, &dir);
                     *path = self.work.run(check).await?;
@@ -199,9 +201,10 @@ impl VolumeDisk {
             }
             let Some(volume) = asked.and_then(|asked| asked.volume()) else { continue };
             let id = volume.volume.ok_or_else(|| format!("volume {} has no id", volume.name))?;
-            let there = self.provide(id, volume, confined.is_some(), &mut mounted).await?;
+            let is_tenant = confined.is_some_and(|it| it.tenant.is_some());
+            let there = self.provide(id, volume, is_tenant, &mut mounted).await?;
             // An image must not put its devices and set-user-ID programs where users of the host reach them.
-            let is_exposed = confined.is_some() && volume.file_system.is_some();
+            let is_exposed = is_tenant && volume.file_system.is_some();
             if volume.writable_by_all && !is_exposed {
                 let path = there.path.clone();
                 let opened = self.work.run(move || open_if_empty(&path)).await;
