@@ -33,7 +33,7 @@ use super::status_table::StatusTable;
 use super::volume_gate::VolumeGate;
 use crate::identity::{Identities, Presence};
 use crate::proxy::Proxy;
-use crate::storage_quota::Ledger;
+use crate::storage_quota::{Ledger, STOPPED};
 use swarm_runtime::{Exit, Failure, Launch, Started, TaskRuntime};
 
 /// Delay before a failed stop is repeated.
@@ -143,7 +143,7 @@ impl TaskActor {
         let confinement = record.assignment.confinement.as_ref();
         match confinement.and_then(|it| self.storage.take_reason(&it.namespace, self.launch.task)) {
             Some(error) if end.state != ObservedState::Shutdown => {
-                let message = "stopped by the storage quota".to_owned();
+                let message = STOPPED.to_owned();
                 TaskStatus { state: ObservedState::Failed, message, error, ..end }
             }
             Some(_) | None => end,

@@ -5,3 +5,6 @@ mod ledger;
 mod measure;
 
 pub use ledger::Ledger;
+
+/// The message of a task that was stopped for writing beyond the quota.
+pub const STOPPED: &str = "stopped by the storage quota";

@@ -18,7 +18,8 @@ const BODY_MAX: usize = 2 << 20;
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The reasons why fields have no effect, by the suffix of the field's path.
-const REASONS: [(&str, &str); 7] = [
+const REASONS: [(&str, &str); 8] = [
+    ("OomScoreAdj", "only `swarm service` sets it, with --oom-score-adj"),
     ("Platforms", "the cluster determines which nodes can run an image"),
     ("NamedResourceSpec", "resources are reserved by count, with DiscreteResourceSpec"),
     ("LogDriver", "each node keeps the output of its tasks, and `service logs` shows it"),

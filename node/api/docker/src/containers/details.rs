@@ -11,6 +11,7 @@ use swarm_model::template::plain;
 use swarm_model::units::Timestamp;
 use swarm_native::types::{ContainerEntry, ContainerState};
 use swarm_node::standalone_options::StandaloneOptions;
+use swarm_node::storage_quota::STOPPED;
 
 use super::ignored::DRIVER_OPTIONS;
 use super::lifecycle::start_failure;
@@ -54,7 +55,7 @@ fn detailed_state(entry: &ContainerEntry) -> Value {
         "Dead": false,
         "Pid": status.pid.unwrap_or_default(),
         "ExitCode": start_failure(entry).unwrap_or(entry.exit_code),
-        "Error": if status.exit.is_some() { "" } else { &status.error },
+        "Error": if status.exit.is_some() && status.message != STOPPED { "" } else { &status.error },
         "StartedAt": time(entry.started_at),
         "FinishedAt": time(status.exit.map(|_exit| status.since)),
     });

@@ -124,7 +124,12 @@ fn what_is_not_honoured_is_named() {
         "HostConfig": { "OomScoreAdj": 5, "MemorySwappiness": -1, "ConsoleSize": [0, 0] },
     }))
     .expect("is valid");
-    assert_eq!(warnings, ["HostConfig.OomScoreAdj has no effect: swarm has no such setting"]);
+    assert_eq!(
+        warnings,
+        [
+            "HostConfig.OomScoreAdj has no effect: only `swarm service` sets it, with --oom-score-adj"
+        ]
+    );
     for (host, said) in [
         (json!({ "PortBindings": { "80/tcp": [{ "HostIp": "localhost" }] } }), "not an address"),
         (json!({ "NetworkMode": "container:a", "PublishAllPorts": true }), "port publishing"),

@@ -86,7 +86,13 @@ pub(super) fn sample(
 }
 
 async fn measure(node: &Node, id: &str, machine: (u64, u64)) -> Result<Bytes, Error> {
-    let entry = find(node, id).await?;
+    let mut entry = find(node, id).await?;
+    let view = node.reading().await.view().clone();
+    let service = view.services.get(&entry.service);
+    if let Some(record) = service.and_then(|it| view.namespaces.get(&it.spec.namespace)) {
+        let resources = &mut entry.task_template.resources;
+        resources.limits = resources.limits_or(record.limits());
+    }
     // A container that does not run uses nothing.
     let processes = match processes(node, &entry).await {
         Err(error) if error.status == http::StatusCode::CONFLICT => Vec::new(),
