@@ -82,6 +82,11 @@ impl Action {
                 "{word:?} is not a resource: use a noun like service, or PLURAL.GROUP like jobs.batch"
             ));
         };
+        let is_meant =
+            |it: &Resource| it.group == group && it.name.strip_prefix(plural) == Some(part);
+        if let Some(resource) = resources::OF_TENANTS.into_iter().find(is_meant) {
+            return Ok(Self::new(verb, resource, namespace.as_ref()));
+        }
         let namespace = namespace.filter(|_| resources::is_namespaced(plural));
         Ok(Self {
             verb: verb.into(),

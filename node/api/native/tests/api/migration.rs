@@ -18,7 +18,7 @@ const RECORDS: usize = 4200;
 
 #[tokio::test(start_paused = true)]
 async fn many_records_are_migrated_ten_minutes_after_the_last_upgrade() {
-    let it = Fixture::new(1);
+    let it = Fixture::new(2);
     it.backend.upgrade("0.7.0");
     for number in 0..RECORDS {
         let name = format!("c{number}");

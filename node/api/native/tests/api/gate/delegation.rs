@@ -28,7 +28,7 @@ async fn an_owner_passes_on_only_own_rights() {
     let owner = root.user("o", &["owner shop"]).await;
     owner.ok(REGISTER, &token(Some("account:shop/ci"), "ci")).await;
     let done = owner.ok(GRANT, &grant("account:shop/ci", "editor", Some("shop"))).await;
-    assert!(done["Warnings"].to_string().contains("privileged"));
+    assert!(done["Warnings"].to_string().contains("can become root"));
     owner.refused(GRANT, &grant("user:o", "admin", Some("shop")), "cannot pass").await;
     owner
         .refused(GRANT, &grant("user:o", "viewer", Some("shop2")), "owner --to user:o -n shop2")

@@ -30,8 +30,8 @@ async fn ids_guesses_and_suggestions_reveal_nothing() {
     let id = async |plural: &str| blog.get(&format!("/v1/{plural}/private")).await["ID"].clone();
     let volume = json!({"Volume": {"VolumeID": id("volumes").await, "Name": "private"}});
     let programs = [
-        json!({"Secrets": [{"SecretID": id("secrets").await, "Name": "private"}]}),
-        json!({"Configs": [{"ConfigID": id("configs").await, "Name": "private"}]}),
+        json!({"Secrets": [{"SecretID": id("secrets").await, "Name": "private", "Target": "x"}]}),
+        json!({"Configs": [{"ConfigID": id("configs").await, "Name": "private", "Target": "x"}]}),
         json!({"Mounts": [{"Target": "/x", "Source": volume}]}),
     ];
     for (at, program) in programs.iter().enumerate() {
