@@ -253,7 +253,7 @@ pub enum Rejection {
     /// The change was computed from objects that have changed since. Nothing changed; compute it again.
     #[error("objects that the change depends on were changed meanwhile: try again")]
     Outdated,
-    /// The command's admission does not hold. The answer is not stored, because the leader judges the change again.
+    /// The command's admission does not hold. The answer is not stored, because the leader judges again.
     #[error("the namespace was changed meanwhile: try again")]
     NotAdmitted,
 }

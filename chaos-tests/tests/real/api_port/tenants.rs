@@ -5,7 +5,8 @@ use serde_json::json;
 use swarm_chaos::real::busybox;
 use tokio::time::timeout;
 
-use super::{NEEDS, Office};
+use super::{CLIENTS, NEEDS, Office};
+use crate::pages::{commands, page};
 use crate::support::{IDLE, SOON, skip};
 
 const USED: &str = "swarm namespace inspect shop --format '<{{.Used.Tasks}}>'";
@@ -98,10 +99,16 @@ const COMPOSE: &str = "services:\n  web:\n    image: app:1\n    command: app\n  
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_tenant_deploys_project_files_and_is_removed_under_its_user() -> Result<()> {
-    let Some(it) = Office::with_tenant(1, "--quota cpu=4,memory=8g").await? else {
-        return skip(NEEDS);
-    };
-    let deploy = "swarm -n shop stack deploy -c p/compose.yaml shop";
+    let Some(it) = Office::with_tenant(1, "").await? else { return skip(NEEDS) };
+    let page = page("docs/tenants.md")?;
+    let create = commands(&page, "Creating a tenant")?.join("\n");
+    it.run(&format!(
+        "root namespace rm shop; (export SWARM_DATA_DIR=n0; {create}) | grep SWMCTX >code"
+    ))
+    .await?;
+    it.run(&format!("swarm context rm prod; swarm context add prod - <code; {CLIENTS}")).await?;
+    it.run("swarm image import app.tar app:1").await?;
+    let deploy = &*format!("cd p; {}", commands(&page, "Working in a tenant")?.join("\n"));
     it.run(&format!("mkdir -p p/site/a; echo '{COMPOSE}' >p/compose.yaml; echo one >p/app.conf"))
         .await?;
     it.says(&format!("(umask 077; echo page >p/site/a/b); {deploy}"), "use the volume shop_data-")

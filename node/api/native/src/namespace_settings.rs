@@ -80,7 +80,9 @@ pub(super) fn edits(
 pub(super) fn consequences(pass: &Pass, record: &NamespaceRecord) -> Vec<String> {
     let (name, view, mut all) = (&record.spec.name, pass.widest_view(), Vec::new());
     if !pass.quota_used(name).is_within(record.most()) {
-        all.push(format!("the namespace {name} uses more than its quota: its services keep running, but cannot grow"));
+        all.push(format!(
+            "namespace {name} uses more than its quota: its services run on, but cannot grow"
+        ));
     }
     if !Amounts::of_task(&Default::default(), record.limits()).is_within(record.most()) {
         all.push("a task with the default limits does not fit into the quota".to_owned());
