@@ -135,7 +135,7 @@ fn socket(sh: &Shell, cluster: &mut Cluster) -> Result<()> {
 /// The account `robot` is an owner, and `weak` a viewer. Eve is an editor who may also create tokens.
 fn editors_gain_nothing(sh: &Shell) -> Result<()> {
     sh.run(
-        "swarm update --api-listen on; swarm user invite eve | swarm context add eve -
+        "swarm update --api-listen on; swarm user invite eve | swarm context add eve - --address 10.66.0.1:2377
          export SWARM_NAMESPACE=shop
          swarm role create minter --rule create:serviceaccounts/token
          swarm grant add editor --to eve; swarm grant add minter --to eve
@@ -164,6 +164,11 @@ fn editors_gain_nothing(sh: &Shell) -> Result<()> {
         sh.refuses(&eve(&line.replace("WHO", "robot")), "has more rights")?;
         sh.run(&eve(&line.replace("WHO", "weak")))?;
     }
+    // Docker's API enters only the containers of its own node.
+    sh.run(
+        "swarm -n shop service update --update-monitor 0s --constraint-rm node.role==worker \
+         --constraint-add node.id==$(swarm info --format '{{.NodeID}}') proxy",
+    )?;
     let on_proxy = [
         "swarm exec proxy cat /version",
         "swarm cp proxy:/version copy",
