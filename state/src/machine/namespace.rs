@@ -8,6 +8,9 @@ use swarm_model::tenant::{NamespaceEdit, NamespaceRecord, NamespaceSpec, Tenant}
 
 use super::{Change, DONE};
 
+/// A recovery forgets the newest tenants, but nodes may still have their files. It skips this many numbers.
+pub(super) const SKIPPED: u32 = 100;
+
 impl Change<'_> {
     pub(super) fn edit_namespace(&mut self, edit: &NamespaceEdit) -> Outcome {
         let (name, version) = (edit.name(), self.at.into());
@@ -27,7 +30,11 @@ impl Change<'_> {
                 );
             }
             NamespaceEdit::Create(spec) => {
-                let tenant = Tenant(self.view.namespaces.last_tenant + 1);
+                // A state without tenants keeps an older format, so its recoveries have recorded nothing.
+                let is_recovered = self.view.cluster.as_ref().is_some_and(|it| it.epoch.number > 1);
+                let tenant = Tenant(
+                    self.view.namespaces.last_tenant.max(SKIPPED * u32::from(is_recovered)) + 1,
+                );
                 if tenant > Tenant::LAST {
                     return refuse("cannot be created: earlier tenants have used up the user ids");
                 }

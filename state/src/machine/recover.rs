@@ -57,6 +57,9 @@ impl Change<'_> {
         if founder.spec.role != Role::Manager || recovery.lost.contains(&recovery.founder) {
             return Err(refuse("Founder", "only a remaining manager can start a new epoch"));
         }
+        if self.view.namespaces.last_tenant > 0 {
+            self.view.namespaces.last_tenant += super::namespace::SKIPPED;
+        }
         let mut gone = Vec::new();
         for id in &recovery.lost {
             let Some(node) = self.view.nodes.get(id).cloned() else { continue };

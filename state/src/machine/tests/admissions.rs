@@ -1,6 +1,7 @@
 //! Verdicts of the leader that other commands overtake.
 
 use swarm_model::edit::Edit;
+use swarm_model::epoch::{Epoch, Recovery};
 use swarm_model::namespace::Namespace;
 use swarm_model::tenant::{Admission, Amounts, Charge, NamespaceEdit, NamespaceSpec, Tenant};
 
@@ -78,4 +79,18 @@ fn a_verdict_ends_with_the_settings_on_which_it_rests() {
     log.edit_shop(NamespaceEdit::Create);
     assert_eq!(log.create_in_shop(1, Some(&verdict)), Err(Rejection::NotAdmitted));
     assert_eq!(log.machine.view().namespaces.tenant(&shop()), Some(Tenant(2)));
+}
+
+#[test]
+fn a_recovery_skips_the_numbers_of_forgotten_tenants() {
+    let (mut log, mut epoch) = (Log::with_cluster(), Epoch::FIRST);
+    for expected in [101, 202] {
+        (log.next, epoch) = (log.next + 1, epoch.next(1));
+        let founder = *log.machine.view().nodes.keys().next().unwrap();
+        let recovery = Recovery { epoch, founder, joins: None, lost: [].into() };
+        log.machine.recover(Revision(log.next), Timestamp::default(), &recovery).unwrap();
+        log.edit_shop(NamespaceEdit::Create);
+        assert_eq!(log.machine.view().namespaces.tenant(&shop()), Some(Tenant(expected)));
+        log.edit_shop(|it| NamespaceEdit::Remove(it.name));
+    }
 }
