@@ -37,6 +37,14 @@ thread_local! {
     };
 }
 
+/// Calls `work` with the cache of this thread. `LocalKey::with` is not inlined in code that is optimised for size.
+#[inline(always)]
+fn with_cache<T>(work: impl FnOnce(&Cache) -> T) -> T {
+    let cache = CACHE.try_with(ptr::from_ref).expect("the cache has no destructor");
+    // SAFETY: the cache lasts as long as this thread, and the reference does not leave the call.
+    work(unsafe { &*cache })
+}
+
 /// A size class, below [`CLASSES`].
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Class(usize);
@@ -98,12 +106,12 @@ impl Allocator {
     /// Gives the calling thread a cache. The thread must call [`Self::close_cache`] before it exits, or the cached
     /// blocks leak.
     pub fn open_cache() {
-        CACHE.with(|cache| cache.is_open.set(true));
+        with_cache(|cache| cache.is_open.set(true));
     }
 
     /// Frees the cache of the calling thread, if it has one.
     pub fn close_cache() {
-        CACHE.with(|cache| {
+        with_cache(|cache| {
             cache.is_open.set(false);
             cache.empty();
         });
@@ -115,7 +123,7 @@ impl Allocator {
 unsafe impl GlobalAlloc for Allocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         let class = Class::of(layout);
-        match class.and_then(|class| CACHE.with(|cache| cache.take(class))) {
+        match class.and_then(|class| with_cache(|cache| cache.take(class))) {
             Some(block) => block,
             // SAFETY: neither size is zero.
             None => unsafe { System.alloc(class.map_or(layout, Class::layout)) },
@@ -131,7 +139,7 @@ unsafe impl GlobalAlloc for Allocator {
         // SAFETY: the caller gives up the block. The same layout has the same class as at the allocation.
         unsafe {
             match Class::of(layout) {
-                Some(class) => CACHE.with(|cache| cache.put(class, block)),
+                Some(class) => with_cache(|cache| cache.put(class, block)),
                 None => System.dealloc(block, layout),
             }
         }
@@ -167,7 +175,7 @@ mod tests {
     }
 
     fn cached() -> usize {
-        CACHE.with(|cache| cache.bytes.get())
+        with_cache(|cache| cache.bytes.get())
     }
 
     #[test]
