@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 
 /// The scheduler's run time of a process. Unlike the `schedstat` files, this includes threads that have exited,
-/// and the data plane has a thread for each request.
+/// and the data plane starts threads for requests.
 #[expect(unsafe_code, reason = "rustix cannot read the clock of another process")]
 pub(super) fn processor_time(pid: i32) -> Result<Duration> {
     let (mut clock, mut time) = (0, libc::timespec { tv_sec: 0, tv_nsec: 0 });

@@ -104,6 +104,11 @@ impl Change {
         })
     }
 
+    /// Whether a task comes, goes or changes on any node.
+    pub(crate) fn has_tasks(&self) -> bool {
+        !self.tasks.is_empty() || !self.remote.is_empty()
+    }
+
     /// Applies the change. Returns two partial topologies, one from before the change and one from after it. Each
     /// partial topology has all networks, but only the services, ports and tasks that this change affects.
     pub fn apply(&self, topology: &mut Topology) -> [Topology; 2] {

@@ -65,7 +65,7 @@ const STARTS_WITHIN: Duration = Duration::from_secs(5);
 const ASK_AGAIN: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
 /// How often a data plane that lives but does not answer is asked to exit, with the longest pause in between.
 const LAST_REQUESTS: u32 = 30;
-/// Changes of the cluster within this time are applied together.
+/// The shortest time between two updates of the data plane. The changes in between are applied together.
 const GATHER: Duration = Duration::from_millis(20);
 /// Pause after a failure. It is also the minimum time between the start of a data plane and its restart.
 const RETRY: Duration = Duration::from_secs(5);
@@ -171,6 +171,7 @@ async fn follow(core: &Core, listen: SocketAddr, told: watch::Sender<u64>) {
                 }
             }
             interfaces.follow(core, &view).await;
+            let next = Instant::now() + GATHER;
             tokio::select! {
                 changed = views.changed() => if changed.is_err() { return },
                 changed = members.changed() => if changed.is_err() { return },
@@ -189,7 +190,9 @@ async fn follow(core: &Core, listen: SocketAddr, told: watch::Sender<u64>) {
                     }
                 },
             }
-            tokio::time::sleep(GATHER).await;
+            if Instant::now() < next {
+                tokio::time::sleep_until(next).await;
+            }
         }
     }
 }

@@ -6,6 +6,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{self, TrySendError};
 use std::thread;
 use std::time::Duration;
 
@@ -39,9 +40,17 @@ pub(super) struct Plane {
     pub(super) ends: AtomicBool,
 }
 
+/// Runs `work` on a new thread, or drops it if no thread can be started.
+fn spawn(work: impl FnOnce() + Send + 'static) {
+    thread::Builder::new().name("control".to_owned()).spawn(work).ok();
+}
+
 impl Plane {
     /// Serves until a request tells this process to exit.
     pub(super) fn serve(self: &Arc<Self>, listener: &UnixListener) {
+        // One thread stays, because starting a thread costs more than most requests. No request waits for it.
+        let (standby, requests) = mpsc::sync_channel::<Box<dyn FnOnce() + Send>>(0);
+        spawn(move || requests.into_iter().for_each(|answer| answer()));
         while !self.ends.load(Ordering::Relaxed) {
             let Ok((mut stream, _)) = listener.accept() else {
                 crate::time::pause_after_failed_accept();
@@ -65,9 +74,11 @@ impl Plane {
                 io::Result::Ok(())
             };
             // Ignore errors: a client that gets no response retries.
-            let thread =
-                thread::Builder::new().name("control".to_owned()).spawn(move || drop(answer()));
-            thread.map(drop).unwrap_or_default();
+            if let Err(TrySendError::Full(answer) | TrySendError::Disconnected(answer)) =
+                standby.try_send(Box::new(move || drop(answer())))
+            {
+                spawn(answer);
+            }
         }
     }
 
@@ -113,7 +124,9 @@ impl Plane {
             Request::Change(change) => {
                 let problems =
                     self.reconciler.change(&change).ok_or("there is no topology to change")?;
-                self.paths.check();
+                if change.has_tasks() || !self.peers.silent().is_empty() {
+                    self.paths.check();
+                }
                 Ok(Response::Done(problems))
             }
             Request::Attach { task, addresses } => {
