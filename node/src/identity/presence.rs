@@ -243,7 +243,8 @@ impl Keeper {
 
 /// Publishes the number of the API's CA, so that a revision does not wake each keeper.
 fn follow_authority(core: &Core) -> watch::Receiver<Option<u64>> {
-    let ((sender, numbers), mut views) = (watch::channel(None::<u64>), core.consensus.views());
+    let ((sender, numbers), mut views) =
+        (watch::channel(None::<u64>), core.consensus.cluster_views());
     let follow = async move {
         loop {
             let number = token::authority(&views.borrow_and_update()).map(|it| it.number);
