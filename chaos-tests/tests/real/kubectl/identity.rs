@@ -166,8 +166,9 @@ fn editors_gain_nothing(sh: &Shell) -> Result<()> {
     }
     // Docker's API enters only the containers of its own node.
     sh.run(
-        "swarm -n shop service update --update-monitor 0s --constraint-rm node.role==worker \
-         --constraint-add node.id==$(swarm info --format '{{.NodeID}}') proxy",
+        "swarm -n shop service rm proxy
+         swarm -n shop service create --name proxy --account robot --stop-grace-period 0s \
+         --constraint node.id==$(swarm info --format '{{.NodeID}}') app:1 app",
     )?;
     let on_proxy = [
         "swarm exec proxy cat /version",
