@@ -87,6 +87,12 @@ pub(super) fn consequences(pass: &Pass, record: &NamespaceRecord) -> Vec<String>
     if !Amounts::of_task(&Default::default(), record.limits()).is_within(record.most()) {
         all.push("a task with the default limits does not fit into the quota".to_owned());
     }
+    let writable = record.spec.binds().filter(|it| record.is_sandboxed() && !it.read_only);
+    all.extend(
+        writable.map(|it| {
+            format!("the tenant writes to {} as root: keep it on a nosuid mount", it.path)
+        }),
+    );
     for other in view.namespaces.iter().filter(|it| it.spec.name != *name) {
         let shared = record.spec.ports().find(|it| other.spec.has_port(*it));
         all.extend(
