@@ -142,6 +142,7 @@ pub fn assemble(parts: Parts) -> BoxFuture<'static, Result<Node, AssemblyError>>
     Box::pin(start_parts(parts))
 }
 
+#[expect(clippy::too_many_lines, reason = "one line for each part of a node")]
 async fn start_parts(mut parts: Parts) -> Result<Node, AssemblyError> {
     let Notes { incarnation, quarantine, fence, loss } = notes(&mut parts).await?;
     let (keeps_tasks, fence) = (fence.is_none(), fence.or(parts.read_only.take()));

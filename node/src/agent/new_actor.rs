@@ -41,21 +41,7 @@ impl Options {
         renewals: watch::Receiver<Arc<Record>>,
     ) -> Result<TaskActor, String> {
         let assignment = &record.assignment;
-        let process = assignment.template.runtime.program();
-        for config in &process.configs {
-            if !record.configs.contains_key(&config.config) {
-                return Err(format!("config {} has not reached this node", config.name));
-            }
-        }
-        for network in &process.networks {
-            if !assignment.addresses.contains_key(&network.network) {
-                return Err(format!(
-                    "network {} has no free address: remove tasks, or create a network with a larger --subnet; \
-                     an update needs a spare address unless it has --update-order stop-first",
-                    network.name
-                ));
-            }
-        }
+        check_inputs(record)?;
         launch::check_options(&assignment.template)?;
         launch::check_expansion(assignment)?;
         let name = assignment.template.runtime.runtime();
@@ -114,4 +100,25 @@ impl Options {
             presence: None,
         })
     }
+}
+
+/// Checks that the task has its configs and addresses.
+fn check_inputs(record: &Record) -> Result<(), String> {
+    let assignment = &record.assignment;
+    let process = assignment.template.runtime.program();
+    for config in &process.configs {
+        if !record.configs.contains_key(&config.config) {
+            return Err(format!("config {} has not reached this node", config.name));
+        }
+    }
+    for network in &process.networks {
+        if !assignment.addresses.contains_key(&network.network) {
+            return Err(format!(
+                "network {} has no free address: remove tasks, or create a network with a larger --subnet; \
+                     an update needs a spare address unless it has --update-order stop-first",
+                network.name
+            ));
+        }
+    }
+    Ok(())
 }
