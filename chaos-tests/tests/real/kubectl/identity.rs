@@ -173,7 +173,7 @@ fn editors_gain_nothing(sh: &Shell) -> Result<()> {
     let on_proxy = [
         "swarm exec proxy cat /version",
         "swarm cp proxy:/version copy",
-        "docker exec $(swarm service ps -q --filter desired-state=running proxy) cat /version",
+        "docker exec -d $(swarm service ps -q --filter desired-state=running proxy) cat /version",
         "docker service update -d --env-add A=b proxy",
     ];
     let on_pod = [
