@@ -101,6 +101,7 @@ const COMPOSE: &str = "services:\n  web:\n    image: app:1\n    command: app\n  
 async fn a_tenant_deploys_project_files_and_is_removed_under_its_user() -> Result<()> {
     let Some(it) = Office::with_tenant(1, "").await? else { return skip(NEEDS) };
     let page = page("docs/tenants.md")?;
+    it.run("root update --api-listen off").await?;
     let create = commands(&page, "Creating a tenant")?.join("\n");
     it.run(&format!(
         "root namespace rm shop; (export SWARM_DATA_DIR=n0; {create}) | grep SWMCTX >code"

@@ -73,7 +73,11 @@ fn bind(review: &mut Review<'_>, field: &str, source: &BindSource) {
     );
     let needed = AllowedBind { path: path.clone(), read_only: *read_only };
     if source.is_engine_socket() {
-        review.refuse_if(true, field, "the node's Docker socket: use --api-socket");
+        review.refuse_if(
+            true,
+            field,
+            "the node's Docker socket: use --api-socket, or x-swarm-api-socket",
+        );
     } else if path == "/" || !needed.covers(path, *read_only) {
         review.refuse_if(true, field, &format!("the path {path}"));
     } else if !review.record.spec.binds().any(|it| it.covers(path, *read_only)) {

@@ -156,6 +156,11 @@ pub(super) fn declared(
         spec.task_template.isolate();
     }
     view.choose_tenant_network(&mut spec);
+    let runtime = &mut spec.task_template.runtime;
+    if runtime.container().and_then(|it| it.identity.as_ref()).is_some_and(|it| it.api_socket) {
+        // The account's socket takes this place, so the policy has no mount of the node to judge.
+        runtime.program_mut().mounts.retain(|it| it.target != "/var/run/docker.sock");
+    }
     let spec = spec.declared().map_err(invalid)?;
     runs::check_zone(&spec).map_err(invalid)?;
     check_container(&spec).map_err(invalid)?;

@@ -134,6 +134,7 @@ pub(crate) async fn create(
         return Err(ApiError::invalid("TtlMs must be between 1 millisecond and 100 years"));
     }
     let (access, now) = (current(&api).await, api.backend.now());
+    namespace.iter().try_for_each(|it| super::namespaces::check_exists(&api, it))?;
     let (account, creation) = holder(&api, &access, subject.as_deref())?;
     let is_invitation = kind == CredentialKind::Invitation;
     // A signed token is not stored, so nothing can depend on it.

@@ -109,6 +109,9 @@ pub(crate) async fn create(
         .parse::<AccountName>()
         .ok()
         .filter(|it| it.namespace.is_some() && access.account_named(it).is_none());
+    new.iter()
+        .flat_map(|it| &it.namespace)
+        .try_for_each(|it| super::namespaces::check_exists(&api, it))?;
     let new = new.map(|name| Account {
         id: AccountId::from_raw(api.backend.draw_id()),
         name,
@@ -159,6 +162,12 @@ pub(crate) async fn create(
         written
             .warnings
             .push(format!("{place}: with the role {name}, {subject} can become root on all nodes"));
+    }
+    let home = subject.parse::<AccountName>().ok().and_then(|it| it.namespace);
+    if let Some(home) = home.filter(|it| grant.namespace.is_none() && view.is_tenant(it)) {
+        written.warnings.push(format!(
+            "this gives the tenant {home} rights in all namespaces: -n limits a grant"
+        ));
     }
     Ok(answer::json(StatusCode::CREATED, &written))
 }
