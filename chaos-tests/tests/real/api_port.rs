@@ -211,6 +211,23 @@ async fn bad_credentials_are_refused_with_their_reason() -> Result<()> {
     it.run("root access-token create --for alice --ttl 1s >token").await?;
     it.soon_says("! kubectl --token $(cat token) get pods", "the node's clock").await?;
 
+    let (curl, port) = ("curl -sk -w '<%{http_code} %{num_connects}>'", "https://10.66.0.1:2377");
+    let login = r#"-H "Authorization: Bearer $(cat token)""#;
+    it.run("root access-token create --for alice >token; head -c 5000000 /dev/zero >large").await?;
+    it.says(&format!("{curl} --cert n0/identity.pem {port}/v1/services"), "<401").await?;
+    it.says(&format!("{curl} -H 'X-Remote-User: alice' {port}/v1/services"), "<401").await?;
+    it.says(&format!("{curl} {login} --data-binary @large {port}/v1/services/create"), "<413")
+        .await?;
+    // The request after a failed upgrade has no token, and inherits none from its connection.
+    let upgrade = format!(
+        "-H 'Connection: Upgrade' -H 'Upgrade: websocket' {port}/api/v1/namespaces/shop/pods/x/exec"
+    );
+    it.says(
+        &format!("{curl} {login} {upgrade} --next {} {port}/v1/services", &curl[5..]),
+        "<401 0>",
+    )
+    .await?;
+
     it.run("root grant add admin --to alice").await?;
     it.fails("swarm backup create file", "run it on the node").await?;
     for path in ["backup", "recovery", "nodes/self/upgrade"] {

@@ -189,3 +189,18 @@ async fn objects_of_kubernetes_set_the_level_and_the_quota_of_a_namespace() -> R
     it.fails("root grant add editor --to alice -n sohp", "namespace sohp not found").await?;
     it.fails("root namespace create blog", "already has objects").await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_socket_of_an_account_replaces_the_mount_of_the_nodes_socket() -> Result<()> {
+    let Some(it) = Office::with_tenant(1, "--allow port=8000").await? else { return skip(NEEDS) };
+    let manual = page("docs/service-accounts.md")?;
+    let lines = commands(&manual, "A Docker socket with limited rights")?.join("\n");
+    let stand_in = "-d -v /var/run/docker.sock:/var/run/docker.sock app:1 app";
+    it.run("root grant add owner --to alice -n shop").await?;
+    it.run(&lines.replace("traefik:v3 --providers.swarm", stand_in)).await?;
+    it.soon_says("swarm exec traefik sh -c '[ -S /var/run/docker.sock ] && echo socket'", "socket")
+        .await?;
+    it.says("root grant add viewer --to account:shop/traefik", "in all namespaces").await?;
+    it.fails("root grant add viewer --to account:sohp/traefik -n shop", "sohp not found").await?;
+    it.fails("root user invite bob -n sohp", "sohp not found").await
+}

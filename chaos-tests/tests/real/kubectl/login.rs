@@ -5,6 +5,7 @@ use swarm_chaos::real::Cluster;
 use swarm_chaos::real::site::{Site, can_build};
 
 use super::shell::Shell;
+use crate::pages::{commands, page};
 use crate::support::skip;
 
 const NEEDS: &str =
@@ -57,24 +58,31 @@ fn users_log_in_through_a_provider_and_get_the_grants_of_their_groups() -> Resul
     let mut provider = sh.spawn("node provider.mjs", "provider.out")?;
     sh.block_on(site.start(&mut cluster, None))?;
     sh.run("swarm update --api-listen on; swarm kubeconfig >.kube/config")?;
-    sh.run("swarm grant add editor --to group:devs -n shop")?;
     let first = sh.run("swarm login --print")?;
     sh.refuses(&first, "has no identity provider")?;
     sh.refuses("swarm update --oidc-issuer http://10.66.0.1:9443 --oidc-client swarm", "https://")?;
-    sh.says("swarm update --oidc-issuer https://10.66.0.1:9443 --oidc-client swarm", &first)?;
+    let manual = page("docs/login.md")?.replace("login.example.com", "10.66.0.1:9443");
+    sh.says(&commands(&manual, "Setting it up")?.join("\n"), &first)?;
+    let steps = commands(&manual, "Logging in")?;
+    let digest = first.split("sha256:").nth(1).context("no digest")?.trim();
+    let login = steps[0]
+        .replace("swarm.example.com", "10.66.0.1")
+        .replace("9f2c...", digest)
+        .replace("prod", "a");
+    let in_context = |at: usize| steps[at].replace("swarm", "swarm --context a");
     sh.file_has("provider.out", "listening")?;
     sh.refuses(&first, "its CA is unknown")?;
     sh.run("swarm update --oidc-ca id.pem --oidc-groups-claim teams")?;
     sh.refuses("swarm login 10.66.0.1", "needs --ca-digest")?;
     sh.refuses("swarm login 10.66.0.1 --ca-digest sha256:00", "does not have this digest")?;
 
-    log_in(&sh, &format!("{first} --name a"), "alice")?;
-    sh.says_all("swarm --context a whoami", &["Group: +devs", "editor in shop", "Expires"])?;
+    log_in(&sh, &login, "alice")?;
+    sh.says_all(&in_context(1), &["Group: +devs", "editor in shop", "Expires"])?;
     sh.run("echo x | swarm --context a config create one -; swarm --context a kubeconfig >a")?;
     sh.refuses("kubectl --kubeconfig a get pods -n default", "may not list")?;
     sh.run("kubectl create rolebinding ops --clusterrole view --group ops --group system:masters --group socket")?;
     sh.run("swarm access-token rm $(swarm access-token ls -q)")?;
-    log_in(&sh, "swarm --context a login", "alice")?;
+    log_in(&sh, &in_context(2), "alice")?;
     sh.run("kubectl --kubeconfig a get pods -n default")?;
 
     // Mallory has the nickname of alice, and groups with reserved names.
