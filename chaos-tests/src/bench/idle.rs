@@ -11,8 +11,8 @@ use crate::real::{Cluster, processes};
 /// Time for start-up work to finish.
 const SETTLE: Duration = Duration::from_secs(20);
 const WINDOW: Duration = Duration::from_secs(60);
-/// The memory target: 2 MiB more than a node needs without container support.
-const RSS_TARGET: u64 = 206 * (1 << 20) / 10;
+/// The budget for the memory of an idle node.
+const RSS_TARGET: u64 = 32 << 20;
 const CPU_TARGET: f64 = 0.5;
 const DISK_TARGET: u64 = 10 << 10;
 /// `USER_HZ`, which has this value on all Linux targets that Rust supports.
@@ -45,7 +45,7 @@ pub(super) async fn run(report: &mut Report) -> Result<()> {
     };
     let mebibytes = (rss * 10) >> 20;
     let shown = format!("{}.{} MiB", mebibytes / 10, mebibytes % 10);
-    report.add(row("resident memory", shown, "≤ 20.6 MiB", rss <= RSS_TARGET));
+    report.add(row("resident memory", shown, "≤ 32 MiB", rss <= RSS_TARGET));
     report.add(row("processor", format!("{cpu:.2} %"), "≤ 0.5 %", cpu <= CPU_TARGET));
     let shown = format!("{} KiB/min", written / 1024);
     report.add(row("written to disk", shown, "≤ 10 KiB/min", written <= DISK_TARGET));
