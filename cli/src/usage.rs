@@ -31,7 +31,7 @@ const COMMANDS: &[(&str, &[&str], &str)] = &[
         &["build", "commit", "buildx"],
         "`swarm image build -t NAME .` builds an image from a Dockerfile",
     ),
-    ("swarm", &["login", "logout"], "`swarm registry login` logs all nodes in"),
+    ("swarm", &["logout"], "use `swarm context rm`, or `swarm registry logout`"),
     (
         "swarm",
         &["deploy", "compose"],
