@@ -11,6 +11,7 @@ use swarm_model::access::{Access, AccessEdit, Account, AccountName, Grant, Grant
 use swarm_model::id::{AccountId, GrantId};
 use swarm_model::namespace::Namespace;
 use swarm_model::tenant::NamespaceRecord;
+use swarm_model::view::View;
 
 use super::change::{by_prefix, commit, current, grantee, missing, parse, respond};
 use crate::consistency::Read;
@@ -139,6 +140,13 @@ pub(crate) async fn create(
         .find(is_same)
         .map_or(grant.id, |it| it.id)
         .to_string();
+    written.warnings.extend(warnings(&view, &access, &grant, &subject));
+    Ok(answer::json(StatusCode::CREATED, &written))
+}
+
+/// Says where a grant reaches further than its author may expect.
+fn warnings(view: &View, access: &Access, grant: &Grant, subject: &str) -> Vec<String> {
+    let (name, mut warnings) = (&grant.role.name, Vec::new());
     let runs_code = [(CREATE, SERVICES), (UPDATE, SERVICES), (CREATE, TASKS), (CREATE, EXEC)];
     let is_sandboxed = grant
         .namespace
@@ -148,7 +156,7 @@ pub(crate) async fn create(
     if !is_sandboxed
         && runs_code
             .into_iter()
-            .any(|(verb, it)| gives(&access, &grant, &Action::new(verb, it, None)))
+            .any(|(verb, it)| gives(access, grant, &Action::new(verb, it, None)))
     {
         let place = match &grant.namespace {
             Some(it) if view.namespaces.tenant(it).is_some() => {
@@ -159,17 +167,16 @@ pub(crate) async fn create(
             }
             None => "the grant includes privileged namespaces".to_owned(),
         };
-        written
-            .warnings
+        warnings
             .push(format!("{place}: with the role {name}, {subject} can become root on all nodes"));
     }
     let home = subject.parse::<AccountName>().ok().and_then(|it| it.namespace);
     if let Some(home) = home.filter(|it| grant.namespace.is_none() && view.is_tenant(it)) {
-        written.warnings.push(format!(
+        warnings.push(format!(
             "this gives the tenant {home} rights in all namespaces: -n limits a grant"
         ));
     }
-    Ok(answer::json(StatusCode::CREATED, &written))
+    warnings
 }
 
 /// Removes a grant.
