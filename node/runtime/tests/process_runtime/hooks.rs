@@ -239,12 +239,16 @@ async fn no_stage_leaves_a_process() {
             // The machine's own list of processes shows whether a `sleep` is left.
             let mut launch = isolation::apart(namespaces.iter().copied(), &leave(1));
             launch.pre = hook(&leave(0), LONG);
-            launch.post = hook(&format!("{}; touch over; sleep 0.3", leave(2)), LONG);
+            let signs = tempfile::tempdir().unwrap();
+            let go = signs.path().join("go");
+            let wait = format!("until [ -e {} ]; do sleep 0.02; done", go.display());
+            launch.post = hook(&format!("{}; {wait}", leave(2)), LONG);
             let task = launch.task;
             begin(&*bench.runtime, launch).await;
             assert_eq!(sleepers(&all[0]), 0, "no process of the pre hook is left");
             wait_until("the post hook runs", || sleepers(&all[2]) == 2).await;
             assert_eq!(sleepers(&all[1]), 0, "no process of the program is left");
+            fs::write(&go, "").unwrap();
             assert_eq!(within(bench.runtime.wait(task)).await.code, Some(0));
             assert_eq!(sleepers(&all[2]), 0, "no process of the post hook is left");
             within(bench.runtime.remove(task)).await.unwrap();
