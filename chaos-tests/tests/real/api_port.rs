@@ -214,7 +214,11 @@ async fn bad_credentials_are_refused_with_their_reason() -> Result<()> {
     let (curl, port) = ("curl -sk -w '<%{http_code} %{num_connects}>'", "https://10.66.0.1:2377");
     let login = r#"-H "Authorization: Bearer $(cat token)""#;
     it.run("root access-token create --for alice >token; head -c 5000000 /dev/zero >large").await?;
-    it.says(&format!("{curl} --cert n0/identity.pem {port}/v1/services"), "<401").await?;
+    // OpenSSL 3.0 reads only the first version of PKCS #8, so the node's key gets that header.
+    let seed = "sed -n 2p n0/identity.pem | tr -d '\\r' | base64 -d | tail -c 32";
+    it.run(&format!("(echo MC4CAQAwBQYDK2VwBCIEIA== | base64 -d; {seed}) >key")).await?;
+    let as_node = "--cert n0/identity.pem --key key --key-type DER";
+    it.says(&format!("{curl} {as_node} {port}/v1/services"), "<401").await?;
     it.says(&format!("{curl} -H 'X-Remote-User: alice' {port}/v1/services"), "<401").await?;
     it.says(&format!("{curl} {login} --data-binary @large {port}/v1/services/create"), "<413")
         .await?;
