@@ -213,9 +213,12 @@ impl LocalContainers {
             };
             match session.await.map_err(|failure: Failure| failure.to_line()) {
                 Ok(session) => {
-let copy = relay(&core, SILENCE, session, theirs.split());
-match &written { Some(namespace) => drop(core.storage.within(namespace, copy).await), None => copy.await, }
-}
+                    let copy = relay(&core, SILENCE, session, theirs.split());
+                    match &written {
+                        Some(namespace) => drop(core.storage.within(namespace, copy).await),
+                        None => copy.await,
+                    }
+                }
                 Err(message) => refuse(theirs.split().0, Ended { code: 1, message }).await,
             }
             // This fails if the task has not started.
