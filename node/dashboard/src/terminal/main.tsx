@@ -1,0 +1,2 @@
+// Starts the terminal page.
+import "../styles/tokens.css";
