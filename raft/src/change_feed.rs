@@ -82,6 +82,7 @@ pub(crate) fn channel() -> (Publisher, Published) {
 fn is_same_cluster(old: &View, new: &View) -> bool {
     old.cluster.as_ref().map(Arc::as_ptr) == new.cluster.as_ref().map(Arc::as_ptr)
         && old.nodes.ptr_eq(&new.nodes)
+        && Arc::ptr_eq(&old.alerts, &new.alerts)
         && old.removed_nodes.ptr_eq(&new.removed_nodes)
         && old.namespaces.all().ptr_eq(new.namespaces.all())
 }

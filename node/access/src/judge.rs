@@ -1,5 +1,6 @@
 //! Judges a change by the objects that it touches and refers to. The serving node and the leader both do so.
 
+use swarm_model::alert::AlertEdit;
 use swarm_model::anchor::stores;
 use swarm_model::command::Op;
 use swarm_model::edit::Edit;
@@ -19,8 +20,8 @@ use crate::action::Action;
 use crate::delegation;
 use crate::denial::Denial;
 use crate::resources::{
-    CLUSTER, CREATE, DELETE, DELETE_COLLECTION, EVICTION, GET, JOIN_TOKENS, LIST, NODES, PATCH,
-    Resource, SERVICES, TASKS, UPDATE, VOLUMES,
+    ALERTS, CLUSTER, CREATE, DELETE, DELETE_COLLECTION, EVICTION, GET, JOIN_TOKENS, LIST, NODES,
+    PATCH, Resource, SERVICES, TASKS, UPDATE, VOLUMES,
 };
 use crate::rights::Rights;
 
@@ -45,6 +46,7 @@ fn by_objects(view: &View, rights: &Rights, op: &Op) -> Verdict {
         }
         Op::EditAll { edits } => judge.edits(edits),
         _ if rights.is_admin() => Ok(()),
+        Op::Alerts(edit) => judge.alerts(edit),
         Op::RemoveService { id } => judge.remove_service(*id),
         Op::RollbackService { id, .. }
         | Op::PauseUpdate { id, .. }
@@ -113,6 +115,17 @@ impl Judge<'_> {
         let is_allowed =
             |(verb, other)| action.verb == verb && self.rights.allows(&action.with_verb(other));
         if similar.into_iter().any(is_allowed) { Ok(()) } else { self.rights.check(action) }
+    }
+
+    fn alerts(&self, edit: &AlertEdit) -> Verdict {
+        if let Some(id) = edit.service() {
+            let Some(service) = self.view.services.get(&id) else { return Ok(()) };
+            self.check(&Action::new(UPDATE, ALERTS, Some(&service.spec.namespace)))
+        } else if matches!(edit, AlertEdit::Silence(_)) {
+            self.cluster(UPDATE, ALERTS)
+        } else {
+            self.admin("change the alert settings of the cluster")
+        }
     }
 
     fn cluster(&self, verb: &'static str, resource: Resource) -> Verdict {

@@ -81,6 +81,10 @@ resources! {
     NETWORKS = "swarm", "networks", true;
     /// Events.
     EVENTS = "", "events", true;
+    /// Problems, alerts, silences and the settings of rules.
+    ALERTS = "swarm", "alerts", true;
+    /// The receivers of alerts, and the settings of messages.
+    ALERT_CHANNELS = "swarm", "alertchannels", false;
     /// Stands for the objects of a request that may change several kinds.
     OBJECTS = "swarm", "objects", true;
     /// Service accounts.

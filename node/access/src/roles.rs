@@ -38,6 +38,7 @@ const LADDER: [(&str, &[Row]); 5] = [
             (READ, "batch", "*"),
             (READ, "autoscaling", "*"),
             (READ, "policy", "*"),
+            (READ, "swarm", "alerts"),
             (READ, "networking.k8s.io", "*"),
             (READ, "discovery.k8s.io", "endpointslices"),
             (READ, "storage.k8s.io", "storageclasses"),
@@ -54,6 +55,7 @@ const LADDER: [(&str, &[Row]); 5] = [
             ("update", "batch", "jobs/rollout cronjobs/rollout"),
             ("delete", "", "pods"),
             ("create", "", "pods/eviction"),
+            ("update", "swarm", "alerts"),
         ],
     ),
     (

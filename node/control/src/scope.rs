@@ -45,6 +45,7 @@ impl Scope {
     /// Adds the services and nodes that `event` affects.
     pub fn extend(&mut self, event: &Event) {
         match event.subject {
+            Subject::Cluster if event.attributes.contains_key("alert") => {}
             Subject::Cluster => self.all = true,
             Subject::Node(node) => {
                 self.nodes.insert(node);

@@ -61,6 +61,8 @@ pub(crate) fn is_cleanup(view: &View, op: &Op) -> bool {
             | Op::ReportImages { .. }
             | Op::ReportVolume { .. }
             | Op::ForgetVolumeData { .. }
+            // A full disk must not suppress its own alert.
+            | Op::Alerts(_)
             | Op::ReportCertificate { .. }
     )
 }

@@ -2,6 +2,7 @@
 
 use swarm_access::{Caller, Rights, judge};
 use swarm_model::actor::Actor;
+use swarm_model::alert::AlertEdit;
 use swarm_model::cluster::WorkerChanges;
 use swarm_model::command::Op;
 use swarm_model::edit::Edit;
@@ -45,6 +46,16 @@ fn askers(op: &Op) -> Askers {
         {
             Askers::Managers
         }
+        Op::Alerts(edit) => match **edit {
+            AlertEdit::Settings(_)
+            | AlertEdit::Rule(..)
+            | AlertEdit::Silence(_)
+            | AlertEdit::AddChannel(_)
+            | AlertEdit::RemoveChannel(_) => Askers::Managers,
+            AlertEdit::Report(..) | AlertEdit::Step(_) | AlertEdit::Delivery { .. } => {
+                Askers::Nobody
+            }
+        },
         Op::CreateService { .. }
         | Op::UpdateService { .. }
         | Op::RemoveService { .. }
@@ -112,6 +123,9 @@ pub(super) fn check(core: &Core, from: Peer, op: &Op) -> Result<(), Refusal> {
     ) {
         return Ok(());
     }
+    if matches!(op, Op::Alerts(it) if matches!(**it, AlertEdit::Report(id, _) if id == node_id)) {
+        return Ok(());
+    }
     let (view, askers) = (core.consensus.view(), askers(op));
     // A node that has imported lost data reports that, too.
     if matches!(op, Op::SettleLoss { node, heir, .. } if *heir == Some(node_id) && !view.nodes.contains_key(node))
@@ -129,6 +143,9 @@ pub(super) fn check(core: &Core, from: Peer, op: &Op) -> Result<(), Refusal> {
             core.description.hostname,
             core.addr()
         ),
+        Askers::Managers if matches!(op, Op::Alerts(_)) => {
+            "alerts are managed from manager nodes: run the command on one of them".into()
+        }
         Askers::Managers | Askers::Nobody => {
             "accounts, nodes and tokens are managed from manager nodes: run the command on one of them".into()
         }

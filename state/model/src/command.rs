@@ -6,6 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::actor::Actor;
+use crate::alert::AlertEdit;
 use crate::authority::{NewAuthority, PortAuthority};
 use crate::cluster::{ClusterSpec, LimitedToken};
 use crate::config::ConfigSpec;
@@ -377,6 +378,8 @@ pub enum Op {
     },
     /// Sets the CA of the API's port, unless that CA already has this number or a higher one.
     SetPortAuthority(Box<PortAuthority>),
+    /// Changes the table of alerts.
+    Alerts(Box<AlertEdit>),
 }
 
 /// Configs have operations of their own, which predate the generic operations for objects. The older operations

@@ -8,6 +8,7 @@
 pub mod access;
 pub mod actor;
 pub mod address;
+pub mod alert;
 pub mod anchor;
 pub mod assignment;
 pub mod authority;

@@ -8,6 +8,7 @@ use imbl::{OrdMap, OrdSet};
 
 use crate::access::Access;
 use crate::address::Holder;
+use crate::alert::Alerts;
 use crate::cluster::Cluster;
 use crate::feature::{Feature, Features};
 use crate::history::History;
@@ -83,6 +84,8 @@ pub struct View {
     /// The random marks that the most recent leaders added. They tell apart copies of a cluster that have run
     /// separately.
     pub lineage: Lineage,
+    /// Alerts and their settings. Empty in filtered views.
+    pub alerts: Arc<Alerts>,
     /// The assigned addresses, by network and holder.
     pub addresses: OrdMap<(ObjectId, Holder), Ipv4Addr>,
     /// Ids of removed nodes, which can never join again.

@@ -106,6 +106,7 @@ pub fn governed(view: &View, op: &Op) -> BTreeSet<Namespace> {
         | Op::MarkLineage { .. }
         | Op::ForgetVolumeData { .. }
         | Op::AbandonNode { .. }
+        | Op::Alerts(_)
         | Op::SettleLoss { .. }
         | Op::ReportImages { .. }
         | Op::Migrate { .. }

@@ -86,6 +86,7 @@ impl Change<'_> {
             | Op::ReportStatus { .. }
             | Op::ReportVolume { .. }
             | Op::ForgetVolumeData { .. }
+            | Op::Alerts(_)
             | Op::SettleLoss { .. }
             | Op::ReportImages { .. }
             | Op::Evict { .. } => false,

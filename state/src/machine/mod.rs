@@ -7,6 +7,7 @@
 
 mod access;
 mod admission;
+mod alert;
 mod authority;
 mod autoscale;
 mod balancer;
@@ -141,6 +142,7 @@ impl Change<'_> {
                 self.init_cluster(*id, spec, ca_certificate, node)
             }
             Op::UpdateCluster { version, spec } => self.update_cluster(*version, spec),
+            Op::Alerts(edit) => self.edit_alerts(edit),
             Op::RotateToken { role } => self.rotate_token(*role),
             Op::CreateToken { id, token } => self.create_token(*id, token),
             Op::AddNode(node) => self.add_node(node),

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use swarm_model::access::AccessEdit;
 use swarm_model::address::Holder;
+use swarm_model::alert::Alerts;
 use swarm_model::cluster::Cluster;
 use swarm_model::config::{Config, ConfigSpec};
 use swarm_model::encoding::Format;
@@ -91,6 +92,8 @@ struct Stored {
     last_tenant: u32,
     #[serde(default)]
     charged: Vec<(Namespace, Amounts)>,
+    #[serde(default)]
+    alerts: Option<Arc<Alerts>>,
 }
 
 /// Converts `object` to a config; `None` for other kinds of objects.
@@ -192,6 +195,7 @@ impl Machine {
             former_objects: view.former_objects.iter().map(|(k, v)| (*k, v.clone())).collect(),
             volume_data: view.volume_data.iter().map(|(k, v)| (*k, v.clone())).collect(),
             lineage: view.lineage.clone(),
+            alerts: (!view.alerts.is_empty()).then(|| view.alerts.clone()),
             addresses: view.addresses.iter().map(|(key, address)| (*key, *address)).collect(),
             image_copies: view.image_copies.clone(),
             access: view.access.edits(),
@@ -205,7 +209,7 @@ impl Machine {
         // only after a costly failed attempt in each older format.
         let is_first = stored.histories.is_empty() && stored.runs.is_empty();
         let has_objects = !stored.objects.is_empty() || !stored.former_objects.is_empty();
-        let oldest = if !stored.namespaces.is_empty() {
+        let oldest = if !stored.namespaces.is_empty() || stored.alerts.is_some() {
             Format::Tenth
         } else if stored.is_migrated {
             Format::Ninth
@@ -241,6 +245,7 @@ impl Machine {
             intent: stored.intent,
             is_migrated: stored.is_migrated,
             lineage: stored.lineage,
+            alerts: stored.alerts.unwrap_or_default(),
             image_copies: stored.image_copies,
             access: Arc::new(stored.access.into_iter().collect()),
             former_objects: stored.former_objects.into_iter().collect(),

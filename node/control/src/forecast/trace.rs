@@ -120,6 +120,7 @@ impl Trace {
             | Op::ReportStatus { .. }
             | Op::ReportVolume { .. }
             | Op::ForgetVolumeData { .. }
+            | Op::Alerts(_)
             | Op::SettleLoss { .. }
             | Op::ReportImages { .. }
             | Op::Evict { .. }

@@ -1,0 +1,1 @@
+//! Alerts without I/O: the rules, the decisions about messages, and their formats.

@@ -1,0 +1,90 @@
+//! Channels, and the messages that they deliver.
+
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+
+use super::problem::Alert;
+use crate::config::Data;
+use crate::id::ObjectId;
+use crate::name::Name;
+use crate::units::Timestamp;
+use crate::unknown_variant::UnknownVariant;
+
+/// The protocol of a channel.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(rename_all = "lowercase")]
+pub enum ChannelKind {
+    /// JSON in Alertmanager's format.
+    Webhook,
+    /// A topic of ntfy.
+    Ntfy,
+    /// An incoming webhook of Slack.
+    Slack,
+    /// SMTP.
+    Email,
+    /// A URL that is called every minute, and gets no messages.
+    Heartbeat,
+}
+
+impl ChannelKind {
+    /// The word that users write.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Webhook => "webhook",
+            Self::Ntfy => "ntfy",
+            Self::Slack => "slack",
+            Self::Email => "email",
+            Self::Heartbeat => "heartbeat",
+        }
+    }
+}
+
+impl FromStr for ChannelKind {
+    type Err = UnknownVariant;
+
+    fn from_str(text: &str) -> Result<Self, UnknownVariant> {
+        let all = [Self::Webhook, Self::Ntfy, Self::Slack, Self::Email, Self::Heartbeat];
+        all.into_iter().find(|it| it.name() == text).ok_or_else(|| UnknownVariant {
+            given: text.to_owned(),
+            allowed: "webhook, ntfy, slack, email, heartbeat",
+        })
+    }
+}
+
+/// A receiver of messages.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AlertChannel {
+    /// Its id.
+    pub id: ObjectId,
+    /// Unique among channels.
+    pub name: Name,
+    /// Its protocol.
+    pub kind: ChannelKind,
+    /// The host in its URL.
+    pub host: String,
+    /// Its URL and login, encrypted like a secret.
+    pub sealed: Data,
+    /// The number of the newest message that needs no further attempt.
+    pub done: u64,
+    /// When the receiver last accepted a message.
+    pub delivered_at: Option<Timestamp>,
+    /// Why delivery fails; empty after a success.
+    pub error: String,
+}
+
+/// One notification, for all channels.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AlertMessage {
+    /// Its position in the order of delivery.
+    pub number: u64,
+    /// When it was made.
+    pub at: Timestamp,
+    /// Its alerts, the most urgent first.
+    pub alerts: Vec<Alert>,
+    /// The number of further alerts that did not fit.
+    pub truncated: u64,
+    /// Whether it was held back because of too many messages.
+    pub is_digest: bool,
+}

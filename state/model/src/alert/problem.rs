@@ -1,0 +1,100 @@
+//! Problems, and alerts: the problems that have lasted long enough.
+
+use serde::{Deserialize, Serialize};
+
+use super::rule::AlertRule;
+use crate::id::{NodeId, ServiceId, TaskId};
+use crate::namespace::Namespace;
+use crate::units::Timestamp;
+
+/// The longest text in the table of alerts, in bytes.
+pub const TEXT_MAX: usize = 400;
+
+/// The object of a problem or a silence.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub enum AlertTarget {
+    /// The whole cluster.
+    Cluster,
+    /// A node.
+    Node(NodeId),
+    /// A service.
+    Service(ServiceId),
+}
+
+impl AlertTarget {
+    /// The id, if the object is a service.
+    pub fn service(self) -> Option<ServiceId> {
+        if let Self::Service(id) = self { Some(id) } else { None }
+    }
+}
+
+/// Identifies an alert. Rules that describe the same trouble share a key.
+pub type AlertKey = (AlertTarget, AlertRule);
+
+/// What a rule has found.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(rename_all = "PascalCase")]
+pub struct AlertProblem {
+    /// The rule.
+    pub rule: AlertRule,
+    /// The object.
+    pub target: AlertTarget,
+    /// The name of the object.
+    pub name: String,
+    /// The namespace, if the object is a service.
+    pub namespace: Option<Namespace>,
+    /// What is wrong, in one line.
+    pub summary: String,
+    /// Why it is wrong; may be empty.
+    pub cause: String,
+    /// The task that shows the cause.
+    pub task: Option<TaskId>,
+    /// The exit code of that task's program, as a shell shows it.
+    pub exit_code: Option<i32>,
+    /// The last error line of that task's output.
+    pub last_line: Option<String>,
+    /// What to do.
+    pub next_step: String,
+    /// A command for the next step.
+    pub command: String,
+    /// The object whose problem causes this one. Only that problem fires an alert.
+    pub caused_by: Option<AlertTarget>,
+}
+
+impl AlertProblem {
+    /// The key of its alert. A service has one alert at most, and so has a disk.
+    pub fn key(&self) -> AlertKey {
+        if self.rule.is_of_service() {
+            (self.target, AlertRule::ServiceDown)
+        } else if self.rule == AlertRule::DiskFilling {
+            (self.target, AlertRule::DiskUsage)
+        } else {
+            (self.target, self.rule)
+        }
+    }
+
+    /// All of its texts.
+    pub fn texts(&mut self) -> impl Iterator<Item = &mut String> {
+        let Self { name, summary, cause, next_step, command, last_line, .. } = self;
+        [name, summary, cause, next_step, command].into_iter().chain(last_line)
+    }
+}
+
+/// A problem that has fired.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Alert {
+    /// The problem at the time when it fired.
+    pub problem: AlertProblem,
+    /// When the problem began.
+    pub since: Timestamp,
+    /// When the problem ended. Set once the alert is resolved.
+    pub ended_at: Option<Timestamp>,
+    /// When the alert fired or was resolved, if no message has said so yet.
+    pub changed_at: Option<Timestamp>,
+    /// The time of the newest message about it.
+    pub told_at: Option<Timestamp>,
+    /// The rule in its first message, if a more severe rule has fired since.
+    pub first_rule: Option<AlertRule>,
+}

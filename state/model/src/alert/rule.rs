@@ -1,0 +1,151 @@
+//! The built-in rules and their settings.
+
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+
+/// The longest time in any setting: 366 days.
+pub(super) const TIME_MAX_MS: u64 = 366 * 24 * 3600 * 1000;
+
+/// How urgent an alert is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(rename_all = "lowercase")]
+pub enum AlertSeverity {
+    /// Something needs attention soon.
+    Warning,
+    /// Something does not work.
+    Critical,
+}
+
+impl AlertSeverity {
+    /// The word that users see.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Warning => "warning",
+            Self::Critical => "critical",
+        }
+    }
+}
+
+#[derive(PartialEq)]
+enum Scope {
+    Cluster,
+    Service,
+    Machine,
+}
+
+macro_rules! rules {
+    ($($rule:ident $name:literal $scope:ident $severity:ident $seconds:literal $threshold:expr;)*) => {
+        /// A built-in rule.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+        #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+        #[serde(rename_all = "kebab-case")]
+        pub enum AlertRule {$(
+            #[doc = $name]
+            $rule,
+        )*}
+
+        impl AlertRule {
+            /// All rules.
+            pub const ALL: &[Self] = &[$(Self::$rule),*];
+
+            /// The name that users write.
+            pub fn name(self) -> &'static str {
+                match self {$(Self::$rule => $name,)*}
+            }
+
+            /// How urgent its alerts are.
+            pub fn severity(self) -> AlertSeverity {
+                match self {$(Self::$rule => AlertSeverity::$severity,)*}
+            }
+
+            /// The settings that apply until users change them.
+            pub fn defaults(self) -> AlertRuleSpec {
+                let (seconds, threshold) = match self {$(Self::$rule => ($seconds, $threshold),)*};
+                AlertRuleSpec { enabled: Some(true), for_ms: Some(seconds * 1000), threshold }
+            }
+
+            fn scope(self) -> Scope {
+                match self {$(Self::$rule => Scope::$scope,)*}
+            }
+        }
+    };
+}
+
+// Stored data contains row numbers, so new rows go to the end.
+rules! {
+    NoQuorum        "no-quorum"        Cluster Critical 60  None;
+    NodeDown        "node-down"        Cluster Critical 120 None;
+    OutOfMemory     "out-of-memory"    Service Critical 0   None;
+    Restarts        "restarts"         Service Critical 60  Some(5);
+    ServiceDown     "service-down"     Service Critical 60  None;
+    UpdateFailed    "update-failed"    Service Warning  0   None;
+    JobFailed       "job-failed"       Service Warning  0   None;
+    ServiceDegraded "service-degraded" Service Warning  300 Some(100);
+    DiskUsage       "disk-usage"       Machine Critical 60  Some(90);
+    DiskFilling     "disk-filling"     Machine Warning  600 Some(24);
+    MemoryUsage     "memory-usage"     Machine Warning  600 Some(95);
+    Certificate     "certificate"      Machine Warning  300 None;
+    Doctor          "doctor"           Machine Warning  300 None;
+    LogsLost        "logs-lost"        Machine Warning  0   None;
+}
+
+impl AlertRule {
+    /// Whether the rule is about a service.
+    pub fn is_of_service(self) -> bool {
+        self.scope() == Scope::Service
+    }
+
+    /// Whether each node evaluates the rule for itself.
+    pub fn is_of_machine(self) -> bool {
+        self.scope() == Scope::Machine
+    }
+}
+
+impl FromStr for AlertRule {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        Self::ALL.iter().copied().find(|it| it.name() == text).ok_or_else(|| {
+            let names: Vec<_> = Self::ALL.iter().map(|it| it.name()).collect();
+            format!("no such rule: use one of {}", names.join(", "))
+        })
+    }
+}
+
+/// Settings of a rule. A field without a value is inherited.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct AlertRuleSpec {
+    /// Whether the rule is evaluated.
+    pub enabled: Option<bool>,
+    /// How long a problem lasts before its alert fires.
+    pub for_ms: Option<u64>,
+    /// A percentage, a count or hours, from 1 to 100.
+    pub threshold: Option<u32>,
+}
+
+impl AlertRuleSpec {
+    /// These settings, completed by `base`.
+    #[must_use]
+    pub fn or(self, base: Self) -> Self {
+        Self {
+            enabled: self.enabled.or(base.enabled),
+            for_ms: self.for_ms.or(base.for_ms),
+            threshold: self.threshold.or(base.threshold),
+        }
+    }
+
+    pub(super) fn validate(self, rule: AlertRule) -> Result<(), String> {
+        match self.threshold {
+            Some(_) if rule.defaults().threshold.is_none() => {
+                Err(format!("the rule {} has no threshold", rule.name()))
+            }
+            Some(0 | 101..) => Err("the threshold must be from 1 to 100".into()),
+            _ if self.for_ms > Some(TIME_MAX_MS) => Err("the time must be at most 366d".into()),
+            _ => Ok(()),
+        }
+    }
+}
