@@ -32,7 +32,8 @@ fn walk(root: &Path, dir: &Path, endings: &[&str], found: &mut Vec<Text>) {
         let path = entry.expect("the folder can be read").path();
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         if path.is_dir() {
-            let skipped = name == "target" || (name.starts_with('.') && name != ".ci");
+            let is_output = ["target", "node_modules", "dist"].contains(&name.as_str());
+            let skipped = is_output || (name.starts_with('.') && name != ".ci");
             if !skipped {
                 walk(root, &path, endings, found);
             }
