@@ -185,6 +185,7 @@ async fn start_parts(mut parts: Parts) -> Result<Node, AssemblyError> {
         identity: watch::Sender::new(parts.identity),
         logs: parts.logs,
         runtimes: parts.runtimes,
+        sampler: Default::default(),
         proxy: Proxy::default(),
         relay: Relay::default(),
         sandbox: Default::default(),

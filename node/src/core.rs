@@ -84,6 +84,8 @@ pub struct Core {
     pub logs: LogStore,
     /// The runtimes for tasks on this node.
     pub runtimes: Registry,
+    /// The resource use of this node and its tasks.
+    pub sampler: crate::metrics::sampler::Sampler,
     /// The proxy for the networks of nodes without root.
     pub(crate) proxy: Proxy,
     /// Carries the traffic of containers through the mesh where the direct path does not work.

@@ -25,6 +25,7 @@ pub mod leader;
 mod lifecycle;
 pub mod lost_data;
 pub mod membership;
+pub mod metrics;
 pub mod network;
 pub mod node;
 mod propose;

@@ -140,6 +140,7 @@ async fn serve(
     if core.fence.is_none() {
         tasks.spawn("disk reserve", reserve::run(core.clone()));
     }
+    tasks.spawn("sampler", crate::metrics::sampling::run(core.clone()));
     let remount = crate::sockets::remount(core.runtimes.clone(), serving.paths);
     tasks
         .spawn("sockets of containers", tasks.token().run_until_cancelled_owned(remount).map(drop));

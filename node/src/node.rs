@@ -44,6 +44,7 @@ use crate::images::NodeImages;
 use crate::membership::keys::ManagerKeys;
 use crate::membership::tokens::{self, TokenSecrets};
 use crate::membership::{authority, leave, sealing};
+use crate::metrics::{self, Answer, Question};
 use crate::network::firewalls::{self, Traffic};
 use crate::recovery::{epoch, running_node};
 use crate::remote::cpu_use::TaskTop;
@@ -381,6 +382,10 @@ impl Backend for Node {
 
     fn reach(&self, node: NodeId, ask: Reach) -> BoxFuture<'_, Result<MessageStream, ReachError>> {
         async move { remote::open(&self.core, node, ask).await }.boxed()
+    }
+
+    fn metrics(&self, node: NodeId, question: Question) -> BoxFuture<'_, Result<Answer, String>> {
+        metrics::remote::ask(&self.core, node, question).boxed()
     }
 
     fn top(

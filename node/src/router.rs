@@ -17,7 +17,7 @@ use crate::doctor::peer_clocks;
 use crate::identity::{signing, tunnel};
 use crate::membership::{authority, certificate, departure, join, maintenance, sealing};
 use crate::recovery::{incarnation, readmission};
-use crate::remote::{load, logs, top};
+use crate::remote::{logs, top};
 use crate::{dispatch, folders, images, network, propose, proxy, remote};
 
 /// Routes calls to the parts of one node.
@@ -149,7 +149,8 @@ fn member(core: Arc<Core>, peer: Peer, method: Method, body: Bytes) -> Answer {
         Method::FolderContent => async move { folders::content::serve(&body).await }.boxed(),
         Method::Firewalls => async move { network::firewalls::serve(&core, &body).await }.boxed(),
         Method::Audit => async move { remote::audit::serve(&core, &body).await }.boxed(),
-        Method::TaskLoad => load::serve(core, body).boxed(),
+        Method::TaskLoad => crate::metrics::load::serve(core, body).boxed(),
+        Method::Metrics => crate::metrics::remote::serve(core, body).boxed(),
         Method::GossipSync => async move { core.gossip.handle_sync(peer, &body) }.boxed(),
         Method::Join
         | Method::RenewExpired

@@ -72,7 +72,8 @@ impl Consensus {
             return Err(Error::Unreadable { reason });
         }
         let encoded = Encoded::new(&bytes);
-        let deadline = Instant::now() + waited;
+        let begun = Instant::now();
+        let deadline = begun + waited;
         let mut retry = FIRST_RETRY;
         loop {
             if self.inner.lease.has_lapsed() {
@@ -86,6 +87,7 @@ impl Consensus {
             };
             let error = match result {
                 Ok(done) => {
+                    swarm_state::latency::COMMITS.observe(begun.elapsed());
                     let (revision, outcome) = done.data;
                     return Ok(Applied { revision, outcome });
                 }

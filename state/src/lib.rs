@@ -5,6 +5,7 @@
 pub mod codec;
 pub mod feed;
 pub mod fuzz;
+pub mod latency;
 pub mod machine;
 pub mod mistake;
 pub mod readers;

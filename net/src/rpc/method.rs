@@ -176,6 +176,8 @@ methods! {
     Forward = 34, Rpc Stream Manager;
     /// The processor time that tasks of the callee have used.
     TaskLoad = 35, Rpc Unary Manager;
+    /// The callee's counters, its newest sample, or its history.
+    Metrics = 65, Rpc Unary Member;
     /// Asks which parts of an image the callee has.
     ImageFind = 36, Rpc Unary Member;
     /// A part of an image from the callee.
@@ -227,6 +229,8 @@ impl Method {
             Self::Seal => (512 << 10) + LITTLE,
             // The ids of all tasks of a node, or of all members.
             Self::TaskLogs | Self::TaskTop | Self::TaskLoad | Self::RaftSnapshot => 1 << 20,
+            // The ids of all services.
+            Self::Metrics => 1 << 20,
             // Votes, certificate requests, a node's own status.
             _ => LITTLE,
         }

@@ -22,8 +22,8 @@ use swarm_model::units::Bytes;
 use tokio::net::TcpStream;
 
 use super::{
-    Adopted, AdoptedState, Answer, Cpu, CpuTimes, ExecRequest, ExecSession, Exit, Failure,
-    FileDirs, Launch, Samples, SidecarRun, Started, TaskRuntime,
+    Adopted, AdoptedState, Answer, Cpu, Detail, ExecRequest, ExecSession, Exit, Failure, FileDirs,
+    Launch, Samples, SidecarRun, Started, TaskCounters, TaskRuntime,
 };
 use crate::logs::LogLimits;
 
@@ -297,9 +297,10 @@ impl TaskRuntime for Fallback {
         async move { memory.await.into_iter().chain(disk.await).collect() }.boxed()
     }
 
-    fn cpu_times(&self, tasks: Vec<TaskId>) -> BoxFuture<'static, CpuTimes> {
+    fn counters(&self, tasks: Vec<TaskId>, detail: Detail) -> BoxFuture<'static, TaskCounters> {
         let (memory, disk) = self.split(tasks);
-        let (memory, disk) = (self.0.memory.cpu_times(memory), self.0.disk.cpu_times(disk));
+        let (memory, disk) =
+            (self.0.memory.counters(memory, detail), self.0.disk.counters(disk, detail));
         async move { memory.await.into_iter().chain(disk.await).collect() }.boxed()
     }
 

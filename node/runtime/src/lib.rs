@@ -60,7 +60,7 @@ pub use outcome::{Adopted, AdoptedState, Exit, HookEnd, SidecarRun, Started};
 pub use probe::Answer;
 pub use process::{ProcessConfig, ProcessRuntime};
 pub use registry::Registry;
-pub use sample::{CpuTimes, ProcessSample, Samples};
+pub use sample::{Counters, Detail, MemoryUse, ProcessSample, Samples, TaskCounters};
 
 /// One way of running tasks: as processes, as containers, and so on. The calls that control one task do not
 /// overlap, with three exceptions. `wait` may overlap with `signal`, `probe` and `stop`. Probes may overlap with
@@ -291,10 +291,10 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
         Box::pin(async move { tasks.into_iter().map(refused).collect() })
     }
 
-    /// The CPU time that running tasks have used. Tasks without a known value are left out.
-    fn cpu_times(&self, tasks: Vec<TaskId>) -> BoxFuture<'static, CpuTimes> {
-        let _unknown = tasks;
-        Box::pin(async { CpuTimes::new() })
+    /// What running tasks have used. Other tasks are left out.
+    fn counters(&self, tasks: Vec<TaskId>, detail: Detail) -> BoxFuture<'static, TaskCounters> {
+        let _unknown = (tasks, detail);
+        Box::pin(async { TaskCounters::new() })
     }
 
     /// Connects to `port` of a running task in the task's own network, within three seconds.

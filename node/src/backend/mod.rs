@@ -42,6 +42,7 @@ pub use crate::folders::content::{Content, Contents};
 use crate::identity::Arrival;
 use crate::identity::token::TokenOrder;
 use crate::images::NodeImages;
+use crate::metrics::{Answer, Question};
 pub use crate::network::firewalls::Traffic;
 use crate::remote::cpu_use::TaskTop;
 use crate::remote::request::{Reach, ReachError};
@@ -303,6 +304,11 @@ pub trait Backend: Debug + Send + Sync + 'static {
         let _ = (node, ask);
         let reason = "this node runs no tasks".to_owned();
         async { Err(ReachError::Unreachable { reason }) }.boxed()
+    }
+
+    /// Asks `node` about its resource use. An error says why the node did not answer.
+    fn metrics(&self, _node: NodeId, _question: Question) -> BoxFuture<'_, Result<Answer, String>> {
+        async { Err("it takes no samples".to_owned()) }.boxed()
     }
 
     /// The resource usage of the processes of `tasks` on `node`, which may be this node. The measurement takes

@@ -5,6 +5,7 @@ mod choices;
 mod entrance;
 mod images;
 mod login;
+mod metrics;
 mod namespaces;
 mod node_calls;
 mod pass;

@@ -24,14 +24,23 @@ use swarm_raft::{Error, News};
 use tokio::sync::broadcast::{Receiver, error::RecvError};
 use tokio::time::{Instant, sleep_until};
 
-use super::cpu_meter::{Meter, Times};
 use crate::core::Core;
-use crate::remote::load;
+use crate::metrics::load;
+use crate::metrics::meter::{Meter, Times};
 
 /// Maximum number of nodes that are asked at the same time.
 const NODES_AT_ONCE: usize = 16;
 
-type Meters = BTreeMap<ServiceId, Meter>;
+type Meters = BTreeMap<ServiceId, Watched>;
+
+/// One leader's measurements of one service. They are not replicated, so a new leader needs two of them.
+struct Watched {
+    /// When the next measurement is due.
+    due: Instant,
+    /// A period of low CPU use that is not in the replicated state yet.
+    lull: autoscale::Lull,
+    cpu: Meter,
+}
 
 /// Scales services until this leader's term ends.
 pub(super) async fn run(core: &Core, term: Term) {
@@ -42,7 +51,11 @@ pub(super) async fn run(core: &Core, term: Term) {
         let scaled = |id: &ServiceId| view.services.get(id).and_then(|it| bounds(it)).is_some();
         meters.retain(|id, _| scaled(id));
         for id in view.services_with(Feature::Autoscaled).map(|it| &it.id).filter(|id| scaled(id)) {
-            meters.entry(*id).or_insert_with(Meter::new);
+            meters.entry(*id).or_insert_with(|| Watched {
+                due: Instant::now(),
+                lull: Default::default(),
+                cpu: Meter::default(),
+            });
         }
         let Some(next) = meters.values().map(|meter| meter.due).min() else {
             if until_a_service_changes(&mut news).await {
@@ -96,7 +109,7 @@ async fn look(core: &Core, term: Term, meters: &mut Meters) -> Result<(), Error>
     let mut changes = Vec::new();
     for (id, meter) in &mut due {
         let tasks: Vec<TaskId> = asked[*id].iter().map(|(_, task)| *task).collect();
-        let used = meter.read(&tasks, &seen);
+        let used = meter.cpu.read(&tasks, &seen);
         let Some(service) = view.services.get(*id) else { continue };
         let Some(scale) = bounds(service) else { continue };
         meter.due = now + autoscale::pause(scale);

@@ -4,7 +4,6 @@
 //! This module stores no decisions, so a new leader finds everything that it needs in the view.
 
 mod autoscaler;
-mod cpu_meter;
 mod debounce;
 mod image_platforms;
 pub mod leadership;

@@ -9,7 +9,6 @@ pub(crate) mod enter;
 pub mod exec;
 pub mod files;
 pub mod forward;
-pub(crate) mod load;
 pub mod local_logs;
 pub(crate) mod logs;
 pub mod request;
@@ -62,7 +61,7 @@ pub(crate) async fn open(
     core.transport.open(node, method, hello, OPEN_DEADLINE).await.map_err(reason)
 }
 
-fn reason(error: CallError) -> ReachError {
+pub(crate) fn reason(error: CallError) -> ReachError {
     match error {
         CallError::Refused(refusal) if refusal.code == RefusalCode::NotAllowed => {
             let reason = "this node is a worker, and only managers have access to tasks of other nodes: \

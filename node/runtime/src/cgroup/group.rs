@@ -132,12 +132,6 @@ impl Group {
         listed(group).ok()
     }
 
-    /// CPU time of all processes that were ever in the groups, in microseconds; `None` if it is not counted.
-    pub(crate) fn cpu_us(&self) -> Option<u64> {
-        let unified = self.unified.as_deref().and_then(v2::cpu_us);
-        unified.or_else(|| self.joined.iter().find_map(|group| v1::cpu_us(group)))
-    }
-
     /// Whether the kernel killed a process of the task because memory was exhausted.
     pub(crate) fn had_oom_kill(&self) -> bool {
         let v1 = self.memory.as_deref().map_or(0, v1::oom_kills);

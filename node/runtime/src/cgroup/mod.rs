@@ -4,6 +4,7 @@
 //! that v2 cannot enforce on this machine. If no hierarchy is writable, tasks run without groups. This module does
 //! not start the programs in the groups.
 
+mod accounting;
 mod detect;
 mod features;
 mod files;

@@ -75,14 +75,6 @@ pub(super) fn frozen(group: &Path) -> (bool, bool) {
     (matches!(state.trim(), "FREEZING" | "FROZEN"), state.trim() == "FROZEN")
 }
 
-/// CPU time of all processes that were ever in the group, in microseconds. `None` unless the group's hierarchy has
-/// the `cpuacct` controller.
-pub(super) fn cpu_us(group: &Path) -> Option<u64> {
-    let nanoseconds: u64 =
-        fs::read_to_string(group.join("cpuacct.usage")).ok()?.trim().parse().ok()?;
-    Some(nanoseconds / 1000)
-}
-
 /// Whether the group ever reached its memory limit. This function looks at the peak usage, because the kernel's
 /// own counter (`memory.failcnt`) stays 0 on some kernels, such as 6.18.
 pub(super) fn reached_limit(group: &Path) -> bool {

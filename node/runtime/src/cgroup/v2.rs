@@ -130,13 +130,6 @@ pub(super) fn kill(group: &Path) -> io::Result<()> {
     write(&group.join("cgroup.kill"), "1")
 }
 
-/// CPU time of all processes that were ever in the group, in microseconds. The value is available even without the
-/// `cpu` controller.
-pub(super) fn cpu_us(group: &Path) -> Option<u64> {
-    let text = fs::read_to_string(group.join("cpu.stat")).ok()?;
-    text.lines().find_map(|line| line.strip_prefix("usage_usec ")?.parse().ok())
-}
-
 /// Freezes or thaws all processes in the group (Linux 5.2).
 pub(super) fn freeze(group: &Path, stop: bool) -> io::Result<()> {
     write(&group.join("cgroup.freeze"), if stop { "1" } else { "0" })

@@ -27,7 +27,8 @@ pub use self::event::{MockEvent, MockEventKind};
 use self::machine::{Machine, State, Task};
 use super::probe::{self, Answer};
 use super::{
-    Adopted, AdoptedState, CpuTimes, Exit, Failure, FileDirs, HookEnd, Launch, Started, TaskRuntime,
+    Adopted, AdoptedState, Counters, Detail, Exit, Failure, FileDirs, HookEnd, Launch, Started,
+    TaskCounters, TaskRuntime,
 };
 
 /// The behaviour of a program. A program is identified by the first word of its command. An unknown program that
@@ -283,7 +284,7 @@ impl MockRuntime {
         Ok(())
     }
 
-    fn cpu_times_now(&self, tasks: &[TaskId]) -> CpuTimes {
+    fn counters_now(&self, tasks: &[TaskId]) -> TaskCounters {
         let mut machine = self.machine();
         machine.settle();
         let used = |id: &TaskId| {
@@ -291,7 +292,8 @@ impl MockRuntime {
             let runs = matches!(task.state, State::Running { .. });
             let cpu_use = machine.cpu_uses.get(&task.program);
             let used = cpu_use.map_or(Duration::ZERO, CpuUse::used);
-            runs.then(|| (*id, u64::try_from(used.as_micros()).unwrap_or(u64::MAX)))
+            let cpu_us = u64::try_from(used.as_micros()).unwrap_or(u64::MAX);
+            runs.then(|| (*id, Counters { cpu_us, ..Counters::default() }))
         };
         tasks.iter().filter_map(used).collect()
     }
@@ -450,9 +452,9 @@ impl TaskRuntime for MockRuntime {
         async move { listens }.boxed()
     }
 
-    fn cpu_times(&self, tasks: Vec<TaskId>) -> BoxFuture<'static, CpuTimes> {
+    fn counters(&self, tasks: Vec<TaskId>, _detail: Detail) -> BoxFuture<'static, TaskCounters> {
         let this = self.clone();
-        async move { this.cpu_times_now(&tasks) }.boxed()
+        async move { this.counters_now(&tasks) }.boxed()
     }
 
     fn stop(

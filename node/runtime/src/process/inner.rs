@@ -31,6 +31,7 @@ pub(super) struct Inner {
     pub(super) children: Mutex<BTreeMap<TaskId, Pid>>,
     pub(super) zygote: Zygote,
     pub(super) sockets: RecentSockets,
+    pub(super) counters: super::counters::Reader,
 }
 
 impl Inner {

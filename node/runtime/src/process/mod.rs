@@ -17,6 +17,7 @@ mod container_spawn;
 mod container_user;
 mod control;
 mod copy;
+mod counters;
 mod descriptors;
 mod disk_use;
 mod exec;
@@ -83,8 +84,8 @@ use tokio::sync::Semaphore;
 
 use self::inner::{Inner, blocking};
 use super::{
-    Adopted, Answer, Cpu, CpuTimes, Entrance, ExecRequest, ExecSession, Exit, Failure, FileDirs,
-    Launch, Samples, SidecarRun, Started, TaskRuntime, free_ports,
+    Adopted, Answer, Cpu, Detail, Entrance, ExecRequest, ExecSession, Exit, Failure, FileDirs,
+    Launch, Samples, SidecarRun, Started, TaskCounters, TaskRuntime, free_ports,
 };
 pub use config::{DATA_PLANE, ProcessConfig};
 pub use container_dirs::{Attachment, KeptFiles, WritableLayer};
@@ -106,7 +107,17 @@ impl ProcessRuntime {
         let (cgroups, binary, children, zygote) = Default::default();
         let (starts, looks) = (start_limit::StartLimit::new(), Semaphore::new(1));
         let sockets = recent_sockets::RecentSockets::default();
-        let inner = Inner { config, cgroups, starts, looks, binary, children, zygote, sockets };
+        let inner = Inner {
+            config,
+            cgroups,
+            starts,
+            looks,
+            binary,
+            children,
+            zygote,
+            sockets,
+            counters: Default::default(),
+        };
         Self { inner: Arc::new(inner) }
     }
 
@@ -260,7 +271,9 @@ impl TaskRuntime for ProcessRuntime {
     }
 
     fn remove(&self, task: TaskId) -> BoxFuture<'static, Result<(), Failure>> {
-        self.run(move |inner| control::remove(inner, task))
+        self.run(move |inner| {
+            control::remove(inner, task).inspect(|()| inner.counters.forget(task))
+        })
     }
 
     fn reset(&self, task: TaskId) -> BoxFuture<'static, Result<(), Failure>> {
@@ -299,15 +312,16 @@ impl TaskRuntime for ProcessRuntime {
         .boxed()
     }
 
-    fn cpu_times(&self, tasks: Vec<TaskId>) -> BoxFuture<'static, CpuTimes> {
-        let inner = Arc::clone(&self.inner);
-        async move {
-            let looking = Arc::clone(&inner);
-            // The semaphore is never closed, as in `processes`.
-            let _permit = inner.looks.acquire().await.ok();
-            blocking(move || Ok(usage::cpu_times(&looking, &tasks))).await.unwrap_or_default()
+    fn counters(&self, tasks: Vec<TaskId>, detail: Detail) -> BoxFuture<'static, TaskCounters> {
+        if tasks.is_empty() {
+            return async { TaskCounters::new() }.boxed();
         }
-        .boxed()
+        let found = self.run(move |inner| {
+            let locate = |task| usage::running(inner, task).ok();
+            Ok(inner.counters.read(&inner.config.root, &tasks, detail, locate))
+        });
+        // The result is empty if the daemon is shutting down.
+        async move { found.await.unwrap_or_default() }.boxed()
     }
 
     fn connect(&self, task: TaskId, port: u16) -> BoxFuture<'static, Result<TcpStream, Failure>> {

@@ -1,7 +1,5 @@
 //! Resource usage of the processes of tasks. A task's processes are those in its cgroup. Without a cgroup, they
 //! are the processes in the task's session, and those with the task's id in their environment.
-//!
-//! `sample` returns one entry per process, for display. `cpu_times` returns one number per task, for autoscaling.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -11,13 +9,14 @@ use rustix::param::{clock_ticks_per_second, page_size};
 use swarm_model::id::TaskId;
 use swarm_model::units;
 
+use super::counters::micros;
 use super::launch_record::LaunchRecord;
 use super::process_table::ProcessTable;
 use super::processes::Stat;
 use super::record::StartRecord;
 use super::watch::State;
 use super::{Inner, account, control, exec};
-use crate::{CpuTimes, Failure, ProcessSample, Samples};
+use crate::{Failure, ProcessSample, Samples};
 
 /// Maximum length of a displayed command line in bytes.
 const COMMAND_MAX: u64 = 512;
@@ -33,21 +32,6 @@ pub(super) fn sample(inner: &Inner, tasks: &[TaskId]) -> Samples {
         Ok(pids) => {
             Some((*task, Ok(pids.into_iter().filter_map(|pid| machine.one(pid)).collect())))
         }
-    };
-    tasks.iter().filter_map(of_task).collect()
-}
-
-/// CPU time of running tasks since their start; tasks without a known value are left out. Blocking.
-pub(super) fn cpu_times(inner: &Inner, tasks: &[TaskId]) -> CpuTimes {
-    let census = ProcessTable::default();
-    let of_task = |task: &TaskId| {
-        let (start, LaunchRecord { group, .. }) = running(inner, *task).ok()?;
-        // Includes exited children: the kernel adds their CPU time to the parent.
-        let by_process = || {
-            let stats = census.related_processes(&start, *task).into_iter().filter_map(Stat::read);
-            micros(stats.map(|stat| stat.cpu_ticks + stat.children_ticks).sum())
-        };
-        Some((*task, group.cpu_us().unwrap_or_else(by_process)))
     };
     tasks.iter().filter_map(of_task).collect()
 }
@@ -73,11 +57,6 @@ pub(super) fn running(inner: &Inner, task: TaskId) -> Result<(StartRecord, Launc
     let launch =
         dir.launch().map_err(|error| Failure::at("read launch record in", dir.path(), error))?;
     Ok((start, launch))
-}
-
-/// Converts clock ticks to microseconds.
-fn micros(ticks: u64) -> u64 {
-    ticks.saturating_mul(1_000_000) / clock_ticks_per_second()
 }
 
 /// Data that all processes of one scan share.

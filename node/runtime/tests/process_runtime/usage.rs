@@ -3,7 +3,7 @@
 use std::fs;
 
 use conformance::begin;
-use swarm_runtime::TaskRuntime;
+use swarm_runtime::{Detail, TaskRuntime};
 
 use super::{ProcessBench, conformance, draw, shell, wait_until};
 
@@ -30,8 +30,9 @@ async fn ended_processes_count_towards_the_cpu_time_of_a_task() {
         let file = bench.work(task).join("spent");
         wait_until("the program has printed its CPU time", || file.exists()).await;
         let spent: u64 = fs::read_to_string(&file).unwrap().split_whitespace().map(micros).sum();
-        let times = bench.runtime.cpu_times(vec![draw(), task]).await;
-        let known: Vec<_> = times.into_iter().collect();
+        let times = bench.runtime.counters(vec![draw(), task], Detail::Basic).await;
+        assert!(times[&task].memory.working_set > 0);
+        let known: Vec<_> = times.into_iter().map(|(task, it)| (task, it.cpu_us)).collect();
         let [(known, used)] = known[..] else {
             panic!("expected only the running task, but got {known:?}")
         };

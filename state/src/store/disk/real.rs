@@ -182,7 +182,10 @@ impl DiskFile for RealFile {
     }
 
     fn sync(&self) -> io::Result<()> {
+        #[expect(clippy::disallowed_methods, reason = "a real disk is never simulated")]
+        let begun = std::time::Instant::now();
         self.0.sync_data()?;
+        crate::latency::SYNCS.observe(begun.elapsed());
         self.1.refill();
         Ok(())
     }

@@ -1,38 +1,24 @@
-//! Converts the CPU time of a service's tasks into their CPU use between two measurements. Pure.
-//!
-//! The measurements are not replicated, so a new leader needs two measurements before it knows the
-//! CPU use.
+//! Converts the CPU time of tasks into their CPU use between two measurements. Pure.
 
 use std::collections::BTreeMap;
 
-use swarm_control::autoscale::Lull;
 use swarm_model::id::TaskId;
 use swarm_model::units::MilliCpu;
 use tokio::time::Instant;
 
 /// The CPU time of each task in microseconds, with the time of the measurement.
-pub(super) type Times = BTreeMap<TaskId, (u64, Instant)>;
+pub(crate) type Times = BTreeMap<TaskId, (u64, Instant)>;
 
-/// One leader's measurements of one service.
-#[derive(Debug)]
-pub(super) struct Meter {
-    /// When the next measurement is due.
-    pub(super) due: Instant,
-    /// A period of low CPU use that is not in the replicated state yet.
-    pub(super) lull: Lull,
-    /// The last measurement.
+/// The last measurement of some tasks.
+#[derive(Debug, Default)]
+pub(crate) struct Meter {
     before: Times,
 }
 
 impl Meter {
-    /// The meter of a service whose first measurement is due now.
-    pub(super) fn new() -> Self {
-        Self { due: Instant::now(), lull: Lull::default(), before: Times::new() }
-    }
-
     /// The CPU use of the `asked` tasks since the last measurement. `seen` has their current CPU times. The
     /// previous times of other tasks are discarded.
-    pub(super) fn read(&mut self, asked: &[TaskId], seen: &Times) -> BTreeMap<TaskId, MilliCpu> {
+    pub(crate) fn read(&mut self, asked: &[TaskId], seen: &Times) -> BTreeMap<TaskId, MilliCpu> {
         let mut used = BTreeMap::new();
         let mut now = Times::new();
         for task in asked {
@@ -69,7 +55,7 @@ mod tests {
             let at = begun + Duration::from_secs(seconds);
             times.iter().map(|(id, millis)| (task(*id), (millis * 1000, at))).collect()
         };
-        let mut meter = Meter::new();
+        let mut meter = Meter::default();
         let mut read = |asked: &[u128], seen: &Times| -> Vec<(u128, u64)> {
             let asked: Vec<_> = asked.iter().copied().map(task).collect();
             meter.read(&asked, seen).iter().map(|(id, used)| (id.raw(), used.0)).collect()

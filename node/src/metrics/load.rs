@@ -3,6 +3,7 @@
 //! The response has one number per task: the task's CPU time since it started. The caller computes the
 //! differences.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,9 +12,13 @@ use swarm_model::id::{NodeId, TaskId};
 use swarm_net::frame;
 use swarm_net::rpc::{Method, Refusal, RefusalCode};
 
-use super::top::TASKS_MAX;
+use super::counters;
 use crate::core::Core;
-use swarm_runtime::CpuTimes;
+use crate::remote::top::TASKS_MAX;
+use swarm_runtime::Detail;
+
+/// CPU time of tasks since their start, in microseconds.
+type CpuTimes = BTreeMap<TaskId, u64>;
 
 /// Time limit for the other node.
 const DEADLINE: Duration = Duration::from_secs(2);
@@ -45,14 +50,10 @@ pub(crate) async fn serve(core: Arc<Core>, body: Bytes) -> Result<Bytes, Refusal
     Ok(frame::encode(&look(&core, tasks).await))
 }
 
-/// Asks the runtimes in turn. Each runtime is asked only about the tasks that no earlier runtime knew.
+/// Reads the counters now, because a service's window may be shorter than the interval of samples.
 async fn look(core: &Core, tasks: Vec<TaskId>) -> CpuTimes {
-    let mut known = CpuTimes::new();
-    for runtime in core.runtimes.iter() {
-        let open = tasks.iter().filter(|task| !known.contains_key(task)).copied();
-        known.extend(runtime.cpu_times(open.collect()).await);
-    }
-    known
+    let all = counters::read(core, tasks, Detail::Basic).await;
+    all.into_iter().map(|(task, it)| (task, it.cpu_us)).collect()
 }
 
 /// The messages, for the fuzz driver.

@@ -1,0 +1,54 @@
+//! The resource use that a caller may see: that of the tasks in its view, and with a right that of the nodes.
+
+use std::sync::Arc;
+
+use swarm_access::Action;
+use swarm_access::resources::{GET, NODE_STATS};
+use swarm_model::id::{NodeId, ServiceId};
+
+use super::pass::Pass;
+use crate::metrics::{Answer, Question, Subjects};
+
+impl Pass {
+    /// Whether the caller may see figures of whole nodes, which include the tasks of all namespaces.
+    pub fn sees_machines(&self) -> bool {
+        self.rights().allows(&Action::new(GET, NODE_STATS, None))
+    }
+
+    /// Asks `node` about its resource use, without the parts that the caller may not see.
+    ///
+    /// # Errors
+    /// Why the node did not answer.
+    pub async fn metrics(&self, node: NodeId, mut question: Question) -> Result<Answer, String> {
+        let (view, sees_machines) = (self.view(), self.sees_machines());
+        match &mut question {
+            Question::Scrape { tasks, with_node, .. } => {
+                tasks.retain(|it| view.tasks.contains_key(it));
+                *with_node &= sees_machines;
+            }
+            Question::History {
+                subjects: Subjects::Services(all) | Subjects::Slots(all), ..
+            } => {
+                all.retain(|it| view.services.contains_key(it));
+            }
+            Question::History { subjects: Subjects::Node, .. } if !sees_machines => {
+                return Ok(Answer::History(Vec::new()));
+            }
+            Question::History { .. } | Question::Sample => {}
+        }
+        let mut answer = self.gate.backend.metrics(node, question).await?;
+        if let Answer::Sample(sample) = &mut answer {
+            sample.tasks.retain(|it, _| view.tasks.contains_key(it));
+            sample.machine = sample.machine.filter(|_| sees_machines);
+        }
+        Ok(answer)
+    }
+
+    /// The JSON of the Kubernetes workload of a service in this view. Series are labelled with the names of its
+    /// containers, also for a caller who may not read the workload. Nothing else of it may reach that caller.
+    pub fn workload_for_labels(&self, service: ServiceId) -> Option<Arc<str>> {
+        let (view, whole) = (self.view(), self.gate.backend.view());
+        let key = view.services.get(&service)?.spec.owner.resource.as_deref()?;
+        Some(whole.resources.get(key)?.spec.body.clone())
+    }
+}

@@ -1,0 +1,41 @@
+//! Reads the counters of this node's tasks, for samples, scrapes and the autoscaler.
+
+use std::collections::BTreeMap;
+
+use swarm_model::id::TaskId;
+use swarm_runtime::{Detail, TaskCounters};
+use tokio::time::Instant;
+
+use super::messages::TaskUse;
+use super::meter::{Meter, Times};
+use crate::core::Core;
+
+/// Asks the runtimes in turn. Each runtime is asked only about the tasks that no earlier runtime knew.
+pub(super) async fn read(core: &Core, tasks: Vec<TaskId>, detail: Detail) -> TaskCounters {
+    let mut known = TaskCounters::new();
+    for runtime in core.runtimes.iter() {
+        let open = tasks.iter().filter(|task| !known.contains_key(task)).copied();
+        known.extend(runtime.counters(open.collect(), detail).await);
+    }
+    known
+}
+
+/// What `tasks` have used since `meter` last saw them, or else since their start.
+pub(super) async fn measure(
+    core: &Core,
+    meter: &mut Meter,
+    tasks: Vec<TaskId>,
+) -> BTreeMap<TaskId, TaskUse> {
+    let all = read(core, tasks.clone(), Detail::Basic).await;
+    let (at, now) = (Instant::now(), core.clock.now());
+    let seen: Times = all.iter().map(|(task, it)| (*task, (it.cpu_us, at))).collect();
+    let rates = meter.read(&tasks, &seen);
+    let mut used = BTreeMap::new();
+    for (task, it) in all {
+        // A lower bound, since the first milliseconds of any program are busy.
+        let age_ms = now.as_millis().abs_diff(it.started_at.as_millis()).max(1000);
+        let cpu_milli = rates.get(&task).map_or(it.cpu_us / age_ms, |rate| rate.0);
+        used.insert(task, TaskUse { cpu_milli, memory: it.memory.working_set });
+    }
+    used
+}
