@@ -198,7 +198,7 @@ pub struct Dns {
 
 /// The network of a container.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = NetworkMode))]
 #[serde(rename_all = "lowercase")]
 pub enum Network {
     /// The node's network.

@@ -73,6 +73,11 @@ impl SpecRecord {
 pub struct History(Vec<SpecRecord>);
 
 impl History {
+    /// The specs, for a copy of the history that shows less of them.
+    pub fn specs_mut(&mut self) -> impl Iterator<Item = &mut Arc<ServiceSpec>> {
+        self.0.iter_mut().map(|record| &mut record.spec)
+    }
+
     /// Moves all specs into `namespace`.
     pub fn move_to(&mut self, namespace: &crate::namespace::Namespace) {
         for record in &mut self.0 {

@@ -207,7 +207,7 @@ pub struct Program {
 /// A kind of Linux namespace. A program can get a private namespace of this kind instead of sharing the host's
 /// namespace.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = LinuxNamespace))]
 #[serde(rename_all = "lowercase")]
 pub enum Namespace {
     /// Mount namespace: the task's mounts are visible only to the task.

@@ -38,14 +38,16 @@ pub use unpack::{Naming, unpack};
 
 /// A transfer. Paths are relative to a directory; `/` is the directory itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "PascalCase", rename_all_fields = "PascalCase")]
+#[serde(rename_all = "PascalCase")]
 pub enum Transfer {
     /// Reads files as a tar stream.
+    #[serde(rename_all = "PascalCase")]
     Pack {
         /// A file or a directory.
         path: String,
     },
     /// Writes the files of a tar stream.
+    #[serde(rename_all = "PascalCase")]
     Unpack {
         /// A directory, or the new name of the copied file or directory.
         path: String,
@@ -53,18 +55,21 @@ pub enum Transfer {
         naming: Naming,
     },
     /// Reads the metadata of a file, as JSON.
+    #[serde(rename_all = "PascalCase")]
     Look {
         /// A file, a directory or a link.
         path: String,
     },
     /// The same as `Pack`, but if `path` is a link, the link itself is packed. Links in the parent directories of
     /// `path` are followed, even if their targets are absolute.
+    #[serde(rename_all = "PascalCase")]
     PackEntry {
         /// A file, a directory or a link.
         path: String,
     },
     /// Writes the files of a tar stream with their owners and modes. Links may have any target. Only for
     /// containers.
+    #[serde(rename_all = "PascalCase")]
     Restore {
         /// An existing directory. Absolute names in the archive are relative to it.
         path: String,

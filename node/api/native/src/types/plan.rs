@@ -19,14 +19,15 @@ pub struct PlanRequest {
 
 /// One change to simulate.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all_fields = "PascalCase")]
 pub enum Planned {
     /// Create a service.
+    #[serde(rename_all = "PascalCase")]
     CreateService {
         /// Its spec.
         spec: Box<ServiceSpec>,
     },
     /// Update a service.
+    #[serde(rename_all = "PascalCase")]
     UpdateService {
         /// Name, id or unique prefix of the id.
         service: String,
@@ -37,6 +38,7 @@ pub enum Planned {
         spec: Box<ServiceSpec>,
     },
     /// Roll back a service.
+    #[serde(rename_all = "PascalCase")]
     RollbackService {
         /// Name, id or unique prefix of the id.
         service: String,
@@ -45,11 +47,13 @@ pub enum Planned {
         to: Option<Version>,
     },
     /// Remove a service.
+    #[serde(rename_all = "PascalCase")]
     RemoveService {
         /// Name, id or unique prefix of the id.
         service: String,
     },
     /// Change a node's settings.
+    #[serde(rename_all = "PascalCase")]
     UpdateNode {
         /// Id, host name, unique prefix of the id, or self.
         node: String,
