@@ -7,7 +7,11 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
 #[derive(Debug)]
-pub(super) struct AnyKey(pub(super) WebPkiSupportedAlgorithms);
+pub(super) struct AnyKey(
+    pub(super) WebPkiSupportedAlgorithms,
+    /// The issuers that a server asks for; empty for any.
+    pub(super) Vec<DistinguishedName>,
+);
 
 impl ClientCertVerifier for AnyKey {
     fn client_auth_mandatory(&self) -> bool {
@@ -15,7 +19,7 @@ impl ClientCertVerifier for AnyKey {
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        &[]
+        &self.1
     }
 
     fn verify_client_cert(

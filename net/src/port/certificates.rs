@@ -3,7 +3,9 @@
 //! They are valid at any date, so a wrong clock never fails a handshake. Credentials expire in the cluster's state
 //! instead. The certificates have the extensions that OpenSSL's strict mode requires, as in Python 3.13.
 
+use std::collections::VecDeque;
 use std::fmt;
+use std::sync::{Mutex, PoisonError};
 
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
@@ -19,6 +21,8 @@ use crate::Error;
 
 /// A name in the certificate of every manager, so that clients can use any address.
 pub const SERVER_NAME: &str = "api.swarm";
+/// Maximum number of server certificates that are kept for further connections.
+const ISSUED_MAX: usize = 64;
 
 /// Certificates, the holder's first, and the holder's key.
 pub(super) type Chain = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
@@ -31,6 +35,8 @@ pub(super) fn invalid(error: impl ToString) -> Error {
 pub struct Authority {
     certificate: Vec<u8>,
     issuer: Issuer<'static, KeyPair>,
+    /// The certificates for recent names, the latest first.
+    issued: Mutex<VecDeque<(Vec<String>, Chain)>>,
 }
 
 impl Authority {
@@ -55,7 +61,10 @@ impl Authority {
         let certificate = params.self_signed(&key).map_err(invalid)?.der().to_vec();
         let bridge = former.map(|former| params.signed_by(&key, &former.issuer));
         let bridge = bridge.transpose().map_err(invalid)?.map(|it| it.der().to_vec());
-        Ok((Self { certificate, issuer: Issuer::new(params, key) }, bridge))
+        Ok((
+            Self { certificate, issuer: Issuer::new(params, key), issued: Mutex::default() },
+            bridge,
+        ))
     }
 
     /// Reads what [`Self::certificate`] and [`Self::key`] return.
@@ -65,7 +74,7 @@ impl Authority {
     pub fn open(certificate: &[u8], key: &[u8]) -> Result<Self, Error> {
         let key = KeyPair::try_from(key).map_err(invalid)?;
         let issuer = Issuer::from_ca_cert_der(&certificate.into(), key).map_err(invalid)?;
-        Ok(Self { certificate: certificate.to_vec(), issuer })
+        Ok(Self { certificate: certificate.to_vec(), issuer, issued: Mutex::default() })
     }
 
     /// The certificate, DER.
@@ -78,8 +87,18 @@ impl Authority {
         Zeroizing::new(self.issuer.key().serialize_der())
     }
 
-    /// A new key and a certificate for a server with these host names and addresses.
+    /// A key and a certificate for a server with these host names and addresses. The same names get the same
+    /// certificate, because a browser's exception applies to one certificate.
     pub(super) fn issue(&self, names: Vec<String>) -> Result<Chain, Error> {
+        let mut issued = self.issued.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = issued.iter().position(|it| it.0 == names).and_then(|at| issued.remove(at));
+        let (chain, key) = known.map_or_else(|| self.sign(names.clone()), |it| Ok(it.1))?;
+        issued.push_front((names, (chain.clone(), key.clone_key())));
+        issued.truncate(ISSUED_MAX);
+        Ok((chain, key))
+    }
+
+    fn sign(&self, names: Vec<String>) -> Result<Chain, Error> {
         let (params, key) = leaf(SERVER_NAME, names, ExtendedKeyUsagePurpose::ServerAuth)?;
         let certificate = params.signed_by(&key, &self.issuer).map_err(invalid)?;
         Ok((vec![certificate.into()], PrivatePkcs8KeyDer::from(key.serialize_der()).into()))

@@ -43,7 +43,10 @@ impl Connector {
     /// When TLS 1.3 is not available.
     pub fn unverified() -> Result<Self, Error> {
         let builder = builder()?;
-        let any = Arc::new(AnyKey(builder.crypto_provider().signature_verification_algorithms));
+        let any = Arc::new(AnyKey(
+            builder.crypto_provider().signature_verification_algorithms,
+            Vec::new(),
+        ));
         Ok(Self(
             builder.dangerous().with_custom_certificate_verifier(any).with_no_client_auth().into(),
         ))

@@ -14,6 +14,9 @@ use super::any_key::AnyKey;
 use super::certificates::{Authority, KeyAndCertificate, invalid, public_key_of_der};
 use crate::Error;
 
+/// `CN=swarm-client` in DER: the issuer of the certificates of contexts and kubeconfigs.
+const CLIENT_ISSUER: &[u8] = b"\x30\x17\x31\x15\x30\x13\x06\x03\x55\x04\x03\x0c\x0cswarm-client";
+
 /// How a server proves its identity.
 #[derive(Debug)]
 pub enum Acceptor {
@@ -27,6 +30,8 @@ pub enum Acceptor {
     },
     /// With one certificate.
     Fixed(KeyAndCertificate),
+    /// Not at all: the connection has no TLS. Only for a port on loopback.
+    Plain,
 }
 
 /// A connection after its handshake.
@@ -48,17 +53,23 @@ impl Acceptor {
         stream: Box<dyn Duplex>,
         addresses: &[IpAddr],
     ) -> io::Result<Accepted> {
+        if matches!(self, Self::Plain) {
+            return Ok(Accepted { stream, key: None });
+        }
         let start = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), stream).await?;
         let name = start.client_hello().server_name().map(str::to_owned);
         let names = addresses.iter().map(ToString::to_string).chain(name).collect();
-        let stream = start.into_stream(self.config(names).map_err(io::Error::other)?).await?;
+        let is_browser = is_browser(&start.client_hello());
+        let config = self.config(names, is_browser).map_err(io::Error::other)?;
+        let stream = start.into_stream(config).await?;
         let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
         let key = certificate.map(public_key_of_der).transpose().map_err(io::Error::other)?;
         Ok(Accepted { stream: Box::new(stream), key })
     }
 
-    fn config(&self, names: Vec<String>) -> Result<Arc<ServerConfig>, Error> {
+    fn config(&self, names: Vec<String>, is_browser: bool) -> Result<Arc<ServerConfig>, Error> {
         let (chain, key) = match self {
+            Self::Plain => return Err(invalid("the port has no TLS")),
             Self::Fixed(own) => own.chain()?,
             Self::Manager { authority, bridges } => {
                 let (mut chain, key) = authority.issue(names)?;
@@ -67,7 +78,10 @@ impl Acceptor {
             }
         };
         let provider = rustls::crypto::ring::default_provider();
-        let clients = AnyKey(provider.signature_verification_algorithms);
+        // Without an issuer, a browser asks its user to choose among all their certificates. With one, other
+        // clients would withhold a certificate that their user has made.
+        let issuers = Vec::from_iter(is_browser.then(|| CLIENT_ISSUER.to_vec().into()));
+        let clients = AnyKey(provider.signature_verification_algorithms, issuers);
         let mut config = ServerConfig::builder_with_provider(provider.into())
             .with_protocol_versions(&[&rustls::version::TLS13])
             .map_err(invalid)?
@@ -78,4 +92,9 @@ impl Acceptor {
         config.send_tls13_tickets = 0;
         Ok(config.into())
     }
+}
+
+/// Whether the client offers a reserved cipher suite (RFC 8701), as Chromium and Safari do.
+fn is_browser(hello: &rustls::server::ClientHello<'_>) -> bool {
+    hello.cipher_suites().iter().any(|it| u16::from(*it) & 0x0f0f == 0x0a0a)
 }
