@@ -25,7 +25,6 @@ use swarm_net::frame;
 use swarm_net::gossip::StatusKey;
 use swarm_net::rpc::Method;
 use swarm_net::transport::MessageStream;
-use swarm_network::control::PeerStatus;
 use swarm_state::feed::Gone;
 use tokio::sync::watch;
 
@@ -47,6 +46,7 @@ use crate::membership::{authority, leave, sealing};
 use crate::metrics::{self, Answer, Question};
 use crate::network::firewalls::{self, Traffic};
 use crate::recovery::{epoch, running_node};
+use crate::remote::checkup::{Checkup, Question};
 use crate::remote::cpu_use::TaskTop;
 use crate::remote::logs;
 use crate::remote::request::{Reach, ReachError};
@@ -249,8 +249,8 @@ impl Backend for Node {
         peer_clocks::ask(&self.core).boxed()
     }
 
-    fn paths(&self) -> BoxFuture<'_, Result<BTreeMap<NodeId, PeerStatus>, String>> {
-        network::paths(&self.core).boxed()
+    fn checkup(&self, node: NodeId, asked: Question) -> BoxFuture<'_, Result<Checkup, String>> {
+        remote::checkup::ask(&self.core, node, asked).boxed()
     }
 
     fn propose_if(
@@ -401,7 +401,11 @@ impl Backend for Node {
         node: NodeId,
         tasks: Vec<TaskId>,
         query: LogQuery,
+        search: Option<String>,
     ) -> BoxStream<'static, Result<TaskLine, LogsError>> {
+        if let Some(text) = search {
+            return logs::search(self.core.clone(), node, tasks, query, text);
+        }
         if node == self.core.id {
             return logs::own(&self.core, &tasks, query);
         }

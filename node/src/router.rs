@@ -79,6 +79,7 @@ impl Handler for Router {
             }
             Method::TaskApi => tunnel::serve(core, from.node_id, hello, stream).boxed(),
             Method::TaskLogs => logs::serve(core, hello, stream).boxed(),
+            Method::LogSearch => logs::serve_search(core, hello, stream).boxed(),
             Method::Proxy => proxy::serve(core, from.node_id, hello, stream).boxed(),
             Method::ImageBlob => images::serve::blob(core, hello, stream).boxed(),
             Method::Exec
@@ -139,6 +140,7 @@ fn member(core: Arc<Core>, peer: Peer, method: Method, body: Bytes) -> Answer {
         }
         Method::NodeStatus => async move { maintenance::serve_status(&core) }.boxed(),
         Method::Clock => async move { Ok(peer_clocks::serve(&core)) }.boxed(),
+        Method::Checkup => async move { remote::checkup::serve(&core, &body).await }.boxed(),
         Method::Readmit => readmission::serve(core, peer, body).boxed(),
         Method::Incarnation => async move { incarnation::serve(&core, peer, &body) }.boxed(),
         Method::RegistryLogin => images::login::serve(core, peer, body).boxed(),
@@ -159,6 +161,7 @@ fn member(core: Arc<Core>, peer: Peer, method: Method, body: Bytes) -> Answer {
         | Method::RaftTail
         | Method::Session
         | Method::TaskLogs
+        | Method::LogSearch
         | Method::ImageBlob
         | Method::Exec
         | Method::Enter

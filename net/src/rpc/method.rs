@@ -205,6 +205,10 @@ methods! {
     FolderContent = 51, Rpc Unary Manager;
     /// Asks which firewalls of the callee are in the way of published ports.
     Firewalls = 52, Rpc Unary Manager;
+    /// Asks for the findings of `doctor`, the network paths or the sizes of volumes on the callee.
+    Checkup = 90, Rpc Unary Member;
+    /// Log lines of tasks on the callee that contain a text.
+    LogSearch = 91, Rpc Stream Member;
     /// Searches the callee's audit log.
     Audit = 53, Rpc Unary Manager;
     /// Signs a token of a service account. A worker gets only the tokens of its own tasks.
@@ -228,7 +232,11 @@ impl Method {
             // A secret.
             Self::Seal => (512 << 10) + LITTLE,
             // The ids of all tasks of a node, or of all members.
-            Self::TaskLogs | Self::TaskTop | Self::TaskLoad | Self::RaftSnapshot => 1 << 20,
+            Self::TaskLogs
+            | Self::LogSearch
+            | Self::TaskTop
+            | Self::TaskLoad
+            | Self::RaftSnapshot => 1 << 20,
             // The ids of all services.
             Self::Metrics => 1 << 20,
             // Votes, certificate requests, a node's own status.

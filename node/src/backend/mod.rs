@@ -31,7 +31,6 @@ use swarm_model::timing::Timing;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 use swarm_net::transport::MessageStream;
-use swarm_network::control::PeerStatus;
 use swarm_state::feed::Gone;
 
 pub use self::recovery::{BackupAnswer, RecoverRequest, RecoveryMember, RecoveryReport};
@@ -44,6 +43,7 @@ use crate::identity::token::TokenOrder;
 use crate::images::NodeImages;
 use crate::metrics::{Answer, Question};
 pub use crate::network::firewalls::Traffic;
+use crate::remote::checkup::{Checkup, Question};
 use crate::remote::cpu_use::TaskTop;
 use crate::remote::request::{Reach, ReachError};
 use swarm_runtime::logs::{LogLine, LogQuery};
@@ -175,10 +175,9 @@ pub trait Backend: Debug + Send + Sync + 'static {
         async { Vec::new() }.boxed()
     }
 
-    /// The network paths that container traffic takes to the other nodes, or the reason why the paths are unknown.
-    /// Measuring the paths takes at most two seconds.
-    fn paths(&self) -> BoxFuture<'_, Result<BTreeMap<NodeId, PeerStatus>, String>> {
-        async { Ok(BTreeMap::new()) }.boxed()
+    /// Measures something on the machine of any node, or says why that has failed.
+    fn checkup(&self, _node: NodeId, _asked: Question) -> BoxFuture<'_, Result<Checkup, String>> {
+        async { Ok(Checkup::default()) }.boxed()
     }
 
     /// Proposes a change to the leader, and keeps trying for at most `patience`. With `if_revision`, the change is
@@ -328,12 +327,13 @@ pub trait Backend: Debug + Send + Sync + 'static {
 
     /// Log lines of `tasks` that run or ran on `node`, merged by time. `node` may be this node. `query.tail`
     /// limits the lines of each task. The stream ends after the first error. Dropping the stream also ends the
-    /// request on the other node. See [`super::local_logs`] for the implementation on a node.
+    /// request on the other node. With `search`, only the lines that contain this text count.
     fn logs(
         &self,
         node: NodeId,
         tasks: Vec<TaskId>,
         query: LogQuery,
+        search: Option<String>,
     ) -> BoxStream<'static, Result<TaskLine, LogsError>>;
 }
 

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 use swarm_model::id::NodeId;
 use swarm_model::units::Timestamp;
+use utoipa::ToSchema;
 
 use super::peer_clocks::PeerClock;
 
@@ -37,7 +38,8 @@ pub struct Inputs {
 }
 
 /// The severity of a finding.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[schema(as = Severity)]
 pub enum Verdict {
     /// No problem.
     Ok,
@@ -48,7 +50,7 @@ pub enum Verdict {
 }
 
 /// The result of one check.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct Finding {
     /// The check's name.

@@ -20,7 +20,6 @@ use swarm_model::timing::Timing;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 use swarm_net::transport::MessageStream;
-use swarm_network::control::PeerStatus;
 use swarm_runtime::logs::LogQuery;
 use tokio::time::timeout;
 
@@ -32,6 +31,7 @@ use crate::backend::{
 };
 use crate::doctor::peer_clocks::PeerClock;
 use crate::propose::READ_PATIENCE;
+use crate::remote::checkup::{Checkup, Question};
 use crate::remote::cpu_use::TaskTop;
 use crate::remote::request::{
     EnterAsk, ExecAsk, FilesAsk, ForwardAsk, Reach, ReachError, VolumeOperation,
@@ -75,7 +75,7 @@ impl Pass {
         folder_content(node: NodeId, paths: Vec<String>) -> BoxFuture<'_, Option<Contents>>;
         audit(node: NodeId, query: AuditQuery) -> BoxFuture<'_, Result<Vec<AuditEntry>, String>>;
         clocks() -> BoxFuture<'_, Vec<PeerClock>>;
-        paths() -> BoxFuture<'_, Result<BTreeMap<NodeId, PeerStatus>, String>>;
+        checkup(node: NodeId, asked: Question) -> BoxFuture<'_, Result<Checkup, String>>;
         read_barrier() -> BoxFuture<'_, Result<Revision, ReadError>>;
         replace_ca(caller: Actor, request: RequestId) -> Proposed<'_, Applied>;
         limited_token(caller: Actor, id: RequestId, limits: TokenRequest) -> Proposed<'_, String>;
@@ -241,6 +241,17 @@ impl Pass {
         tasks: Vec<TaskId>,
         query: LogQuery,
     ) -> BoxStream<'static, Result<TaskLine, LogsError>> {
-        self.gate.backend.logs(node, self.without_hidden(tasks), query)
+        self.search_logs(node, tasks, query, None)
+    }
+
+    /// Like [`Self::logs`], but only the lines that contain `search`.
+    pub fn search_logs(
+        &self,
+        node: NodeId,
+        tasks: Vec<TaskId>,
+        query: LogQuery,
+        search: Option<String>,
+    ) -> BoxStream<'static, Result<TaskLine, LogsError>> {
+        self.gate.backend.logs(node, self.without_hidden(tasks), query, search)
     }
 }

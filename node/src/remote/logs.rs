@@ -10,9 +10,11 @@ use serde::{Deserialize, Serialize};
 use swarm_model::id::{NodeId, TaskId};
 use swarm_net::frame;
 use swarm_net::rpc::Method;
+use swarm_net::rpc::RefusalCode;
 use swarm_net::transport::{CallError, MessageStream, Transport};
 
 use super::local_logs::local_logs;
+use super::log_search;
 use crate::agent::output;
 use crate::backend::{LogsError, TaskLine};
 use crate::core::Core;
@@ -44,6 +46,32 @@ pub(crate) fn fetch(
         let hello = frame::encode(&Ask { tasks, query });
         match transport.open(node, Method::TaskLogs, hello, OPEN_DEADLINE).await {
             Ok(stream) => receive(stream),
+            Err(error) => failed(reason(error)),
+        }
+    };
+    stream::once(lines).flatten().boxed()
+}
+
+/// Lines of `tasks` on `node` that contain `text`. A node of an older version sends all its lines.
+pub(crate) fn search(
+    core: Arc<Core>,
+    node: NodeId,
+    tasks: Vec<TaskId>,
+    query: LogQuery,
+    text: String,
+) -> log_search::Lines {
+    let now = core.clock.now();
+    if node == core.id {
+        return log_search::matching(|query| own(&core, &tasks, query), query, &text, now);
+    }
+    let lines = async move {
+        let hello = frame::encode(&(Ask { tasks: tasks.clone(), query }, &text));
+        match core.transport.open(node, Method::LogSearch, hello, OPEN_DEADLINE).await {
+            Ok(stream) => receive(stream),
+            Err(CallError::Refused(refusal)) if refusal.code == RefusalCode::UnknownMethod => {
+                let read = |query| fetch(core.transport.clone(), node, tasks.clone(), query);
+                log_search::matching(read, query, &text, now)
+            }
             Err(error) => failed(reason(error)),
         }
     };
@@ -100,8 +128,17 @@ fn receive(stream: MessageStream) -> BoxStream<'static, Result<TaskLine, LogsErr
 /// Serves another node's request until that node disconnects.
 pub(crate) async fn serve(core: Arc<Core>, hello: Bytes, stream: MessageStream) {
     let Ok(ask) = frame::decode::<Ask>(&hello) else { return };
+    send_all(&core, own(&core, &ask.tasks, ask.query), stream).await;
+}
+
+/// Answers [`Method::LogSearch`].
+pub(crate) async fn serve_search(core: Arc<Core>, hello: Bytes, stream: MessageStream) {
+    let Ok((ask, text)) = frame::decode::<(Ask, String)>(&hello) else { return };
+    send_all(&core, search(core.clone(), core.id, ask.tasks, ask.query, text), stream).await;
+}
+
+async fn send_all(core: &Core, lines: log_search::Lines, stream: MessageStream) {
     let (mut sender, receiver) = stream.split();
-    let lines = own(&core, &ask.tasks, ask.query);
     let send = async move {
         let mut batches = lines.ready_chunks(LINES_PER_MESSAGE);
         while let Some(batch) = batches.next().await {

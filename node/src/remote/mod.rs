@@ -4,12 +4,14 @@
 //! chooses the node and the task.
 
 pub(crate) mod audit;
+pub mod checkup;
 pub mod cpu_use;
 pub(crate) mod enter;
 pub mod exec;
 pub mod files;
 pub mod forward;
 pub mod local_logs;
+mod log_search;
 pub(crate) mod logs;
 pub mod request;
 mod runtime;

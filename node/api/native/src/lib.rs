@@ -14,6 +14,7 @@ mod audit;
 mod audit_search;
 mod ca;
 mod change;
+mod checkup;
 mod cluster;
 mod connection;
 mod consistency;

@@ -26,6 +26,8 @@ use super::{
         info::status,
         info::clocks,
         paths::list,
+        super::checkup::doctor,
+        super::checkup::volume_sizes,
         super::disk_usage::show,
         document,
         cluster::inspect,

@@ -9,9 +9,11 @@ use serde::{Deserialize, Serialize};
 use swarm_model::id::NodeId;
 use swarm_model::view::View;
 use swarm_network::control::PeerStatus;
+use swarm_node::remote::checkup::Question;
 use utoipa::ToSchema;
 
 use super::answer;
+use super::checkup;
 use super::errors::ApiError;
 use super::request::Params;
 use super::state::Api;
@@ -75,16 +77,16 @@ pub struct PathEntry {
 
 /// Measures the paths to all other nodes. This takes at most two seconds.
 #[utoipa::path(get, path = "/v1/paths", tag = "networks",
+    params(("node" = Option<String>, Query, description = "the node that measures; default: this one")),
     responses((status = 200, description = "the paths, sorted by host name; empty if the cluster has no networks",
             body = [PathEntry]),
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
-    params.allow(&[])?;
-    let view = api.backend.view();
+    let (view, node) = (api.backend.view(), checkup::node(&api, &params)?);
     if view.networks().next().is_none() {
         return Ok(answer::json(StatusCode::OK, &[(); 0]));
     }
-    let peers = api.backend.paths().await.map_err(ApiError::unavailable)?;
+    let peers = checkup::ask(&api, node, Question::Paths).await?.paths;
     let mut paths: Vec<_> =
         peers.into_iter().map(|(node, peer)| entry(&view, node, peer)).collect();
     paths.sort_by(|a, b| (&a.hostname, a.node_id).cmp(&(&b.hostname, b.node_id)));

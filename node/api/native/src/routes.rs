@@ -83,6 +83,7 @@ fn of_cluster() -> Vec<Route> {
         get("/v1/clocks", Right(GET, NODE_STATS), info::clocks),
         get("/v1/openapi.json", Login, openapi::document),
         get("/v1/paths", Right(GET, NODE_STATS), paths::list),
+        get("/v1/doctor", Right(GET, NODE_STATS), super::checkup::doctor),
         get("/v1/cluster", Right(GET, CLUSTER), cluster::inspect),
         post("/v1/cluster/update", Right(UPDATE, CLUSTER), cluster::update),
         get("/v1/ca", Right(GET, CLUSTER), ca::inspect),
@@ -149,6 +150,7 @@ fn of_services() -> Vec<Route> {
         post("/v1/tasks/{ref}/forward", Right(CREATE, FORWARD), forward::to_task),
         post("/v1/tasks/{ref}/files", Right(CREATE, EXEC), files::copy),
         get("/v1/events", Right(WATCH, EVENTS), events::stream),
+        get("/v1/volume-sizes", Right(LIST, VOLUMES), super::checkup::volume_sizes),
         post("/v1/volumes/{ref}/data", Right(CREATE, VOLUME_DATA), volumes::copy),
         delete("/v1/volumes/{ref}/data", Right(DELETE, VOLUME_DATA), volume_deletion::delete_data),
         delete(

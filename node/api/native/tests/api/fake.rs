@@ -543,6 +543,7 @@ impl Backend for Fake {
         node: NodeId,
         tasks: Vec<TaskId>,
         query: LogQuery,
+        _search: Option<String>,
     ) -> BoxStream<'static, Result<TaskLine, LogsError>> {
         let tasks: BTreeSet<TaskId> = tasks.into_iter().collect();
         let state = (self.log_lines.subscribe(), 0, tasks, false);
