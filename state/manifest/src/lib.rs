@@ -10,6 +10,7 @@ pub mod duration;
 pub mod file_name;
 pub mod fuzz;
 pub mod json;
+pub mod native;
 pub mod quantity;
 pub mod shape;
 pub mod toml;

@@ -94,7 +94,7 @@ fn complete(reference: Reference<'_>) {
 }
 
 /// The texts of a task template in which fields such as `{{.Service.Name}}` are expanded.
-pub(crate) fn texts(template: &mut TaskTemplate) -> impl Iterator<Item = &mut String> {
+pub fn texts(template: &mut TaskTemplate) -> impl Iterator<Item = &mut String> {
     let (program, entrypoint, companions) = match &mut template.runtime {
         RuntimeSpec::Process(program) => (program, None, &mut [][..]),
         RuntimeSpec::Container(spec) => {

@@ -16,21 +16,13 @@ use crate::output;
 /// their lines.
 pub(super) async fn check(client: &Client, externals: &[External]) -> Result<(), Failure> {
     let mut missing = Vec::new();
-    for External { kind, name, place } in externals {
+    for external @ External { kind, name, .. } in externals {
         let path = format!("/v1/{kind}s/{}", encode(name.as_str()));
         match client.get::<serde_json::Value>(&path, &[]).await {
             Ok(_object) => {}
-            Err(failure) if failure.is_not_found() => {
-                let absent = format!("{place}: external: the {kind} {name} does not exist");
-                if *kind == Kind::Volume {
-                    output::warning(&format!(
-                        "{absent}, so its first task creates it without data"
-                    ));
-                } else {
-                    missing.push(format!("{absent}: create it with `swarm {kind} create`"));
-                }
-            }
-            Err(failure) => return Err(failure),
+            Err(failure) if !failure.is_not_found() => return Err(failure),
+            Err(_absent) if *kind == Kind::Volume => output::warning(&external.missing()),
+            Err(_absent) => missing.push(external.missing()),
         }
     }
     let mut missing = missing.into_iter();

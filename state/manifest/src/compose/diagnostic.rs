@@ -87,6 +87,8 @@ pub struct Warning {
 
 /// Maximum number of lines that a warning lists.
 const LINES_MAX: usize = 8;
+/// A new note is compared with at most this many others, so that a flood of mistakes takes linear time.
+const COMPARED_MAX: usize = 500;
 
 impl fmt::Display for Warning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -120,7 +122,7 @@ pub(super) struct Notes {
 impl Notes {
     /// Records a mistake.
     pub(super) fn refuse(&mut self, fault: Fault) {
-        if !self.faults.contains(&fault) {
+        if !self.faults.iter().take(COMPARED_MAX).any(|it| *it == fault) {
             self.faults.push(fault);
         }
     }
@@ -136,7 +138,8 @@ impl Notes {
     }
 
     fn add(&mut self, place: &Place, reason: String) -> &mut Warning {
-        let known = self.warnings.iter().position(|warning| warning.reason == reason);
+        let known =
+            self.warnings.iter().take(COMPARED_MAX).position(|warning| warning.reason == reason);
         let at = known.unwrap_or_else(|| {
             let (place, others, names) = (place.clone(), BTreeSet::new(), BTreeSet::new());
             self.warnings.push(Warning { place, others, reason, names });

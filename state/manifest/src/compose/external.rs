@@ -51,3 +51,15 @@ fn external<S>(file: &Item, kind: Kind, key: &str, object: &Declared<S>) -> Opti
     let place = file.field(&format!("{kind}s"))?.field(key)?.field("external")?.place.clone();
     object.spec.is_none().then(|| External { kind, name: object.name.clone(), place })
 }
+
+impl External {
+    /// The message for an object that does not exist. For a volume, it is only a warning.
+    pub fn missing(&self) -> String {
+        let Self { kind, name, place } = self;
+        let absent = format!("{place}: external: the {kind} {name} does not exist");
+        match *kind == Kind::Volume {
+            true => format!("{absent}, so its first task creates it without data"),
+            false => format!("{absent}: create it with `swarm {kind} create`"),
+        }
+    }
+}

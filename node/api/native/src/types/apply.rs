@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use swarm_manifest::native::Declared;
 use swarm_model::balancer::BalancerSpec;
 use swarm_model::config::ConfigSpec;
 use swarm_model::forecast::Forecast;
@@ -57,6 +58,12 @@ impl ApplyRequest {
             configs.len() + secrets.len() + volumes.len() + networks.len() + balancers.len();
         assert_eq!(listed, objects.len(), "an object has a kind that `apply` does not support");
         request
+    }
+}
+
+impl From<Declared> for ApplyRequest {
+    fn from(Declared { configs, secrets, volumes, networks, services }: Declared) -> Self {
+        Self { configs, secrets, volumes, networks, services, ..Self::default() }
     }
 }
 

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use swarm_manifest::tree::{Fault, Node, Value};
+use crate::tree::{Fault, Node, Value};
 
 /// Usual file modes, written without the leading zero that makes them octal.
 const OCTAL_MODES: [&str; 19] = [
