@@ -31,6 +31,7 @@ mod tls;
 mod tls_tests;
 mod tokens;
 mod web;
+mod web_url;
 
 use std::fmt;
 use std::path::PathBuf;
@@ -50,8 +51,10 @@ use logins::Logins;
 use mirrors::Endpoint;
 pub use mirrors::Mirrors;
 pub use proxy::Proxies;
+pub use route::Stream as WebStream;
 pub(crate) use session::{Retries, Session};
-pub use web::web_request;
+pub use web::{Web, WebAnswer};
+pub use web_url::{WebUrl, check_authorities, check_header};
 
 use crate::{Error, Reference};
 

@@ -15,7 +15,7 @@ use super::proxy::Proxy;
 use super::tls::{Tls, explained};
 
 /// A connection that carries bytes.
-pub(super) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
 
@@ -56,7 +56,7 @@ impl Route<'_> {
         Ok(stream)
     }
 
-    async fn secure(
+    pub(super) async fn secure(
         &self,
         server: &Address,
         stream: Box<dyn Stream>,

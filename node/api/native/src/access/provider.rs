@@ -3,8 +3,10 @@
 use std::fmt::Display;
 use std::time::Duration;
 
+use axum::http::StatusCode;
 use serde::Deserialize as _;
 use serde_json::Value;
+use swarm_images::{Web, WebAnswer};
 use swarm_model::access::OidcSpec;
 use swarm_model::percent;
 use swarm_net::jwt::{self, Key};
@@ -69,21 +71,35 @@ impl Provider {
     }
 
     async fn request(&self, url: &str, form: Option<String>) -> Result<Value, ApiError> {
+        if !url.starts_with("https://") {
+            return Err(self.fault("it does not use HTTPS"));
+        }
         let is_post = form.is_some();
         let request = async {
             let _turn = REQUESTS.acquire().await;
-            Box::pin(swarm_images::web_request(url, form, &self.spec.authorities)).await
+            let web = Web::new(&self.spec.authorities);
+            let headers = [
+                ("accept", "application/json"),
+                ("content-type", "application/x-www-form-urlencoded"),
+            ];
+            let headers = headers.map(|(name, value)| (name.to_owned(), value.to_owned()));
+            // The login's deadline ends the request before this limit.
+            let within = Duration::from_secs(60);
+            match form {
+                Some(form) => web.post(url, &headers, form.into(), within).await,
+                None => web.get(url, &headers, within).await,
+            }
         };
         let answer = timeout_at(self.end, request)
             .await
             .map_err(|_late| self.fault("it does not answer"))?;
-        // The advice in these errors is for registries.
-        let (status, body) = answer.map_err(|error| match error.to_string() {
+        let WebAnswer { status, body, .. } = answer.map_err(|error| match error.to_string() {
             why if why.contains("unknown authority") => {
                 self.fault("its CA is unknown: see `swarm update --oidc-ca`")
             }
-            why => self.fault(why.split(" (permit").next().unwrap_or_default()),
+            why => self.fault(why),
         })?;
+        let status = StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY);
         let is_expected = status.is_success() || is_post && status.is_client_error();
         let answer = serde_json::from_slice(&body).ok().filter(|_| is_expected);
         answer
