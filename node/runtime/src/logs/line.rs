@@ -74,7 +74,7 @@ pub(super) fn encode_head(out: &mut Vec<u8>, stamp: &[u8], stream: LogStream, pa
 }
 
 /// Parses a record without its line feed; `None` if it is damaged.
-pub(super) fn decode(record: &[u8]) -> Option<LogLine> {
+pub fn decode(record: &[u8]) -> Option<LogLine> {
     let (stamp, rest) = split_word(record)?;
     let (stream, rest) = split_word(rest)?;
     let (tag, text) = split_word(rest)?;

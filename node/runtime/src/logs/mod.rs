@@ -9,11 +9,13 @@ mod line;
 mod merge;
 mod query;
 mod ring;
+mod spool;
 mod store;
 mod writer;
 
-pub use line::{LogLimits, LogLine, LogStream, MAX_LINE};
+pub use line::{LogLimits, LogLine, LogStream, MAX_LINE, decode};
 pub use merge::merge_by_time;
 pub use query::LogQuery;
+pub use spool::{FileForm, LogFile, Spool};
 pub use store::{Error, LogStore};
 pub use writer::LogWriter;

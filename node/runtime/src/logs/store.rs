@@ -16,7 +16,7 @@ use swarm_model::units;
 
 use super::line::LogLine;
 use super::query::{self, LogQuery};
-use super::ring;
+use super::{ring, spool};
 use crate::blocking::Blocking;
 
 /// Why logs cannot be read or removed. Nothing was changed, except that a removal may be incomplete.
@@ -94,6 +94,11 @@ impl LogStore {
         Self { dir: dir.into(), memory: None, work: Blocking::Threads }
     }
 
+    /// The directory of the rings on the disk, and that of the rings in memory.
+    pub fn dirs(&self) -> (&Path, Option<&Path>) {
+        (&self.dir, self.memory.as_deref())
+    }
+
     /// The directory of a task's ring.
     pub fn ring(&self, task: TaskId) -> PathBuf {
         let name = task.to_string();
@@ -141,11 +146,14 @@ impl LogStore {
     /// [`Error::Remove`]. The call may be repeated.
     pub async fn remove(&self, task: TaskId) -> Result<(), Error> {
         let dir = self.ring(task);
-        let removed = move || match fs::remove_dir_all(&dir) {
-            Err(source) if source.kind() != io::ErrorKind::NotFound => {
-                Err(Error::Remove { dir, source })
+        let removed = move || {
+            spool::rescue(&dir, u64::MAX);
+            match fs::remove_dir_all(&dir) {
+                Err(source) if source.kind() != io::ErrorKind::NotFound => {
+                    Err(Error::Remove { dir, source })
+                }
+                _ => Ok(()),
             }
-            _ => Ok(()),
         };
         self.work.run(removed).await
     }

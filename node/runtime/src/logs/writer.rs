@@ -18,6 +18,7 @@ use swarm_model::units::Timestamp;
 
 use super::line::{self, LogLimits, LogStream, MAX_LINE};
 use super::ring::{self, Segment};
+use super::spool;
 
 /// Buffered records are written when they reach this size.
 const BATCH: usize = 256 * 1024;
@@ -233,6 +234,7 @@ impl LogWriter {
             let size = plain.map_or(self.max_file, |file| file.len());
             used = used.saturating_add(size.clamp(self.max_file / RUNS_PER_FILE, self.max_file));
             if used > room {
+                spool::rescue(&self.dir, segment.sequence);
                 for packed in [false, true] {
                     fs::remove_file(Segment { packed, ..segment }.path(&self.dir)).ok();
                 }
