@@ -155,6 +155,8 @@ fn member(core: Arc<Core>, peer: Peer, method: Method, body: Bytes) -> Answer {
         Method::Metrics => crate::metrics::remote::serve(core, body).boxed(),
         Method::GossipSync => async move { core.gossip.handle_sync(peer, &body) }.boxed(),
         Method::Join
+        | Method::LogSinkTarget
+        | Method::LogSinkStatus
         | Method::RenewExpired
         | Method::RaftAppend
         | Method::RaftSnapshot

@@ -83,6 +83,7 @@ fn is_same_cluster(old: &View, new: &View) -> bool {
     old.cluster.as_ref().map(Arc::as_ptr) == new.cluster.as_ref().map(Arc::as_ptr)
         && old.nodes.ptr_eq(&new.nodes)
         && Arc::ptr_eq(&old.alerts, &new.alerts)
+        && Arc::ptr_eq(&old.log_sinks, &new.log_sinks)
         && old.removed_nodes.ptr_eq(&new.removed_nodes)
         && old.namespaces.all().ptr_eq(new.namespaces.all())
 }

@@ -254,8 +254,8 @@ impl Consensus {
         self.inner.published.views()
     }
 
-    /// Like [`Self::views`], but notifies the receiver only if the cluster's record, the nodes or the records of
-    /// namespaces have changed. Other writes do not wake its task.
+    /// Like [`Self::views`], but notifies the receiver only if the cluster's record, the nodes, the log sinks
+    /// or the records of namespaces have changed. Other writes do not wake its task.
     pub fn cluster_views(&self) -> watch::Receiver<Arc<View>> {
         self.inner.published.cluster_views()
     }

@@ -209,6 +209,10 @@ methods! {
     Checkup = 90, Rpc Unary Member;
     /// Log lines of tasks on the callee that contain a text.
     LogSearch = 91, Rpc Stream Member;
+    /// The URL and the credentials of a log sink.
+    LogSinkTarget = 70, Rpc Unary Member;
+    /// The callee's progress with each log sink.
+    LogSinkStatus = 71, Rpc Unary Member;
     /// Searches the callee's audit log.
     Audit = 53, Rpc Unary Manager;
     /// Signs a token of a service account. A worker gets only the tokens of its own tasks.

@@ -83,6 +83,7 @@ fn by_objects(view: &View, rights: &Rights, op: &Op) -> Verdict {
             let name = node.map(|it| it.description.hostname.clone());
             judge.check(&Action { name, ..Action::new(UPDATE, NODES, None) })
         }
+        Op::EditLogSink(_) => judge.admin("change log sinks"),
         Op::RemoveNode { .. } | Op::AbandonNode { .. } => judge.cluster(DELETE, NODES),
         Op::UpdateCluster { .. } | Op::ReplaceCa(_) => judge.cluster(UPDATE, CLUSTER),
         Op::RotateToken { .. } | Op::CreateToken { .. } => judge.cluster(CREATE, JOIN_TOKENS),

@@ -115,6 +115,8 @@ resources! {
     JOIN_TOKENS = "swarm", "jointokens", false;
     /// Backups, which contain the cluster's keys.
     BACKUPS = "swarm", "backups", false;
+    /// Log sinks. Only admins change them, whatever a rule says.
+    LOG_SINKS = "swarm", "logsinks", false;
     /// The recovery from a lost majority.
     RECOVERY = "swarm", "recoveries", false;
     /// The settings of namespaces.

@@ -43,6 +43,7 @@ const LADDER: [(&str, &[Row]); 5] = [
             (READ, "discovery.k8s.io", "endpointslices"),
             (READ, "storage.k8s.io", "storageclasses"),
             (READ, "scheduling.k8s.io", "priorityclasses"),
+            (READ, "swarm", "logsinks"),
             (READ, "swarm", "networks images"),
         ],
     ),

@@ -51,6 +51,8 @@ pub(crate) fn is_cleanup(view: &View, op: &Op) -> bool {
             | Op::RemoveConfig { .. }
             | Op::RemoveObject { .. }
             | Op::RemoveNode { .. }
+            // A removed or repaired sink frees its buffer.
+            | Op::EditLogSink(_)
             | Op::AbandonNode { .. }
             | Op::StopRun { .. }
             | Op::PauseUpdate { paused: true, .. }

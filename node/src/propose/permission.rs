@@ -77,6 +77,7 @@ fn askers(op: &Op) -> Askers {
         Op::UpdateNode { .. }
         | Op::UpdateCluster { .. }
         | Op::RotateToken { .. }
+        | Op::EditLogSink(_)
         | Op::ReplaceCa(_)
         | Op::CreateToken { .. }
         | Op::AbandonNode { .. }

@@ -15,6 +15,7 @@ use crate::id::{
     ClusterId, Incarnation, NodeId, ObjectId, RequestId, SealingKeyId, ServiceId, TaskId, TokenId,
 };
 use crate::kind::Kind;
+use crate::log_sink::LogSinkEdit;
 use crate::meta::{Revision, Term, Version};
 use crate::new_node::NewNode;
 use crate::node::{NodeDescription, NodeSpec, Reachability, Role};
@@ -380,6 +381,8 @@ pub enum Op {
     SetPortAuthority(Box<PortAuthority>),
     /// Changes the table of alerts.
     Alerts(Box<AlertEdit>),
+    /// Creates, changes or removes a log sink.
+    EditLogSink(Box<LogSinkEdit>),
 }
 
 /// Configs have operations of their own, which predate the generic operations for objects. The older operations

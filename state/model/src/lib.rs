@@ -43,6 +43,7 @@ pub mod labels;
 pub mod lifecycle;
 pub mod lineage;
 pub mod listen;
+pub mod log_sink;
 mod lookup;
 pub mod meta;
 mod missing_files;

@@ -16,6 +16,7 @@ use crate::id::{NodeId, ObjectId, ServiceId, TaskId};
 use crate::job::{Run, RunPhase};
 use crate::kind::Kind;
 use crate::lineage::Lineage;
+use crate::log_sink::LogSinks;
 use crate::meta::{Revision, Version};
 use crate::name::Name;
 use crate::namespace::Namespace;
@@ -73,6 +74,8 @@ pub struct View {
     pub volume_data: OrdMap<ObjectId, Arc<VolumeData>>,
     /// The holders of the images that are in no registry.
     pub image_copies: Arc<ImageCopies>,
+    /// The log sinks.
+    pub log_sinks: Arc<LogSinks>,
     /// The earlier specs of services, from their first update on.
     pub histories: OrdMap<ServiceId, Arc<History>>,
     /// The revision of the last change that makes a client's view outdated, such as a change of a spec, node or

@@ -99,6 +99,7 @@ pub fn governed(view: &View, op: &Op) -> BTreeSet<Namespace> {
         | Op::RemoveObject { .. }
         | Op::SetSealingKey { .. }
         | Op::ReportVolume { .. }
+        | Op::EditLogSink(_)
         | Op::PinKey { .. }
         | Op::ReplaceCa(_)
         | Op::ReportCertificate { .. }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use swarm_model::cluster::{Cluster, ClusterSpec, LimitedToken, SealingKey, TokenRotation};
+use swarm_model::config::Data;
 use swarm_model::epoch::Epoch;
 use swarm_model::event::{Action, Subject};
 use swarm_model::id::{ClusterId, NodeId, ObjectId, SealingKeyId, TokenId};
@@ -139,6 +140,15 @@ impl Change<'_> {
         } else {
             Err(Rejection::KeyReplaced)
         }
+    }
+
+    /// Like [`Self::check_key`], for the credentials of an outside server. They begin with the id of their key.
+    pub(super) fn check_sealed(&self, new: &Data, old: Option<&Data>) -> Result<(), Rejection> {
+        let key =
+            self.view.cluster.as_ref().and_then(|it| it.sealing_key).filter(|it| !it.outdated);
+        let is_current =
+            key.is_some_and(|it| new.as_slice().starts_with(&it.id.raw().to_be_bytes()));
+        if is_current || old == Some(new) { Ok(()) } else { Err(Rejection::KeyReplaced) }
     }
 
     /// Counts one use of a limited token.

@@ -77,6 +77,7 @@ impl Change<'_> {
             | Op::Migrate { .. }
             | Op::CreateToken { .. }
             | Op::SetSealingKey { .. }
+            | Op::EditLogSink(_)
             | Op::PinKey { .. }
             | Op::ReplaceCa(_)
             | Op::ReportCertificate { .. }

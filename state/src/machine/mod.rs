@@ -19,6 +19,7 @@ mod due;
 mod edit;
 mod guard;
 mod image_copies;
+mod log_sink;
 mod namespace;
 mod network;
 mod node;
@@ -194,6 +195,7 @@ impl Change<'_> {
                 DONE
             }
             Op::PinKey { id, key } => self.pin_key(*id, *key),
+            Op::EditLogSink(edit) => self.edit_log_sink(edit),
             Op::Migrate { resources, has_more } => Ok(self.migrate(resources, *has_more)),
             Op::EditAll { edits } => self.edit_all(edits),
             Op::ReportStatus { node, reports } => self.report_status(*node, reports),

@@ -17,6 +17,7 @@ use swarm_model::image_copies::ImageCopies;
 use swarm_model::job::Run;
 use swarm_model::kind::Kind;
 use swarm_model::lineage::Lineage;
+use swarm_model::log_sink::LogSinks;
 use swarm_model::meta::{Meta, Revision, Version};
 use swarm_model::namespace::Namespace;
 use swarm_model::node::Node;
@@ -94,6 +95,8 @@ struct Stored {
     charged: Vec<(Namespace, Amounts)>,
     #[serde(default)]
     alerts: Option<Arc<Alerts>>,
+    #[serde(default)]
+    log_sinks: Arc<LogSinks>,
 }
 
 /// Converts `object` to a config; `None` for other kinds of objects.
@@ -198,6 +201,7 @@ impl Machine {
             alerts: (!view.alerts.is_empty()).then(|| view.alerts.clone()),
             addresses: view.addresses.iter().map(|(key, address)| (*key, *address)).collect(),
             image_copies: view.image_copies.clone(),
+            log_sinks: view.log_sinks.clone(),
             access: view.access.edits(),
             resources: view.resources.all().values().cloned().collect(),
             is_migrated: view.is_migrated,
@@ -209,7 +213,10 @@ impl Machine {
         // only after a costly failed attempt in each older format.
         let is_first = stored.histories.is_empty() && stored.runs.is_empty();
         let has_objects = !stored.objects.is_empty() || !stored.former_objects.is_empty();
-        let oldest = if !stored.namespaces.is_empty() || stored.alerts.is_some() {
+        let oldest = if !stored.namespaces.is_empty()
+            || stored.alerts.is_some()
+            || !stored.log_sinks.is_empty()
+        {
             Format::Tenth
         } else if stored.is_migrated {
             Format::Ninth
@@ -247,6 +254,7 @@ impl Machine {
             lineage: stored.lineage,
             alerts: stored.alerts.unwrap_or_default(),
             image_copies: stored.image_copies,
+            log_sinks: stored.log_sinks,
             access: Arc::new(stored.access.into_iter().collect()),
             former_objects: stored.former_objects.into_iter().collect(),
             volume_data: stored.volume_data.into_iter().collect(),

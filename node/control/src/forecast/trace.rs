@@ -111,6 +111,7 @@ impl Trace {
             | Op::UpdateObject { .. }
             | Op::RemoveObject { .. }
             | Op::SetSealingKey { .. }
+            | Op::EditLogSink(_)
             | Op::PinKey { .. }
             | Op::ReplaceCa(_)
             | Op::ReportCertificate { .. }

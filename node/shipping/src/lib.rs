@@ -1,0 +1,1 @@
+//! Sends the logs of one node to log sinks. It does not know the cluster.
