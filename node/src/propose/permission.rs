@@ -50,6 +50,7 @@ fn askers(op: &Op) -> Askers {
             AlertEdit::Settings(_)
             | AlertEdit::Rule(..)
             | AlertEdit::Silence(_)
+            | AlertEdit::Backup(_)
             | AlertEdit::AddChannel(_)
             | AlertEdit::RemoveChannel(_) => Askers::Managers,
             AlertEdit::Report(..) | AlertEdit::Step(_) | AlertEdit::Delivery { .. } => {

@@ -10,6 +10,9 @@ use super::{Change, DONE};
 
 impl Change<'_> {
     pub(super) fn edit_alerts(&mut self, edit: &AlertEdit) -> Outcome {
+        if let AlertEdit::AddChannel(new) = edit {
+            self.check_sealed(&new.sealed, None)?;
+        }
         let mut table = Alerts::clone(&self.view.alerts);
         let exists = |target| match target {
             AlertTarget::Cluster => true,
@@ -38,6 +41,6 @@ fn described(edit: &AlertEdit) -> Vec<String> {
         AlertEdit::AddChannel(it) => vec![format!("add channel {}", it.name)],
         AlertEdit::RemoveChannel(name) => vec![format!("remove channel {name}")],
         AlertEdit::Step(step) => step.changed.iter().map(transition).collect(),
-        AlertEdit::Report(..) | AlertEdit::Delivery { .. } => Vec::new(),
+        AlertEdit::Backup(_) | AlertEdit::Report(..) | AlertEdit::Delivery { .. } => Vec::new(),
     }
 }

@@ -50,6 +50,8 @@ pub enum AlertEdit {
         /// Empty after a success.
         error: String,
     },
+    /// Records why a backup has failed, or its success if the text is empty.
+    Backup(String),
 }
 
 impl AlertEdit {
@@ -82,6 +84,7 @@ impl AlertEdit {
             | Self::AddChannel(_)
             | Self::RemoveChannel(_)
             | Self::Step(_)
+            | Self::Backup(_)
             | Self::Delivery { .. } => Ok(()),
         }
     }

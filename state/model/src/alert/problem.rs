@@ -64,12 +64,14 @@ pub struct AlertProblem {
 }
 
 impl AlertProblem {
-    /// The key of its alert. A service has one alert at most, and so has a disk.
+    /// The key of its alert. A service has one alert at most, and so have a disk and the backups.
     pub fn key(&self) -> AlertKey {
         if self.rule.is_of_service() {
             (self.target, AlertRule::ServiceDown)
         } else if self.rule == AlertRule::DiskFilling {
             (self.target, AlertRule::DiskUsage)
+        } else if self.rule == AlertRule::BackupOverdue {
+            (self.target, AlertRule::BackupFailed)
         } else {
             (self.target, self.rule)
         }

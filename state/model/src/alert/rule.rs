@@ -89,6 +89,8 @@ rules! {
     Certificate     "certificate"      Machine Warning  300 None;
     Doctor          "doctor"           Machine Warning  300 None;
     LogsLost        "logs-lost"        Machine Warning  0   None;
+    BackupFailed    "backup-failed"    Cluster Warning  0   None;
+    BackupOverdue   "backup-overdue"   Cluster Warning  0   Some(8);
 }
 
 impl AlertRule {
@@ -123,7 +125,7 @@ pub struct AlertRuleSpec {
     pub enabled: Option<bool>,
     /// How long a problem lasts before its alert fires.
     pub for_ms: Option<u64>,
-    /// A percentage, a count or hours, from 1 to 100.
+    /// A percentage, a count, hours or days, from 1 to 100.
     pub threshold: Option<u32>,
 }
 

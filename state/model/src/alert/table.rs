@@ -44,6 +44,10 @@ pub struct Alerts {
     pub sent: Vec<Timestamp>,
     /// The number of steps so far. A message has the number of its step.
     pub steps: u64,
+    /// When the last backup succeeded.
+    pub backup_at: Option<Timestamp>,
+    /// Why the last backup failed; empty after a success.
+    pub backup_error: String,
 }
 
 impl Alerts {
@@ -85,6 +89,10 @@ impl Alerts {
             AlertEdit::AddChannel(new) => self.add_channel(new)?,
             AlertEdit::RemoveChannel(name) => self.channels.retain(|it| it.name != *name),
             AlertEdit::Report(node, problems) => drop(self.reports.insert(*node, problems.clone())),
+            AlertEdit::Backup(error) => {
+                self.backup_at = error.is_empty().then_some(now).or(self.backup_at);
+                self.backup_error.clone_from(error);
+            }
             AlertEdit::Step(step) => self.step(step, now)?,
             AlertEdit::Delivery { channel, done, error } => {
                 for channel in self.channels.iter_mut().filter(|it| it.id == *channel) {
