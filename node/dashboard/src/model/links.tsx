@@ -1,0 +1,101 @@
+// Links to objects, to their logs and to their shells.
+import { TextAlignStart, SquareTerminal } from "lucide-preact";
+import { queryString } from "../api/client";
+import type { Node, Service, Task } from "../api/types";
+import { clip, some } from "../lib/format";
+import { nodes, nodesById, servicesById, tasksByService } from "../state/cluster";
+import { link } from "../state/route";
+import { can } from "../state/session";
+import { Name, None } from "../ui/text";
+import { taskState } from "./states";
+
+export const serviceLink = (service: Service, ...tab: string[]) =>
+  link(["services", service.Namespace, service.Name, ...tab]);
+
+/** A node's host name, or its id if another node has the same name. */
+export function nodeReference({ ID, Description: { Hostname } }: Node): string {
+  const isShared = nodes.value.some((it) => it.ID !== ID && it.Description.Hostname === Hostname);
+  return isShared || !/^\w[\w.-]*$/.test(Hostname) || Hostname === "self" ? ID : Hostname;
+}
+
+export const nodeLink = (node: Node) => link(["nodes", nodeReference(node)]);
+
+/** The page of the service or node with this id, if it still exists. */
+export function objectLink(id: string): string | undefined {
+  const [service, node] = [servicesById.value.get(id), nodesById.value.get(id)];
+  return service ? serviceLink(service) : node && nodeLink(node);
+}
+
+export function NodeName({ id }: { id?: string | null }) {
+  const node = nodesById.value.get(id ?? "");
+  return node ? <Name text={node.Description.Hostname} href={nodeLink(node)} /> : <None />;
+}
+
+export function ServiceNames({ services }: { services: Service[] }) {
+  const [first, ...rest] = services;
+  if (!first) return <span class="muted">Unused</span>;
+  return (
+    <>
+      <Name text={first.Name} href={serviceLink(first)} />
+      {rest.length > 0 && (
+        <span
+          class="count"
+          tabIndex={0}
+          data-tip={some(
+            rest.map((it) => it.Name),
+            30,
+          )}
+        >
+          +{rest.length}
+        </span>
+      )}
+    </>
+  );
+}
+
+export function NamespaceTag({ name }: { name?: string | null }) {
+  return name && name !== "default" ? <span class="tag">{clip(name, 20)}</span> : null;
+}
+
+interface Props {
+  service: Service;
+  task?: Pick<Task, "ID" | "Name">;
+  labelled?: boolean;
+}
+
+function look(label: string, { service, task, labelled }: Props) {
+  if (labelled) return { class: "button" };
+  return {
+    class: "button quiet icon",
+    "aria-label": `${label} of ${(task ?? service).Name}`,
+    "data-tip": label,
+  };
+}
+
+export function LogsLink(props: Props) {
+  const { service, task, labelled } = props;
+  if (!can("get pods/log", service.Namespace)) return null;
+  const href = link(["logs"], { service: `${service.Namespace}/${service.Name}`, task: task?.ID ?? "" });
+  return (
+    <a {...look("Logs", props)} href={href} data-key="l">
+      <TextAlignStart />
+      {labelled && "Logs"}
+    </a>
+  );
+}
+
+/** Opens a shell in the task, or in any task of the service. */
+export function ShellLink(props: Props) {
+  const { service, task, labelled } = props;
+  const fits = (it: Task) =>
+    (!task || task.ID === it.ID) && it.State === "Running" && taskState(it).tone !== "idle";
+  const running = tasksByService.value.get(service.ID)?.find(fits);
+  if (!running || !can("create pods/exec", service.Namespace)) return null;
+  const href = `terminal.html#${queryString({ task: running.ID, ns: service.Namespace }).slice(1)}`;
+  return (
+    <a {...look("Shell", props)} href={href} target="_blank" data-key="s">
+      <SquareTerminal />
+      {labelled && "Shell"}
+    </a>
+  );
+}

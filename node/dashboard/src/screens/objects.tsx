@@ -1,0 +1,60 @@
+// The list that volumes, networks, configs and secrets share.
+import type { ComponentChildren } from "preact";
+import { read } from "../api/client";
+import { type Kind, type Named, removeObject } from "../changes/objects";
+import { capital } from "../lib/format";
+import { NamespaceTag, ServiceNames } from "../model/links";
+import { usersOf } from "../state/cluster";
+import { onTypes, useQuery } from "../state/query";
+import { isSelected } from "../state/route";
+import { ActionButton } from "../ui/actions";
+import { List, where } from "../ui/list";
+import type { Column } from "../ui/table";
+import { Name, Time } from "../ui/text";
+
+interface Props<T> {
+  kind: Kind;
+  columns: Column<T>[];
+  empty: ComponentChildren;
+  show?: (object: T) => void;
+}
+
+export function Objects<T extends Named>({ kind, columns, empty, show }: Props<T>) {
+  const query = useQuery(kind, () => read<T[]>(`${kind}s`, { namespace: "*" }), onTypes(kind, "service"));
+  const name = (it: T) =>
+    show ? (
+      <button class="row" onClick={() => show(it)}>
+        <Name text={it.Spec.Name} />
+      </button>
+    ) : (
+      <Name text={it.Spec.Name} />
+    );
+  return (
+    <List
+      label={`${capital(kind)}s`}
+      query={where(query, (it) => isSelected(it.Spec.Namespace))}
+      rowKey={(it) => it.ID}
+      empty={empty}
+      text={(it) => [it.Spec.Name, it.Spec.Namespace, ...usersOf(it.ID).map((user) => user.Name)].join(" ")}
+      open={(it) => show && (() => show(it))}
+      columns={[
+        {
+          title: "Name",
+          cell: (it) => (
+            <>
+              {name(it)}
+              <NamespaceTag name={it.Spec.Namespace} />
+            </>
+          ),
+        },
+        { title: "Used by", compact: "below", cell: (it) => <ServiceNames services={usersOf(it.ID)} /> },
+        ...columns,
+        kind !== "volume" && { title: "Changed", width: 130, cell: (it) => <Time at={it.Meta.UpdatedAt} /> },
+      ]}
+      actions={{
+        count: 1,
+        cell: (it) => <ActionButton action={removeObject(kind, it)} iconFor={it.Spec.Name} />,
+      }}
+    />
+  );
+}

@@ -1,0 +1,115 @@
+// Current problems, each with its cause, its consequences and the next step.
+import { CornerDownRight } from "lucide-preact";
+import { useState } from "preact/hooks";
+import type { Alert } from "../../api/types";
+import { silence } from "../../changes/alerts";
+import { clip, count, exactTime } from "../../lib/format";
+import { plainText } from "../../logs/ansi";
+import { LogsLink, NamespaceTag, objectLink } from "../../model/links";
+import { toneOf } from "../../model/states";
+import { consequences, servicesById, targetId } from "../../state/cluster";
+import { ActionButton } from "../../ui/actions";
+import { useSteadyRows } from "../../ui/rows";
+import { ToneIcon } from "../../ui/status";
+import { Command, Message, Time } from "../../ui/text";
+
+const SHOWN = 5;
+
+function Diagnosis({ alert }: { alert: Alert }) {
+  const { Cause, LastLine, NextStep, Command: command } = alert.Problem;
+  const caused = consequences.value.get(alert.ID) ?? [];
+  return (
+    <div class="diagnosis">
+      <div class="stack tight">
+        {Cause && (
+          <p class="muted">
+            <Message text={Cause} />
+          </p>
+        )}
+        {LastLine && <pre class="last-line bad">{plainText(clip(LastLine))}</pre>}
+        {caused.slice(0, SHOWN).map(({ Problem }) => (
+          <p class="consequence">
+            <CornerDownRight />
+            <a href={objectLink(targetId(Problem.Target))}>{clip(Problem.Summary)}</a>
+          </p>
+        ))}
+        {caused.length > SHOWN && <p class="muted">and {caused.length - SHOWN} more</p>}
+      </div>
+      <div class="stack tight">
+        <p>
+          <Message text={NextStep} />
+        </p>
+        {command && <Command text={command} />}
+      </div>
+    </div>
+  );
+}
+
+function Problem({ alert, linked, isGone }: { alert: Alert; linked?: boolean; isGone?: boolean }) {
+  const { Target, Summary, Name, Namespace, LastLine } = alert.Problem;
+  const service = servicesById.value.get(targetId(Target));
+  const href = linked ? objectLink(targetId(Target)) : undefined;
+  return (
+    <div class="problem" data-row tabIndex={-1}>
+      <ToneIcon tone={isGone ? "good" : toneOf(alert)} />
+      <div class="title">
+        <h2>
+          {href ? (
+            <a href={href} data-key="Enter">
+              {clip(Summary)}
+            </a>
+          ) : (
+            clip(Summary)
+          )}
+        </h2>
+        <NamespaceTag name={Namespace} />
+        {isGone ? <span class="tag">Over</span> : alert.Since && <Time at={alert.Since} />}
+        {alert.SilencedUntil && (
+          <span class="tag" data-tip={`Until ${exactTime(alert.SilencedUntil)}`}>
+            Silenced
+          </span>
+        )}
+      </div>
+      <div class="buttons">
+        {Target !== "Cluster" && !alert.SilencedUntil && (
+          <ActionButton action={silence(Target)} iconFor={Name} />
+        )}
+        {href &&
+          (service && LastLine ? (
+            <LogsLink service={service} labelled />
+          ) : (
+            <a class="button" href={href}>
+              Details
+            </a>
+          ))}
+      </div>
+      <Diagnosis alert={alert} />
+    </div>
+  );
+}
+
+export function Problems({ alerts = [], linked }: { alerts?: Alert[]; linked?: boolean }) {
+  const [shown, setShown] = useState(SHOWN);
+  const { rows, waiting, point, release } = useSteadyRows(
+    alerts.map((alert) => ({
+      key: alert.Problem.Namespace ? targetId(alert.Problem.Target) : alert.ID,
+      alert,
+    })),
+  );
+  if (rows.length === 0) return null;
+  const more = Math.max(rows.length - shown, 0) + waiting;
+  return (
+    <section class="card divided" aria-label="Problems" onPointerLeave={release}>
+      {rows.slice(0, shown).map(({ key, alert, isGone }) => (
+        <div key={key} onPointerMove={point(key)}>
+          <Problem alert={alert} linked={linked} isGone={isGone} />
+        </div>
+      ))}
+      {more > 0 && (
+        <button class="link show-more" onPointerEnter={release} onClick={() => setShown(shown + 50)}>
+          {count(more, "more problem")}
+        </button>
+      )}
+    </section>
+  );
+}

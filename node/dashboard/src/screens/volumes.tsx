@@ -1,0 +1,104 @@
+// Would my data survive?
+import { HardDrive } from "lucide-preact";
+import { get } from "../api/client";
+import type { Volume, VolumeSizes } from "../api/types";
+import { showDetails } from "../changes/dialog";
+import { swarmIn } from "../lib/command";
+import { bytes, some, sum } from "../lib/format";
+import { NodeName } from "../model/links";
+import { nodesById } from "../state/cluster";
+import { onTypes, useQuery } from "../state/query";
+import { namespace } from "../state/route";
+import { Facts, Header } from "../ui/layout";
+import { Empty } from "../ui/states";
+import { type State, Status } from "../ui/status";
+import { Command, None, Note, Tags, Time, pairs } from "../ui/text";
+import { Objects } from "./objects";
+
+const holders = (volume: Volume) => volume.Status?.Nodes ?? [];
+
+function stateOf(volume: Volume): State {
+  if (volume.Status?.Removing) return { tone: "busy", word: "Removing" };
+  if (volume.Status?.Lost) return { tone: "bad", word: "Data lost" };
+  if (holders(volume).some((it) => nodesById.value.get(it.ID)?.Status.Reachability === "down"))
+    return { tone: "bad", word: "Node down" };
+  return holders(volume).length > 0 || volume.Spec.FileSystem
+    ? { tone: "good", word: "Available" }
+    : { tone: "idle", word: "No data yet" };
+}
+
+function show(volume: Volume) {
+  const { Name, Namespace, Labels } = volume.Spec;
+  showDetails(
+    `Volume ${Name}`,
+    <>
+      <Facts
+        rows
+        facts={{
+          State: <Status {...stateOf(volume)} />,
+          "Data on": some(
+            holders(volume).map((it) => it.Hostname),
+            20,
+          ),
+          "Used by": some(volume.Status?.Services ?? [], 20),
+          Created: <Time at={volume.Meta.CreatedAt} />,
+          Labels: <Tags items={pairs(Labels)} />,
+        }}
+      />
+      <div class="stack tight">
+        <h3 class="label">Save a copy</h3>
+        <Command text={swarmIn(Namespace, "volume", "export", Name, "-o", `${Name}.tar`)} />
+      </div>
+      <div class="stack tight">
+        <h3 class="label">Restore a copy</h3>
+        <Command text={swarmIn(Namespace, "volume", "import", Name, `${Name}.tar`)} />
+      </div>
+    </>,
+  );
+}
+
+export function VolumesScreen() {
+  const sizes = useQuery("sizes", () => get<VolumeSizes>("volume-sizes", { namespace: "*" }), {
+    ...onTypes("volume"),
+    everyMs: 60_000,
+  });
+  const byVolume = Map.groupBy(sizes.data?.Sizes ?? [], (it) => it.ID);
+  function size({ ID }: Volume) {
+    const parts = byVolume.get(ID);
+    return parts ? bytes(sum(parts.map((it) => it.Bytes))) : <None />;
+  }
+  return (
+    <>
+      <Header
+        title="Volumes"
+        subtitle="Data stay on the node that wrote them. The cluster keeps no second copy."
+      />
+      <Objects<Volume>
+        kind="volume"
+        show={show}
+        empty={
+          <Empty
+            icon={HardDrive}
+            text="There are no volumes yet."
+            command={swarmIn(namespace.value, "volume", "create", "data")}
+          />
+        }
+        columns={[
+          { title: "State", width: 140, compact: "beside", cell: (it) => <Status {...stateOf(it)} /> },
+          {
+            title: "Node",
+            compact: "below",
+            cell: (it) => (
+              <>
+                <NodeName id={holders(it)[0]?.ID} />
+                {holders(it).length > 1 && <span class="count">+{holders(it).length - 1}</span>}
+              </>
+            ),
+          },
+          { title: "Size", width: 90, numeric: true, compact: "below", cell: size },
+          { title: "Backup", width: 120, cell: () => <Note text="No backup" /> },
+        ]}
+      />
+    </>
+  );
+}

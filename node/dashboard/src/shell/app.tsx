@@ -1,0 +1,82 @@
+// The frame around every screen.
+import { Compass } from "lucide-preact";
+import { useEffect, useErrorBoundary, useLayoutEffect, useRef } from "preact/hooks";
+import { messageOf, token } from "../api/client";
+import { failure, snapshot } from "../state/cluster";
+import { connection } from "../state/connection";
+import { refresh } from "../state/live";
+import { link } from "../state/route";
+import { Overlays, closeDialog } from "../ui/dialog";
+import { Header } from "../ui/layout";
+import { Empty, Failure, NoAccess, Skeleton } from "../ui/states";
+import { onKeyDown } from "./keys";
+import { Navigation } from "./navigation";
+import { currentScreen, isAllowed } from "./screens";
+import { SignIn } from "./sign-in";
+import { TopBar } from "./top-bar";
+
+function Content() {
+  const [crash, retry] = useErrorBoundary(reportError) as [unknown, () => void];
+  const { screen, object } = currentScreen();
+  function obstacle() {
+    if (!screen)
+      return (
+        <div class="card">
+          <Empty icon={Compass} text="There is no such page.">
+            <a class="button" href={link([])}>
+              Go to the overview
+            </a>
+          </Empty>
+        </div>
+      );
+    if (crash) return <Failure message={messageOf(crash)} retry={retry} />;
+    if (!snapshot.value)
+      return failure.value ? <Failure message={failure.value} retry={refresh} /> : <Skeleton rows={8} />;
+    return isAllowed(screen) ? undefined : <NoAccess />;
+  }
+  const instead = obstacle();
+  const View = object ? screen?.detail?.view : screen?.view;
+  return View && !instead ? (
+    <View />
+  ) : (
+    <>
+      <Header title={screen?.title ?? "Not found"} />
+      {instead}
+    </>
+  );
+}
+
+function Frame() {
+  const main = useRef<HTMLElement>(null);
+  const { key } = currentScreen();
+  const shownKey = useRef(key);
+  useLayoutEffect(() => {
+    if (shownKey.current === key) return;
+    shownKey.current = key;
+    scrollTo(0, 0);
+    main.current?.focus({ preventScroll: true });
+  }, [key]);
+  useEffect(() => {
+    addEventListener("keydown", onKeyDown);
+    return () => {
+      removeEventListener("keydown", onKeyDown);
+      closeDialog();
+    };
+  }, []);
+  return (
+    <div class={connection.value === "live" ? "frame" : "frame stale"}>
+      <Navigation skip={() => main.current?.focus()} />
+      <div class="page">
+        <TopBar />
+        <main ref={main} tabIndex={-1}>
+          <Content key={key} />
+        </main>
+      </div>
+      <Overlays />
+    </div>
+  );
+}
+
+export function App() {
+  return token.value ? <Frame key={token.value} /> : <SignIn />;
+}

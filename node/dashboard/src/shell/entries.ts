@@ -1,0 +1,88 @@
+// Everything that the palette can find.
+import {
+  SquareDot,
+  Box,
+  HardDrive,
+  Keyboard,
+  Layers,
+  LogOut,
+  type LucideIcon,
+  TextAlignStart,
+  Server,
+  SunMoon,
+} from "lucide-preact";
+import { read } from "../api/client";
+import { createToken, inviteUser } from "../changes/access";
+import { addChannel } from "../changes/alerts";
+import { createTenant } from "../changes/namespaces";
+import { addNode, nodeActions } from "../changes/nodes";
+import { type Named, RESOURCES } from "../changes/objects";
+import { serviceActions } from "../changes/services";
+import { capital } from "../lib/format";
+import { nodeLink, serviceLink } from "../model/links";
+import { switchTheme } from "../state/browser";
+import { allServices, nodes, tasksByService } from "../state/cluster";
+import { go, link } from "../state/route";
+import { can, namespaces, signOut } from "../state/session";
+import type { Action } from "../ui/actions";
+import { showHelp } from "./help";
+import { allowedScreens } from "./screens";
+
+export interface Entry extends Action {
+  kind: string;
+  namespace?: string;
+}
+
+function place(kind: string, icon: LucideIcon, label: string, href: () => string, namespace?: string): Entry {
+  return { kind, icon, label, namespace, run: () => go(href()) };
+}
+
+function actions(all: (Action | false)[], object = "", namespace?: string): Entry[] {
+  return all
+    .filter((it) => it !== false)
+    .map((it) => ({ ...it, kind: "Action", label: `${it.label} ${object}`.trim(), namespace }));
+}
+
+export function knownEntries(): Entry[] {
+  const services = allServices.value;
+  return [
+    ...allowedScreens().map((it) => place("Screen", it.icon, it.title, () => link([it.id]))),
+    ...services.map((it) => place("Service", Box, it.Name, () => serviceLink(it), it.Namespace)),
+    ...nodes.value.map((it) => place("Node", Server, it.Description.Hostname, () => nodeLink(it))),
+    ...namespaces.value.map((ns) => place("Namespace", Layers, ns, () => link([], { ns }))),
+    ...services
+      .filter((it) => can("get pods/log", it.Namespace))
+      .map((it) =>
+        place("Logs", TextAlignStart, `Logs of ${it.Name}`, () => serviceLink(it, "logs"), it.Namespace),
+      ),
+    ...services.flatMap((it) => actions(serviceActions(it), it.Name, it.Namespace)),
+    ...nodes.value.flatMap((it) => actions(nodeActions(it), it.Description.Hostname)),
+    ...actions([addNode(), inviteUser(), createToken(), createTenant(), addChannel()]),
+    { kind: "Page", icon: SunMoon, label: "Switch theme", run: switchTheme },
+    { kind: "Page", icon: Keyboard, label: "Keyboard shortcuts", run: showHelp },
+    { kind: "Page", icon: LogOut, label: "Sign out", run: signOut },
+    ...services.flatMap(({ ID, Namespace, Name }) =>
+      (tasksByService.value.get(ID) ?? []).map((task) =>
+        place(
+          "Task",
+          SquareDot,
+          task.Name,
+          () => link(["services", Namespace, Name], { q: task.Name }),
+          Namespace,
+        ),
+      ),
+    ),
+  ];
+}
+
+export async function loadEntries(): Promise<Entry[]> {
+  const kinds = Object.entries(RESOURCES).filter(([, resource]) => can(`list ${resource}`, "*"));
+  const lists = kinds.map(async ([kind]) => {
+    const [icon, path] = kind === "volume" ? [HardDrive, ["volumes"]] : [Layers, ["resources", `${kind}s`]];
+    const objects = await read<Named[]>(`${kind}s`, { namespace: "*" });
+    return objects.map(({ Spec }) =>
+      place(capital(kind), icon, Spec.Name, () => link(path, { q: Spec.Name, ns: "" }), Spec.Namespace),
+    );
+  });
+  return (await Promise.all(lists)).flat();
+}

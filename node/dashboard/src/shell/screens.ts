@@ -1,0 +1,105 @@
+// The screens, with the right that each one needs in some namespace.
+import {
+  Activity,
+  Box,
+  HardDrive,
+  KeyRound,
+  Layers,
+  LayoutGrid,
+  type LucideIcon,
+  Rocket,
+  TextAlignStart,
+  Server,
+} from "lucide-preact";
+import type { FunctionComponent } from "preact";
+import { AccessScreen } from "../screens/access/screen";
+import { ActivityScreen } from "../screens/activity/screen";
+import { DeployScreen } from "../screens/deploy/screen";
+import { LogsScreen } from "../screens/logs";
+import { NodeScreen } from "../screens/nodes/node";
+import { NodesScreen } from "../screens/nodes/list";
+import { OverviewScreen } from "../screens/overview/screen";
+import { ResourcesScreen } from "../screens/resources";
+import { ServicesScreen } from "../screens/services/list";
+import { ServiceScreen } from "../screens/services/service";
+import { VolumesScreen } from "../screens/volumes";
+import { route } from "../state/route";
+import { can } from "../state/session";
+
+export interface Screen {
+  id: string;
+  title: string;
+  icon: LucideIcon;
+  group?: string;
+  right?: string;
+  view: FunctionComponent;
+  /** The view of one object, and the place of the object's name in the path. */
+  detail?: { view: FunctionComponent; nameAt: number };
+}
+
+const SCREENS: Screen[] = [
+  { id: "", title: "Overview", icon: LayoutGrid, view: OverviewScreen },
+  {
+    id: "services",
+    title: "Services",
+    icon: Box,
+    right: "list deployments",
+    view: ServicesScreen,
+    detail: { view: ServiceScreen, nameAt: 2 },
+  },
+  { id: "logs", title: "Logs", icon: TextAlignStart, right: "get pods/log", view: LogsScreen },
+  {
+    id: "nodes",
+    title: "Nodes",
+    icon: Server,
+    group: "Cluster",
+    right: "list nodes",
+    view: NodesScreen,
+    detail: { view: NodeScreen, nameAt: 1 },
+  },
+  {
+    id: "volumes",
+    title: "Volumes",
+    icon: HardDrive,
+    group: "Cluster",
+    right: "list persistentvolumeclaims",
+    view: VolumesScreen,
+  },
+  {
+    id: "resources",
+    title: "Resources",
+    icon: Layers,
+    group: "Cluster",
+    right: "list networks",
+    view: ResourcesScreen,
+  },
+  {
+    id: "activity",
+    title: "Activity",
+    icon: Activity,
+    group: "Manage",
+    right: "list events",
+    view: ActivityScreen,
+  },
+  { id: "access", title: "Access", icon: KeyRound, group: "Manage", view: AccessScreen },
+  {
+    id: "deploy",
+    title: "Deploy",
+    icon: Rocket,
+    group: "Manage",
+    right: "create deployments",
+    view: DeployScreen,
+  },
+];
+
+export const isAllowed = ({ right }: Screen) => !right || can(right, "*");
+export const allowedScreens = () => SCREENS.filter(isAllowed);
+
+export function currentScreen() {
+  const { path } = route.value;
+  const screen = SCREENS.find((it) => it.id === (path[0] ?? ""));
+  const object = screen?.detail && path[screen.detail.nameAt];
+  /** The same for all tabs of a page. */
+  const key = path.slice(0, (screen?.detail?.nameAt ?? 0) + 1).join("/");
+  return { screen, object, key };
+}

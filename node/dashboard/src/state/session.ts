@@ -1,0 +1,74 @@
+// Signing in and out, and the caller's rights. The page asks only for what the rights allow; the node enforces them.
+import { computed, signal } from "@preact/signals";
+import { get, messageOf, post, remove, setToken, signInReason, token } from "../api/client";
+import { isInvitation, newSecret, secretIn } from "../api/credentials";
+import type { Rights, Session } from "../api/types";
+
+export const rights = signal<Rights | undefined>(undefined);
+export const isSigningIn = signal(false);
+
+export const namespaces = computed(() => Object.keys(rights.value?.Namespaces ?? {}).sort());
+
+/** Whether the caller has a right like "update nodes": in a namespace, in any (`*`), or else in the cluster. */
+export function can(right: string, namespace?: string): boolean {
+  const { Cluster = [], Namespaces = {} } = rights.value ?? {};
+  const has = ([name, all]: [string, string[]]) =>
+    (namespace === "*" || namespace === name) && all.includes(right);
+  return Cluster.includes(right) || Object.entries(Namespaces).some(has);
+}
+
+export const namespacesWith = (right: string) => namespaces.value.filter((name) => can(right, name));
+
+const exchange = (Secret: string) =>
+  post<Session>("dashboard/sessions", {
+    body: { Secret },
+    anonymous: true,
+    signal: AbortSignal.timeout(10_000),
+  });
+
+/** Checks the token and reads its rights. Signs out if the token is no longer valid. */
+export async function checkSession() {
+  const checked = token.peek();
+  if (!checked) return;
+  const { Token } = await exchange(checked);
+  const current = Token ? await get<Rights>("rights") : undefined;
+  if (token.peek() !== checked) return;
+  if (!current) setToken(null, "Your session has ended.");
+  else if (JSON.stringify(current) !== JSON.stringify(rights.peek())) rights.value = current;
+}
+
+async function redeem(Secret: string): Promise<string> {
+  const { secret, digest } = await newSecret("token");
+  await post("invitations/redeem", {
+    body: { Secret, Kind: "token", Digest: digest, Description: "dashboard" },
+    anonymous: true,
+  });
+  return secret;
+}
+
+export async function signIn(pasted: string) {
+  isSigningIn.value = true;
+  try {
+    const secret = secretIn(pasted);
+    const { Token, Reason } = await exchange(isInvitation(secret) ? await redeem(secret) : secret);
+    // A link that is opened twice keeps the session that it has started.
+    setToken(Token ?? token.peek(), Reason);
+  } catch (error) {
+    signInReason.value = messageOf(error);
+  }
+  isSigningIn.value = false;
+}
+
+/** Uses the code in a link of `swarm dashboard`, and removes it from the browser's history. */
+export function signInFromLink() {
+  const { hash } = location;
+  if (!hash.startsWith("#code=")) return;
+  history.replaceState(null, "", "#/");
+  void signIn(hash);
+}
+
+export function signOut() {
+  // The browser forgets the token even if the node does not answer.
+  remove("dashboard/sessions").catch(() => undefined);
+  setToken(null);
+}
