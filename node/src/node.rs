@@ -43,7 +43,7 @@ use crate::images::NodeImages;
 use crate::membership::keys::ManagerKeys;
 use crate::membership::tokens::{self, TokenSecrets};
 use crate::membership::{authority, leave, sealing};
-use crate::metrics::{self, Answer, Question};
+use crate::metrics;
 use crate::network::firewalls::{self, Traffic};
 use crate::recovery::{epoch, running_node};
 use crate::remote::checkup::{Checkup, Question};
@@ -384,7 +384,11 @@ impl Backend for Node {
         async move { remote::open(&self.core, node, ask).await }.boxed()
     }
 
-    fn metrics(&self, node: NodeId, question: Question) -> BoxFuture<'_, Result<Answer, String>> {
+    fn metrics(
+        &self,
+        node: NodeId,
+        question: metrics::Question,
+    ) -> BoxFuture<'_, Result<metrics::Answer, String>> {
         metrics::remote::ask(&self.core, node, question).boxed()
     }
 

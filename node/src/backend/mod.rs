@@ -41,7 +41,7 @@ pub use crate::folders::content::{Content, Contents};
 use crate::identity::Arrival;
 use crate::identity::token::TokenOrder;
 use crate::images::NodeImages;
-use crate::metrics::{Answer, Question};
+use crate::metrics;
 pub use crate::network::firewalls::Traffic;
 use crate::remote::checkup::{Checkup, Question};
 use crate::remote::cpu_use::TaskTop;
@@ -306,7 +306,11 @@ pub trait Backend: Debug + Send + Sync + 'static {
     }
 
     /// Asks `node` about its resource use. An error says why the node did not answer.
-    fn metrics(&self, _node: NodeId, _question: Question) -> BoxFuture<'_, Result<Answer, String>> {
+    fn metrics(
+        &self,
+        _node: NodeId,
+        _question: metrics::Question,
+    ) -> BoxFuture<'_, Result<metrics::Answer, String>> {
         async { Err("it takes no samples".to_owned()) }.boxed()
     }
 
