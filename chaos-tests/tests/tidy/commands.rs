@@ -12,8 +12,8 @@ use super::tree::{Text, files};
 const PROGRAMS: [&str; 5] = ["swarm", "docker", "kubectl", "install", "apt"];
 /// The scripts that run code blocks. They use the shell function `example`, which `.ci/examples.sh` defines.
 const SCRIPTS: [&str; 3] = [".ci/examples", ".ci/compose", ".ci/systemd"];
-/// The directory of the tests with real daemons.
-const TESTS: &str = "chaos-tests/tests/real/";
+/// The directories of the tests with real daemons.
+const TESTS: [&str; 2] = ["chaos-tests/tests/real/", "node/dashboard/tests/"];
 
 /// A code block of a page.
 struct Block<'a> {
@@ -76,8 +76,9 @@ fn is_manual(path: &str) -> bool {
 
 #[test]
 fn a_test_runs_every_block_of_commands() {
-    let mut runners = files(&[".rs", "examples", "compose", "systemd"]);
-    runners.retain(|file| file.path.starts_with(TESTS) || SCRIPTS.contains(&file.path.as_str()));
+    let mut runners = files(&[".rs", ".ts", "examples", "compose", "systemd"]);
+    let is_test = |file: &Text| TESTS.iter().any(|folder| file.path.starts_with(folder));
+    runners.retain(|file| is_test(file) || SCRIPTS.contains(&file.path.as_str()));
     let mut findings = Vec::new();
     for page in files(&[".md"]).iter().filter(|file| is_manual(&file.path)) {
         for block in blocks(&page.content) {

@@ -143,7 +143,7 @@ fn messages_on_the_troubleshooting_page_exist() {
 #[test]
 fn no_document_has_paths_of_one_machine() {
     let mut findings = Vec::new();
-    for file in files(&[".rs", ".md", ".toml", ".json", "run"]) {
+    for file in files(&[".rs", ".ts", ".tsx", ".md", ".toml", ".json", "run"]) {
         for (index, line) in file.content.lines().enumerate() {
             if let Some(path) = MACHINE.iter().find(|path| line.contains(**path)) {
                 findings.push(format!("{} has {path}", file.at(index + 1)));
