@@ -1,9 +1,10 @@
 //! The resource use that a caller may see: that of the tasks in its view, and with a right that of the nodes.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use swarm_access::Action;
-use swarm_access::resources::{GET, NODE_STATS};
+use swarm_access::resources::{GET, LIST, NODE_STATS, USAGE};
 use swarm_model::id::{NodeId, ServiceId};
 
 use super::pass::Pass;
@@ -42,6 +43,22 @@ impl Pass {
             sample.machine = sample.machine.filter(|_| sees_machines);
         }
         Ok(answer)
+    }
+
+    /// The number of firing alerts by rule and severity, in the namespaces whose use the caller may see.
+    pub fn alert_counts(&self) -> BTreeMap<(&'static str, &'static str), usize> {
+        let (whole, selected, mut counts) =
+            (self.gate.backend.view(), self.selection().namespace(), BTreeMap::new());
+        for problem in whole.alerts.firing().map(|it| &it.problem) {
+            if (selected.is_none() || selected == problem.namespace)
+                && self.rights().allows(&Action::new(LIST, USAGE, problem.namespace.as_ref()))
+            {
+                *counts
+                    .entry((problem.rule.name(), problem.rule.severity().name()))
+                    .or_default() += 1;
+            }
+        }
+        counts
     }
 
     /// The JSON of the Kubernetes workload of a service in this view. Series are labelled with the names of its

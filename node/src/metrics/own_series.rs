@@ -1,10 +1,12 @@
 //! The series of this node itself: its machine, its part in consensus, and its peers.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use swarm_control::node_names::NodeNames;
 use swarm_metrics::{Exposition, Labels, machine};
 use swarm_state::latency::{BOUNDS_US, COMMITS, SYNCS};
+use tokio::time::timeout;
 
 use crate::core::Core;
 
@@ -14,11 +16,9 @@ pub(super) async fn read(core: Arc<Core>, with_machine: bool) -> Exposition {
     let names = NodeNames::of(&view);
     let node = Labels::default().with("node", names.get(core.id));
     of_daemon(&mut out, &core, &node);
-    let has_networks = view.networks().next().is_some();
-    let paths = match has_networks {
-        true => crate::network::paths(&core).await.unwrap_or_default(),
-        false => Default::default(),
-    };
+    // A data plane that hangs must not cost the other series.
+    let plane = timeout(Duration::from_secs(1), crate::network::status(&core)).await;
+    let paths = plane.ok().flatten().map(|it| it.peers).unwrap_or_default();
     let lag = core.consensus.status_now().lag;
     for id in view.nodes.keys().filter(|it| **it != core.id) {
         let (peer, path) = (node.with("peer", names.get(*id)), paths.get(id));
@@ -61,18 +61,17 @@ pub(super) async fn read(core: Arc<Core>, with_machine: bool) -> Exposition {
             );
         }
     }
-    if !with_machine {
-        return out;
-    }
-    out.add(
-        "node_time_seconds",
-        "The node's clock.",
-        &node,
-        core.clock.now().as_millis() as f64 / 1e3,
-    );
     let work = core.work;
     let complete = move || {
-        machine::expose(&mut out, &node, &core.description.hostname, &core.data_dir);
+        if with_machine {
+            out.add(
+                "node_time_seconds",
+                "The node's clock.",
+                &node,
+                core.clock.now().as_millis() as f64 / 1e3,
+            );
+            machine::expose(&mut out, &node, &core.description.hostname, &core.data_dir);
+        }
         out
     };
     work.run(complete).await
@@ -81,7 +80,7 @@ pub(super) async fn read(core: Arc<Core>, with_machine: bool) -> Exposition {
 fn of_daemon(out: &mut Exposition, core: &Core, node: &Labels) {
     let (status, offered) = (core.consensus.status_now(), &core.description.resources);
     // A node that is cut off still remembers its last leader.
-    let patience = core.stretch(std::time::Duration::from_secs(5));
+    let patience = core.stretch(Duration::from_secs(5));
     let has_leader =
         status.leader.is_some() && core.silence_in(&status).is_some_and(|it| it < patience);
     let expiry = core.identity.borrow().expires_at();

@@ -1,11 +1,12 @@
-//! `metrics.k8s.io`: the CPU and memory use of pods and nodes, measured when a client asks.
+//! `metrics.k8s.io`: the CPU and memory use of pods and nodes, from the nodes' newest samples.
 
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use swarm_model::clock::Clock as _;
+use swarm_model::id::NodeId;
 use swarm_model::node::Reachability;
-use swarm_native::TopEntry;
+use swarm_native::types::UsageReport;
 use swarm_node::clock::SystemClock;
 
 use crate::call::Call;
@@ -18,7 +19,7 @@ use crate::{pods, show};
 
 pub(crate) const VERSION: &str = "metrics.k8s.io/v1beta1";
 /// The time over which the native API measures the CPU use.
-const WINDOW: &str = "500ms";
+const WINDOW: &str = "10s";
 
 /// Answers with the metrics of the pods or nodes that `target` refers to.
 ///
@@ -26,10 +27,10 @@ const WINDOW: &str = "500ms";
 /// When `target` names one object and that object has no metrics, or when the native API refuses a request.
 pub(crate) async fn answer(call: &Call, target: &Target) -> Result<Reply, Error> {
     let (filter, kind) = (Filter::of(call, target)?, target.resource.kind);
-    let top: Vec<TopEntry> = parse(&call.node.get("/v1/top").await?)?;
+    let used: UsageReport = parse(&call.node.get("/v1/usage").await?)?;
     let snapshot = Snapshot::read(&call.node).await?;
     let (tasks, now) = (pods::tasks(&snapshot), SystemClock.now().to_string());
-    let by_task: BTreeMap<_, _> = top.iter().map(|it| (it.task, it)).collect();
+    let by_task: BTreeMap<_, _> = used.tasks.iter().map(|it| (it.task, it)).collect();
     let metrics = |object: &Value| {
         let text = |name: &str| object["metadata"][name].as_str().unwrap_or_default().to_owned();
         let mut metrics = json!({
@@ -41,14 +42,12 @@ pub(crate) async fn answer(call: &Call, target: &Target) -> Result<Reply, Error>
         });
         if kind == "Pod" {
             let entry = by_task.get(tasks.get(&(text("namespace"), text("name")))?)?;
-            metrics["containers"] =
-                json!([{"name": containers(object), "usage": usage(&[entry])?}]);
+            metrics["containers"] = json!([{"name": containers(object), "usage": usage(entry.cpu_milli, entry.memory)}]);
             return Some(metrics);
         }
         let node = &snapshot.nodes.iter().find(|it| it.node.id.to_string() == text("uid"))?.node;
-        let entries: Vec<_> = top.iter().filter(|it| it.node_id == node.id).collect();
         metrics["usage"] =
-            usage(&entries).filter(|_| node.status.reachability == Reachability::Ready)?;
+            of_node(&used, node.id).filter(|_| node.status.reachability == Reachability::Ready)?;
         Some(metrics)
     };
     let objects = show::objects(&snapshot, kind);
@@ -60,8 +59,7 @@ pub(crate) async fn answer(call: &Call, target: &Target) -> Result<Reply, Error>
         }),
         false => items.into_iter().next().ok_or_else(|| target.not_found())?,
     };
-    let warning = (kind == "Node").then(|| "only the tasks of each node are counted".to_owned());
-    Ok(reply::warned(reply::ok(&answer), warning.as_slice()))
+    Ok(reply::ok(&answer))
 }
 
 /// One name for all containers of a pod, like `web+proxy`, because the containers are measured together.
@@ -72,14 +70,17 @@ fn containers(pod: &Value) -> String {
     names.collect::<Vec<_>>().join("+")
 }
 
-/// The total usage of the tasks' processes; `None` if there are tasks, but none of them could be measured.
-fn usage(entries: &[&TopEntry]) -> Option<Value> {
-    let is_unknown = |it: &&TopEntry| it.error.is_some() && it.processes.is_empty();
-    if !entries.is_empty() && entries.iter().all(is_unknown) {
-        return None;
+/// The use of a whole machine. If the node is older or the caller may not see that, the sum of the node's tasks.
+fn of_node(used: &UsageReport, node: NodeId) -> Option<Value> {
+    let machine = used.nodes.iter().find(|it| it.node == node);
+    if let Some((cpu, memory)) = machine.and_then(|it| it.cpu_milli.zip(it.memory)) {
+        return Some(usage(cpu, memory));
     }
-    let processes = || entries.iter().flat_map(|it| &it.processes);
-    let cpu: u64 = processes().map(|it| it.cpu_milli).sum();
-    let memory: u64 = processes().map(|it| it.memory).sum();
-    Some(json!({"cpu": format!("{cpu}m"), "memory": format!("{}Ki", memory >> 10)}))
+    let tasks = || used.tasks.iter().filter(|it| it.node == node);
+    let is_known = tasks().next().is_some() || used.missing.iter().all(|it| it.node != node);
+    is_known.then(|| usage(tasks().map(|it| it.cpu_milli).sum(), tasks().map(|it| it.memory).sum()))
+}
+
+fn usage(cpu_milli: u64, memory: u64) -> Value {
+    json!({"cpu": format!("{cpu_milli}m"), "memory": format!("{}Ki", memory >> 10)})
 }

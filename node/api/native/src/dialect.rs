@@ -20,7 +20,7 @@ pub enum Dialect {
 impl Dialect {
     pub(crate) fn of_path(path: &str) -> Self {
         match path.split('/').nth(1).unwrap_or_default() {
-            "v1" => Self::Native,
+            "v1" | "metrics" => Self::Native,
             "api" | "apis" | "openapi" | "version" | "healthz" | "livez" | "readyz" => {
                 Self::Kubernetes
             }

@@ -48,6 +48,7 @@ mod kube_secrets;
 mod last_line;
 mod logs;
 mod manifests;
+mod metrics;
 mod migration;
 mod namespace_settings;
 mod new_ports;

@@ -161,6 +161,9 @@ impl Native {
         request: Request<Incoming>,
     ) -> axum::response::Response {
         let mut native = match selection(request.headers()) {
+            Ok(None) if is_for_prometheus(request.uri().path()) => {
+                self.selecting(Some(Selection::All))
+            }
             Ok(selection) => self.selecting(selection),
             Err(error) => return error.into_response(),
         };
@@ -279,4 +282,9 @@ impl Native {
         });
         Ok(client)
     }
+}
+
+/// Whether `path` shows all namespaces of the caller by default: Prometheus cannot send a header to select them.
+fn is_for_prometheus(path: &str) -> bool {
+    matches!(path, "/metrics" | "/metrics/cluster" | "/v1/discovery/prometheus")
 }

@@ -13,6 +13,7 @@ mod fields;
 mod images;
 mod login;
 mod logs;
+mod metrics;
 mod namespace;
 mod networks;
 mod plan;
@@ -55,6 +56,7 @@ pub use images::{
 };
 pub use login::*;
 pub use logs::LogEntry;
+pub use metrics::*;
 pub use namespace::NamespaceEntry;
 pub use networks::NetworkAddresses;
 pub use plan::{PlanRequest, Planned, Rebalanced};

@@ -1,0 +1,71 @@
+//! `/metrics` and `/metrics/cluster`: the series that Prometheus scrapes.
+
+use axum::extract::State;
+use axum::response::{IntoResponse as _, Response};
+use http::{HeaderMap, header};
+use swarm_file::blocking::Blocking;
+use swarm_metrics::{Exposition, Format};
+use swarm_node::metrics::{Answer, Question};
+
+use super::{containers, objects};
+use crate::errors::ApiError;
+use crate::request::Params;
+use crate::resolve;
+use crate::state::Api;
+use crate::types::ErrorBody;
+
+/// The series of one node and its tasks, read at this moment.
+#[utoipa::path(get, path = "/metrics", tag = "metrics", operation_id = "node_metrics",
+    params(("node" = Option<String>, Query, description = "another node, which this node asks"),
+        ("machine" = Option<bool>, Query, description = "false leaves out the series of node_exporter")),
+    responses((status = 200, description = "the series", body = String, content_type = "text/plain"),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(crate) async fn of_node(
+    State(api): State<Api>,
+    params: Params,
+    headers: HeaderMap,
+) -> Result<Response, ApiError> {
+    let with_machine = params.allow(&["node", "machine"])?.switch("machine")?.unwrap_or(true);
+    let (view, this) = (api.backend.view(), api.backend.node_id());
+    let node = params
+        .text("node")
+        .map_or(Ok(this), |it| resolve::node(&view, it, this).map(|it| it.id))?;
+    let tasks = view.tasks_on(node).filter(|it| it.holds_node()).map(|it| it.id).collect();
+    let silent = |why: &str| {
+        ApiError::unavailable(format!("node {} has sent no metrics: {why}", node.short()))
+    };
+    let answer =
+        api.backend.metrics(node, Question::Scrape { tasks, with_node: true, with_machine }).await;
+    let Answer::Scrape(mut out, counters) = answer.map_err(|why| silent(&why))? else {
+        return Err(silent("it has answered another question"));
+    };
+    let complete = move || {
+        containers::expose(&mut out, &api.backend, &view, node, &counters);
+        respond(&headers, out)
+    };
+    Ok(Blocking::Threads.run(complete).await)
+}
+
+/// The series of nodes, services and tasks in this node's replica. Scrape only one node for them.
+#[utoipa::path(get, path = "/metrics/cluster", tag = "metrics", operation_id = "cluster_metrics",
+    responses((status = 200, description = "the series", body = String, content_type = "text/plain"),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(crate) async fn of_cluster(
+    State(api): State<Api>,
+    params: Params,
+    headers: HeaderMap,
+) -> Result<Response, ApiError> {
+    // The parameters of a job go to all of its targets.
+    params.allow(&["machine"])?;
+    Ok(Blocking::Threads.run(move || respond(&headers, objects::expose(&api.backend))).await)
+}
+
+fn respond(headers: &HeaderMap, series: Exposition) -> Response {
+    let accepted = headers.get(header::ACCEPT).and_then(|it| it.to_str().ok()).unwrap_or_default();
+    let format = if accepted.contains("application/openmetrics-text") {
+        Format::OpenMetrics
+    } else {
+        Format::Classic
+    };
+    ([(header::CONTENT_TYPE, format.content_type())], series.render(format)).into_response()
+}

@@ -1,0 +1,77 @@
+//! `/v1/usage`: the newest sample of each node and task.
+
+use axum::extract::State;
+use axum::response::Response;
+use futures::future::join_all;
+use http::StatusCode;
+use swarm_metrics::{Gauges, Space};
+use swarm_model::encoding::Format;
+use swarm_model::id::{NodeId, TaskId};
+use swarm_model::view::View;
+use swarm_node::metrics::{Answer, Question, TaskUse};
+
+use super::survey;
+use crate::answer;
+use crate::errors::ApiError;
+use crate::request::Params;
+use crate::state::Api;
+use crate::types::{ErrorBody, NodeUsage, TaskUsage, UsageReport};
+
+/// What the nodes and the running tasks used during the last 10 seconds.
+#[utoipa::path(get, path = "/v1/usage", tag = "metrics",
+    responses((status = 200, description = "also if nodes are missing", body = UsageReport),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(crate) async fn usage(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
+    params.allow(&["stale"])?;
+    let (view, mut nodes, mut tasks) = (api.backend.view(), Vec::new(), Vec::new());
+    let take = |node, answer| {
+        if let Answer::Sample(sample) = answer {
+            nodes.extend(sample.machine.map(|it| of_node(node, it)));
+            tasks.extend(
+                sample.tasks.into_iter().filter_map(|(task, it)| of_task(&view, node, task, it)),
+            );
+        }
+    };
+    let all = view.nodes.keys().copied().collect();
+    let missing = survey::ask(&api, &view, all, &Question::Sample, take).await;
+    let older: Vec<_> = missing.iter().map(|it| of_older_node(&api, &view, it.node)).collect();
+    tasks.extend(join_all(older).await.concat());
+    nodes.sort_by_key(|it| it.node);
+    tasks.sort_by_key(|it| it.task);
+    Ok(answer::json(StatusCode::OK, &UsageReport { nodes, tasks, missing }))
+}
+
+fn of_node(node: NodeId, it: Gauges) -> NodeUsage {
+    NodeUsage {
+        node,
+        cpu_milli: it.cpu_milli,
+        cpu_total_milli: it.cores.map(|cores| cores.saturating_mul(1000)),
+        memory: it.memory.map(Space::used),
+        memory_total: it.memory.map(|space| space.total),
+        disk: it.disk.map(Space::used),
+        disk_total: it.disk.map(|space| space.total),
+        celsius: it.celsius,
+    }
+}
+
+fn of_task(view: &View, node: NodeId, task: TaskId, used: TaskUse) -> Option<TaskUsage> {
+    let service =
+        view.tasks.get(&task).filter(|it| it.node == Some(node) && it.holds_node())?.service;
+    Some(TaskUsage { task, service, node, cpu_milli: used.cpu_milli, memory: used.memory })
+}
+
+/// A node before version 0.9.0 takes no samples, but lists its processes.
+async fn of_older_node(api: &Api, view: &View, node: NodeId) -> Vec<TaskUsage> {
+    let is_older = view.nodes.get(&node).is_some_and(|it| it.description.predates(Format::Tenth));
+    if !is_older || !api.backend.heard().contains(&node) {
+        return Vec::new();
+    }
+    let running = view.tasks_on(node).filter(|it| it.status.runs()).map(|it| it.id).collect();
+    let all = api.backend.top(node, running).await.unwrap_or_default();
+    let sums = all.iter().filter(|it| !it.processes.is_empty()).filter_map(|top| {
+        let cpu_milli = top.processes.iter().map(|it| it.cpu_milli).sum();
+        let memory = top.processes.iter().map(|it| it.process.memory).sum();
+        of_task(view, node, top.task, TaskUse { cpu_milli, memory })
+    });
+    sums.collect()
+}
