@@ -70,6 +70,8 @@ pub(crate) enum Command {
     Cp(commands::cp::Cp),
     Forward(commands::forward::Forward),
     Top(commands::top::Top),
+    #[command(subcommand)]
+    Metrics(commands::metrics::Metrics),
     Events(commands::events::Events),
     Status(commands::status::Status),
     Info(commands::info::Info),

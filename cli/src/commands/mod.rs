@@ -27,6 +27,7 @@ pub(crate) mod kubeconfig;
 pub(crate) mod leave;
 pub(crate) mod login;
 pub(crate) mod man;
+pub(crate) mod metrics;
 pub(crate) mod node;
 pub(crate) mod object;
 pub(crate) mod plan;
@@ -179,6 +180,7 @@ async fn dispatch(global: &Global, command: Command) -> Result<(), Failure> {
         Command::Exec(command) => Box::pin(command.run(&global.client()?)).await,
         Command::Forward(command) => Box::pin(command.run(&global.client()?)).await,
         Command::Cp(command) => Box::pin(command.run(&global.client()?)).await,
+        Command::Metrics(command) => Box::pin(command.run(global)).await,
         Command::Top(command) => command.run(&global.client()?).await,
         Command::Events(command) => command.run(&global.client()?).await,
         Command::Status(command) => command.run(&global.client()?).await,

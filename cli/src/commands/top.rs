@@ -6,6 +6,7 @@ use clap::Args;
 use serde::Serialize;
 use swarm_manifest::duration;
 use swarm_model::units::Bytes;
+use swarm_native::types::{TaskUsage, UsageReport};
 use swarm_native::{TopEntry, TopProcess};
 
 use crate::client::{Client, encode};
@@ -21,10 +22,11 @@ use crate::output::secret;
 /// stderr. Filters: service, node.
 ///
 /// JSON fields: ID Name Node NodeID PID ParentPID User CPUPerc CPUMilli CPUTimeMs MemUsage Memory
-/// Time AgeMs Command.
+/// Time AgeMs Command. With --tasks: ID Name Node NodeID ServiceID CPUPerc CPUMilli MemUsage Memory.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm top\n  \
+    swarm top --tasks\n  \
     swarm top web\n  \
     swarm top --filter node=self\n  \
     swarm top web.1 --format '{{.PID}} {{.CPUPerc}} {{.Command}}'")]
@@ -32,6 +34,9 @@ pub(crate) struct Top {
     /// Name or id of a service, or of a task (web.3) [default: all]
     #[arg(value_name = "SERVICE|TASK", conflicts_with = "filters")]
     reference: Option<String>,
+    /// Show one row for each task, with its samples of the last 10 seconds as in the dashboard
+    #[arg(long)]
+    tasks: bool,
     #[command(flatten)]
     list: ListOptions,
 }
@@ -74,6 +79,48 @@ impl Row for ProcessRow {
     }
 }
 
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct TaskRow {
+    name: String,
+    node: String,
+    #[serde(rename = "CPUPerc")]
+    cpu: String,
+    mem_usage: String,
+    #[serde(flatten)]
+    usage: TaskUsage,
+}
+
+impl Row for TaskRow {}
+
+fn percent(cpu_milli: u64) -> String {
+    format!("{}.{}%", cpu_milli / 10, cpu_milli % 10)
+}
+
+/// The samples of the tasks in `entries`.
+async fn task_rows(client: &Client, entries: Vec<TopEntry>) -> Result<Vec<TaskRow>, Failure> {
+    let UsageReport { tasks, .. } = client.get("/v1/usage", &[]).await?;
+    let mut rows = Vec::new();
+    for TopEntry { task, name, node, error, .. } in entries {
+        let Ok(at) = tasks.binary_search_by_key(&task, |it| it.task) else {
+            output::warning(&format!(
+                "{name} on node {node}: {}",
+                error.as_deref().unwrap_or("it has no sample")
+            ));
+            continue;
+        };
+        let usage = tasks[at].clone();
+        rows.push(TaskRow {
+            name,
+            node,
+            cpu: percent(usage.cpu_milli),
+            mem_usage: Bytes(usage.memory).to_string(),
+            usage,
+        });
+    }
+    Ok(rows)
+}
+
 impl Top {
     /// Shows the processes.
     ///
@@ -101,6 +148,10 @@ impl Top {
                 }
             }
         };
+        if self.tasks {
+            let columns = [0, 1, 4, 5].map(|at| COLUMNS[at]);
+            return list::show(&task_rows(client, entries).await?, &columns, &self.list.show);
+        }
         let mut rows = Vec::new();
         for entry in entries {
             if let Some(error) = &entry.error {
@@ -119,7 +170,7 @@ fn rows_of(entry: TopEntry) -> impl Iterator<Item = ProcessRow> {
         name: name.clone(),
         node: node.clone(),
         node_id: node_id.to_string(),
-        cpu: format!("{}.{}%", process.cpu_milli / 10, process.cpu_milli % 10),
+        cpu: percent(process.cpu_milli),
         memory: Bytes(process.memory).to_string(),
         time: duration::format(Duration::from_secs(process.age_ms / 1000)),
         process,
