@@ -12,6 +12,7 @@ mod idle;
 mod load;
 mod lost;
 mod manifests;
+mod metrics;
 mod overlay;
 mod processor_time;
 mod pull;
@@ -34,7 +35,7 @@ pub use samples::Samples;
 use anyhow::{Result, bail};
 
 /// All benchmarks, in the order in which they run.
-pub const NAMES: [&str; 20] = [
+pub const NAMES: [&str; 21] = [
     "size",
     "view",
     "scheduler",
@@ -54,6 +55,7 @@ pub const NAMES: [&str; 20] = [
     "failover",
     "lost",
     "rolling",
+    "metrics",
     "idle",
 ];
 
@@ -83,6 +85,7 @@ pub async fn run(name: &str, runs: usize, report: &mut Report) -> Result<()> {
         "failover" => Box::pin(failover::run(runs, report)).await,
         "lost" => Box::pin(lost::run(runs, report)).await,
         "rolling" => Box::pin(rolling::run(runs, report)).await,
+        "metrics" => Box::pin(metrics::run(report)).await,
         "idle" => Box::pin(idle::run(report)).await,
         _ => bail!("no benchmark is called {name}: choose one of {}", NAMES.join(", ")),
     }

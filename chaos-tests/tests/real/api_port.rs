@@ -1,5 +1,7 @@
 //! The API's port: `swarm`, `docker` and `kubectl` on a machine without a node, and the audit log.
 
+mod metrics;
+mod prometheus;
 mod tenants;
 mod traps;
 
