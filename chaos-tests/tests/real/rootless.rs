@@ -118,6 +118,9 @@ async fn programs_reach_each_other_without_root_and_without_a_leader() -> Result
     let front = format!("--name front {on_workers} --label swarm.ports=7070,{other}");
     create(&dir, &front, "{{.Task.Address}}", "7070").await?;
 
+    let memory = run(&dir, "top --tasks front --format {{.Memory}}").await?;
+    ensure!(memory.trim().parse::<u64>()? > 0, "a task without a cgroup has no sample");
+
     // A task has environment variables for the services that existed when the task started. The task also has a
     // file that lists all services.
     answer(&dir, "front.1", "SWARM_ENDPOINT_API_7070").await?;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use swarm_access::Action;
 use swarm_access::resources::{GET, LIST, NODE_STATS, USAGE};
 use swarm_model::id::{NodeId, ServiceId};
+use swarm_model::units::Timestamp;
 
 use super::pass::Pass;
 use crate::metrics::{Answer, Question, Subjects};
@@ -59,6 +60,11 @@ impl Pass {
             }
         }
         counts
+    }
+
+    /// When the last backup succeeded, if the caller may see figures of the whole cluster.
+    pub fn last_backup(&self) -> Option<Timestamp> {
+        self.gate.backend.view().alerts.backup_at.filter(|_| self.sees_machines())
     }
 
     /// The JSON of the Kubernetes workload of a service in this view. Series are labelled with the names of its

@@ -46,6 +46,15 @@ pub(super) fn expose(pass: &Pass) -> Exposition {
         let labels = Labels::default().with("rule", rule).with("severity", severity);
         writer.out.add("swarm_alerts_firing", "Alerts that are firing.", &labels, count);
     }
+    if let Some(at) = pass.last_backup() {
+        let name = "swarm_backup_last_timestamp_seconds";
+        writer.out.add(
+            name,
+            "The last successful backup.",
+            &Labels::default(),
+            at.as_millis() / 1000,
+        );
+    }
     writer.out
 }
 
