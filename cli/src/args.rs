@@ -74,6 +74,7 @@ pub(crate) enum Command {
     Metrics(commands::metrics::Metrics),
     Events(commands::events::Events),
     Status(commands::status::Status),
+    Dashboard(commands::dashboard::Dashboard),
     Info(commands::info::Info),
     Doctor(commands::doctor::Doctor),
     #[command(subcommand)]

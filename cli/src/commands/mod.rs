@@ -10,6 +10,7 @@ pub(crate) mod completion;
 pub(crate) mod context;
 pub(crate) mod cp;
 pub(crate) mod daemon;
+pub(crate) mod dashboard;
 pub(crate) mod dev;
 pub(crate) mod docker_env;
 pub(crate) mod doctor;
@@ -184,6 +185,7 @@ async fn dispatch(global: &Global, command: Command) -> Result<(), Failure> {
         Command::Top(command) => command.run(&global.client()?).await,
         Command::Events(command) => command.run(&global.client()?).await,
         Command::Status(command) => command.run(&global.client()?).await,
+        Command::Dashboard(command) => Box::pin(command.run(global)).await,
         Command::Info(command) => command.run(&global.client()?).await,
         Command::Doctor(command) => command.run(global).await,
         Command::Login(command) => Box::pin(command.run(global)).await,

@@ -216,7 +216,7 @@ pub(crate) async fn run_daemon(data_dir: &Path, offers: &Offers) -> Result<(), F
     let upgrader = Arc::new(RemoteUpgrade { data_dir: data_dir.to_owned() });
     let translators: Vec<Arc<dyn Translator>> =
         vec![Arc::new(Docker::default()), Arc::new(Kubernetes::default())];
-    let apis = Arc::new(swarm_native::Apis(translators));
+    let apis = Arc::new(swarm_native::Apis(translators, swarm_dashboard::answer));
     let mut node = Box::pin(daemon::run(data_dir, offers, upgrader, apis, stop.clone()));
     let ended = tokio::select! {
         never = daemon_log::keep_short(data_dir) => match never {},

@@ -24,6 +24,9 @@ pub enum Denial {
     /// A login through the identity provider has expired, or the cluster has another provider now.
     #[error("the login has ended: run `swarm login` again")]
     LoggedOut,
+    /// A link or session of the dashboard is not valid on this node.
+    #[error("the link or session is no longer valid: run `swarm dashboard` again")]
+    SignedOut,
     /// The caller is known, but lacks a right. The text says which.
     #[error("{0}")]
     Forbidden(String),

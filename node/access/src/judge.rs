@@ -33,6 +33,9 @@ type Verdict = Result<(), Denial>;
 /// # Errors
 /// The first missing right, or a reference that leaves its namespace.
 pub fn judge(view: &View, rights: &Rights, op: &Op) -> Verdict {
+    if rights.is_read_only() {
+        return Err(Denial::Forbidden(crate::rights::READ_ONLY.to_owned()));
+    }
     // In this order, a refusal does not name the account of a hidden service.
     by_objects(view, rights, op)?;
     crate::identity::judge(view, rights, op)

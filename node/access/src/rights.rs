@@ -22,6 +22,9 @@ use crate::resources::{
 };
 use crate::roles;
 
+pub(crate) const READ_ONLY: &str =
+    "this node is a worker, where the dashboard has at most the role viewer: use a manager";
+
 /// Lists of rules, each with the namespace in which it applies; `None` is the whole cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Granted(pub(crate) Vec<(Option<Namespace>, Arc<[Rule]>)>);
@@ -68,6 +71,8 @@ pub struct Rights {
     pub(crate) at: Timestamp,
     /// The cluster's setting if the node is a worker; `None` on a manager.
     worker: Option<WorkerChanges>,
+    /// Whether the request comes from a session of the dashboard.
+    is_session: bool,
     namespaces: Namespaces,
 }
 
@@ -104,8 +109,35 @@ impl Rights {
             granted,
             at: now,
             worker: (!is_manager).then_some(setting),
+            is_session: false,
             namespaces: view.namespaces.clone(),
         })
+    }
+
+    /// The rights of a session of the dashboard. It is not on the socket, and on a worker at most a viewer.
+    #[must_use]
+    pub fn of_session(mut self) -> Self {
+        self.is_session = true;
+        let Some(viewer) = roles::built_in("viewer").filter(|_| self.is_on_worker()) else {
+            return self;
+        };
+        let holder = |rules: &Arc<[Rule]>| Self {
+            granted: Granted(vec![(None, rules.clone())]),
+            ..Self::default()
+        };
+        let limit = holder(viewer);
+        let is_within = |it: &&Rule| limit.lacking(None, std::slice::from_ref(*it)).is_none();
+        for (_, rules) in &mut self.granted.0 {
+            *rules = match holder(rules).lacking(None, viewer) {
+                None => viewer.clone(),
+                Some(_) => rules.iter().filter(is_within).cloned().collect(),
+            };
+        }
+        self
+    }
+
+    pub(crate) fn is_read_only(&self) -> bool {
+        self.is_session && self.is_on_worker()
     }
 
     /// The rights that `subject` has on a manager.
@@ -227,7 +259,8 @@ impl Rights {
             || is_on(&[BUILDS, PUSH, LOGINS]) || action.is_on(VOLUME_DATA) && verb == DELETE;
         let reason = match (&self.caller, self.worker) {
             (Caller::Anonymous, _) => return Err(Denial::Anonymous),
-            (Caller::Owner { .. }, _) => return Ok(()),
+            (Caller::Owner { .. }, _) if !self.is_session => return Ok(()),
+            _ if self.is_read_only() && !action.is_read() => READ_ONLY.to_owned(),
             _ if !action.is_read() && is_on(&[BACKUPS, RECOVERY, PROGRAMS]) => {
                 format!("{}, and only on the node's socket", owner())
             }
@@ -238,7 +271,7 @@ impl Rights {
             (_, Some(WorkerChanges::Refuse)) if is_like_a_deploy() => {
                 format!("{} on a worker: run the command on a manager", owner())
             }
-            (Caller::Account(_) | Caller::Group { .. }, _) => return Ok(()),
+            (Caller::Account(_) | Caller::Group { .. } | Caller::Owner { .. }, _) => return Ok(()),
         };
         Err(Denial::Forbidden(reason))
     }
@@ -324,7 +357,7 @@ impl Rights {
     }
 
     /// Whether the caller may change anything in any namespace.
-    pub(crate) fn writes(&self) -> bool {
+    pub fn writes(&self) -> bool {
         self.granted.0.iter().any(|(place, _)| self.writes_in(place.as_ref()))
     }
 
@@ -371,6 +404,7 @@ impl Rights {
     pub(crate) fn missing(&self, action: &Action) -> Denial {
         let subject = match &self.caller {
             Caller::Anonymous => return Denial::Anonymous,
+            _ if self.is_read_only() => return Denial::Forbidden(READ_ONLY.to_owned()),
             Caller::Account(user) => &user.name,
             Caller::Owner { .. } | Caller::Group { .. } => SOCKET_GROUP,
         };

@@ -1,6 +1,6 @@
 //! Turns what a client presents into a caller.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use ring::digest::SHA256;
 use swarm_access::{Caller, Denial, Rights};
@@ -20,6 +20,15 @@ use crate::identity::token;
 pub struct Gate {
     pub(super) backend: Arc<dyn Backend>,
     pub(super) windows: Arc<Windows>,
+    /// The session of the dashboard through which the request has come.
+    pub(super) session: Option<Weak<Session>>,
+}
+
+/// A browser that acts for a caller. Dropping the value ends the session.
+#[derive(Debug)]
+pub(super) struct Session {
+    pub(super) caller: Caller,
+    pub(super) until: Timestamp,
 }
 
 /// What a remote client presents.
@@ -46,7 +55,7 @@ pub(super) fn derived_id(text: &str) -> u128 {
 impl Gate {
     /// The gate of a node.
     pub fn new(backend: Arc<dyn Backend>) -> Self {
-        Self { backend, windows: Arc::default() }
+        Self { backend, windows: Arc::default(), session: None }
     }
 
     /// The user of a Unix socket.
@@ -84,6 +93,17 @@ impl Gate {
                 (stored, _) => (stored?, vec![token::ISSUER.to_owned()]),
             };
         Ok((Rights::of(&view, self.backend.node_id(), &caller, now)?, audiences))
+    }
+
+    /// The present rights of `caller` through this gate.
+    pub(super) fn rights(&self, caller: &Caller) -> Result<Rights, Denial> {
+        let now = self.now();
+        let rights = Rights::of(&self.backend.view(), self.backend.node_id(), caller, now)?;
+        match self.session.as_ref().map(Weak::upgrade) {
+            None => Ok(rights),
+            Some(Some(session)) if now < session.until => Ok(rights.of_session()),
+            Some(_) => Err(Denial::SignedOut),
+        }
     }
 
     /// The time by which credentials expire. A clock that is behind the log does not revive them.

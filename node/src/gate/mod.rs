@@ -10,6 +10,7 @@ mod namespaces;
 mod node_calls;
 mod pass;
 mod proposal;
+mod sessions;
 mod shares;
 mod signed;
 mod views;

@@ -36,7 +36,7 @@ impl Pass {
     /// A pass that shows what `caller` may read; nothing if the credential is not valid. Without a `selection`,
     /// the caller's default applies.
     pub fn new(gate: Gate, caller: Caller, selection: Option<Selection>) -> Self {
-        let rights = rights_now(&gate, &caller).unwrap_or_default();
+        let rights = gate.rights(&caller).unwrap_or_default();
         let home = || rights.home().cloned().map_or(Selection::Global, Selection::One);
         let selection = selection.unwrap_or_else(home);
         let lens = Lens::readable(&rights, selection.clone());
@@ -45,7 +45,11 @@ impl Pass {
 
     /// The pass for the daemon's own work.
     pub fn of_daemon(gate: Gate) -> Self {
-        Self::new(gate, Gate::local(rustix::process::geteuid().as_raw()), Some(Selection::All))
+        Self::new(
+            Gate { session: None, ..gate },
+            Gate::local(rustix::process::geteuid().as_raw()),
+            Some(Selection::All),
+        )
     }
 
     fn with(&self, rights: Rights, lens: Lens, is_named: bool) -> Self {
@@ -87,10 +91,10 @@ impl Pass {
 
     pub(super) fn current_rights(&self) -> Result<Rights, Denial> {
         // The rights of root depend on no grant.
-        if matches!(self.caller, Caller::Owner { .. }) {
+        if matches!(self.caller, Caller::Owner { .. }) && self.gate.session.is_none() {
             return Ok(self.rights.clone());
         }
-        rights_now(&self.gate, &self.caller)
+        self.gate.rights(&self.caller)
     }
 
     /// The gate that has issued this pass.
@@ -175,11 +179,12 @@ impl Pass {
         let (gate, caller, mut earlier) =
             (self.gate.clone(), self.caller.clone(), self.rights.clone());
         async move {
-            if matches!(caller, Caller::Owner { .. } | Caller::Anonymous) {
+            if matches!(caller, Caller::Owner { .. } | Caller::Anonymous) && gate.session.is_none()
+            {
                 return std::future::pending().await;
             }
             loop {
-                let now = rights_now(&gate, &caller).ok().filter(|it| it.include(&earlier));
+                let now = gate.rights(&caller).ok().filter(|it| it.include(&earlier));
                 // The pause also lets a caller who removes their own credential receive the answer.
                 sleep(RECHECK).await;
                 let Some(now) = now else { return };
@@ -187,8 +192,4 @@ impl Pass {
             }
         }
     }
-}
-
-fn rights_now(gate: &Gate, caller: &Caller) -> Result<Rights, Denial> {
-    Rights::of(&gate.backend.view(), gate.backend.node_id(), caller, gate.now())
 }

@@ -138,6 +138,16 @@ impl DevCluster {
         Ok(Endpoint::of_data_dir(&last.data_dir))
     }
 
+    /// A client of the last manager, which outlives the leader.
+    ///
+    /// # Errors
+    /// When no node was started.
+    pub(super) fn last_manager(&self) -> Result<Client, Failure> {
+        let last = self.nodes.iter().take(MANAGERS.into()).next_back();
+        let last = last.ok_or_else(|| Failure::failed("no node was started"))?;
+        Ok(Client::new(Endpoint::of_data_dir(&last.data_dir)))
+    }
+
     /// Whether a majority remains without the leader.
     pub(super) fn has_majority_without_one(&self) -> bool {
         self.nodes.len() >= usize::from(MANAGERS)

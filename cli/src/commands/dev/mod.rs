@@ -168,6 +168,8 @@ async fn show(
             "kill -9 {pid}    # the leader's daemon: its tasks continue, another node leads"
         ));
     }
+    let link = super::dashboard::on_node(&cluster.last_manager()?, None, None).await?;
+    line(&format!("\nDashboard (the link works once; `swarm dashboard` prints more):\n  {link}"))?;
     line(&format!(
         "\nTry, in another terminal:\n  {}\n\nCtrl-C removes everything.",
         hints.join("\n  ")

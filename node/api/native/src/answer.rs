@@ -1,6 +1,7 @@
 //! The formats of a response: one JSON document, or a stream of JSON lines.
 
 use std::convert::Infallible;
+use swarm_node::audit::AuditResult;
 
 use axum::body::{Body, Bytes};
 use axum::response::Response;
@@ -84,4 +85,16 @@ fn append<T: Serialize>(chunk: &mut Vec<u8>, value: &T) {
             chunk.truncate(whole);
         }
     }
+}
+
+/// Makes the audit log record the request with `result`, whatever its action and status are.
+pub(super) fn audited(result: AuditResult, mut response: Response) -> Response {
+    response.extensions_mut().insert(result);
+    response
+}
+
+/// Marks a successful `response` whose content reports a refusal with this `status`.
+pub(super) fn refused(status: StatusCode, response: Response) -> Response {
+    let is_denied = status == StatusCode::FORBIDDEN;
+    audited(if is_denied { AuditResult::Denied } else { AuditResult::Failed }, response)
 }

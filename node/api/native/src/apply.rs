@@ -84,6 +84,19 @@ pub(super) async fn apply(
     Json(request): Json<ApplyRequest, BODY_MAX>,
 ) -> Result<Response, ApiError> {
     let options = Options::of(params.allow(&["set", "stack", "prune", "pull", "dry-run", GUARD])?)?;
+    let is_dry = options.is_dry;
+    let answer = Box::pin(perform(&api, options, write, &read, request)).await?;
+    Ok(if is_dry { read.answer(&answer) } else { answer::json(StatusCode::OK, &answer) })
+}
+
+/// Applies or plans `request`.
+pub(super) async fn perform(
+    api: &Api,
+    options: Options,
+    write: Write,
+    read: &Read,
+    request: ApplyRequest,
+) -> Result<ApplyAnswer, ApiError> {
     let Options { set, prune, pull, is_dry } = options;
     if read.view.is_migrated && request.configs.iter().any(swarm_kube::former::is_record) {
         return Err(ApiError::invalid(
@@ -93,7 +106,7 @@ pub(super) async fn apply(
     if let Some(Set::Stack(stack)) = &set {
         check_compose_networks(&read.view, stack, &request)?;
     }
-    let mut complete = complete(&api, &read.view, request, pull).await?;
+    let mut complete = complete(api, &read.view, request, pull).await?;
     let pruned = set.as_ref().filter(|_| prune);
     complete.records.removed = sets::resources(&api.backend, &read.view, pruned);
     let shared = pruned.filter(|it| sets::has_namesake(&api.backend, &read.view, it));
@@ -102,8 +115,7 @@ pub(super) async fn apply(
     }
     let prune = prune && shared.is_none();
     (complete.declared.set, complete.declared.prune) = (set, prune);
-    let answer = finish(&api, write, &read, complete, is_dry).await?;
-    Ok(if is_dry { read.answer(&answer) } else { answer::json(StatusCode::OK, &answer) })
+    finish(api, write, read, complete, is_dry).await
 }
 
 /// The parameters of a declaration.

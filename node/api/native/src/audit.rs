@@ -12,7 +12,7 @@ use swarm_node::audit::{AuditEntry, AuditLog, AuditResult, Changed, Changes, LOG
 use swarm_node::gate::Pass;
 
 use crate::translator::Native;
-use crate::types::KUBECONFIG_PATH;
+use crate::types::{DASHBOARD_PATH, KUBECONFIG_PATH};
 
 /// The resources whose reads are recorded too.
 const SENSITIVE: [Resource; 9] =
@@ -80,14 +80,16 @@ impl<'a> Recording<'a> {
             status if status.is_client_error() || status.is_server_error() => AuditResult::Failed,
             _ => AuditResult::Ok,
         };
+        let stated = response.extensions().get::<AuditResult>().copied();
         let matters =
             |it: &Action| !it.is_read() || SENSITIVE.into_iter().any(|kind| it.is_on(kind));
         if !changes.is_empty()
             || result == AuditResult::Denied
             || action.is_some_and(matters)
-            || self.uri.path() == KUBECONFIG_PATH
+            || stated.is_some()
+            || [KUBECONFIG_PATH, DASHBOARD_PATH].contains(&self.uri.path())
         {
-            self.record(result, action, changes.into_iter());
+            self.record(stated.unwrap_or(result), action, changes.into_iter());
         }
         response
     }
@@ -154,6 +156,7 @@ impl<'a> Recording<'a> {
             caller: caller.to_string(),
             credential: match (caller, self.origin) {
                 (Caller::Account(user), _) => user.credential.to_string(),
+                _ if self.native.gate().is_session() => "dashboard".into(),
                 (Caller::Owner { .. }, Origin::Port(_)) => "kubeconfig".into(),
                 _ => String::new(),
             },

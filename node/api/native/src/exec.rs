@@ -12,6 +12,7 @@ use super::request::Params;
 use super::session::Client;
 use super::state::Api;
 use super::types::ErrorBody;
+use swarm_model::id::TaskId;
 use swarm_node::remote::request::{EnterAsk, ExecAsk, Reach};
 use swarm_runtime::chunk::Size;
 use swarm_runtime::{Entrance, Errand, ExecRequest};
@@ -48,6 +49,17 @@ pub struct ExecSpec {
 }
 
 impl ExecSpec {
+    /// The request for the node of a task.
+    pub(super) fn into_reach(mut self) -> Result<impl FnOnce(TaskId) -> Reach, ApiError> {
+        let (container, request) = (self.container.take(), self.into_request()?);
+        Ok(move |task| match container {
+            Some(name) => {
+                Reach::Enter(EnterAsk { task, entrance: Entrance::Companion { name, request } })
+            }
+            None => Reach::Exec(ExecAsk { task, request }),
+        })
+    }
+
     fn into_request(self) -> Result<ExecRequest, ApiError> {
         let length: usize = self.command.iter().chain(&self.env).map(String::len).sum();
         if length > WORDS_MAX {
@@ -95,14 +107,8 @@ pub(super) async fn exec(
     request: Request,
 ) -> Result<Response, ApiError> {
     params.allow(&["stale"])?;
-    let (client, mut spec) = Client::asking::<ExecSpec>(request, &api).await?;
-    let (container, request) = (spec.container.take(), spec.into_request()?);
-    let ask = |task| match container {
-        Some(name) => {
-            Reach::Enter(EnterAsk { task, entrance: Entrance::Companion { name, request } })
-        }
-        None => Reach::Exec(ExecAsk { task, request }),
-    };
+    let (client, spec) = Client::asking::<ExecSpec>(request, &api).await?;
+    let ask = spec.into_reach()?;
     client.open_and_forward(&api, &read, &reference, ask).await
 }
 

@@ -28,14 +28,20 @@ use super::resolve;
 use super::state::Api;
 use super::types::{ErrorBody, LogEntry};
 
+/// Maximum number of services in one stream.
+const SERVICES_MAX: usize = 200;
 /// How long a silent node may delay the lines of the other nodes.
 const WINDOW: Duration = Duration::from_millis(300);
 /// How long a line may take to reach the client. When following, new lines are read every 100 ms and then merged.
 const ON_ITS_WAY: Duration = Duration::from_millis(500);
 
-/// The lines that a request asks for.
-pub(super) fn query(params: &Params, now: Timestamp) -> Result<LogQuery, ApiError> {
-    params.allow(&["follow", "since", "stale", "tail", "until"])?;
+/// The lines that a request asks for. `others` are the further parameters of its route.
+pub(super) fn query(
+    params: &Params,
+    now: Timestamp,
+    others: &[&str],
+) -> Result<LogQuery, ApiError> {
+    params.allow(&[&["follow", "since", "stale", "tail", "until"], others].concat())?;
     let until = params.time("until")?;
     let follow = params.switch("follow")?.unwrap_or(false);
     Ok(LogQuery {
@@ -66,6 +72,7 @@ pub(super) fn in_time(
         ("since" = Option<String>, Query, description = "a time"),
         ("until" = Option<String>, Query, description = "a time"),
         ("tail" = Option<String>, Query, description = "number of last lines of each task, or `all`"),
+        ("search" = Option<String>, Query, description = "only lines that contain this text, in any case"),
         ("stale" = Option<bool>, Query)),
     responses((status = 200, description = "one entry per line, plus one for each unreadable node",
             body = LogEntry, content_type = "application/x-ndjson"),
@@ -76,18 +83,53 @@ pub(super) async fn of_service(
     params: Params,
     read: Read,
 ) -> Result<Response, ApiError> {
-    let now = api.backend.now();
-    let query = query(&params, now)?;
+    let query = query(&params, api.backend.now(), &["search"])?;
     let service = read.found(resolve::service(&read.view, &reference))?.id;
-    let placed = read.view.tasks_of(service).filter_map(|task| Some((task.id, task.node?)));
+    Ok(stream_of(&api, &read, [service].into(), query, params.text("search")))
+}
+
+/// Streams the output of several services, such as those of a stack.
+#[utoipa::path(get, path = "/v1/logs", tag = "logs",
+    params(("service" = Vec<String>, Query, description = "id, name, or unique prefix of the id"),
+        ("follow" = Option<bool>, Query), ("since" = Option<String>, Query), ("until" = Option<String>, Query),
+        ("tail" = Option<String>, Query), ("search" = Option<String>, Query), ("stale" = Option<bool>, Query)),
+    responses((status = 200, description = "as for one service", body = LogEntry,
+            content_type = "application/x-ndjson"),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(super) async fn of_services(
+    State(api): State<Api>,
+    params: Params,
+    read: Read,
+) -> Result<Response, ApiError> {
+    let (query, named) =
+        (query(&params, api.backend.now(), &["search", "service"])?, params.texts("service"));
+    if !(1..=SERVICES_MAX).contains(&named.len()) {
+        return Err(ApiError::invalid(format!(
+            "parameter service: name 1 to {SERVICES_MAX} services"
+        )));
+    }
+    let services = named.into_iter().map(|it| Ok(resolve::service(&read.view, it)?.id));
+    Ok(stream_of(&api, &read, read.found(services.collect())?, query, params.text("search")))
+}
+
+fn stream_of(
+    api: &Api,
+    read: &Read,
+    services: BTreeSet<ServiceId>,
+    query: LogQuery,
+    search: Option<&str>,
+) -> Response {
+    let tasks = services.iter().flat_map(|it| read.view.tasks_of(*it));
+    let placed = tasks.filter_map(|task| Some((task.id, task.node?)));
     let placed: Vec<_> = placed.collect();
     let known: BTreeSet<TaskId> = placed.iter().map(|(task, _)| *task).collect();
-    let merged = merged(&api.backend, placed, query);
+    let merged = merged(&api.backend, placed, query, search);
     let lines = if query.follow {
         let newer = Newer {
             backend: api.backend.clone(),
             views: api.backend.views(),
-            service,
+            services,
+            search: search.map(str::to_owned),
             known,
             query: LogQuery { tail: None, ..query },
         };
@@ -95,7 +137,7 @@ pub(super) async fn of_service(
     } else {
         merged
     };
-    Ok(read.mark(answer::lines(in_time(lines, query, now).map(Ok), &api.ending)))
+    read.mark(answer::lines(in_time(lines, query, api.backend.now()).map(Ok), &api.ending))
 }
 
 /// Streams the output of one task.
@@ -106,6 +148,7 @@ pub(super) async fn of_service(
         ("since" = Option<String>, Query, description = "a time"),
         ("until" = Option<String>, Query, description = "a time"),
         ("tail" = Option<String>, Query, description = "number of last lines, or `all`"),
+        ("search" = Option<String>, Query, description = "only lines that contain this text, in any case"),
         ("stale" = Option<bool>, Query)),
     responses((status = 200, description = "one entry per line", body = LogEntry,
             content_type = "application/x-ndjson"),
@@ -117,10 +160,10 @@ pub(super) async fn of_task(
     read: Read,
 ) -> Result<Response, ApiError> {
     let now = api.backend.now();
-    let query = query(&params, now)?;
+    let query = query(&params, now, &["search"])?;
     let task = read.found(resolve::task(&read.view, &reference))?;
     let placed = task.node.map(|node| (task.id, node)).into_iter().collect();
-    let lines = merged(&api.backend, placed, query);
+    let lines = merged(&api.backend, placed, query, params.text("search"));
     Ok(read.mark(answer::lines(in_time(lines, query, now).map(Ok), &api.ending)))
 }
 
@@ -129,12 +172,15 @@ fn merged(
     backend: &Arc<Pass>,
     placed: Vec<(TaskId, NodeId)>,
     query: LogQuery,
+    search: Option<&str>,
 ) -> BoxStream<'static, LogEntry> {
     let mut by_node: BTreeMap<NodeId, Vec<TaskId>> = BTreeMap::new();
     for (task, node) in placed {
         by_node.entry(node).or_default().push(task);
     }
-    let lane = |(node, tasks)| NodeLogStream::new(backend.clone(), node, tasks, query).entries();
+    let lane = |(node, tasks)| {
+        NodeLogStream::new(backend.clone(), node, tasks, query).matching(search).entries()
+    };
     merge_by_time(by_node.into_iter().map(lane).collect(), WINDOW, |entry: &LogEntry| entry.at)
 }
 
@@ -142,7 +188,8 @@ fn merged(
 struct Newer {
     backend: Arc<Pass>,
     views: Views,
-    service: ServiceId,
+    services: BTreeSet<ServiceId>,
+    search: Option<String>,
     known: BTreeSet<TaskId>,
     query: LogQuery,
 }
@@ -181,13 +228,17 @@ impl Newer {
     async fn next(&mut self) -> Option<BoxStream<'static, LogEntry>> {
         loop {
             let view = self.views.newest();
-            let placed = view.tasks_of(self.service).filter_map(|it| Some((it.id, it.node?)));
+            let placed = self
+                .services
+                .iter()
+                .flat_map(|it| view.tasks_of(*it))
+                .filter_map(|it| Some((it.id, it.node?)));
             let fresh: Vec<_> = placed.filter(|(task, _)| !self.known.contains(task)).collect();
             if !fresh.is_empty() {
                 self.known.extend(fresh.iter().map(|(task, _)| *task));
-                return Some(merged(&self.backend, fresh, self.query));
+                return Some(merged(&self.backend, fresh, self.query, self.search.as_deref()));
             }
-            if !view.services.contains_key(&self.service) {
+            if !self.services.iter().any(|it| view.services.contains_key(it)) {
                 return None;
             }
             drop(view);

@@ -44,10 +44,21 @@ const OBJECTS_BYTES_MAX: usize = 64 << 20;
 pub(super) async fn apply(
     State(api): State<Api>,
     params: Params,
-    mut write: Write,
+    write: Write,
     Json(sent): Json<ManifestRequest, BODY_MAX>,
 ) -> Result<Response, ApiError> {
     let options = Options::of(params.allow(&["set", "prune", "pull", "dry-run", GUARD])?)?;
+    let (done, read) = Box::pin(perform(&api, &options, write, sent)).await?;
+    Ok(if options.is_dry { read.answer(&done) } else { answer::json(StatusCode::OK, &done) })
+}
+
+/// Applies or plans `sent`. Also returns the state that was compared with it.
+pub(super) async fn perform(
+    api: &Api,
+    options: &Options,
+    mut write: Write,
+    sent: ManifestRequest,
+) -> Result<(ApplyAnswer, Read), ApiError> {
     let set = if let Some(Set::Named(name)) = &options.set { Some(name.clone()) } else { None };
     let mut request =
         Request { delete: sent.delete, set, prune: options.prune, ..Request::default() };
@@ -73,15 +84,11 @@ pub(super) async fn apply(
             changes.removed.extend(sets::natives(own, &read.view, set)?);
         }
         let warnings: Vec<String> = changes.warnings.iter().map(ToString::to_string).collect();
-        match Box::pin(commit(&api, write.clone(), read.clone(), changes, &options)).await {
+        match Box::pin(commit(&api, write.clone(), read.clone(), changes, options)).await {
             Ok(mut done) => {
                 done.warnings.splice(..0, warnings);
                 hide_unreadable(own.rights(), &read.view, &mut done);
-                return Ok(if options.is_dry {
-                    read.answer(&done)
-                } else {
-                    answer::json(StatusCode::OK, &done)
-                });
+                return Ok((done, read));
             }
             // The cluster remembers the answer to a request id.
             Err(error) if error.code == OUTDATED && tries.next().is_some() => {

@@ -38,6 +38,7 @@ pub(super) struct NodeLogStream {
     hostname: String,
     hostname_shared: bool,
     query: LogQuery,
+    search: Option<String>,
     sent: BTreeMap<TaskId, Position>,
     /// Lines to skip after a retry, because they were sent before.
     skip: BTreeMap<TaskId, Position>,
@@ -67,12 +68,18 @@ impl NodeLogStream {
             backend,
             node,
             query,
+            search: None,
             sent: BTreeMap::new(),
             skip: BTreeMap::new(),
             lines: None,
             failed: false,
             over: false,
         }
+    }
+
+    /// Only the lines that contain `search`.
+    pub(super) fn matching(self, search: Option<&str>) -> Self {
+        Self { search: search.map(str::to_owned), ..self }
     }
 
     /// The entries in chronological order.
@@ -132,7 +139,7 @@ impl NodeLogStream {
             }
         }
         let tasks = self.tasks.keys().copied().collect();
-        self.lines = Some(self.backend.logs(self.node, tasks, query));
+        self.lines = Some(self.backend.search_logs(self.node, tasks, query, self.search.clone()));
     }
 
     fn is_removed(&self) -> bool {

@@ -3,13 +3,14 @@
 use std::sync::OnceLock;
 
 use axum::response::Response;
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 use swarm_model::kind::Kind;
 use utoipa::OpenApi;
 
 use super::answer;
 use super::errors::ApiError;
 use super::request::Params;
+use super::types::{NetworkAddresses, VolumeStatus};
 use super::{
     access, apply, ca, cluster, containers, endpoints, events, exec, explain, files, forward,
     image_transfers, images, info, logs, nodes, objects, paths, plan, progress, rebalance,
@@ -19,6 +20,7 @@ use super::{
 #[derive(Debug, OpenApi)]
 #[openapi(
     info(title = "swarm", description = "REST API of a swarm node, on its local Unix socket"),
+    components(schemas(VolumeStatus, NetworkAddresses)),
     paths(
         info::ping,
         info::version,
@@ -72,6 +74,14 @@ use super::{
         rebalance::rebalance,
         logs::of_service,
         logs::of_task,
+        logs::of_services,
+        super::summary::summary,
+        super::terminal::terminal,
+        super::deploy::deploy,
+        access::rights::rights,
+        access::sessions::create_link,
+        access::sessions::sign_in,
+        access::sessions::sign_out,
         exec::exec,
         exec::attach_to_task,
         files::copy,
@@ -183,6 +193,20 @@ fn whole() -> serde_json::Result<Value> {
             let copy =
                 serde_json::to_string(&like)?.replace("config", &word).replace("Config", &schema);
             entries.extend(serde_json::from_str::<Map<String, Value>>(&copy)?);
+        }
+    }
+    let schemas = &mut document["components"]["schemas"];
+    schemas["Volume"]["properties"]["Status"] =
+        json!({"$ref": "#/components/schemas/VolumeStatus"});
+    schemas["Network"]["properties"]["Addresses"] =
+        json!({"$ref": "#/components/schemas/NetworkAddresses"});
+    schemas["Network"]["properties"]["IPv6Subnet"] = json!({"type": "string"});
+    // The ids must be unique, but the names of the handlers are not.
+    for (path, item) in document["paths"].as_object_mut().into_iter().flatten() {
+        for (method, operation) in item.as_object_mut().into_iter().flatten() {
+            let words =
+                path.split(|it: char| !it.is_alphanumeric()).filter(|it| !matches!(*it, "" | "v1"));
+            operation["operationId"] = words.fold(method.clone(), |id, it| id + "_" + it).into();
         }
     }
     Ok(document)

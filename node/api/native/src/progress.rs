@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, timeout};
 use swarm_control::progress::{
     Ending, Expect, Phase, Progress, Reason, Seen, Unread, drain, progress, removal, replacement,
 };
-use swarm_model::id::{NodeId, ServiceId};
+use swarm_model::id::{NodeId, ServiceId, TaskId};
 use swarm_model::kind::Kind;
 use swarm_model::meta::{Revision, Version};
 use swarm_model::view::View;
@@ -289,25 +289,15 @@ impl Watch {
     /// Reads the last lines of failed tasks.
     async fn read_output(&mut self, unread: Vec<Unread>) {
         let read = unread.into_iter().take(READ_AT_ONCE).map(|Unread { task, node, ended }| {
-            let tail = Some(LINES_READ);
-            let query = LogQuery { since: None, until: None, tail, follow: false };
-            let mut lines = self.api.backend.logs(node, vec![task], query);
-            let reading = async move {
-                let mut last = LastLine::default();
-                while let Some(Ok(line)) = lines.next().await {
-                    let text = String::from_utf8_lossy(&line.line.text);
-                    last.push(line.line.at, line.line.stream == LogStream::Stderr, &text);
-                }
-                last.into_text()
-            };
-            async move { (ended, timeout(OUTPUT_PATIENCE, reading).await.ok().flatten()) }
+            let reading = last_line(&self.api, task, node);
+            async move { (ended, reading.await) }
         });
         let read = join_all(read).await;
         self.seen.last_lines.extend(read);
     }
 }
 
-fn entry(found: Progress) -> ProgressEntry {
+pub(super) fn entry(found: Progress) -> ProgressEntry {
     let (state, code) = match found.phase {
         Phase::Starting => (ProgressState::Starting, ""),
         Phase::Updating => (ProgressState::Updating, ""),
@@ -332,4 +322,19 @@ fn entry(found: Progress) -> ProgressEntry {
 
 fn reason(Reason { cause, task, text, last_line }: Reason) -> ProgressReason {
     ProgressReason { code: cause.word().to_owned(), task, message: text, last_line }
+}
+
+/// The last error line of a task, if its node answers in time.
+pub(super) async fn last_line(api: &Api, task: TaskId, node: NodeId) -> Option<String> {
+    let query = LogQuery { tail: Some(LINES_READ), ..LogQuery::default() };
+    let mut lines = api.backend.logs(node, vec![task], query);
+    let reading = async move {
+        let mut last = LastLine::default();
+        while let Some(Ok(line)) = lines.next().await {
+            let text = String::from_utf8_lossy(&line.line.text);
+            last.push(line.line.at, line.line.stream == LogStream::Stderr, &text);
+        }
+        last.into_text()
+    };
+    timeout(OUTPUT_PATIENCE, reading).await.ok().flatten()
 }

@@ -31,8 +31,16 @@ const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 const NAMESPACE: HeaderName = HeaderName::from_static("swarm-namespace");
 
 /// The namespaces that a request names.
-pub(super) fn selection(headers: &HeaderMap) -> Parsed<Selection> {
-    match headers.get(NAMESPACE).map(|it| String::from_utf8_lossy(it.as_bytes())).as_deref() {
+pub(super) fn selection(headers: &HeaderMap, uri: &http::Uri) -> Parsed<Selection> {
+    // A browser cannot add headers to a WebSocket.
+    let query = uri.query().filter(|_| uri.path().starts_with("/v1/tasks/"));
+    let in_query = query.and_then(|it| it.split('&').find_map(|it| it.strip_prefix("namespace=")));
+    match headers
+        .get(NAMESPACE)
+        .map(|it| String::from_utf8_lossy(it.as_bytes()))
+        .as_deref()
+        .or(in_query)
+    {
         None | Some("") => Ok(None),
         Some("*") => Ok(Some(Selection::All)),
         Some(name) => name

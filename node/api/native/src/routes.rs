@@ -166,6 +166,21 @@ fn of_services() -> Vec<Route> {
     ]
 }
 
+/// The routes that were made for the dashboard.
+fn of_dashboard() -> Vec<Route> {
+    use super::access::{rights, sessions};
+    vec![
+        post("/v1/dashboard/links", Login, sessions::create_link),
+        post("/v1/dashboard/sessions", Nothing, sessions::sign_in),
+        delete("/v1/dashboard/sessions", Login, sessions::sign_out),
+        get("/v1/rights", Login, rights::rights),
+        get("/v1/summary", Login, super::summary::summary),
+        get("/v1/logs", Right(GET, LOGS), logs::of_services),
+        get("/v1/tasks/{ref}/terminal", Right(CREATE, EXEC), super::terminal::terminal),
+        post("/v1/deploy", Edits, super::deploy::deploy),
+    ]
+}
+
 /// The routes for accounts and their rights.
 fn of_access() -> Vec<Route> {
     use super::access::{accounts, credentials, grants, login, namespaces, reviews, roles};
@@ -197,7 +212,8 @@ fn of_access() -> Vec<Route> {
 
 /// All routes.
 pub(super) fn all() -> Vec<Route> {
-    let groups = [of_cluster(), of_services(), of_images(), of_containers(), of_access()];
+    let groups =
+        [of_cluster(), of_services(), of_images(), of_containers(), of_dashboard(), of_access()];
     groups.into_iter().flatten().chain(objects::all_routes()).collect()
 }
 

@@ -23,10 +23,11 @@ use swarm_node::gate::Gate;
 use super::audit::{Origin, Recording};
 use super::connection::{self, ACCEPT_PAUSE};
 use super::dialect::Dialect;
-use super::port::{Served, kubeconfig, managers};
+use super::port::browser::Page;
+use super::port::{Served, dashboard, kubeconfig, managers};
 use super::shutdown::Shutdown;
 use super::translator::{Native, Translator};
-use super::types::KUBECONFIG_PATH;
+use super::types::{DASHBOARD_PATH, KUBECONFIG_PATH};
 use swarm_node::api_socket::{self as socket, BindError};
 
 /// Maximum number of connections; further clients wait in the listen backlog.
@@ -37,6 +38,7 @@ const CONNECTIONS_MAX: u32 = 1024;
 pub struct Server {
     /// The socket of the native API, followed by the sockets of the other APIs.
     sockets: Vec<Socket>,
+    page: Page,
     closing: Shutdown,
 }
 
@@ -58,7 +60,7 @@ impl Server {
     pub fn bind(path: &Path) -> Result<Self, BindError> {
         let native =
             Socket { listener: socket::bind(path)?, path: path.to_owned(), translator: None };
-        Ok(Self { sockets: vec![native], closing: Shutdown::default() })
+        Ok(Self { sockets: vec![native], page: |_, _| None, closing: Shutdown::default() })
     }
 
     /// Also serves another API, on a socket in the same directory. If that socket cannot be created, the failure
@@ -93,7 +95,7 @@ impl Server {
     /// Serves until the server is closed or `tasks` is shut down. Then the socket files are removed and streams
     /// end. If a pending request cannot be completed in time, its client is told to retry.
     pub async fn run(self, gate: Gate, tasks: TaskGroup) {
-        let Self { sockets, closing } = self;
+        let Self { sockets, page, closing } = self;
         let native = Native::new(gate, closing.clone(), tasks.clone());
         let facts = native.backend().facts();
         let samples = native.api().disk_writes.clone().run(native.backend().clone());
@@ -107,6 +109,7 @@ impl Server {
             native,
             translators,
             audit,
+            page,
             closing: closing.clone(),
             state: Default::default(),
         };
@@ -118,6 +121,7 @@ impl Server {
                 closing.begun().clone().run_until_cancelled_owned(port).map(drop),
             );
         }
+        served.native.spawn("dashboard port", dashboard::reopen(served.clone()));
         let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX as usize));
         let take = |socket: &Socket, stream: UnixStream, slot| match stream.peer_cred() {
             Ok(peer) => {
@@ -186,6 +190,10 @@ async fn serve(
             let answer =
                 kubeconfig.answer(native.caller(), request.method().clone(), request.uri().clone());
             answer.map(|it| it.into_response()).boxed()
+        } else if translator.is_none() && request.uri().path() == DASHBOARD_PATH {
+            let answer =
+                dashboard::answer(served, native, request.method().clone(), request.uri().clone());
+            answer.map(|it| it.into_response()).boxed()
         } else {
             native.answer(translator, served.with_state(request)).boxed()
         })
@@ -194,13 +202,13 @@ async fn serve(
     drop(slot);
 }
 
-/// The native API, and the APIs that are translated into it.
+/// The native API, the APIs that are translated into it, and the dashboard's files.
 #[derive(Debug)]
-pub struct Apis(pub Vec<Arc<dyn Translator>>);
+pub struct Apis(pub Vec<Arc<dyn Translator>>, pub Page);
 
 impl Frontend for Apis {
     fn serve(&self, path: &Path, gate: Gate, tasks: &TaskGroup) -> Result<Serving, BindError> {
-        let mut server = Server::bind(path)?;
+        let mut server = Server { page: self.1, ..Server::bind(path)? };
         self.0.iter().for_each(|translator| server.offer(Arc::clone(translator)));
         let (paths, closing) = (server.paths(), server.closing());
         tasks.spawn("api", server.run(gate, tasks.clone()));

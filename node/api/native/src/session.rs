@@ -40,7 +40,7 @@ use super::consistency::Read;
 use super::errors::ApiError;
 use super::request::Json;
 use super::state::Api;
-use super::{resolve, tasks};
+use super::{resolve, tasks, websocket, websocket_chunks};
 use swarm_node::remote::PING;
 use swarm_node::remote::request::{Reach, ReachError};
 use swarm_runtime::chunk::{Chunk, ChunkReader, ChunkWriter, Ended};
@@ -56,6 +56,8 @@ const LOST: u8 = 5;
 pub(super) struct Client {
     upgrade: OnUpgrade,
     slot: (OwnedSemaphorePermit, Option<Seat>),
+    /// The value of `Sec-WebSocket-Accept`, if the client speaks WebSocket.
+    proof: Option<HeaderValue>,
 }
 
 impl Client {
@@ -80,13 +82,31 @@ impl Client {
             let needs = format!("Connection: Upgrade and Upgrade: {PROTOCOL}");
             ApiError::invalid(format!("the request needs the headers {needs}"))
         })?;
+        Self::new(upgrade, None, api)
+    }
+
+    /// Like [`Self::of`], for a WebSocket.
+    pub(super) fn of_websocket(parts: &mut Parts, api: &Api) -> Result<Self, ApiError> {
+        let proof = websocket::proof(&parts.headers).map_err(ApiError::invalid)?;
+        let asked = websocket::lists(&parts.headers, "upgrade", "websocket")
+            && websocket::lists(&parts.headers, "sec-websocket-protocol", PROTOCOL);
+        let upgrade =
+            parts.extensions.remove::<OnUpgrade>().filter(|_upgrade| asked).ok_or_else(|| {
+                ApiError::invalid(format!(
+                    "this route needs a WebSocket with the protocol {PROTOCOL}"
+                ))
+            })?;
+        Self::new(upgrade, Some(proof.try_into().expect("base64 is ASCII")), api)
+    }
+
+    fn new(upgrade: OnUpgrade, proof: Option<HeaderValue>, api: &Api) -> Result<Self, ApiError> {
         let slot = Arc::clone(&api.sessions).try_acquire_owned().map_err(|_full| {
             ApiError::unavailable(
                 "this node has too many open sessions with tasks: end some, or use another node",
             )
         })?;
         // One request of kubectl can open many sessions.
-        Ok(Self { upgrade, slot: (slot, api.backend.seat().map_err(ApiError::too_many)?) })
+        Ok(Self { upgrade, proof, slot: (slot, api.backend.seat().map_err(ApiError::too_many)?) })
     }
 
     /// Starts a session with the task `reference`.
@@ -107,13 +127,14 @@ impl Client {
     pub(super) fn forward(self, api: &Api, stream: MessageStream, place: NodeName) -> Response {
         let (ending, tasks) = (api.ending.clone(), api.tasks.clone());
         let (backend, ended) = (Arc::clone(&api.backend), api.backend.ended());
+        let Self { upgrade, slot, proof } = self;
+        let is_websocket = proof.is_some();
         tasks.spawn("session with a task", async move {
-            let Self { upgrade, slot } = self;
             let carried = async {
                 match upgrade.await {
                     Ok(upgraded) => {
                         let given_up = given_up(&backend, place.id);
-                        carry(upgraded, stream, &place, given_up).await;
+                        carry(upgraded, is_websocket, stream, &place, given_up).await;
                     }
                     Err(error) => {
                         tracing::debug!(%error, "a client disconnected before the upgrade")
@@ -131,6 +152,11 @@ impl Client {
         let headers = response.headers_mut();
         headers.insert(header::CONNECTION, HeaderValue::from_static("upgrade"));
         headers.insert(header::UPGRADE, HeaderValue::from_static(PROTOCOL));
+        if let Some(proof) = proof {
+            headers.insert(header::UPGRADE, HeaderValue::from_static("websocket"));
+            headers.insert(header::SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static(PROTOCOL));
+            headers.insert(header::SEC_WEBSOCKET_ACCEPT, proof);
+        }
         response
     }
 }
@@ -237,6 +263,7 @@ fn not_running(api: &Api, view: &View, task: &Task) -> ApiError {
 
 async fn carry(
     upgraded: Upgraded,
+    is_websocket: bool,
     stream: MessageStream,
     place: &NodeName,
     given_up: impl Future<Output = ()>,
@@ -245,9 +272,26 @@ async fn carry(
         tracing::warn!("an API connection is not a socket");
         return;
     };
-    let (reading, writing) = parts.io.into_inner().into_split();
+    let (client, read) = (parts.io.into_inner(), parts.read_buf);
+    if !is_websocket {
+        Box::pin(carry_chunks(client, &read, stream, place, given_up)).await;
+    } else if let Ok((outer, inner)) = UnixStream::pair() {
+        let chunks = Box::pin(carry_chunks(inner, &[], stream, place, given_up));
+        futures::future::join(Box::pin(websocket_chunks::carry(client, &read, outer)), chunks)
+            .await;
+    }
+}
+
+async fn carry_chunks(
+    client: UnixStream,
+    read: &[u8],
+    stream: MessageStream,
+    place: &NodeName,
+    given_up: impl Future<Output = ()>,
+) {
+    let (reading, writing) = client.into_split();
     let (sender, receiver) = stream.split();
-    let reader = ChunkReader::new(reading, &parts.read_buf);
+    let reader = ChunkReader::new(reading, read);
     // Either end closes the session: the client disconnects, or the task's node has finished.
     tokio::select! {
         () = answer(receiver, ChunkWriter::new(writing), place, given_up) => {}

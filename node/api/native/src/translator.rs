@@ -97,7 +97,12 @@ impl Native {
     /// The same API for a client that a listener has identified.
     #[must_use]
     pub fn for_caller(&self, caller: Caller) -> Self {
-        self.with(self.api().with(Pass::new(self.gate().clone(), caller, None)))
+        self.through(self.gate().clone(), caller)
+    }
+
+    /// The same API for the result of [`Gate::enter`].
+    pub(crate) fn through(&self, gate: Gate, caller: Caller) -> Self {
+        self.with(self.api().with(Pass::new(gate, caller, None)))
     }
 
     /// The same request in other namespaces; for `None`, in the caller's default.
@@ -160,7 +165,7 @@ impl Native {
         translator: Option<&dyn Translator>,
         request: Request<Incoming>,
     ) -> axum::response::Response {
-        let mut native = match selection(request.headers()) {
+        let mut native = match selection(request.headers(), request.uri()) {
             Ok(None) if is_for_prometheus(request.uri().path()) => {
                 self.selecting(Some(Selection::All))
             }

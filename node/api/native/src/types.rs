@@ -6,6 +6,7 @@ mod access;
 mod apply;
 mod ca;
 mod containers;
+mod dashboard;
 mod disk_usage;
 mod endpoints;
 mod events;
@@ -46,6 +47,7 @@ pub use ca::{CaNode, CaStatus};
 pub use containers::{
     CommitRequest, ContainerEnd, ContainerEntry, ContainerRequest, ContainerState, FileChange,
 };
+pub use dashboard::{DASHBOARD_PATH, DashboardLink};
 pub use disk_usage::{DiskGroup, DiskItem, DiskUsage, DiskUse};
 pub use endpoints::EndpointEntry;
 pub use events::{EventEntry, EventLine};

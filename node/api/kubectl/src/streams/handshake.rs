@@ -1,20 +1,15 @@
 //! Agrees on a protocol with the client, and upgrades its connection.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use futures::future::BoxFuture;
-use http::{HeaderMap, Response, StatusCode, header};
+use http::{Response, StatusCode, header};
 use http_body_util::{BodyExt as _, Empty};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
-use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
+use swarm_native::websocket::{lists, proof};
 
 use super::link::{self, Reader, Transport};
 use crate::call::Call;
 use crate::reply::{Error, Reply};
-
-/// The text that is appended to the client's key to compute `Sec-WebSocket-Accept` (RFC 6455, section 1.3).
-const KEY_SUFFIX: &str = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 
 /// A transport, and the name of a protocol on it.
 pub(super) type Protocol = (Transport, &'static str);
@@ -25,12 +20,6 @@ fn names(transport: Transport) -> (&'static str, &'static str) {
         Transport::WebSocket => ("websocket", "sec-websocket-protocol"),
         Transport::Spdy => ("SPDY/3.1", "x-stream-protocol-version"),
     }
-}
-
-/// Whether the comma-separated list in the header `name` contains `wanted`.
-fn lists(headers: &HeaderMap, name: &str, wanted: &str) -> bool {
-    let values = headers.get_all(name).iter().filter_map(|it| it.to_str().ok());
-    values.flat_map(|it| it.split(',')).any(|it| it.trim().eq_ignore_ascii_case(wanted))
 }
 
 /// The first of the `known` protocols that the client offers.
@@ -67,12 +56,7 @@ pub(super) fn accept(
         .header(header::UPGRADE, upgrade)
         .header(header, protocol);
     if transport == Transport::WebSocket {
-        let key = headers.get(header::SEC_WEBSOCKET_KEY);
-        let key = key.filter(|_| lists(headers, "sec-websocket-version", "13"));
-        let key =
-            key.ok_or_else(|| Error::bad("a WebSocket request needs a key and version 13"))?;
-        let signed = [key.as_bytes(), KEY_SUFFIX.as_bytes()].concat();
-        let proof = STANDARD.encode(digest(&SHA1_FOR_LEGACY_USE_ONLY, &signed));
+        let proof = proof(headers).map_err(Error::bad)?;
         reply = reply.header(header::SEC_WEBSOCKET_ACCEPT, proof);
     }
     let upgraded = call.head.extensions.get::<OnUpgrade>().cloned();

@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use futures::future::BoxFuture;
+use swarm_native::websocket::{self, Event};
 use swarm_runtime::chunk::DATA_MAX;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, split};
 use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use super::spdy;
-use super::websocket::{self, Event};
 
 /// Maximum number of frames that are queued for the client.
 const FRAMES_MAX: usize = 8;

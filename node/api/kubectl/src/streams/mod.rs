@@ -13,7 +13,6 @@ mod spdy_headers;
 mod spdy_link;
 #[cfg(test)]
 mod tests;
-mod websocket;
 
 pub(crate) use exec::{attach, exec};
 pub(crate) use forward::forward;

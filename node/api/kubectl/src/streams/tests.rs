@@ -13,14 +13,15 @@ use futures::FutureExt as _;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::Index;
+use swarm_native::websocket;
 use swarm_runtime::chunk::{DATA_MAX, Size};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex};
 use tokio::time::timeout;
 
 use super::console::{self, Sizes, Wanted};
 use super::link::{self, Transport};
+use super::spdy;
 use super::spdy_headers::{BLOCK_MAX, DICTIONARY_ID, Inflater, dictionary};
-use super::{spdy, websocket};
 
 /// A masked frame, as a WebSocket client sends it. `first` is the frame's first byte.
 fn masked(first: u8, payload: &[u8]) -> Vec<u8> {

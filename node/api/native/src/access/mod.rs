@@ -11,4 +11,6 @@ mod namespace_removal;
 pub(super) mod namespaces;
 mod provider;
 pub(super) mod reviews;
+pub(crate) mod rights;
 pub(super) mod roles;
+pub(crate) mod sessions;

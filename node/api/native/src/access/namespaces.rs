@@ -24,7 +24,7 @@ use crate::types::{ErrorBody, NamespaceEntry, Written};
 use crate::{answer, migration, write_response};
 
 /// The namespaces that the caller sees.
-fn names(api: &Api, view: &View) -> BTreeSet<Namespace> {
+pub(super) fn names(api: &Api, view: &View) -> BTreeSet<Namespace> {
     let mut all: BTreeSet<Namespace> =
         view.namespaces.all().keys().cloned().chain([Namespace::default()]).collect();
     all.extend(view.services.values().map(|it| it.spec.namespace.clone()));

@@ -33,7 +33,7 @@ use swarm_node::remote::request::{ExecAsk, Reach};
 pub(crate) async fn output(params: Params, target: Target) -> Result<Response, ApiError> {
     let Target { api, node, found, .. } = target;
     let now = api.backend.now();
-    let query = logs::query(&params, now)?;
+    let query = logs::query(&params, now, &[])?;
     let backend = api.backend.clone();
     let lines =
         move |task, query| NodeLogStream::new(backend.clone(), node, vec![task], query).entries();

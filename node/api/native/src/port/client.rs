@@ -4,26 +4,27 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::response::{IntoResponse as _, Response};
-use http::{HeaderValue, Request, StatusCode, header};
+use http::{HeaderValue, Method, Request, StatusCode, header};
 use hyper::body::{Body as _, Incoming};
 use serde_json::{Map, Value, json};
 use swarm_access::{Caller, Denial};
-use swarm_node::gate::Proof;
+use swarm_node::gate::{Gate, Proof};
 use tokio::sync::watch;
 
+use super::browser;
 use super::limits::Seat;
 use super::settings::{Port, Users, ViaKubeconfig};
+use crate::access::sessions::REPLICATION;
 use crate::answer;
 use crate::audit::{Origin, Recording};
 use crate::dialect::Dialect;
+use crate::errors::ApiError;
 use crate::port_info;
 use crate::translator::Native;
 use crate::types::{AUTHORITIES_PATH, PORT_HEADER};
 
 /// Maximum size of the body of a client that is not logged in.
 const STRANGER_BODY_MAX: u64 = 4096;
-/// Time for a new credential to reach this replica.
-const REPLICATION: Duration = Duration::from_millis(200);
 const WRONG_KEY: &str = "this port only accepts the client certificate of its current kubeconfig, \
     and no certificate of a node: run `swarm kubeconfig` on the node";
 const CROWDED: &str =
@@ -48,7 +49,40 @@ fn last(mut response: Response) -> Response {
 }
 
 impl Client {
-    pub(super) async fn answer(&self, mut request: Request<Incoming>) -> Response {
+    pub(super) async fn answer(&self, request: Request<Incoming>) -> Response {
+        let is_plain = match self.port.users {
+            Users::Dashboard => true,
+            Users::Accounts => false,
+            Users::Tasks | Users::Kubeconfig(_) => return Box::pin(self.of_api(request)).await,
+        };
+        let (method, path) = (request.method().clone(), request.uri().path());
+        let is_native = Dialect::of_path(path) == Dialect::Native;
+        if let Some(why) =
+            browser::refusal(request.headers(), is_plain).filter(|_| is_plain || is_native)
+        {
+            self.recording(&self.port.served.native.for_caller(Caller::Anonymous), &request)
+                .login(Some(why));
+            return last(ApiError::forbidden(why).into_response());
+        }
+        if method.is_safe()
+            && let Some(file) = (self.port.served.page)(path, request.headers())
+        {
+            return file.map(Into::into);
+        }
+        let changes_login = matches!(path, "/v1/dashboard/sessions" | "/v1/invitations/redeem");
+        let mut response = if changes_login && method != Method::DELETE {
+            Box::pin(self.redeem(request)).await
+        } else if is_native || !is_plain {
+            Box::pin(self.of_api(request)).await
+        } else {
+            ApiError::no_route("this port serves only the dashboard and the native API")
+                .into_response()
+        };
+        browser::protect(response.headers_mut());
+        if changes_login { last(response) } else { response }
+    }
+
+    async fn of_api(&self, mut request: Request<Incoming>) -> Response {
         let own = &self.port.served.native;
         let (dialect, identified) = match (&self.port.users, request.uri().path()) {
             (Users::Kubeconfig(key), _) => {
@@ -56,7 +90,9 @@ impl Client {
                 let is_holder = self.key.as_ref() == Some(key) && !self.port.closed.is_cancelled();
                 (
                     Dialect::Kubernetes,
-                    is_holder.then(|| own.caller().clone()).ok_or_else(|| WRONG_KEY.to_owned()),
+                    is_holder
+                        .then(|| (own.gate().clone(), own.caller().clone()))
+                        .ok_or_else(|| WRONG_KEY.to_owned()),
                 )
             }
             (Users::Accounts, AUTHORITIES_PATH) => {
@@ -65,21 +101,21 @@ impl Client {
                     &port_info::authorities(&own.backend().view()),
                 ));
             }
-            (
-                Users::Accounts,
-                "/v1/invitations/redeem" | "/v1/login/start" | "/v1/login/finish",
-            ) => return last(self.redeem(request).await),
-            (Users::Accounts | Users::Tasks, path) => {
+            (Users::Accounts, "/v1/login/start" | "/v1/login/finish") => {
+                return last(self.redeem(request).await);
+            }
+            (Users::Accounts | Users::Dashboard | Users::Tasks, path) => {
                 if let Some(document) = own.gate().token_document(path) {
                     return last(answer::json(StatusCode::OK, &document));
                 }
                 let dialect = Dialect::of_path(path);
                 let header = request.headers_mut().remove(header::AUTHORIZATION);
-                (dialect, self.identify(header.as_ref()).await)
+                let header = header.or_else(|| browser::bearer(request.headers()));
+                (dialect, self.identify(header.as_ref(), dialect).await)
             }
         };
         let native = match identified {
-            Ok(caller) => own.for_caller(caller),
+            Ok((gate, caller)) => own.through(gate, caller),
             Err(why) => {
                 self.recording(&own.for_caller(Caller::Anonymous), &request).login(Some(&why));
                 return last(dialect.refusal(StatusCode::UNAUTHORIZED, &why));
@@ -109,16 +145,25 @@ impl Client {
     }
 
     /// A token comes before a certificate, so an invalid token is never overlooked.
-    async fn identify(&self, header: Option<&HeaderValue>) -> Result<Caller, String> {
+    async fn identify(
+        &self,
+        header: Option<&HeaderValue>,
+        dialect: Dialect,
+    ) -> Result<(Gate, Caller), String> {
         let token =
             header.map(|value| match value.to_str().ok().and_then(|it| it.split_once(' ')) {
                 Some((scheme, token)) if scheme.eq_ignore_ascii_case("bearer") => Ok(token.trim()),
                 _ => Err("the header Authorization must be `Bearer TOKEN`: there are no passwords"),
             });
         let token = token.transpose()?;
+        let gate = self.port.served.native.gate();
+        let has_sessions = dialect == Dialect::Native && !matches!(self.port.users, Users::Tasks);
         let identify = || {
+            if let Some(token) = token.filter(|_| has_sessions) {
+                return gate.enter(token);
+            }
             let proof = token.map(Proof::Token).or(self.key.as_deref().map(Proof::Key));
-            self.port.served.native.gate().identify(proof.ok_or(Denial::Anonymous)?)
+            Ok((gate.clone(), gate.identify(proof.ok_or(Denial::Anonymous)?)?))
         };
         let mut found = identify();
         if matches!(found, Err(Denial::Unknown)) {
@@ -126,17 +171,17 @@ impl Client {
             found = identify();
         }
         match (found.map_err(|denial| denial.to_string())?, &self.port.users) {
-            (Caller::Account(user), Users::Tasks) if user.signed.is_none() => {
+            ((_, Caller::Account(user)), Users::Tasks) if user.signed.is_none() => {
                 Err("this address accepts only the signed tokens of service accounts".to_owned())
             }
-            (caller, _) => Ok(caller),
+            (found, _) => Ok(found),
         }
     }
 
     async fn redeem(&self, request: Request<Incoming>) -> Response {
         if request.body().size_hint().upper().is_none_or(|size| size > STRANGER_BODY_MAX) {
             let why = format!("this request needs a Content-Length of at most {STRANGER_BODY_MAX}");
-            return crate::errors::ApiError::too_large(why).into_response();
+            return ApiError::too_large(why).into_response();
         }
         let native = self.port.served.native.for_caller(Caller::Anonymous);
         self.recording(&native, &request).of(Box::pin(native.answer(None, request))).await

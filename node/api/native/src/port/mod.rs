@@ -1,9 +1,11 @@
-//! The APIs over TCP: the port of the managers, and the port that `swarm kubeconfig` opens on one node.
+//! The APIs over TCP: the port of the managers, and those that `swarm kubeconfig` and `swarm dashboard` open.
 //!
-//! Both end TLS and pass the plain text through a socket pair. Handlers therefore see the same kind of connection
+//! All of them pass the plain text through a socket pair. Handlers therefore see the same kind of connection
 //! as on a socket, and the port can end a connection even after an HTTP upgrade.
 
+pub mod browser;
 mod client;
+pub(crate) mod dashboard;
 pub(crate) mod kubeconfig;
 mod limits;
 mod listener;

@@ -7,6 +7,7 @@ use swarm_node::audit::AuditLog;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use super::browser::Page;
 use super::limits::Limits;
 use crate::port_info;
 use crate::shutdown::Shutdown;
@@ -19,6 +20,7 @@ pub(crate) struct Served {
     pub(crate) native: Native,
     pub(crate) translators: Arc<[Arc<dyn Translator>]>,
     pub(crate) audit: AuditLog,
+    pub(crate) page: Page,
     pub(crate) closing: Shutdown,
     /// The state of the managers' port on this node.
     pub(crate) state: watch::Sender<port_info::State>,
@@ -43,6 +45,8 @@ pub struct ViaKubeconfig;
 pub(super) enum Users {
     /// The cluster's accounts, with all APIs.
     Accounts,
+    /// Browsers on this machine, with the native API and a token.
+    Dashboard,
     /// Service accounts with a signed token, from inside the cluster.
     Tasks,
     /// The holder of this public key, with the Kubernetes API and the rights of the daemon's user.

@@ -9,7 +9,6 @@ use utoipa::ToSchema;
 #[serde(rename_all = "PascalCase")]
 pub struct VolumeStatus {
     /// The nodes that have data of the volume.
-    #[schema(value_type = Vec<Object>)]
     pub nodes: Vec<NodeName>,
     /// Services that mount the volume, or would mount it after a rollback.
     pub services: Vec<String>,

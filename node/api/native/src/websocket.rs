@@ -2,15 +2,24 @@
 //!
 //! The payload of a data frame is passed on as it arrives, so a long frame needs no more memory than a short one.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
+use http::{HeaderMap, header};
+use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use swarm_runtime::chunk::DATA_MAX;
 
+/// The text that is appended to the client's key to compute `Sec-WebSocket-Accept` (RFC 6455, section 1.3).
+const KEY_SUFFIX: &str = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 const CONTINUATION: u8 = 0;
 const TEXT: u8 = 1;
-pub(super) const BINARY: u8 = 2;
-pub(super) const CLOSE: u8 = 8;
+/// The kind of a frame with data.
+pub const BINARY: u8 = 2;
+/// The kind of the last frame.
+pub const CLOSE: u8 = 8;
 const PING: u8 = 9;
-pub(super) const PONG: u8 = 10;
+/// The kind of the answer to a ping, and of a keep-alive.
+pub const PONG: u8 = 10;
 /// The bit that marks the last frame of a message.
 const FIN: u8 = 0x80;
 const MASKED: u8 = 0x80;
@@ -19,19 +28,23 @@ const SHORT_MAX: u8 = 125;
 
 /// What a client has sent.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Event {
+pub enum Event {
     /// From 1 to [`DATA_MAX`] bytes of a message.
     Data {
+        /// The bytes.
         bytes: Bytes,
+        /// Whether they begin the message.
         is_first: bool,
     },
+    /// Asks for a pong with this payload.
     Ping(Bytes),
+    /// The client sends nothing more.
     Close,
 }
 
 /// Reads the frames of a client.
 #[derive(Debug, Default)]
-pub(super) struct Decoder {
+pub struct Decoder {
     /// Number of payload bytes of the current data frame that have not arrived yet.
     left: u64,
     /// The mask, rotated so that its first byte applies to the next payload byte.
@@ -47,7 +60,7 @@ impl Decoder {
     ///
     /// # Errors
     /// When the client violates the protocol. The connection is then unusable.
-    pub(super) fn take(&mut self, buffer: &mut BytesMut) -> Result<Option<Event>, &'static str> {
+    pub fn take(&mut self, buffer: &mut BytesMut) -> Result<Option<Event>, &'static str> {
         while self.left == 0 {
             let Some((first, length, head)) = head(buffer)? else { return Ok(None) };
             let (kind, is_last) = (first & !FIN, first & FIN != 0);
@@ -107,7 +120,7 @@ fn head(buffer: &[u8]) -> Result<Option<(u8, u64, usize)>, &'static str> {
 }
 
 /// A message in one frame, whose payload consists of `parts`.
-pub(super) fn frame(kind: u8, parts: &[&[u8]]) -> Bytes {
+pub fn frame(kind: u8, parts: &[&[u8]]) -> Bytes {
     let length: usize = parts.iter().map(|part| part.len()).sum();
     let mut frame = BytesMut::with_capacity(10 + length);
     frame.put_u8(FIN | kind);
@@ -124,4 +137,23 @@ pub(super) fn frame(kind: u8, parts: &[&[u8]]) -> Bytes {
     }
     parts.iter().for_each(|part| frame.put_slice(part));
     frame.freeze()
+}
+
+/// Whether the comma-separated list in the header `name` contains `wanted`.
+pub fn lists(headers: &HeaderMap, name: &str, wanted: &str) -> bool {
+    let values = headers.get_all(name).iter().filter_map(|it| it.to_str().ok());
+    values.flat_map(|it| it.split(',')).any(|it| it.trim().eq_ignore_ascii_case(wanted))
+}
+
+/// The value of `Sec-WebSocket-Accept` for a request.
+///
+/// # Errors
+/// When the request lacks a part of the handshake.
+pub fn proof(headers: &HeaderMap) -> Result<String, &'static str> {
+    let key = headers
+        .get(header::SEC_WEBSOCKET_KEY)
+        .filter(|_| lists(headers, "sec-websocket-version", "13"));
+    let key = key.ok_or("a WebSocket request needs a key and version 13")?;
+    let signed = [key.as_bytes(), KEY_SUFFIX.as_bytes()].concat();
+    Ok(STANDARD.encode(digest(&SHA1_FOR_LEGACY_USE_ONLY, &signed)))
 }

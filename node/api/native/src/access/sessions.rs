@@ -1,0 +1,90 @@
+//! `/v1/dashboard/links` and `/v1/dashboard/sessions`: how a browser signs in and out.
+
+use std::time::Duration;
+
+use axum::extract::State;
+use axum::response::Response;
+use http::StatusCode;
+use serde::{Deserialize, Serialize};
+use swarm_access::Denial;
+use swarm_node::audit::AuditResult;
+use utoipa::ToSchema;
+
+use crate::answer;
+use crate::errors::ApiError;
+use crate::request::{Json, Params};
+use crate::state::Api;
+use crate::types::{DashboardLink, ErrorBody};
+
+const TTL_MS: usize = 12 * 3600 * 1000;
+const TTL_MS_MAX: usize = 30 * 24 * 3600 * 1000;
+/// Time for a new credential to reach this replica.
+pub(crate) const REPLICATION: Duration = Duration::from_millis(200);
+
+/// What a browser presents.
+#[derive(Deserialize, ToSchema)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct SignIn {
+    /// The code of a link, or a token to check.
+    secret: String,
+}
+
+/// The result of a sign-in.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct SignedIn {
+    /// The bearer token for further requests.
+    token: Option<String>,
+    /// Why there is no token; otherwise empty.
+    reason: String,
+}
+
+/// Creates the code of a link. Its session has the caller's rights, and ends with the caller's credential.
+#[utoipa::path(post, path = "/v1/dashboard/links", tag = "access",
+    params(("ttl-ms" = Option<u64>, Query, description = "the session's lifetime; default: 12 hours")),
+    responses((status = 201, description = "the code", body = DashboardLink),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(crate) async fn create_link(
+    State(api): State<Api>,
+    params: Params,
+) -> Result<Response, ApiError> {
+    let ttl = params.allow(&["ttl-ms"])?.count("ttl-ms", 1..=TTL_MS_MAX).map_err(|_range| {
+        ApiError::invalid("the lifetime of a session must be from 1 ms to 30 days")
+    })?;
+    let ttl = Duration::from_millis(ttl.unwrap_or(TTL_MS) as u64);
+    let code = api.backend.gate().link(api.backend.caller().clone(), ttl)?;
+    Ok(answer::audited(AuditResult::Ok, answer::json(StatusCode::CREATED, &DashboardLink { code })))
+}
+
+/// Exchanges the code of a link for a token, or checks a token. Needs no credential and no quorum.
+#[utoipa::path(post, path = "/v1/dashboard/sessions", tag = "access", request_body = SignIn,
+    responses((status = 200, description = "the token, or why there is none", body = SignedIn),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(crate) async fn sign_in(
+    State(api): State<Api>,
+    params: Params,
+    Json(SignIn { secret }): Json<SignIn>,
+) -> Result<Response, ApiError> {
+    params.allow(&[])?;
+    let mut token = api.backend.gate().sign_in(secret.trim());
+    if token == Err(Denial::Unknown) {
+        tokio::time::sleep(REPLICATION).await;
+        token = api.backend.gate().sign_in(secret.trim());
+    }
+    let answer = |token, reason| answer::json(StatusCode::OK, &SignedIn { token, reason });
+    Ok(match token {
+        Ok(token) => answer(Some(token), String::new()),
+        Err(denial) => answer::audited(AuditResult::Denied, answer(None, denial.to_string())),
+    })
+}
+
+/// Ends the session of the request. An access token stays valid.
+#[utoipa::path(delete, path = "/v1/dashboard/sessions", tag = "access",
+    responses((status = 200, description = "whether a session has ended", body = bool),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(crate) async fn sign_out(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
+    params.allow(&[])?;
+    let gate = api.backend.gate();
+    gate.sign_out();
+    Ok(answer::audited(AuditResult::Ok, answer::json(StatusCode::OK, &gate.is_session())))
+}

@@ -1,0 +1,124 @@
+//! The links and sessions of the dashboard. They exist only in the memory of one node, so they need no quorum,
+//! and are worth nothing to a program that takes over the port of a stopped daemon.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::time::Duration;
+
+use swarm_access::{Caller, Denial};
+use swarm_model::units::Timestamp;
+
+use super::entrance::{Gate, Proof, Session, digest};
+
+const CODE: &str = "SWMLNK-";
+const TOKEN: &str = "SWMSES-";
+/// How long the code of a link can be used.
+const CODE_LIFETIME: Duration = Duration::from_secs(600);
+/// Maximum number of links and sessions of a user, or of a namespace's service accounts.
+const OWN_MAX: usize = 64;
+
+/// For the digest of each code and token: the end of its validity, and its session.
+type Table = BTreeMap<String, (Timestamp, Arc<Session>)>;
+
+fn insert(table: &mut Table, prefix: &str, until: Timestamp, session: Arc<Session>) -> String {
+    let secret = format!("{prefix}{:032x}", rand::random::<u128>());
+    table.insert(digest(secret.as_bytes()), (until.min(session.until), session));
+    secret
+}
+
+impl Gate {
+    fn with_table<T>(&self, act: impl FnOnce(&mut Table) -> T) -> T {
+        let table = self.windows.shared.of_type::<Mutex<Table>>();
+        act(&mut table.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Creates the code of a link, for a session of `caller` that ends after `ttl`.
+    ///
+    /// # Errors
+    /// When the request comes from a session, which must not prolong itself.
+    pub fn link(&self, caller: Caller, ttl: Duration) -> Result<String, Denial> {
+        if self.is_session() {
+            return Err(Denial::Forbidden(
+                "a session creates no links: run `swarm dashboard`".to_owned(),
+            ));
+        }
+        let party = |it: &Caller| it.to_string().split('/').next().map(str::to_owned);
+        let (now, own) = (self.now(), party(&caller));
+        Ok(self.with_table(|table| {
+            table.retain(|_, (until, _)| now < *until);
+            let others = table.iter().filter(|(_, it)| party(&it.1.caller) == own);
+            let ends: Vec<_> = others.map(|(key, it)| (it.1.until, key.clone())).collect();
+            if let Some((_, first)) = ends.iter().min().filter(|_| ends.len() >= OWN_MAX) {
+                table.remove(first);
+            }
+            insert(
+                table,
+                CODE,
+                now.after(CODE_LIFETIME),
+                Arc::new(Session { caller, until: now.after(ttl) }),
+            )
+        }))
+    }
+
+    /// Exchanges the code of a link for the token of its session. A valid token is returned as it is.
+    ///
+    /// # Errors
+    /// When `secret` is neither.
+    pub fn sign_in(&self, secret: &str) -> Result<String, Denial> {
+        let now = self.now();
+        let exchange = |table: &mut Table| {
+            let (_, session) = table.remove(&digest(secret.as_bytes())).filter(|it| now < it.0)?;
+            Some(insert(table, TOKEN, session.until, session))
+        };
+        let token = match secret.starts_with(CODE) {
+            true => self.with_table(exchange).ok_or(Denial::SignedOut)?,
+            false => secret.to_owned(),
+        };
+        self.enter(&token).map(|_valid| token)
+    }
+
+    /// The holder of an access token or of a session's token, and the gate for the holder's requests.
+    ///
+    /// # Errors
+    /// When the token is not valid. A worker also refuses an access token that it could use to make changes.
+    pub fn enter(&self, token: &str) -> Result<(Self, Caller), Denial> {
+        let (session, caller) = if token.starts_with(TOKEN) {
+            let found = self.with_table(|it| it.get(&digest(token.as_bytes())).cloned());
+            let (_, session) = found.ok_or(Denial::SignedOut)?;
+            (Some(Arc::downgrade(&session)), session.caller.clone())
+        } else {
+            (None, self.identify(Proof::Token(token))?)
+        };
+        let gate = Self { session, ..self.clone() };
+        let rights = gate.rights(&caller)?;
+        if rights.is_on_worker() && rights.writes() {
+            return Err(Denial::Forbidden(
+                "a worker accepts only tokens that cannot change anything: use a manager"
+                    .to_owned(),
+            ));
+        }
+        Ok((gate, caller))
+    }
+
+    /// Whether the request comes from a session.
+    pub fn is_session(&self) -> bool {
+        self.session.is_some()
+    }
+
+    /// When the request's session expires.
+    pub fn session_end(&self) -> Option<Timestamp> {
+        Some(self.session.as_ref()?.upgrade()?.until)
+    }
+
+    /// Ends the request's session, if it has one.
+    pub fn sign_out(&self) {
+        if let Some(own) = self.session.as_ref().and_then(Weak::upgrade) {
+            self.with_table(|table| table.retain(|_, it| !Arc::ptr_eq(&it.1, &own)));
+        }
+    }
+
+    /// Ends all links and sessions of this node.
+    pub fn end_sessions(&self) {
+        self.with_table(Table::clear);
+    }
+}
