@@ -7,9 +7,13 @@ use swarm_model::id::{ObjectId, ServiceId, TaskId};
 use swarm_model::ingress::INGRESS_ID;
 use swarm_model::object::ObjectSpec;
 use swarm_model::place::Place;
+use swarm_model::service::ServiceSpec;
+use swarm_model::task::Task;
 use swarm_model::view::View;
 
 use crate::lens::{Lens, Selection};
+use crate::rights::Granted;
+use crate::values;
 
 /// Follows the state through one lens.
 #[derive(Debug)]
@@ -40,6 +44,9 @@ impl Filter {
             });
             follow_services(&self.lens, &mut shown, &self.whole, &whole);
             follow_objects(&self.lens, &mut shown, &self.whole, &whole);
+            if self.lens.reader.as_ref().is_some_and(Granted::may_hide) {
+                hide_values(&self.lens, &mut shown, &self.shown);
+            }
             (self.whole, self.shown) = (whole, Arc::new(shown));
             self.selected = self.select();
         }
@@ -182,6 +189,55 @@ fn set<T: Ord + Clone>(
         match change {
             ordset::DiffItem::Add(it) => shown.extend(shows(it).then(|| it.clone())),
             ordset::DiffItem::Remove(it) => drop(shown.remove(it)),
+        }
+    }
+}
+
+/// Takes the values out of the entries that have changed since the filtered view `before`.
+fn hide_values(lens: &Lens, shown: &mut View, before: &View) {
+    let hides = |spec: &ServiceSpec| lens.hides_values(&Place::of_service(spec));
+    rewrite(&mut shown.services, &before.services, |_, it| {
+        if hides(&it.spec) {
+            values::hide_service(Arc::make_mut(it));
+        }
+    });
+    let hidden = |id: &ServiceId| shown.services.get(id).filter(|it| hides(&it.spec));
+    rewrite(&mut shown.histories, &before.histories, |id, it| {
+        if hidden(id).is_some() {
+            Arc::make_mut(it).specs_mut().for_each(values::hide_spec);
+        }
+    });
+    rewrite(&mut shown.tasks, &before.tasks, |_, task: &mut Arc<Task>| {
+        if values::has_values(&task.template)
+            && let Some(service) = hidden(&task.service)
+        {
+            let own = values::hide_template(&task.template, &service.spec);
+            Arc::make_mut(task).template =
+                if own == *service.template { service.template.clone() } else { own.into() };
+        }
+    });
+    let hide = |spec: &mut ObjectSpec| {
+        if lens.hides_values(&Place::of_object(spec)) {
+            values::hide_object(spec);
+        }
+    };
+    rewrite(&mut shown.objects, &before.objects, |_, it| hide(&mut Arc::make_mut(it).spec));
+    rewrite(&mut shown.former_objects, &before.former_objects, |_, it| hide(Arc::make_mut(it)));
+    rewrite(&mut shown.volume_data, &before.volume_data, |_, it| {
+        Arc::make_mut(it).removed.iter_mut().for_each(|it| hide(&mut it.spec));
+    });
+}
+
+fn rewrite<K: Ord + Clone, V: PartialEq + Clone>(
+    shown: &mut OrdMap<K, V>,
+    before: &OrdMap<K, V>,
+    change: impl Fn(&K, &mut V),
+) {
+    for item in before.diff(&shown.clone()) {
+        if let ordmap::DiffItem::Add(key, _) | ordmap::DiffItem::Update { new: (key, _), .. } = item
+            && let Some(value) = shown.get_mut(key)
+        {
+            change(key, value);
         }
     }
 }

@@ -16,6 +16,7 @@ use swarm_model::view::View;
 use crate::caller::account_of;
 use crate::denial::Denial;
 use crate::rights::{Granted, Rights};
+use crate::roles;
 
 type Verdict = Result<(), Denial>;
 
@@ -78,7 +79,12 @@ pub(crate) fn judge(view: &View, rights: &Rights, op: &Op) -> Verdict {
             };
             let record =
                 to.map_or_else(|| history.before(service.template_version), |it| history.find(it));
-            record.map_or(Ok(()), |it| judge.service(*id, &it.spec))
+            // A rollback shows an operator none of the values that the account reads.
+            let mut rights = rights.clone();
+            let hiding = rights.granted.0.iter().filter(|it| roles::hide_values(&it.1));
+            let values: Vec<_> = hiding.map(|it| (it.0.clone(), roles::VALUES.clone())).collect();
+            rights.granted.0.extend(values);
+            record.map_or(Ok(()), |it| Judge { view, rights: &rights }.service(*id, &it.spec))
         }
         Op::UpdateConfig { id, spec, .. } => judge.object(*id, &spec.clone().into()),
         Op::UpdateObject { id, spec, .. } => judge.object(*id, spec),

@@ -99,6 +99,11 @@ impl Lens {
                     || reads(Action::new(GET, SECRETS, Some(&place.namespace))))
     }
 
+    /// Whether the object at `place` is shown without its values.
+    pub fn hides_values(&self, place: &Place) -> bool {
+        self.reader.as_ref().is_some_and(|it| it.hides(&Action::on_place(GET, place)))
+    }
+
     /// Whether the view has the settings of a namespace. It has those of all objects that it shows.
     pub(crate) fn shows_settings(&self, namespace: &Namespace) -> bool {
         let is_granted = |it: &Granted| {

@@ -17,6 +17,7 @@ pub mod policy;
 pub mod resources;
 mod rights;
 pub mod roles;
+pub mod values;
 
 pub use action::Action;
 pub use caller::{Caller, account_of};

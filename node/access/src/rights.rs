@@ -16,9 +16,9 @@ use crate::action::Action;
 use crate::caller::{Caller, credential_of};
 use crate::denial::Denial;
 use crate::resources::{
-    ATTACH, BACKUPS, BUILDS, CLUSTER, CREATE, DELETE, EXEC, FORWARD, GET, IMAGES, JOIN_TOKENS,
-    LIST, LOGINS, NODES, PATCH, PROGRAMS, PULL, PUSH, RECOVERY, SERVICES, UPDATE, VOLUME_DATA,
-    WRITES,
+    ATTACH, BACKUPS, BUILDS, CLUSTER, CONFIGS, CREATE, DELETE, EXEC, FORWARD, GET, IMAGES,
+    JOIN_TOKENS, LIST, LOGINS, NODES, PATCH, PROGRAMS, PULL, PUSH, READS, RECOVERY, SERVICES,
+    UPDATE, VOLUME_DATA, WRITES,
 };
 use crate::roles;
 
@@ -31,14 +31,18 @@ pub(crate) struct Granted(pub(crate) Vec<(Option<Namespace>, Arc<[Rule]>)>);
 
 impl Granted {
     pub(crate) fn of(access: &Access, to: Grantee) -> Self {
-        let grants = access.grants_of(to);
-        Self(
-            grants
-                .filter_map(|it| {
-                    Some((it.namespace.clone(), roles::rules(access, &it.role)?.clone()))
-                })
-                .collect(),
-        )
+        let is_program = matches!(&to, Grantee::Account(id)
+            if access.accounts().get(id).is_some_and(|it| it.name.namespace.is_some()));
+        let mut all = Vec::new();
+        for grant in access.grants_of(to) {
+            let Some(rules) = roles::rules(access, &grant.role) else { continue };
+            all.push((grant.namespace.clone(), rules.clone()));
+            // A chart that binds `view` to its service account expects the content of ConfigMaps.
+            if is_program && grant.binding.is_some() && roles::hide_values(rules) {
+                all.push((grant.namespace.clone(), roles::VALUES.clone()));
+            }
+        }
+        Self(all)
     }
 
     pub(crate) fn allows(&self, action: &Action) -> bool {
@@ -52,6 +56,19 @@ impl Granted {
     pub(crate) fn namespaces(&self, action: &Action) -> Option<BTreeSet<Namespace>> {
         let matching = self.0.iter().filter(|(_, rules)| rules.iter().any(|it| action.matches(it)));
         matching.map(|(place, _)| place.clone()).collect()
+    }
+
+    /// Whether the values of the object that `get` names are hidden: a viewer's or operator's grant shows the
+    /// object, and no other grant does.
+    pub(crate) fn hides(&self, get: &Action) -> bool {
+        let here = || self.0.iter().filter(|(place, _)| place.is_none() || *place == get.namespace);
+        let mut others = here().filter(|it| !roles::hide_values(&it.1)).flat_map(|it| it.1.iter());
+        here().any(|it| roles::hide_values(&it.1))
+            && !others.any(|rule| READS.into_iter().any(|verb| get.with_verb(verb).matches(rule)))
+    }
+
+    pub(crate) fn may_hide(&self) -> bool {
+        self.0.iter().any(|it| roles::hide_values(&it.1))
     }
 
     pub(crate) fn is_admin(&self) -> bool {
@@ -313,6 +330,22 @@ impl Rights {
         if self.allows(&get.with_verb(LIST)) { Ok(()) } else { self.check(get) }
     }
 
+    /// Whether the caller gets placeholders for the [values](crate::values) of the object that `get` names.
+    pub fn hides(&self, get: &Action) -> bool {
+        self.granted.hides(get)
+    }
+
+    /// Whether [`Self::hides`] may be true for any object.
+    pub fn may_hide(&self) -> bool {
+        self.granted.may_hide()
+    }
+
+    /// Whether the caller sees the values of all services and configs in `namespace`.
+    pub fn sees_values(&self, namespace: Option<&Namespace>) -> bool {
+        let gets = [SERVICES, CONFIGS].map(|it| Action::new(GET, it, namespace));
+        gets.iter().all(|it| self.allows(it) && !self.hides(it))
+    }
+
     /// Whether requests to registries may use the logins that serve `namespace`. A caller who may deploy could
     /// read any image by running it.
     pub fn may_use_logins(&self, namespace: &Namespace) -> bool {
@@ -364,7 +397,13 @@ impl Rights {
     /// An action that `rules` allow in `namespace`, but the caller's own rules there do not.
     pub(crate) fn lacking(&self, namespace: Option<&Namespace>, rules: &[Rule]) -> Option<Action> {
         let own: Vec<&Rule> = self.rules(namespace).collect();
-        for rule in rules.iter().filter(|rule| !self.is_admin() && !own.contains(rule)) {
+        // A role that hides values does not cover one that shows them.
+        let covering = self.granted.0.iter().filter(|(place, own)| {
+            (place.is_none() || place.as_ref() == namespace)
+                && (roles::hide_values(rules) || !roles::hide_values(own))
+        });
+        let covering: Vec<&Rule> = covering.flat_map(|it| it.1.iter()).collect();
+        for rule in rules.iter().filter(|rule| !self.is_admin() && !covering.contains(rule)) {
             let names = rule.names.iter().map(Some).chain(rule.names.is_empty().then_some(None));
             for (verb, group) in
                 rule.verbs.iter().flat_map(|verb| rule.groups.iter().map(move |it| (verb, it)))
@@ -381,6 +420,8 @@ impl Rights {
                         name: name.cloned(),
                         namespace: namespace.cloned(),
                     };
+                    let has_values = roles::VALUES.iter().any(|it| action.matches(it));
+                    let own = if has_values { &covering } else { &own };
                     if !own.iter().any(|rule| action.matches(rule)) {
                         return Some(action);
                     }

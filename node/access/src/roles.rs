@@ -136,3 +136,15 @@ pub(crate) fn allow_everything(rules: &[Rule]) -> bool {
         it.names.is_empty() && [&it.verbs, &it.groups, &it.resources].into_iter().all(is_any)
     })
 }
+
+/// Whether `rules` are those of `viewer` or `operator`, which see no [values](crate::values).
+pub(crate) fn hide_values(rules: &[Rule]) -> bool {
+    let is_same = |own: &Arc<[Rule]>| std::ptr::eq(&**own, rules) || **own == *rules;
+    ["viewer", "operator"].into_iter().filter_map(built_in).any(is_same)
+}
+
+/// Allows reading the kinds that have values.
+pub(crate) static VALUES: LazyLock<Arc<[Rule]>> = LazyLock::new(|| {
+    let core = "pods configmaps replicationcontrollers */status";
+    [(READ, "", core), (READ, "apps batch", "*")].iter().map(rule).collect()
+});

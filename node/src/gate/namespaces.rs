@@ -1,5 +1,6 @@
 //! The policy and the quota of namespaces, as a request meets them. These calls need the whole state.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use swarm_access::Action;
@@ -27,7 +28,8 @@ impl Pass {
             if view.namespaces.all().is_empty() {
                 return Ok(());
             }
-            let mut op = op.clone();
+            let mut op = swarm_access::values::restore(&view, op)
+                .map_or_else(|_placeholder| op.clone(), Cow::into_owned);
             if self.place_all(&mut op).is_err() || !admission::is_needed(&view, &op) {
                 return Ok(());
             }

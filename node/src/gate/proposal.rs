@@ -1,8 +1,9 @@
 //! The way of a change through the gate: it gets its namespace, is judged, and is proposed in the caller's name.
 
+use std::borrow::Cow;
 use std::time::Duration;
 
-use swarm_access::{Caller, Denial, Selection};
+use swarm_access::{Caller, Denial, Selection, values};
 use swarm_model::command::Op;
 use swarm_model::edit::Edit;
 use swarm_model::id::{ObjectId, RequestId, ServiceId};
@@ -87,7 +88,9 @@ impl Pass {
     /// # Errors
     /// The first missing right.
     pub fn judge(&self, op: &Op) -> Result<(), Denial> {
-        swarm_access::judge(&self.gate.backend.view(), &self.current_rights()?, op)
+        let view = self.gate.backend.view();
+        let op = values::restore(&view, op).unwrap_or(Cow::Borrowed(op));
+        swarm_access::judge(&view, &self.current_rights()?, &op)
     }
 
     /// The request id for a client's idempotency key. Equal keys of different callers yield different ids, so that
@@ -115,6 +118,9 @@ impl Pass {
         self.place_all(&mut op)?;
         crate::audit::note(&self.gate.backend.view(), &op);
         self.judge(&op)?;
+        if let Cow::Owned(restored) = values::restore(&self.gate.backend.view(), &op)? {
+            op = restored;
+        }
         self.pace().await;
         match self.gate.backend.propose_if(if_revision, self.actor(), request, op, patience).await {
             Err(ProposeError::Rejected(rejection)) => Err(self.redacted(rejection).into()),

@@ -65,7 +65,7 @@ pub(crate) async fn delete(call: &Call, target: &Target) -> Result<Option<Reply>
         let what = "has ended: it disappears when its workload replaces it";
         return Err(target.error(StatusCode::METHOD_NOT_ALLOWED, what));
     }
-    Ok(Some(reply::warned(reply::ok(&pod.object), &options.warnings)))
+    Ok(Some(reply::warned(reply::ok(&call.node.shown("Pod", pod.object)), &options.warnings)))
 }
 
 /// Evicts a pod. A pod without a workload is deleted.

@@ -8,6 +8,7 @@ use futures::Stream;
 use http::{Method, Request, StatusCode};
 use http_body_util::{BodyExt as _, Full};
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 use swarm_native::types::ErrorBody;
 use swarm_native::{Body, Native, Reading, json};
 
@@ -19,6 +20,17 @@ use crate::reply::{Error, Reply};
 pub(crate) struct Node(pub(crate) Native, Arc<AtomicBool>);
 
 impl Node {
+    /// `object` without the values that the caller may not see.
+    pub(crate) fn shown(&self, kind: &str, mut object: Value) -> Value {
+        swarm_access::values::hide_in(self.0.backend().rights(), kind, &mut object);
+        object
+    }
+
+    /// Whether [`Self::shown`] may change an object.
+    pub(crate) fn may_hide(&self) -> bool {
+        self.0.backend().rights().may_hide()
+    }
+
     /// Like [`Self::read`], but fails on a node that has no state yet.
     pub(crate) async fn read_cluster(&self) -> Result<Reading, Error> {
         let reading = self.read().await;

@@ -24,6 +24,7 @@ pub(crate) async fn answer(call: Call, target: Target) -> Result<Reply, Error> {
     if !target.name.is_empty() && !call.is("watch") {
         let (snapshot, _) = Snapshot::about(&call.node, &call.method, &target).await?;
         let object = show::find(&snapshot, &target).ok_or_else(|| target.not_found())?;
+        let object = call.node.shown(resource.kind, object);
         let metadata = json!({"resourceVersion": object["metadata"]["resourceVersion"]});
         return Ok(reply::ok(&match target.part.as_str() {
             "scale" => show::scale(&object),
@@ -76,8 +77,10 @@ fn list(
     };
     let mut head = head.to_string();
     head.pop();
+    let node = call.node.clone();
     let entries = items.into_iter().map(move |item| match wants_table {
-        true => show::table_row(kind, item.value()).to_string(),
+        true => show::table_row(kind, node.shown(kind, item.value())).to_string(),
+        false if node.may_hide() => node.shown(kind, item.value()).to_string(),
         false => item.json.to_string(),
     });
     let entries = entries.enumerate().map(|(at, it)| if at == 0 { it } else { format!(",{it}") });

@@ -171,14 +171,14 @@ impl Watch {
             (Some(_), Some(new)) => ("MODIFIED", new),
             (Some(old), None) => ("DELETED", old),
         };
+        let shown = || self.node.shown(self.resource.kind, item.value_at(change.version));
         let object = if self.wants_table {
             let metadata = json!({"resourceVersion": change.version.to_string()});
-            show::table(self.resource.kind, vec![item.value_at(change.version)], metadata)
-                .to_string()
-        } else if item.version == change.version {
+            show::table(self.resource.kind, vec![shown()], metadata).to_string()
+        } else if item.version == change.version && !self.node.may_hide() {
             item.json.to_string()
         } else {
-            item.value_at(change.version).to_string()
+            shown().to_string()
         };
         Some(format!("{{\"type\":\"{kind}\",\"object\":{object}}}\n"))
     }

@@ -145,12 +145,12 @@ async fn change_pod(
 ) -> Result<Reply, Failure> {
     let (changes, planned) = pod_change::plan(snapshot, target, edit, pod)?;
     if changes.resources.is_empty() {
-        return Ok(reply::ok(&planned));
+        return Ok(reply::ok(&call.node.shown("Pod", planned)));
     }
     let is_dry = !call.get("dryRun").is_empty();
     let warnings = apply(call, reading, target, changes, is_dry).await?;
     let after = if is_dry { None } else { show::find(&Snapshot::read(&call.node).await?, target) };
-    Ok(reply::warned(reply::ok(&after.unwrap_or(planned)), &warnings))
+    Ok(reply::warned(reply::ok(&call.node.shown("Pod", after.unwrap_or(planned))), &warnings))
 }
 
 /// Creates or changes an object.
@@ -208,7 +208,8 @@ async fn change(
         // safe even in a dry run or on a worker.
         result["data"] = new.get("data").cloned().unwrap_or_else(|| json!({}));
     }
-    let result = versions::convert(result, target.resource.version);
+    let result =
+        versions::convert(call.node.shown(target.resource.kind, result), target.resource.version);
     let result = if target.part.is_empty() { result } else { show::scale(&result) };
     let code = if old.is_some() { StatusCode::OK } else { StatusCode::CREATED };
     Ok(reply::warned(reply::json(code, &result), &warnings))

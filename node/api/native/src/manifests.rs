@@ -176,8 +176,11 @@ pub(super) async fn commit(
 /// Removes the workloads that follow from a change, if the caller may not read them.
 fn hide_unreadable(rights: &Rights, view: &View, answer: &mut ApplyAnswer) {
     let readable = Lens::readable(rights, Selection::All);
-    answer.objects.retain(|object| {
+    answer.objects.retain_mut(|object| {
         let service = object.id.parse::<ServiceId>().ok().and_then(|id| view.services.get(&id));
+        if service.is_some_and(|it| readable.hides_values(&Place::of_service(&it.spec))) {
+            object.differences.clear();
+        }
         service.is_none_or(|it| readable.shows(&Place::of_service(&it.spec)))
     });
 }

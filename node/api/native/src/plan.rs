@@ -2,6 +2,7 @@
 //!
 //! Nothing is changed. Any node can serve the request, and the result is as current as any other read.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::State;
@@ -105,7 +106,8 @@ pub(super) async fn forecast_of(
     let is_whole =
         (widest.services.len(), widest.objects.len()) == (view.services.len(), view.objects.len());
     let view = if is_whole || *api.backend.lens() == Lens::WHOLE { view } else { &widest };
-    let (before, planned, now) = (view.clone(), ops.clone(), api.backend.now());
+    let (before, planned, now) =
+        (with_distinct_history(api, view, &ops), ops.clone(), api.backend.now());
     let make = move || {
         let until = Instant::now() + PATIENCE;
         let trial = || Trial { machine: Machine::trial(before.clone()), until };
@@ -129,6 +131,24 @@ pub(super) async fn forecast_of(
         made.warnings.extend(warnings::of_op(api, [view, &after], op).await);
     }
     Ok(made)
+}
+
+/// Templates that differ only in hidden values look equal, but a rollback between them replaces the tasks.
+fn with_distinct_history(api: &Api, view: &View, ops: &[Op]) -> View {
+    let mut view = view.clone();
+    for op in ops {
+        if let Op::RollbackService { id, .. } = op
+            && let Some((service, history)) = view.services.get(id).zip(view.histories.get_mut(id))
+            && api.backend.lens().hides_values(&Place::of_service(&service.spec))
+        {
+            let versions: Vec<_> = history.records().iter().map(|it| it.template_version).collect();
+            let specs = Arc::make_mut(history).specs_mut().zip(versions);
+            for (spec, version) in specs.filter(|it| it.1 != service.template_version) {
+                Arc::make_mut(spec).task_template.force_update = u64::MAX - version.0;
+            }
+        }
+    }
+    view
 }
 
 /// The command for the change.
