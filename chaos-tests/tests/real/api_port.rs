@@ -1,5 +1,6 @@
 //! The API's port: `swarm`, `docker` and `kubectl` on a machine without a node, and the audit log.
 
+mod dashboard;
 mod metrics;
 mod prometheus;
 mod tenants;

@@ -1,7 +1,6 @@
 //! Identifies the caller of each request to a port, and passes the request to its API.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::response::{IntoResponse as _, Response};
 use http::{HeaderValue, Method, Request, StatusCode, header};

@@ -29,7 +29,7 @@ pub(super) fn deployment(name: &str) -> Value {
     object("apps/v1", "Deployment", name, json!({"spec": spec}))
 }
 
-fn binding([role_kind, role]: [&str; 2], [kind, name]: [&str; 2]) -> Value {
+pub(super) fn binding([role_kind, role]: [&str; 2], [kind, name]: [&str; 2]) -> Value {
     let role = json!({"apiGroup": "rbac.authorization.k8s.io", "kind": role_kind, "name": role});
     let rest = json!({"roleRef": role, "subjects": [{"kind": kind, "name": name}]});
     object("rbac.authorization.k8s.io/v1", "RoleBinding", "b", rest)

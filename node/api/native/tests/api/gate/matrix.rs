@@ -56,7 +56,7 @@ async fn callers(are_tenants: bool) -> Vec<(String, User)> {
 }
 
 /// The requests for each resource and verb that discovery announces.
-async fn kubernetes_routes(root: &User) -> Vec<String> {
+pub(super) async fn kubernetes_routes(root: &User) -> Vec<String> {
     let items = |list: &Value| list.as_array().unwrap().clone();
     let versions =
         items(&root.get("/apis").await["groups"]).into_iter().flat_map(|it| items(&it["versions"]));
@@ -87,7 +87,7 @@ async fn kubernetes_routes(root: &User) -> Vec<String> {
     routes
 }
 
-fn about(route: &str, name: &str) -> String {
+pub(super) fn about(route: &str, name: &str) -> String {
     let name = if route.contains("/tasks/") { format!("{name}.1") } else { name.to_owned() };
     let filled = ["{ref}", "{digest}", "**", "*"]
         .iter()

@@ -4,5 +4,7 @@ mod delegation;
 mod kubernetes;
 mod matrix;
 mod namespaces;
+mod pasted;
 mod tenants;
+mod values;
 mod world;
