@@ -83,6 +83,8 @@ pub(crate) enum Command {
     #[command(flatten)]
     Access(commands::access::Access),
     Audit(commands::audit::Audit),
+    #[command(subcommand)]
+    LogSink(commands::log_sink::LogSink),
     DockerEnv(commands::docker_env::DockerEnv),
     Kubeconfig(commands::kubeconfig::Kubeconfig),
     Version(commands::version::Version),

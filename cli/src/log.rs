@@ -2,6 +2,7 @@
 
 use std::io::IsTerminal as _;
 
+use swarm_shipping::journal::DaemonLog;
 use tracing::Level;
 use tracing_subscriber::Layer as _;
 use tracing_subscriber::filter::Targets;
@@ -29,6 +30,9 @@ pub(crate) fn start(is_daemon: bool) {
     let no_colour = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
     let ansi = std::io::stderr().is_terminal() && !no_colour;
     let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr).with_ansi(ansi);
+    let shipped =
+        tracing_subscriber::fmt::layer().with_writer(|| DaemonLog).with_ansi(false).without_time();
+    let lines = lines.and_then(shipped);
     // Fails only if logging was started before.
     let _started = tracing_subscriber::registry().with(lines.with_filter(targets)).try_init();
     if let Some(error) = error {

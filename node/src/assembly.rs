@@ -172,6 +172,7 @@ async fn start_parts(mut parts: Parts) -> Result<Node, AssemblyError> {
         mounts: Arc::new(VolumeMounts::new(&parts.data_dir)),
         storage: storage_quota::Ledger::default(),
         board: Late::new(),
+        shipping: swarm_shipping::Shipper::new(parts.logs.clone(), parts.clock.clone(), parts.work),
         data_dir: parts.data_dir,
         description: parts.description,
         started_at: parts.clock.now(),
@@ -271,6 +272,7 @@ fn spawn_loops(core: &Arc<Core>, peers: &Peers) {
     core.tasks.spawn("epoch", epoch::run(core.clone()));
     core.tasks.spawn("disk pressure", pressure::run(core.clone()));
     core.tasks.spawn("volumes", volumes::run(core.clone()));
+    core.tasks.spawn("log shipping", crate::shipping::run(core.clone()));
     core.tasks.spawn("storage quotas", storage_quota::enforcer::run(core.clone()));
     core.tasks.spawn("folders", crate::folders::run(core.clone()));
     core.tasks.spawn("containers", crate::container_cleanup::run(core.clone()));

@@ -82,6 +82,8 @@ pub struct Core {
     pub identity: watch::Sender<Identity>,
     /// Task output on this node.
     pub logs: LogStore,
+    /// Sends logs to the log sinks.
+    pub shipping: swarm_shipping::Shipper,
     /// The runtimes for tasks on this node.
     pub runtimes: Registry,
     /// The resource use of this node and its tasks.

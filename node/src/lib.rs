@@ -36,6 +36,7 @@ mod resolver;
 mod router;
 mod session;
 pub mod setup;
+mod shipping;
 pub mod slot_directories;
 mod sockets;
 pub mod standalone;

@@ -286,6 +286,7 @@ async fn start(
     addresses: &mut Addresses,
 ) -> Result<(Node, Option<Mesh>), DaemonError> {
     let clock: Arc<dyn Clock> = Arc::new(SystemClock);
+    swarm_shipping::journal::open(&given.dir.join(LOGS), &clock);
     let peers = config::load_peers(given.dir)?;
     let (store, given) = open_store(given, !peers.is_empty())?;
     let Given { dir, upgrader, config, identity, read_only, .. } = given;

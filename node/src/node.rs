@@ -53,6 +53,7 @@ use crate::remote::request::{Reach, ReachError};
 use crate::{network, propose, remote};
 use swarm_runtime::cgroup::Cgroups;
 use swarm_runtime::logs::LogQuery;
+use swarm_shipping::SinkStatuses;
 
 /// Time limit for the leader to report the lag of the other replicas.
 const LAG_DEADLINE: Duration = Duration::from_secs(1);
@@ -235,6 +236,10 @@ impl Backend for Node {
 
     fn folder_content(&self, node: NodeId, paths: Vec<String>) -> BoxFuture<'_, Option<Contents>> {
         content::ask(&self.core, node, paths).boxed()
+    }
+
+    fn log_sink_status(&self, node: NodeId) -> BoxFuture<'_, Option<SinkStatuses>> {
+        crate::shipping::calls::status(&self.core, node).boxed()
     }
 
     fn audit(

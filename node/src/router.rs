@@ -18,7 +18,7 @@ use crate::identity::{signing, tunnel};
 use crate::membership::{authority, certificate, departure, join, maintenance, sealing};
 use crate::recovery::{incarnation, readmission};
 use crate::remote::{logs, top};
-use crate::{dispatch, folders, images, network, propose, proxy, remote};
+use crate::{dispatch, folders, images, network, propose, proxy, remote, shipping};
 
 /// Routes calls to the parts of one node.
 #[derive(Debug)]
@@ -148,6 +148,10 @@ fn member(core: Arc<Core>, peer: Peer, method: Method, body: Bytes) -> Answer {
         Method::ImageFind => images::serve::find(core, body).boxed(),
         Method::SignToken => signing::serve(core, peer, body).boxed(),
         Method::TaskTop => top::serve(core, body).boxed(),
+        Method::LogSinkTarget => {
+            async move { shipping::calls::serve_target(&core, &body).await }.boxed()
+        }
+        Method::LogSinkStatus => async move { Ok(shipping::calls::serve_status(&core)) }.boxed(),
         Method::FolderContent => async move { folders::content::serve(&body).await }.boxed(),
         Method::Firewalls => async move { network::firewalls::serve(&core, &body).await }.boxed(),
         Method::Audit => async move { remote::audit::serve(&core, &body).await }.boxed(),
@@ -155,8 +159,6 @@ fn member(core: Arc<Core>, peer: Peer, method: Method, body: Bytes) -> Answer {
         Method::Metrics => crate::metrics::remote::serve(core, body).boxed(),
         Method::GossipSync => async move { core.gossip.handle_sync(peer, &body) }.boxed(),
         Method::Join
-        | Method::LogSinkTarget
-        | Method::LogSinkStatus
         | Method::RenewExpired
         | Method::RaftAppend
         | Method::RaftSnapshot

@@ -96,6 +96,11 @@ async fn the_page_on_hooks_shows_what_happens() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_page_on_log_shipping_shows_what_happens() -> Result<()> {
+    page_says("log-shipping", &["Connection refused", ":3101\"", "\"LostLines\": 0"]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_page_on_secrets_shows_what_happens() -> Result<()> {
     let expected = ["it has 9 bytes\n", "it has 8 bytes\n", "exit 4: a service uses it"];
     page_says("secrets", &expected).await

@@ -58,6 +58,7 @@ mod late_starts;
 mod leader;
 mod leaving;
 mod listening;
+mod log_shipping;
 mod lost_data;
 mod lost_replica;
 mod lost_worker;

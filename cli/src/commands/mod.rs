@@ -26,6 +26,7 @@ pub(crate) mod join;
 pub(crate) mod join_token;
 pub(crate) mod kubeconfig;
 pub(crate) mod leave;
+pub(crate) mod log_sink;
 pub(crate) mod login;
 pub(crate) mod man;
 pub(crate) mod metrics;
@@ -192,6 +193,7 @@ async fn dispatch(global: &Global, command: Command) -> Result<(), Failure> {
         Command::Context(command) => Box::pin(command.run(global)).await,
         Command::Access(command) => Box::pin(command.run(global)).await,
         Command::Audit(command) => Box::pin(command.run(global)).await,
+        Command::LogSink(command) => Box::pin(command.run(global)).await,
         Command::DockerEnv(command) => Box::pin(command.run(global)).await,
         Command::Kubeconfig(command) => Box::pin(command.run(global)).await,
         Command::Version(command) => command.run(&global.client()?).await,

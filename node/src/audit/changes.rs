@@ -94,6 +94,14 @@ fn of_op(view: &View, op: &Op) -> Option<Changed> {
         Op::RemoveConfig { id } | Op::RemoveObject { id, .. } => {
             object(DELETE, &view.objects.get(id)?.spec)
         }
+        Op::EditLogSink(edit) => {
+            let (verb, settings) = match (&edit.settings, view.log_sinks.get(&edit.id)) {
+                (Some(new), None) => (CREATE, new),
+                (Some(new), Some(_)) => (UPDATE, new),
+                (None, old) => (DELETE, &old?.settings),
+            };
+            changed(verb, None, format!("log sink {} at {}", settings.name, settings.address))
+        }
         Op::UpdateNode { id, .. } => {
             changed(UPDATE, None, format!("node {}", view.nodes.get(id)?.description.hostname))
         }

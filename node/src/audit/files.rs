@@ -7,6 +7,8 @@ use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 use swarm_file::DiskReserve;
+use swarm_model::log_sink::LogKind;
+use swarm_shipping::journal;
 
 use super::entry::{AuditEntry, AuditQuery, AuditResult, ENTRIES_MAX};
 
@@ -57,6 +59,7 @@ impl Series {
         }
         let mut text = if last == [b'\n'] { Vec::new() } else { vec![b'\n'] };
         super::lines::append(&mut text, entries)?;
+        journal::write(LogKind::Audit, text.trim_ascii_start());
         file.write_all(&text)
     }
 

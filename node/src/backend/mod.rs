@@ -47,6 +47,7 @@ use crate::remote::checkup::{Checkup, Question};
 use crate::remote::cpu_use::TaskTop;
 use crate::remote::request::{Reach, ReachError};
 use swarm_runtime::logs::{LogLine, LogQuery};
+use swarm_shipping::SinkStatuses;
 
 /// Maximum duration of a change on a LAN, including all waiting.
 pub const PROPOSE_DEADLINE: Duration = Duration::from_secs(10);
@@ -160,6 +161,11 @@ pub trait Backend: Debug + Send + Sync + 'static {
 
     /// The content of the folders `paths` on another node; `None` without an answer in about two seconds.
     fn folder_content(&self, node: NodeId, paths: Vec<String>) -> BoxFuture<'_, Option<Contents>>;
+
+    /// The state of each log sink on `node`; `None` if the node does not answer.
+    fn log_sink_status(&self, _node: NodeId) -> BoxFuture<'_, Option<SinkStatuses>> {
+        async { None }.boxed()
+    }
 
     /// Searches the audit log of `node`.
     fn audit(

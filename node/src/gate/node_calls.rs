@@ -13,6 +13,7 @@ use swarm_control::subnets::Routes;
 use swarm_model::actor::Actor;
 use swarm_model::config::Data;
 use swarm_model::id::{NodeId, ObjectId, RequestId, TaskId};
+use swarm_model::log_sink::LogSinks;
 use swarm_model::meta::Revision;
 use swarm_model::node::Role;
 use swarm_model::port::HostPort;
@@ -21,6 +22,7 @@ use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 use swarm_net::transport::MessageStream;
 use swarm_runtime::logs::LogQuery;
+use swarm_shipping::SinkStatuses;
 use tokio::time::timeout;
 
 use super::pass::Pass;
@@ -72,6 +74,7 @@ impl Pass {
         port_obstacle() -> BoxFuture<'_, Option<String>>;
         firewall_obstacles(node: NodeId, traffic: Traffic) -> BoxFuture<'_, Vec<String>>;
         begin_volume(id: ObjectId, name: String) -> BoxFuture<'_, bool>;
+        log_sink_status(node: NodeId) -> BoxFuture<'_, Option<SinkStatuses>>;
         folder_content(node: NodeId, paths: Vec<String>) -> BoxFuture<'_, Option<Contents>>;
         audit(node: NodeId, query: AuditQuery) -> BoxFuture<'_, Result<Vec<AuditEntry>, String>>;
         clocks() -> BoxFuture<'_, Vec<PeerClock>>;
@@ -101,6 +104,11 @@ impl Pass {
         let spec = &view.objects.get(&id)?.spec;
         let name = spec.owner().resource.as_ref().map(|it| it.name.clone());
         Some(Action { name, ..Action::new(verb, SECRETS, Some(spec.namespace())) })
+    }
+
+    /// The log sinks. No filtered view has them.
+    pub fn log_sinks(&self) -> Arc<LogSinks> {
+        self.gate.backend.view().log_sinks.clone()
     }
 
     /// Encrypts the content of a secret.

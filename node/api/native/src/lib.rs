@@ -47,6 +47,7 @@ mod ingress_ports;
 pub mod json;
 mod kube_secrets;
 mod last_line;
+mod log_sinks;
 mod logs;
 mod manifests;
 mod metrics;

@@ -12,6 +12,7 @@ mod endpoints;
 mod events;
 mod fields;
 mod images;
+mod log_sinks;
 mod login;
 mod logs;
 mod metrics;
@@ -56,6 +57,7 @@ pub use images::{
     ImageBlob, ImageDetails, ImageEntry, ImageLine, ImageName, ImageProgress, ImageRequest,
     ImageStep, ImagesRemoved, RegistryLogin, TagRequest,
 };
+pub use log_sinks::*;
 pub use login::*;
 pub use logs::LogEntry;
 pub use metrics::*;
