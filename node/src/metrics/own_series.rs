@@ -107,6 +107,27 @@ fn of_daemon(out: &mut Exposition, core: &Core, node: &Labels) {
     ] {
         out.add(name, help, node, value);
     }
+    for it in core.shipping.status() {
+        let sink = node.with("sink", &it.name);
+        out.add(
+            "swarm_log_lines_shipped_total",
+            "Lines that a sink has accepted.",
+            &sink,
+            it.shipped_lines,
+        );
+        out.add(
+            "swarm_log_lines_lost_total",
+            "Lines that a sink will never get.",
+            &sink,
+            it.lost_lines,
+        );
+        out.add(
+            "swarm_log_pending_bytes",
+            "Output that waits for a sink.",
+            &sink,
+            it.pending_bytes,
+        );
+    }
     out.add("machine_cpu_cores", "Cores that the node offers.", node, offered.cpu.0 as f64 / 1e3);
     out.add(
         "swarm_build_info",
