@@ -73,6 +73,8 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Metrics(commands::metrics::Metrics),
     Events(commands::events::Events),
+    #[command(subcommand)]
+    Alert(commands::alert::Alert),
     Status(commands::status::Status),
     Dashboard(commands::dashboard::Dashboard),
     Info(commands::info::Info),

@@ -269,6 +269,7 @@ async fn stand_alone(
 fn spawn_loops(core: &Arc<Core>, peers: &Peers) {
     core.tasks.spawn("leader", leader::run(core.clone()));
     core.tasks.spawn("upkeep", maintenance::run(core.clone(), peers.clone()));
+    core.tasks.spawn("alerts", crate::alerts::run(core.clone()));
     core.tasks.spawn("epoch", epoch::run(core.clone()));
     core.tasks.spawn("disk pressure", pressure::run(core.clone()));
     core.tasks.spawn("volumes", volumes::run(core.clone()));

@@ -2,6 +2,7 @@
 
 mod admission;
 pub mod agent;
+pub mod alerts;
 pub mod api_socket;
 pub mod assembly;
 pub mod audit;

@@ -377,6 +377,10 @@ impl Backend for Node {
         running_node::order(&self.core, lost).boxed()
     }
 
+    fn alerting(&self) -> Option<crate::alerts::Alerting> {
+        Some(crate::alerts::Alerting(self.core.clone()))
+    }
+
     fn backup(&self, stale: bool) -> BoxFuture<'_, Result<Vec<u8>, ProposeError>> {
         running_node::backup(&self.core, stale).boxed()
     }

@@ -7,6 +7,7 @@ mod absences;
 mod access;
 mod addresses;
 mod adoption;
+mod alerts;
 mod all_simulated;
 mod ansible;
 mod api_port;

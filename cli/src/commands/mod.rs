@@ -2,6 +2,7 @@
 //! commands use.
 
 pub(crate) mod access;
+pub(crate) mod alert;
 pub(crate) mod apply;
 pub(crate) mod audit;
 pub(crate) mod backup;
@@ -190,6 +191,7 @@ async fn dispatch(global: &Global, command: Command) -> Result<(), Failure> {
         Command::Info(command) => command.run(&global.client()?).await,
         Command::Doctor(command) => command.run(global).await,
         Command::Login(command) => Box::pin(command.run(global)).await,
+        Command::Alert(command) => Box::pin(command.run(global)).await,
         Command::Context(command) => Box::pin(command.run(global)).await,
         Command::Access(command) => Box::pin(command.run(global)).await,
         Command::Audit(command) => Box::pin(command.run(global)).await,

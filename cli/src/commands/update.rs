@@ -108,7 +108,7 @@ impl OidcChanges {
 #[derive(Debug, Clone, Copy)]
 struct PinnedTiming(Option<Timing>);
 
-fn switch(text: &str) -> Result<bool, UnknownVariant> {
+pub(crate) fn switch(text: &str) -> Result<bool, UnknownVariant> {
     match text {
         "on" => Ok(true),
         "off" => Ok(false),

@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use swarm_access::resources::{CREATE, DELETE, UPDATE};
 use swarm_model::access::{Access, AccessEdit, Credential, Grant, Grantee};
+use swarm_model::alert::AlertEdit;
 use swarm_model::command::Op;
 use swarm_model::edit::Edit;
 use swarm_model::kind::ObjectSpec;
@@ -102,6 +103,18 @@ fn of_op(view: &View, op: &Op) -> Option<Changed> {
             };
             changed(verb, None, format!("log sink {} at {}", settings.name, settings.address))
         }
+        Op::Alerts(edit) => match &**edit {
+            AlertEdit::AddChannel(it) => {
+                changed(CREATE, None, format!("alert channel {}", it.name))
+            }
+            AlertEdit::RemoveChannel(name) => {
+                changed(DELETE, None, format!("alert channel {name}"))
+            }
+            edit => {
+                let spec = &view.services.get(&edit.service()?)?.spec;
+                changed(UPDATE, Some(&spec.namespace), format!("alerts of service {}", spec.name))
+            }
+        },
         Op::UpdateNode { id, .. } => {
             changed(UPDATE, None, format!("node {}", view.nodes.get(id)?.description.hostname))
         }

@@ -288,6 +288,11 @@ pub trait Backend: Debug + Send + Sync + 'static {
         async { Err(ProposeError::Unavailable { reason: NO_DISK.to_owned() }) }.boxed()
     }
 
+    /// The alerting of this node; `None` if it sends no alerts.
+    fn alerting(&self) -> Option<crate::alerts::Alerting> {
+        None
+    }
+
     /// An unencrypted archive of the whole local state and the managers' keys. `stale` means that the state may
     /// lack newer changes; the archive records this flag.
     fn backup(&self, stale: bool) -> BoxFuture<'_, Result<Vec<u8>, ProposeError>> {

@@ -1,6 +1,7 @@
 //! The gate between the APIs and the node. The APIs hold a [`Gate`], never the [`Backend`], and each request
 //! works through a [`Pass`] for its caller. The crate `swarm-access` makes the decisions.
 
+mod alerts;
 mod choices;
 mod entrance;
 mod images;

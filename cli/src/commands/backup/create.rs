@@ -10,8 +10,8 @@ use std::time::Duration;
 use clap::Args;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::io::Errno;
-use serde_json::json;
-use swarm_native::types::BackupAnswer;
+use serde_json::{Value, json};
+use swarm_native::types::{BackupAnswer, BackupResult};
 use swarm_node::backup::omissions::Omissions;
 use swarm_node::backup::{self, Manifest, envelope};
 
@@ -75,6 +75,23 @@ impl Create {
                 "a backup on stdout needs a pipe or a redirection, and leaves no room for --format",
             ));
         }
+        let saved = self.save(client, passphrase.as_deref(), is_stdout).await;
+        let failure = saved.as_ref().err();
+        if failure.is_none_or(|it| it.exit != Exit::Unreachable) {
+            let result =
+                BackupResult { error: failure.map(|it| it.message.clone()).unwrap_or_default() };
+            // This serves only the alerts, and an older daemon has none.
+            client.post::<_, Value>("/v1/backup/result", &[], &result).await.ok();
+        }
+        saved
+    }
+
+    async fn save(
+        &self,
+        client: &Client,
+        passphrase: Option<&str>,
+        is_stdout: bool,
+    ) -> Result<(), Failure> {
         if let Some(to) = &self.to {
             check_place(to)?;
         }
@@ -84,8 +101,7 @@ impl Create {
             client.post_within("/v1/backup", query, &empty, DEADLINE).await?;
         let archive = answer.archive.as_slice().to_vec();
         let read = backup::read(&archive).map_err(|error| failed(&error))?;
-        let file =
-            envelope::seal(archive, passphrase.as_deref()).map_err(|error| failed(&error))?;
+        let file = envelope::seal(archive, passphrase).map_err(|error| failed(&error))?;
         let lacks = Omissions::of(read.machine.view());
         if is_stdout {
             let mut stdout = io::stdout().lock();
@@ -97,7 +113,7 @@ impl Create {
             output::note(&self.summary("stdout", file.len(), &read.manifest));
         } else {
             let path = place(self.to.as_deref().unwrap_or(Path::new(".")), &read.manifest)?;
-            write(&path, &file, |at| verify(at, passphrase.as_deref(), &read.manifest))?;
+            write(&path, &file, |at| verify(at, passphrase, &read.manifest))?;
             self.show(&path, file.len(), &read.manifest, &lacks)?;
         }
         super::omissions::warn_of(

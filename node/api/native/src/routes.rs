@@ -217,8 +217,15 @@ fn of_access() -> Vec<Route> {
 
 /// All routes.
 pub(super) fn all() -> Vec<Route> {
-    let groups =
-        [of_cluster(), of_services(), of_images(), of_containers(), of_dashboard(), of_access()];
+    let groups = [
+        of_cluster(),
+        of_services(),
+        of_images(),
+        of_containers(),
+        of_dashboard(),
+        of_access(),
+        super::alerts::routes(),
+    ];
     groups.into_iter().flatten().chain(objects::all_routes()).collect()
 }
 

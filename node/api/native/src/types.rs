@@ -3,6 +3,7 @@
 //! Requests and responses that are model objects (specs, configs) have no type here.
 
 mod access;
+mod alerts;
 mod apply;
 mod ca;
 mod containers;
@@ -41,6 +42,7 @@ use swarm_model::timing::Timing;
 use swarm_model::units::Timestamp;
 
 pub use access::*;
+pub use alerts::*;
 pub use apply::{
     AppliedObject, ApplyAnswer, ApplyRequest, ManifestFile, ManifestRequest, ObjectChange,
 };

@@ -1,0 +1,182 @@
+//! Turns problems into transitions and messages.
+//!
+//! The engine remembers only for how long it has seen or missed a problem. A new leader therefore starts these
+//! times again, which also gives a site time to start after a power cut.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use swarm_model::alert::{
+    Alert, AlertKey, AlertMessage, AlertProblem, AlertRule, AlertSeverity, AlertStep, Alerts, HOUR,
+};
+use swarm_model::units::{Timestamp, millis};
+
+use crate::policy::Policy;
+use crate::problem::one_line;
+
+/// The number of transitions in one command.
+const CHANGES_MAX: usize = 200;
+/// The number of alerts that one message lists, and that it counts.
+const LISTED_MAX: usize = 50;
+const TOLD_MAX: usize = 10_000;
+/// The time between two digests.
+const DIGEST: Duration = Duration::from_secs(900);
+
+/// The uptimes since which a key has had a problem without a break.
+#[derive(Debug, Clone, Copy)]
+struct Onset {
+    any: Duration,
+    critical: Option<Duration>,
+    unsilenced: Option<Duration>,
+}
+
+/// Decides the steps of one table.
+#[derive(Debug, Default)]
+pub struct Engine {
+    onsets: BTreeMap<AlertKey, Onset>,
+    /// The uptime since which the problem of a firing alert has been absent.
+    quiet: BTreeMap<AlertKey, Duration>,
+}
+
+/// The wall clock may have been set back.
+fn apart(a: Timestamp, b: Timestamp) -> Duration {
+    a.since(b).max(b.since(a))
+}
+
+fn before(now: Timestamp, span: Duration) -> Timestamp {
+    Timestamp::from_millis(now.as_millis().saturating_sub(millis(span)))
+}
+
+impl Engine {
+    /// The step that is due, if any. `uptime` comes from a monotonic clock. A step that is not applied is
+    /// returned again by the next call.
+    pub fn step(
+        &mut self,
+        table: &Alerts,
+        problems: &[AlertProblem],
+        now: Timestamp,
+        uptime: Duration,
+    ) -> Option<AlertStep> {
+        let (earlier, policy) = (std::mem::take(self), Policy(table));
+        let present: BTreeMap<_, _> = problems.iter().map(|it| (it.key(), it)).collect();
+        let mut changed = Vec::new();
+        for (key, problem) in present.iter().filter(|it| it.1.caused_by.is_none()) {
+            let old = earlier.onsets.get(key);
+            let onset = Onset {
+                any: old.map_or(uptime, |it| it.any),
+                critical: (problem.rule.severity() == AlertSeverity::Critical)
+                    .then(|| old.and_then(|it| it.critical).unwrap_or(uptime)),
+                unsilenced: policy
+                    .silenced_until(problem, now)
+                    .is_none()
+                    .then(|| old.and_then(|it| it.unsilenced).unwrap_or(uptime)),
+            };
+            self.onsets.insert(*key, onset);
+            changed.extend(fire(table, problem, onset, now, uptime));
+        }
+        changed.truncate(CHANGES_MAX);
+        changed.iter_mut().for_each(|it| name_affected(&mut it.problem, problems));
+        for alert in table.firing().filter(|it| !present.contains_key(&it.problem.key())) {
+            let since = earlier.quiet.get(&alert.problem.key()).copied().unwrap_or(uptime);
+            self.quiet.insert(alert.problem.key(), since);
+            if uptime - since >= policy.resolve() && changed.len() < CHANGES_MAX {
+                let ended_at = Some(before(now, uptime - since));
+                changed.push(Alert { ended_at, changed_at: Some(now), ..alert.clone() });
+            }
+        }
+        let mut step = AlertStep { base: table.steps, changed, ..AlertStep::default() };
+        tell(table, &mut step, now);
+        (!step.changed.is_empty() || !step.told.is_empty()).then_some(step)
+    }
+}
+
+/// The alert for `problem`, if it is new, more severe than before, or due for a repeat.
+fn fire(
+    table: &Alerts,
+    problem: &AlertProblem,
+    onset: Onset,
+    now: Timestamp,
+    uptime: Duration,
+) -> Option<Alert> {
+    let policy = Policy(table);
+    let delay = policy.rule(problem.rule, problem.target.service()).delay;
+    let has_lasted = uptime - onset.critical.unwrap_or(onset.any) >= delay;
+    let new = || Alert {
+        problem: problem.clone(),
+        since: before(now, uptime - onset.any),
+        ended_at: None,
+        changed_at: Some(now),
+        told_at: None,
+        first_rule: None,
+    };
+    let Some(old) = table.open.get(&problem.key()) else { return has_lasted.then(new) };
+    let is_worse = problem.rule.severity() > old.problem.rule.severity();
+    let outgrows_silence = policy.silenced_until(&old.problem, now).is_some()
+        && onset.unsilenced.is_some_and(|it| uptime - it >= delay);
+    let is_repeated =
+        old.changed_at.is_none() && old.told_at.is_some_and(|it| apart(it, now) >= policy.repeat());
+    if has_lasted && (is_worse || outgrows_silence) || is_repeated {
+        let is_replaced = old.told_at.is_some() && old.problem.rule != problem.rule;
+        let first_rule = is_replaced.then_some(old.problem.rule);
+        return Some(Alert { since: old.since, told_at: old.told_at, first_rule, ..new() });
+    }
+    // No message has called the alert resolved yet, so it simply goes on.
+    let changed_at = old.changed_at.filter(|_| old.told_at.is_none());
+    old.ended_at.map(|_| Alert { changed_at, ended_at: None, ..Alert::clone(old) })
+}
+
+/// Names the services that get no alert of their own because of `cause`.
+fn name_affected(cause: &mut AlertProblem, all: &[AlertProblem]) {
+    const AFFECTED: &str = "; affected: ";
+    let name = |it: &AlertProblem| match it.namespace.as_ref()? {
+        namespace if namespace.is_default() => Some(it.name.clone()),
+        namespace => Some(format!("{namespace}/{}", it.name)),
+    };
+    let names: Vec<_> =
+        all.iter().filter(|it| it.caused_by == Some(cause.target)).filter_map(name).collect();
+    if !names.is_empty() && cause.rule == AlertRule::NodeDown && !cause.cause.contains(AFFECTED) {
+        cause.cause = one_line(&format!("{}{AFFECTED}{}", cause.cause, names.join(", ")));
+    }
+}
+
+/// Adds the message that is due to `step`, and closes the resolved alerts that need none.
+fn tell(table: &Alerts, step: &mut AlertStep, now: Timestamp) {
+    let (policy, has_channel) = (Policy(table), table.receivers().next().is_some());
+    let mut waiting = Vec::new();
+    for (key, alert) in table.open.iter().filter(|it| it.1.changed_at.is_some()) {
+        // A receiver that has heard of an alert hears of its end, even during a silence.
+        let is_wanted = alert.ended_at.and(alert.told_at).is_some()
+            || policy.silenced_until(&alert.problem, now).is_none();
+        if step.changed.iter().any(|it| it.problem.key() == *key) {
+            continue;
+        } else if has_channel && is_wanted {
+            waiting.push(&**alert);
+        } else if alert.ended_at.is_some() && step.told.len() < TOLD_MAX {
+            step.told.push(*key);
+        }
+    }
+    let recent = table.sent.iter().filter(|it| apart(**it, now) < HOUR).count();
+    let is_digest = recent >= policy.messages_per_hour() as usize;
+    // Noisy services must not delay the news that a node is down.
+    let is_urgent = |it: &Alert| {
+        it.told_at.or(it.ended_at).is_none()
+            && it.problem.rule.severity() == AlertSeverity::Critical
+            && !it.problem.rule.is_of_service()
+    };
+    let is_held = is_digest && table.sent.last().is_some_and(|it| apart(*it, now) < DIGEST);
+    let is_grouped = |it: &Alert| it.changed_at.is_some_and(|at| apart(at, now) >= policy.group());
+    if !waiting.iter().any(|it| is_grouped(it) && (!is_held || is_urgent(it))) {
+        return;
+    }
+    waiting.sort_by_key(|it| (it.ended_at.is_some(), Reverse(it.problem.rule.severity())));
+    waiting.truncate(TOLD_MAX);
+    step.told.extend(waiting.iter().map(|it| it.problem.key()));
+    step.message = Some(AlertMessage {
+        number: table.steps + 1,
+        at: now,
+        truncated: waiting.len().saturating_sub(LISTED_MAX) as u64,
+        alerts: waiting.into_iter().take(LISTED_MAX).cloned().collect(),
+        is_digest,
+    });
+}

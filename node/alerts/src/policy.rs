@@ -1,0 +1,106 @@
+//! The settings in force: those of the table, completed by the defaults.
+
+use std::time::Duration;
+
+use swarm_model::alert::{AlertProblem, AlertRule, AlertSettingsSpec, AlertTarget, Alerts};
+use swarm_model::id::ServiceId;
+use swarm_model::units::{Timestamp, millis};
+
+/// The settings of an enabled or disabled rule.
+#[derive(Debug, Clone, Copy)]
+pub struct RuleSettings {
+    /// Whether the rule is evaluated.
+    pub enabled: bool,
+    /// How long a problem lasts before its alert fires.
+    pub delay: Duration,
+    /// The threshold; 0 if the rule has none.
+    pub threshold: u32,
+}
+
+/// Reads the settings of a table.
+#[derive(Debug, Clone, Copy)]
+pub struct Policy<'a>(pub &'a Alerts);
+
+impl Policy<'_> {
+    /// The settings of `rule` for a service, or for the cluster.
+    pub fn rule(self, rule: AlertRule, service: Option<ServiceId>) -> RuleSettings {
+        let stored = |scope| self.0.rules.get(&(scope, rule)).copied().unwrap_or_default();
+        let spec = stored(service).or(stored(None)).or(rule.defaults());
+        RuleSettings {
+            enabled: spec.enabled == Some(true),
+            delay: Duration::from_millis(spec.for_ms.unwrap_or_default()),
+            threshold: spec.threshold.unwrap_or_default(),
+        }
+    }
+
+    /// How long a message waits for more alerts.
+    pub fn group(self) -> Duration {
+        Duration::from_millis(self.0.settings.group_ms.unwrap_or(30_000))
+    }
+
+    /// How long a problem is absent before its alert is resolved.
+    pub fn resolve(self) -> Duration {
+        Duration::from_millis(self.0.settings.resolve_ms.unwrap_or(300_000))
+    }
+
+    /// The time after which a firing alert is sent again.
+    pub fn repeat(self) -> Duration {
+        Duration::from_millis(self.0.settings.repeat_ms.unwrap_or(24 * 3_600_000))
+    }
+
+    pub(crate) fn messages_per_hour(self) -> u32 {
+        self.0.settings.messages_per_hour.unwrap_or(10)
+    }
+
+    /// Whether messages contain the last error line of a task.
+    pub fn log_lines(self) -> bool {
+        self.0.settings.log_lines.unwrap_or(true)
+    }
+
+    /// The time between two evaluations.
+    pub fn interval(self) -> Duration {
+        (self.group() / 5).min(Duration::from_secs(5))
+    }
+
+    /// The settings of messages, each with a value.
+    pub fn settings(self) -> AlertSettingsSpec {
+        AlertSettingsSpec {
+            group_ms: Some(millis(self.group())),
+            resolve_ms: Some(millis(self.resolve())),
+            repeat_ms: Some(millis(self.repeat())),
+            messages_per_hour: Some(self.messages_per_hour()),
+            log_lines: Some(self.log_lines()),
+            url: Some(self.0.settings.url.clone().unwrap_or_default()),
+        }
+    }
+
+    /// The end of the longest silence that covers `problem`.
+    pub fn silenced_until(self, problem: &AlertProblem, now: Timestamp) -> Option<Timestamp> {
+        let targets = [problem.target, AlertTarget::Cluster].into_iter();
+        let keys = targets.flat_map(|it| [(it, None), (it, Some(problem.rule))]);
+        keys.filter_map(|key| Some(self.0.silences.get(&key)?.until)).filter(|it| *it > now).max()
+    }
+}
+
+/// What `rule` looks for, in words.
+pub fn condition(rule: AlertRule, threshold: u32) -> String {
+    let text = match rule {
+        AlertRule::NoQuorum => "the cluster has no leader",
+        AlertRule::NodeDown => "a node is down, and is not drained",
+        AlertRule::OutOfMemory => "a task was killed for lack of memory",
+        AlertRule::Restarts => "a task was restarted # times in 10 minutes",
+        AlertRule::ServiceDown => "no task is ready",
+        AlertRule::UpdateFailed => "an update was paused or rolled back after a failure",
+        AlertRule::JobFailed => "the last run of a job failed",
+        AlertRule::ServiceDegraded => "less than #% of the tasks are ready",
+        AlertRule::DiskUsage => "the disk of the data directory is #% full",
+        AlertRule::DiskFilling => "the disk will be full within # hours",
+        AlertRule::MemoryUsage => "#% of a node's memory are in use",
+        AlertRule::Certificate => "a node's certificate is overdue for renewal",
+        AlertRule::Doctor => "a check of `swarm doctor` fails",
+        AlertRule::LogsLost => "log lines were lost on their way to a sink",
+        AlertRule::BackupFailed => "the last backup failed, after an earlier one succeeded",
+        AlertRule::BackupOverdue => "the last backup is # days old",
+    };
+    text.replace('#', &threshold.to_string())
+}

@@ -1,0 +1,96 @@
+//! Creates problems, and has those of the cluster and of unreachable nodes.
+
+use swarm_model::alert::{AlertProblem, AlertRule, AlertTarget, Alerts, HOUR, TEXT_MAX};
+use swarm_model::node::{Availability, Node, Reachability};
+use swarm_model::units::Timestamp;
+
+use crate::policy::Policy;
+
+/// `text` as one short line, without characters that control a terminal or the direction of writing.
+pub fn one_line(text: &str) -> String {
+    let is_control =
+        |c: char| c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    text[..text.floor_char_boundary(TEXT_MAX)].replace(is_control, " ").trim().to_owned()
+}
+
+/// A problem from its summary, cause, next step and command.
+pub(crate) fn new(
+    rule: AlertRule,
+    target: AlertTarget,
+    name: &str,
+    texts: [&str; 4],
+) -> AlertProblem {
+    let [summary, cause, next_step, command] = texts.map(one_line);
+    AlertProblem {
+        rule,
+        target,
+        name: one_line(name),
+        namespace: None,
+        summary,
+        cause,
+        task: None,
+        exit_code: None,
+        last_line: None,
+        next_step,
+        command,
+        caused_by: None,
+    }
+}
+
+/// The problem of a node that hears no leader. `silent` has the names of the voters that it cannot reach.
+pub fn no_quorum(observer: &str, voters: usize, silent: &[&str]) -> AlertProblem {
+    let reached = voters.saturating_sub(silent.len());
+    let mut cause = format!("{observer} hears no leader, and reaches {reached} of {voters} voters");
+    if !silent.is_empty() {
+        cause = format!("{cause}; unreachable: {}", silent.join(", "));
+    }
+    let summary = "The cluster has no quorum: tasks keep running, but changes are refused";
+    let step = "Start the unreachable managers, or repair the network.";
+    new(
+        AlertRule::NoQuorum,
+        AlertTarget::Cluster,
+        "cluster",
+        [summary, &cause, step, "swarm status"],
+    )
+}
+
+/// A drained node is expected to be turned off.
+pub(crate) fn node_down(node: &Node) -> Option<AlertProblem> {
+    if node.status.reachability != Reachability::Down
+        || node.spec.availability == Availability::Drain
+    {
+        return None;
+    }
+    let name = &node.description.hostname;
+    let summary = format!("Node {name} is down");
+    let step = "Check its power and its network. If it is off on purpose, drain or remove it.";
+    // Users paste the command into a shell, and a host name may contain any character.
+    let command = format!("swarm node ps {}", node.id.short());
+    let texts: [&str; _] = [&summary, "it does not answer the other nodes", step, &command];
+    Some(new(AlertRule::NodeDown, AlertTarget::Node(node.id), name, texts))
+}
+
+/// A cluster that has never had a backup has no problem with it.
+pub(crate) fn of_backups(table: &Alerts, now: Timestamp) -> Option<AlertProblem> {
+    let (last, policy) = (table.backup_at?, Policy(table));
+    let overdue = policy.rule(AlertRule::BackupOverdue, None);
+    let (rule, summary, cause) =
+        if !table.backup_error.is_empty() && policy.rule(AlertRule::BackupFailed, None).enabled {
+            (AlertRule::BackupFailed, "The last backup failed", table.backup_error.clone())
+        } else if overdue.enabled && now.since(last) >= HOUR * 24 * overdue.threshold {
+            (
+                AlertRule::BackupOverdue,
+                "A backup is overdue",
+                format!("the last one was made at {last}"),
+            )
+        } else {
+            return None;
+        };
+    let texts = [
+        summary,
+        &cause,
+        "Make a backup on a manager.",
+        "swarm backup create --passphrase-file FILE",
+    ];
+    Some(new(rule, AlertTarget::Cluster, "cluster", texts))
+}

@@ -1,0 +1,111 @@
+//! The current problems of a cluster. Each call examines only the services that have changed or are in trouble.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use imbl::OrdMap;
+use imbl::ordmap::DiffItem;
+use swarm_model::alert::{AlertProblem, AlertRule, AlertTarget};
+use swarm_model::id::ServiceId;
+use swarm_model::node::Reachability;
+use swarm_model::units::Timestamp;
+use swarm_model::view::View;
+
+use crate::policy::Policy;
+use crate::problem;
+use crate::service::{Ends, Examination};
+use crate::slot::idle_dependencies;
+
+/// Follows the views of one cluster.
+#[derive(Debug, Default)]
+pub struct Survey {
+    view: Arc<View>,
+    /// The services whose problem can begin or end without a change of the view.
+    watched: BTreeMap<ServiceId, Ends>,
+    examined: usize,
+}
+
+impl Survey {
+    /// The problems that `view` shows, however short they have lasted.
+    pub fn problems(&mut self, view: &Arc<View>, now: Timestamp) -> Vec<AlertProblem> {
+        let earlier = std::mem::replace(&mut self.view, view.clone());
+        for id in changed_services(&earlier, view) {
+            self.watched.entry(id).or_default();
+        }
+        self.examined = self.watched.len();
+        let mut all = of_nodes(view);
+        all.extend(problem::of_backups(&view.alerts, now));
+        self.watched.retain(|id, ends| {
+            let Some(service) = view.services.get(id).filter(|it| !it.removing) else {
+                return false;
+            };
+            let examination = Examination::new(view, service, now);
+            examination.note(ends);
+            let problem = examination.problem(ends);
+            let is_calm = problem.is_none() && ends.is_empty() && examination.is_complete();
+            all.extend(problem);
+            !is_calm
+        });
+        absorb(view, &mut all);
+        all
+    }
+
+    /// The number of services that the last call has examined.
+    pub fn examined(&self) -> usize {
+        self.examined
+    }
+}
+
+fn changed<'a, K: Ord, V: PartialEq>(
+    old: &'a OrdMap<K, V>,
+    new: &'a OrdMap<K, V>,
+) -> impl Iterator<Item = &'a V> {
+    old.diff(new).map(|it| match it {
+        DiffItem::Add(_, it) | DiffItem::Remove(_, it) | DiffItem::Update { new: (_, it), .. } => {
+            it
+        }
+    })
+}
+
+fn changed_services(old: &View, new: &View) -> BTreeSet<ServiceId> {
+    if !Arc::ptr_eq(&old.alerts, &new.alerts) && old.alerts.rules != new.alerts.rules {
+        return new.services.keys().copied().collect();
+    }
+    let on_nodes = changed(&old.nodes, &new.nodes).flat_map(|it| new.tasks_on(it.id));
+    let of_tasks = changed(&old.tasks, &new.tasks).chain(on_nodes).map(|it| it.service);
+    let of_runs = changed(&old.runs, &new.runs).map(|it| it.service);
+    changed(&old.services, &new.services).map(|it| it.id).chain(of_tasks).chain(of_runs).collect()
+}
+
+fn of_nodes(view: &View) -> Vec<AlertProblem> {
+    let mut all = Vec::new();
+    for node in view.nodes.values() {
+        let down = problem::node_down(node);
+        // The report of a node that is down keeps its alerts open, and fires no new one.
+        if down.is_some() || node.status.reachability != Reachability::Down {
+            let caused_by = down.as_ref().map(|it| it.target);
+            let reported = view.alerts.reports.get(&node.id).into_iter().flatten();
+            all.extend(reported.map(|it| AlertProblem {
+                caused_by,
+                namespace: None,
+                ..it.clone()
+            }));
+        }
+        all.extend(down);
+    }
+    all.retain(|it| Policy(&view.alerts).rule(it.rule, None).enabled);
+    all
+}
+
+/// Sets `caused_by` to a node or a dependency, if that object has a problem itself.
+fn absorb(view: &View, all: &mut [AlertProblem]) {
+    let causes = all.iter().filter(|it| it.rule == AlertRule::NodeDown || it.rule.is_of_service());
+    let causes: BTreeSet<_> = causes.map(|it| it.target).collect();
+    for problem in all {
+        let service = problem.target.service().and_then(|id| view.services.get(&id));
+        let dependencies = service.into_iter().flat_map(|it| idle_dependencies(view, it));
+        let dependencies = dependencies.map(|it| AlertTarget::Service(it.id));
+        problem.caused_by =
+            problem.caused_by.into_iter().chain(dependencies).find(|it| causes.contains(it));
+    }
+}

@@ -1,0 +1,138 @@
+//! The secret part of a channel, and one attempt to reach it.
+
+use std::time::Duration;
+use std::{fmt, io};
+
+use serde::{Deserialize, Serialize};
+use swarm_alerts::{Addresses, Letter, post};
+use swarm_images::{Web, WebUrl, check_authorities};
+use swarm_model::alert::{AlertChannel, AlertMessage, ChannelKind};
+use tokio::time::timeout;
+
+use super::smtp;
+use crate::core::Core;
+use crate::membership::sealing;
+
+/// The deadline of one attempt.
+const DEADLINE: Duration = Duration::from_secs(20);
+
+/// Where a channel delivers. It is stored as encrypted JSON.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Destination {
+    /// The URL, with any login.
+    pub url: String,
+    /// The sender of e-mail.
+    pub from: String,
+    /// The recipients of e-mail.
+    pub to: Vec<String>,
+    /// The server's CAs, PEM. If empty, those of the machine apply.
+    pub authorities: String,
+}
+
+impl fmt::Debug for Destination {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Destination")
+    }
+}
+
+impl Destination {
+    /// Checks that the destination suits `kind`, and returns its host.
+    ///
+    /// # Errors
+    /// The reason, for users. It repeats no value.
+    pub fn validate(&self, kind: ChannelKind) -> Result<String, String> {
+        let url = WebUrl::parse(&self.url)?;
+        check_authorities(&self.authorities)?;
+        if kind == ChannelKind::Email {
+            smtp::Security::of(&url)?;
+            Addresses::parse(&self.from, &self.to)?;
+        } else if !["http", "https"].contains(&url.scheme.as_str()) {
+            return Err("the URL must begin with https:// or http://".into());
+        } else if !self.from.is_empty() || !self.to.is_empty() {
+            return Err("only e-mail has a sender and recipients".into());
+        } else if kind == ChannelKind::Ntfy && url.path.len() <= 1 {
+            return Err("the URL must end with the topic, like https://ntfy.example/site7".into());
+        }
+        Ok(url.host)
+    }
+}
+
+/// Why a message was not delivered.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Failure {
+    /// A later attempt may succeed.
+    #[error("{0}")]
+    Temporary(String),
+    /// The receiver objects to the content. Retries would only block the later messages.
+    #[error("{0}")]
+    Refused(String),
+}
+
+impl From<String> for Failure {
+    fn from(why: String) -> Self {
+        Self::Temporary(why)
+    }
+}
+
+impl From<io::Error> for Failure {
+    fn from(error: io::Error) -> Self {
+        Self::Temporary(error.to_string())
+    }
+}
+
+pub(super) fn test_message(core: &Core) -> AlertMessage {
+    AlertMessage {
+        number: 0,
+        at: core.clock.now(),
+        alerts: Vec::new(),
+        truncated: 0,
+        is_digest: false,
+    }
+}
+
+/// Makes one attempt. Only managers can decrypt the destination.
+pub(super) async fn send(
+    core: &Core,
+    channel: &AlertChannel,
+    message: &AlertMessage,
+) -> Result<(), Failure> {
+    let sent = timeout(DEADLINE, Box::pin(deliver(core, channel, message))).await;
+    sent.map_err(|_late| format!("no answer within {DEADLINE:?}"))?
+}
+
+async fn deliver(
+    core: &Core,
+    channel: &AlertChannel,
+    message: &AlertMessage,
+) -> Result<(), Failure> {
+    let opened = sealing::open(core, channel.id, &channel.sealed).await;
+    let opened = opened.map_err(|why| format!("cannot decrypt the URL: {why}"))?;
+    let to: Destination = serde_json::from_slice(opened.as_slice()).map_err(io::Error::other)?;
+    let (web, dashboard) = (Web::new(&to.authorities), &dashboard(core));
+    let letter =
+        Letter { message, cluster: core.cluster_id, channel: channel.name.as_str(), dashboard };
+    if channel.kind == ChannelKind::Email {
+        let (url, addresses) = (WebUrl::parse(&to.url)?, Addresses::parse(&to.from, &to.to)?);
+        let session = smtp::Session::open(&web, &url, core.addr().ip(), DEADLINE).await?;
+        return session.send(&addresses, &addresses.data(&letter)?).await;
+    }
+    let answer = match post(channel.kind, &letter) {
+        Some(post) => web.post(&to.url, &post.headers, post.body.into(), DEADLINE).await?,
+        None => web.get(&to.url, &[], DEADLINE).await?,
+    };
+    // The body of the answer may repeat the secret path.
+    let why = format!("the server answered with status {}", answer.status);
+    match answer.status {
+        200..300 => Ok(()),
+        400 | 413 | 422 => Err(Failure::Refused(why)),
+        _ => Err(Failure::Temporary(why)),
+    }
+}
+
+fn dashboard(core: &Core) -> String {
+    let view = core.consensus.view();
+    let is_served = view.cluster.as_ref().is_some_and(|it| it.spec.api_listen);
+    let given = view.alerts.settings.url.clone().filter(|it| !it.is_empty());
+    given.or_else(|| is_served.then(|| format!("https://{}", core.addr()))).unwrap_or_default()
+}

@@ -1,0 +1,29 @@
+//! Alerting in a running node. The crate `swarm-alerts` decides; this module measures, proposes and sends.
+
+mod courier;
+mod destination;
+mod handle;
+mod machine;
+pub(crate) mod output;
+pub(crate) mod quorum;
+mod smtp;
+mod table;
+mod watch;
+
+use std::sync::Arc;
+
+use swarm_runtime::blocking::Blocking;
+
+pub use self::destination::Destination;
+pub use self::handle::Alerting;
+use crate::core::Core;
+
+/// Runs until the daemon stops. A simulated node has no machine and no receivers.
+pub(crate) async fn run(core: Arc<Core>) {
+    if core.work == Blocking::Inline {
+        return;
+    }
+    let (local, messages) = tokio::sync::watch::channel(Vec::new());
+    let work = async { tokio::join!(watch::run(&core, local), courier::run(&core, messages)) };
+    core.tasks.token().run_until_cancelled(Box::pin(work)).await;
+}
