@@ -149,7 +149,7 @@ fn member(core: Arc<Core>, peer: Peer, method: Method, body: Bytes) -> Answer {
         Method::SignToken => signing::serve(core, peer, body).boxed(),
         Method::TaskTop => top::serve(core, body).boxed(),
         Method::LogSinkTarget => {
-            async move { shipping::calls::serve_target(&core, &body).await }.boxed()
+            async move { shipping::calls::serve_target(&core, peer.role, &body).await }.boxed()
         }
         Method::LogSinkStatus => async move { Ok(shipping::calls::serve_status(&core)) }.boxed(),
         Method::FolderContent => async move { folders::content::serve(&body).await }.boxed(),

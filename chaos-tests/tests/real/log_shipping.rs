@@ -174,6 +174,9 @@ async fn no_line_is_lost_in_an_outage_with_a_killed_worker_and_without_a_leader(
         .await?;
     cluster.node(2).restart()?;
 
+    let moved = format!("log-sink update central --url {}", new.url.replace("http", "https"));
+    fails(&swarm(&cluster, 0, &moved).await?, 2, "give it again")?;
+    fails(&swarm(&cluster, 1, "log-sink update central").await?, 1, "on managers")?;
     swarm(&cluster, 0, &format!("log-sink update central --url {}", new.url)).await?.ok()?;
     new.gets("removed", HOSTILE, 3).await?;
     new.gets("removed", &"0".repeat(250_000), 12).await?;

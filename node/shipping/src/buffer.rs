@@ -56,13 +56,19 @@ impl Buffer {
             false
         });
         let is_reconfigured = self.configure(sinks, now);
+        let is_due = now.as_millis().abs_diff(self.saved_at.as_millis()) >= SAVE_MS;
+        let is_quiet = |it: &Source| !it.is_active && it.origin.is_some() && it.dir.is_some();
+        let is_idle =
+            self.sources.values().all(is_quiet) && self.sinks.values().all(Progress::is_idle);
+        if is_idle && !(has_changed || is_reconfigured || is_due) {
+            return;
+        }
         for (name, source) in &mut self.sources {
             if source.is_active || source.origin.is_none() || is_reconfigured {
                 source.identify(name, &self.spool, origins);
             }
         }
         self.sinks.values_mut().for_each(|it| it.follow(&self.sources, now));
-        let is_due = now.as_millis().abs_diff(self.saved_at.as_millis()) >= SAVE_MS;
         if is_due || self.sinks.values().any(|it| it.has_left_file) {
             self.save(now);
         }
@@ -102,9 +108,10 @@ impl Buffer {
         Ok(has_changed)
     }
 
-    /// Returns whether a selector has changed.
+    /// Returns whether the set of sinks or a selector has changed.
     fn configure(&mut self, sinks: &LogSinks, now: Timestamp) -> bool {
-        if !self.sinks.keys().eq(sinks.keys()) {
+        let mut has_changed = !self.sinks.keys().eq(sinks.keys());
+        if has_changed {
             self.sinks.retain(|id, _| sinks.contains_key(id));
             for entry in fs::read_dir(&self.spool.dir).into_iter().flatten().flatten() {
                 let name = entry.file_name();
@@ -116,7 +123,6 @@ impl Buffer {
                 }
             }
         }
-        let mut has_changed = false;
         for (id, sink) in sinks {
             let mut progress = self.sinks.remove(id).unwrap_or_else(|| self.load(*id, sink, now));
             has_changed |= progress.selector != sink.settings.selector;

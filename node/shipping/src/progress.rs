@@ -102,6 +102,15 @@ impl Progress {
             if source.origin.as_ref().is_some_and(|it| !it.matches(&self.selector)) {
                 self.advance(name, source.end());
             }
+            // The spool cannot link a ring in memory, or any ring on a full disk.
+            let was_waiting = self.cursors.get(name).is_some_and(|it| it.waiting_since.is_some());
+            if let Some(origin) = &source.origin
+                && was_waiting
+                && source.dir.is_none()
+                && source.held.is_empty()
+            {
+                self.lose(origin, "the disk could not keep their files", [0, 1], now);
+            }
             let cursor = self.cursors.entry(name.clone()).or_default();
             let (position, pending) = (cursor.position, source.pending(cursor.position));
             let oldest = pending.first().filter(|_| source.origin.is_some());
@@ -114,6 +123,10 @@ impl Progress {
                     file.bytes - if is_begun { position.offset } else { 0 };
             }
         }
+    }
+
+    pub(crate) fn is_idle(&self) -> bool {
+        !self.has_left_file && self.cursors.values().all(|it| it.waiting_since.is_none())
     }
 
     pub(crate) fn has_work(&self) -> bool {
@@ -238,15 +251,21 @@ impl Progress {
                 position: cursor.position,
                 stopped_at: None,
                 damaged: 0,
+                error: None,
             });
         stretches.collect()
     }
 
     /// Records that the sink has answered for everything that was read.
     pub(crate) fn commit(&mut self, stretches: Vec<Stretch>, now: Timestamp) {
-        for Stretch { name, origin, position, stopped_at, damaged, .. } in stretches {
+        for Stretch { name, origin, position, stopped_at, damaged, error, .. } in stretches {
             let cursor = self.advance(&name, position);
-            (cursor.waiting_since, cursor.is_resting) = (stopped_at, stopped_at.is_none());
+            cursor.is_resting = stopped_at.is_none();
+            if error.is_some() {
+                self.status.last_error = error;
+            } else {
+                cursor.waiting_since = stopped_at;
+            }
             self.lose(&origin, "their files are damaged", [0, damaged], now);
             self.turns.pop();
             self.turns.push(origin);

@@ -35,6 +35,8 @@ pub(crate) struct Stretch {
     pub(crate) stopped_at: Option<Timestamp>,
     /// After reading: the number of files whose rest is unreadable.
     pub(crate) damaged: u64,
+    /// After reading: why the rest has to wait.
+    pub(crate) error: Option<String>,
 }
 
 #[derive(Default)]
@@ -116,6 +118,12 @@ impl Reader {
     }
 }
 
+/// Whether the file was just renamed, or the daemon lacks memory or descriptors (`ENFILE`, `EMFILE`).
+fn is_transient(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::NotFound | ErrorKind::OutOfMemory)
+        || matches!(error.raw_os_error(), Some(23 | 24))
+}
+
 fn is_recent(time: Timestamp, now: Timestamp) -> bool {
     time.as_millis().abs_diff(now.as_millis()) < UNFINISHED_MS
 }
@@ -148,11 +156,13 @@ impl Stretch {
                     .fold(file.open(offset), |first, it| first.or_else(|_gone| it.open(offset)))
                     .and_then(|it| read_record(text.insert(it), record)),
             };
-            match read.map_err(|error| error.kind()) {
+            match read {
                 Ok(0) if is_complete => {}
-                Err(
-                    ErrorKind::InvalidData | ErrorKind::InvalidInput | ErrorKind::UnexpectedEof,
-                ) => self.damaged += 1,
+                Err(error) if is_complete && !is_transient(&error) => self.damaged += 1,
+                Err(error) if error.kind() != ErrorKind::NotFound => {
+                    self.error = Some(format!("the node cannot read a log file: {error}"));
+                    return None;
+                }
                 Ok(0) | Err(_) => return None,
                 Ok(length) => {
                     let offset = offset + length;

@@ -27,6 +27,9 @@ pub struct Origin {
     pub kind: LogKind,
     /// The namespace of the task.
     pub namespace: String,
+    /// Whether the namespace is a tenant.
+    #[serde(default)]
+    pub is_tenant: bool,
     /// The name of the task's service, or `swarm`.
     pub service: String,
     /// The number of the task's slot.
@@ -42,12 +45,14 @@ impl Origin {
     pub fn of(kind: LogKind) -> Self {
         let service = if kind == LogKind::Tasks { "unknown" } else { "swarm" }.to_owned();
         let (namespace, slot, task, labels) = Default::default();
-        Self { kind, namespace, service, slot, task, labels }
+        Self { kind, namespace, is_tenant: false, service, slot, task, labels }
     }
 
     pub(crate) fn matches(&self, selector: &LogSelector) -> bool {
         let LogSelector { namespaces, services, labels, .. } = selector;
-        let is_selected = (namespaces.is_empty()
+        // A tenant chooses its names and labels, and must not get into a sink by them.
+        let is_anywhere = namespaces.is_empty() && !(self.is_tenant && selector.is_narrow());
+        let is_selected = (is_anywhere
             || namespaces.iter().any(|it| it.as_str() == self.namespace))
             && (services.is_empty() || services.iter().any(|it| it.as_str() == self.service))
             && labels.iter().all(|(key, value)| self.labels.get(key) == Some(value));

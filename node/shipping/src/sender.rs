@@ -23,6 +23,9 @@ const WARNING_PAUSE: Duration = Duration::from_secs(600);
 const ERROR_KEPT: Duration = Duration::from_secs(3600);
 /// A shorter line is not split for a sink that finds it too large.
 const SPLIT_MIN: usize = 1024;
+const TOO_LARGE: &str = "it answers 413, even to one short line";
+/// After this many attempts, which take about 7 minutes, notes that the sink rejects are dropped.
+const PROBES_MAX: u32 = 20;
 
 struct Sender<'a, D> {
     shipper: &'a Shipper,
@@ -31,8 +34,8 @@ struct Sender<'a, D> {
     pause: Duration,
     /// The weight of a request. It shrinks after a failure, and grows back slowly.
     most: usize,
-    /// Whether the last answer was a rejection.
-    is_rejecting: bool,
+    /// How often in a row the sink has rejected the notes about losses.
+    probes: u32,
 }
 
 impl Shipper {
@@ -41,14 +44,8 @@ impl Shipper {
     /// # Cancel safety
     /// The next call repeats the batch that was on its way.
     pub async fn send(&self, sink: ObjectId, client: impl Deliver) -> Infallible {
-        let mut sender = Sender {
-            shipper: self,
-            sink,
-            client,
-            pause: PAUSE_MIN,
-            most: BATCH_BYTES,
-            is_rejecting: false,
-        };
+        let mut sender =
+            Sender { shipper: self, sink, client, pause: PAUSE_MIN, most: BATCH_BYTES, probes: 0 };
         let mut news = self.news.subscribe();
         loop {
             sender.drain().await;
@@ -119,8 +116,7 @@ impl<D: Deliver> Sender<'_, D> {
                     (it.notes(now), it.plan(sources))
                 })
                 .await;
-            // A sink that rejects everything would reject the notes, too.
-            if !notes.is_empty() && !self.is_rejecting {
+            if !notes.is_empty() {
                 if !self.deliver(notes.into(), false).await {
                     continue;
                 }
@@ -145,6 +141,21 @@ impl<D: Deliver> Sender<'_, D> {
         }
     }
 
+    /// A note follows each rejection. A sink that rejects the note, too, is misconfigured, and must not consume
+    /// the whole buffer.
+    async fn request(&mut self, records: &[Record], is_counted: bool) -> Result<(), Fault> {
+        match self.client.deliver(records).await {
+            Err(Fault::Rejected { why, .. }) if !is_counted && self.probes < PROBES_MAX => {
+                self.probes += 1;
+                Err(Fault::Unavailable { why, retry_after: None })
+            }
+            Err(Fault::TooLarge) if !is_counted && records.len() == 1 => {
+                Err(Fault::Unavailable { why: TOO_LARGE.to_owned(), retry_after: None })
+            }
+            answer => answer,
+        }
+    }
+
     /// Sends the records in as many requests as the sink needs. Returns `false`, after a pause, if the first
     /// request fails. A later request is repeated, so that the sink does not get the earlier ones again.
     async fn deliver(&mut self, mut rest: VecDeque<Record>, is_counted: bool) -> bool {
@@ -156,7 +167,7 @@ impl<D: Deliver> Sender<'_, D> {
             }
             // A long line is sent alone, so that its rejection costs no other line.
             count -= usize::from(count > 1 && rest[count - 1].weight() > self.most / 8);
-            let verdict = match self.client.deliver(&rest.make_contiguous()[..count]).await {
+            let verdict = match self.request(&rest.make_contiguous()[..count], is_counted).await {
                 Ok(()) => (0, None),
                 Err(Fault::Rejected { lines, why }) => (lines, Some(why)),
                 Err(Fault::TooLarge) if count > 1 => {
@@ -174,11 +185,10 @@ impl<D: Deliver> Sender<'_, D> {
                         ..*first
                     };
                     rest.insert(1, second);
+                    has_begun = true;
                     continue;
                 }
-                Err(Fault::TooLarge) => {
-                    (1, Some("it answers 413, even to one short line".to_owned()))
-                }
+                Err(Fault::TooLarge) => (1, Some(TOO_LARGE.to_owned())),
                 Err(Fault::Unavailable { why, retry_after }) => {
                     // A slow link needs smaller requests to meet the deadline.
                     self.most = (self.most / 2).max(self.most.min(BATCH_BYTES / 16));
@@ -192,7 +202,7 @@ impl<D: Deliver> Sender<'_, D> {
                 }
             };
             (has_begun, self.pause) = (true, PAUSE_MIN);
-            self.is_rejecting = verdict.0 >= count;
+            self.probes = 0;
             self.most = BATCH_BYTES.min(self.most + self.most / 32 + 16);
             let records: Vec<_> = rest.drain(..count).filter(|_| is_counted).collect();
             self.shipper

@@ -98,7 +98,10 @@ pub(crate) async fn send(
         ));
     }
     stream.shutdown().await?;
-    match stream.read_u8().await {
+    let open = |_late| {
+        io::Error::other("it does not close its side of the connection, which confirms a batch")
+    };
+    match timeout(within * 3 / 4, stream.read_u8()).await.map_err(open)? {
         Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(()),
         Err(error) => Err(error),
         Ok(_byte) => Err(io::Error::other("it does not answer like a syslog server")),

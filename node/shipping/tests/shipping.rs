@@ -139,7 +139,12 @@ impl Node {
         let origin = |task: TaskId| {
             let (service, namespace) =
                 (format!("s{}", task.raw()), format!("n{}", task.raw() / 10));
-            Some(Origin { service, namespace, ..Origin::of(LogKind::Tasks) })
+            Some(Origin {
+                service,
+                namespace,
+                is_tenant: task.raw() >= 10,
+                ..Origin::of(LogKind::Tasks)
+            })
         };
         for _ in 0..seconds {
             self.shipper.scan(Arc::new(self.sinks.clone()), origin).await;
@@ -311,9 +316,11 @@ async fn large_requests_are_split_and_rejected_ones_are_counted() {
     sink.set(Mode::Rejecting);
     print(&mut task, 100..107);
     node.run(5).await;
-    sink.set(Mode::Up);
+    // The sink rejects everything, so this line waits.
     print(&mut task, 107..108);
-    node.run(2).await;
+    node.run(60).await;
+    sink.set(Mode::Up);
+    node.run(35).await;
     assert!(sink.lines("s1").ends_with(&[lines(99..100), lines(107..108)].concat()));
     assert_eq!(node.lost(), 7);
     assert_eq!(
@@ -355,4 +362,31 @@ async fn damaged_files_do_not_stop_a_log() {
     .unwrap();
     node.run(3).await;
     assert_eq!((sink.lines("s1"), node.lost()), (vec!["torn".to_owned()], 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_log_that_vanishes_with_waiting_lines_counts_as_lost() {
+    let mut node = Node::new();
+    node.sink(256, Mode::Down).await;
+    print(&mut node.task(1, 2), 0..5);
+    node.run(2).await;
+    assert_eq!(node.lost(), 0);
+    fs::remove_dir_all(node.dir.path()).unwrap();
+    node.run(3).await;
+    assert_eq!(node.lost(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_name_alone_selects_no_service_of_a_tenant() {
+    let mut node = Node::new();
+    let sink = node.sink(256, Mode::Up).await;
+    let names = ["s1", "s10"];
+    node.sinks
+        .values_mut()
+        .for_each(|it| it.settings.selector.services = names.map(|it| it.parse().unwrap()).into());
+    for id in [1, 10] {
+        print(&mut node.task(id, 2), 0..5);
+    }
+    node.run(2).await;
+    assert_eq!(names.map(|it| sink.lines(it).len()), [5, 0]);
 }

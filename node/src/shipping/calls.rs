@@ -9,6 +9,8 @@ use bytes::Bytes;
 use ring::digest::{SHA256, digest};
 use swarm_model::config::Data;
 use swarm_model::id::{NodeId, ObjectId};
+use swarm_model::log_sink::{LogKind, LogSink};
+use swarm_model::node::Role;
 use swarm_model::view::View;
 use swarm_net::ca::SealKey;
 use swarm_net::rpc::{Method, Refusal, RefusalCode};
@@ -20,6 +22,11 @@ use crate::membership::key_distribution::other_managers;
 use crate::membership::sealing;
 
 const DEADLINE: Duration = Duration::from_secs(3);
+
+/// Only managers have events, so workers get no credentials of a sink that takes nothing else.
+pub(super) fn is_sender(role: Role, sink: &LogSink) -> bool {
+    role == Role::Manager || !sink.settings.selector.sources.iter().eq([&LogKind::Events])
+}
 
 /// Names one version of one sink's target.
 fn fingerprint(sealed: &Data) -> String {
@@ -64,9 +71,10 @@ async fn ask_target(core: &Core, name: &str) -> Result<Data, String> {
 }
 
 /// Answers [`Method::LogSinkTarget`]. It decrypts only what this node's replica has as the target of a sink.
-pub(crate) async fn serve_target(core: &Core, name: &[u8]) -> Result<Bytes, Refusal> {
+pub(crate) async fn serve_target(core: &Core, caller: Role, name: &[u8]) -> Result<Bytes, Refusal> {
     let find = |view: &View| {
-        let mut all = view.log_sinks.iter().map(|(id, it)| (*id, it.settings.sealed.clone()));
+        let all = view.log_sinks.iter().filter(|it| is_sender(caller, it.1));
+        let mut all = all.map(|(id, it)| (*id, it.settings.sealed.clone()));
         all.find(|it| fingerprint(&it.1).as_bytes() == name)
     };
     // The caller's replica may be ahead.

@@ -29,8 +29,13 @@ pub(super) async fn copy(core: &Core) {
     let stored = path.clone();
     let stored = core.work.run(|| fs::read_to_string(stored).ok()?.parse().ok()).await;
     let mut views = core.consensus.views();
-    let first = views.borrow().log_sinks.values().map(|it| it.meta.version.0 - 1).min();
-    let (mut done, mut recent) = (Revision(stored.or(first).unwrap_or_default()), VecDeque::new());
+    let sinks = views.borrow().log_sinks.clone();
+    let first = sinks
+        .values()
+        .filter(|it| it.settings.selector.has(LogKind::Events))
+        .map(|it| it.meta.version.0 - 1)
+        .min();
+    let (mut done, mut recent) = (Revision(first.max(stored).unwrap_or_default()), VecDeque::new());
     // A recovery can take the replica back to an earlier revision.
     let mut is_checked = false;
     while !is_checked || views.wait_for(|it| it.revision > done).await.is_ok() {

@@ -13,7 +13,9 @@ use std::time::Duration;
 
 use swarm_file::blocking::Blocking;
 use swarm_model::id::ObjectId;
-use swarm_model::log_sink::LogSink;
+use swarm_model::log_sink::{LogKind, LogSink};
+use swarm_model::node::Role;
+use swarm_model::view::View;
 use swarm_runtime::logs::Spool;
 use swarm_shipping::{Client, Host, journal};
 use tokio::time::{sleep, timeout};
@@ -45,7 +47,7 @@ async fn follow(core: &Arc<Core>) {
         // After a start, the replica may not have reached its sinks yet. Only the leader can tell.
         while has_files && views.borrow().log_sinks.is_empty() {
             if Box::pin(read_barrier(core)).await.is_ok() && views.borrow().log_sinks.is_empty() {
-                journal::close();
+                core.work.run(journal::close).await;
                 core.shipping.clear().await;
                 break;
             }
@@ -61,10 +63,24 @@ async fn follow(core: &Arc<Core>) {
         let origins = Arc::new(Origins::default());
         tokio::select! {
             () = Box::pin(ship(core, &origins)) => {}
-            () = origins.follow(core) => return,
-            () = Box::pin(events::copy(core)) => return,
+            () = while_selected(core, LogKind::Tasks, || origins.follow(core)) => return,
+            () = while_selected(core, LogKind::Events, || events::copy(core)) => return,
         }
         has_files = true;
+    }
+}
+
+/// Runs `work` whenever a sink takes logs of this kind, until the node shuts down.
+async fn while_selected<F: Future<Output = ()>>(core: &Core, kind: LogKind, work: impl Fn() -> F) {
+    let mut views = core.consensus.cluster_views();
+    let is_selected =
+        |view: &Arc<View>| view.log_sinks.values().any(|it| it.settings.selector.has(kind));
+    while views.wait_for(is_selected).await.is_ok() {
+        let ended = async { views.wait_for(|it| !is_selected(it)).await.is_ok() };
+        tokio::select! {
+            () = Box::pin(work()) => return,
+            _is_open = ended => {}
+        }
     }
 }
 
@@ -86,7 +102,13 @@ async fn ship(core: &Arc<Core>, origins: &Arc<Origins>) {
             let node = core.clone();
             core.work.run(move || journal::open(node.logs.dirs().0, &node.clock)).await;
         }
-        for (id, sink) in sinks.iter() {
+        let role = views.borrow().nodes.get(&core.id).map_or(Role::Worker, |it| it.spec.role);
+        // A demoted manager still sends the events that it has, with its stored credentials.
+        let is_own = |id, sink| {
+            calls::is_sender(role, sink)
+                || core.shipping.status().iter().any(|it| it.sink == id && it.pending_bytes > 0)
+        };
+        for (id, sink) in sinks.iter().filter(|it| is_own(*it.0, it.1)) {
             senders.entry((*id, sink.meta.version)).or_insert_with(|| {
                 let stop = core.tasks.token().child_token();
                 let sender = stop.clone().run_until_cancelled_owned(Box::pin(send(

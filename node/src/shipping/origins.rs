@@ -27,6 +27,7 @@ fn describe(view: &View, id: TaskId) -> Option<Origin> {
     Some(Origin {
         kind: LogKind::Tasks,
         namespace: spec.namespace.to_string(),
+        is_tenant: view.is_tenant(&spec.namespace),
         service: spec.name.to_string(),
         slot: task.slot.ordinal().map(|it| it.to_string()).unwrap_or_default(),
         task: id.to_string(),

@@ -177,7 +177,12 @@ async fn store(
             api.backend.unseal(id, old.sealed.clone()).await.map_err(|it| api.refused(it))?;
         target = serde_json::from_slice(text.as_slice()).unwrap_or_default();
     }
-    let had_headers = !target.headers.is_empty();
+    let before = old.and_then(|it| target.check(it.format).ok());
+    let kept = target
+        .headers
+        .keys()
+        .find(|it| !new.headers.keys().any(|new| new.eq_ignore_ascii_case(it)))
+        .cloned();
     target.url = new.url.unwrap_or(target.url);
     target.authorities = new.authorities.unwrap_or(target.authorities);
     target
@@ -190,9 +195,12 @@ async fn store(
     {
         warnings.push("the credentials are sent without encryption: use https://".to_owned());
     }
-    if had_headers && !target.headers.is_empty() && old.is_some_and(|it| it.address != address) {
-        let names: Vec<_> = target.headers.keys().map(String::as_str).collect();
-        warnings.push(format!("{address} gets the sink's headers, too: {}", names.join(", ")));
+    if let Some(header) = kept
+        && before.is_some_and(|it| it.host != url.host || it.scheme != url.scheme)
+    {
+        return Err(ApiError::invalid(format!(
+            "the header {header} was set for another server: give it again, or remove it with --header-rm"
+        )));
     }
     let text = serde_json::to_vec(&target).unwrap_or_default();
     let sealed = api.backend.seal(id, text.into()).await.map_err(|it| api.refused(it))?;
