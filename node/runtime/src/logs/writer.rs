@@ -202,7 +202,11 @@ impl LogWriter {
                 (self.file, self.size, self.torn) = (file, 0, false);
                 self.sequence += 1;
             }
-            Err(_refused) => return,
+            Err(_refused) => {
+                // Readers would take the compressed copy for the complete file.
+                fs::remove_file(Segment { packed: true, ..old }.path(&self.dir)).ok();
+                return;
+            }
         }
         if (Segment { packed: true, ..old }).path(&self.dir).exists() {
             fs::remove_file(old.path(&self.dir)).ok();
