@@ -3,6 +3,8 @@
 use http::{StatusCode, header};
 use serde::Serialize;
 use serde_json::{Value, json};
+use swarm_access::Action;
+use swarm_access::resources::{SERVICES, UPDATE};
 use swarm_model::history::{Cause, History};
 use swarm_model::id::{ObjectId, ServiceId};
 use swarm_model::service;
@@ -253,7 +255,15 @@ pub(crate) async fn update(call: &mut Call, service: &str) -> Result<Reply, Erro
         return reply::ok(&json!({ "Warnings": done.warnings }));
     }
     let before: ServiceEntry = call.node.get(&target, &[]).await?;
-    let (spec, warnings) = requested(call, Some(&before.service.spec)).await?;
+    let before = &*before.service.spec;
+    let (mut spec, warnings) = requested(call, Some(before)).await?;
+    if !call.node.0.backend().rights().allows(&Action::new(
+        UPDATE,
+        SERVICES,
+        Some(&before.namespace),
+    )) {
+        round_trip::keep_record(before, &mut spec);
+    }
     let (_id, warnings) = store(call, &format!("{target}/update"), &query, &spec, warnings).await?;
     reply::ok(&json!({ "Warnings": warnings }))
 }

@@ -196,6 +196,12 @@ pub(super) fn remember(spec: &mut service::ServiceSpec, sent: &Value, hides_dige
     spec.labels.insert(LABEL.to_owned(), json!(kept).to_string());
 }
 
+/// Undoes [`remember`], so that scaling and restarting change nothing else.
+pub(crate) fn keep_record(before: &service::ServiceSpec, spec: &mut service::ServiceSpec) {
+    spec.labels.remove(LABEL);
+    spec.labels.extend(before.labels.get(LABEL).map(|it| (LABEL.to_owned(), it.clone())));
+}
+
 /// Removes from `sent` the fields that the client's API version lacks. They have no effect and cause no warning,
 /// so they must not read back as if they were set.
 pub(super) fn forget_newer(sent: &mut Value, version: Version) {
