@@ -10,6 +10,7 @@ use swarm_model::command::Op;
 use swarm_model::edit::Edit;
 use swarm_model::id::ServiceId;
 use swarm_model::kind::Kind;
+use swarm_model::mount::MountSource;
 use swarm_model::normalization::texts;
 use swarm_model::object::ObjectSpec;
 use swarm_model::outcome::Rejection;
@@ -39,6 +40,10 @@ fn environments(template: &TaskTemplate) -> impl Iterator<Item = &BTreeMap<Strin
     companions.map(|it| &it.env).chain([&template.runtime.program().env])
 }
 
+fn mount_options(template: &TaskTemplate) -> impl Iterator<Item = &String> {
+    template.runtime.program().volumes().flat_map(|it| &it.file_system).map(|it| &it.options)
+}
+
 /// A template of the service with the spec `of`, without values.
 pub(crate) fn hide_template(template: &TaskTemplate, of: &ServiceSpec) -> TaskTemplate {
     let mut shown = template.clone();
@@ -66,11 +71,16 @@ pub(crate) fn hide_template(template: &TaskTemplate, of: &ServiceSpec) -> TaskTe
             .for_each(|it| *it = HIDDEN.to_owned());
     }
     shown.runtime.program_mut().env.values_mut().for_each(|it| *it = HIDDEN.to_owned());
+    for mount in &mut shown.runtime.program_mut().mounts {
+        if let MountSource::Volume(volume) = &mut mount.source {
+            volume.file_system.iter_mut().for_each(|it| hide_passwords(&mut it.options));
+        }
+    }
     shown
 }
 
 pub(crate) fn has_values(template: &TaskTemplate) -> bool {
-    environments(template).any(|it| !it.is_empty())
+    environments(template).any(|it| !it.is_empty()) || mount_options(template).next().is_some()
 }
 
 pub(crate) fn hide_spec(spec: &mut Arc<ServiceSpec>) {
@@ -87,23 +97,35 @@ pub(crate) fn hide_service(service: &mut Service) {
 }
 
 pub(crate) fn hide_object(spec: &mut ObjectSpec) {
-    let is_password = |name: &str| name.starts_with("pass") || name == "secret";
     if let ObjectSpec::Config(config) = spec
         && config.mirror_of.is_none()
     {
         config.data = HIDDEN.as_bytes().to_vec().into();
     } else if let ObjectSpec::Volume(volume) = spec {
         let of_mount = volume.file_system.iter_mut().map(|it| &mut it.options);
-        for list in volume.options.values_mut().chain(of_mount) {
-            // In the password of a CIFS share, two commas stand for one.
-            let plain = list.replace(",,", "");
-            let options = plain.split(',').map(|it| match it.split_once('=') {
-                Some((name, _)) if is_password(name) => format!("{name}={HIDDEN}"),
-                Some(_) | None => it.to_owned(),
-            });
-            *list = options.collect::<Vec<_>>().join(",");
-        }
+        volume.options.values_mut().chain(of_mount).for_each(hide_passwords);
+        volume
+            .options
+            .iter_mut()
+            .filter(|it| is_password(it.0))
+            .for_each(|it| *it.1 = HIDDEN.to_owned());
     }
+}
+
+fn is_password(name: &str) -> bool {
+    let name = name.to_ascii_lowercase();
+    name.starts_with("pass") || name == "secret"
+}
+
+/// Hides the passwords in a list of mount options.
+fn hide_passwords(list: &mut String) {
+    // In the password of a CIFS share, two commas stand for one.
+    let escaped = list.replace(",,", "\0");
+    let options = escaped.split(',').map(|it| match it.split_once('=') {
+        Some((name, _)) if is_password(name) => format!("{name}={HIDDEN}"),
+        Some(_) | None => it.replace('\0', ",,"),
+    });
+    *list = options.collect::<Vec<_>>().join(",");
 }
 
 /// Calls `visit` with each value of a Kubernetes object, and its placeholder.
@@ -150,7 +172,7 @@ fn refusal(kind: Kind, field: &'static str) -> Rejection {
     Rejection::Invalid { kind, error: SpecError::new(field, reason) }
 }
 
-/// `op`, with the stored values in each service's spec whose commands and variables are as a viewer has read them.
+/// `op`, with the stored values in each spec whose commands, variables and mounts are as a viewer reads them.
 ///
 /// # Errors
 /// When `op` has any other placeholder.
@@ -211,18 +233,21 @@ fn of_service(
     if environments(&spec.task_template)
         .flatten()
         .all(|(name, value)| value != HIDDEN || is_stored(name))
+        && !mount_options(&spec.task_template).any(|it| it.contains(HIDDEN))
     {
         return Ok(None);
     }
     let mut sent = spec.task_template.clone();
     let stored = stored.filter(|it| {
         let mut shown = hide_template(&it.task_template, it);
-        environments(&shown).eq(environments(&sent)) && texts(&mut shown).eq(texts(&mut sent))
+        environments(&shown).eq(environments(&sent))
+            && texts(&mut shown).eq(texts(&mut sent))
+            && shown.runtime.program().mounts == sent.runtime.program().mounts
     });
-    let mut stored = stored.ok_or_else(|| refusal(Kind::Service, "Env"))?.task_template.clone();
-    texts(&mut sent)
-        .zip(texts(&mut stored))
-        .for_each(|(sent, stored)| std::mem::swap(sent, stored));
+    let mut stored =
+        stored.ok_or_else(|| refusal(Kind::Service, "TaskTemplate"))?.task_template.clone();
+    texts(&mut sent).zip(texts(&mut stored)).for_each(|(sent, stored)| sent.clone_from(stored));
+    sent.runtime.program_mut().mounts.clone_from(&stored.runtime.program().mounts);
     Ok(Some(sent))
 }
 

@@ -58,6 +58,12 @@ async fn planted() -> User {
     }
     let share = json!({"type": "cifs", "device": "//nas/x", "o": "username=a,password=sesame"});
     root.ok("POST /volumes/create", &json!({"Name": "it", "DriverOpts": share})).await;
+    let options = json!({"DriverConfig": {"Options": share}});
+    let mount =
+        json!({"Type": "volume", "Source": "nas", "Target": "/n", "VolumeOptions": options});
+    let container = json!({"Image": format!("web:1@sha256:{}", "0".repeat(64)), "Mounts": [mount]});
+    let template = json!({"ContainerSpec": container});
+    root.ok("POST /services/create", &json!({"Name": "nas", "TaskTemplate": template})).await;
     for (number, name) in [(1, "it"), (2, "k.shop")] {
         root.fake.start_task(number, name, Slot::Replica(1), node_id(1));
     }
@@ -103,7 +109,9 @@ async fn an_operator_steers_services_and_their_values_stay() {
     let plan = operator.ok("POST /v1/plan", &back).await;
     assert!(!has_marker(&plan));
     assert_eq!(plan["Services"], root.ok("POST /v1/plan", &back).await["Services"]);
-    for path in ["/v1/services/it", "/v1/services/k.shop", "/services/it", "/services/k.shop"] {
+    let paths =
+        ["it", "k.shop", "nas"].map(|it| [format!("/v1/services/{it}"), format!("/services/{it}")]);
+    for path in paths.as_flattened() {
         for field in ["/Mode/Replicated/Replicas", "/TaskTemplate/ForceUpdate"] {
             let mut read = operator.get(path).await;
             let number = read["Spec"].pointer_mut(field).unwrap();
