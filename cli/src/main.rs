@@ -39,6 +39,9 @@ fn main() -> ExitCode {
     if let Some(code) = swarm_network::run_if_asked(std::env::args_os()) {
         return code;
     }
+    if let Some(code) = swarm_native::run_if_asked(std::env::args_os()) {
+        return code;
+    }
     let cli = args::Cli::try_parse().unwrap_or_else(|error| {
         let words = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned());
         usage::explain(error, &words.collect::<Vec<_>>()).exit()

@@ -29,7 +29,10 @@ fn main() -> io::Result<()> {
         let mut gzip = GzEncoder::new(fs::File::create(&path)?, Compression::best());
         gzip.write_all(&content)?;
         gzip.finish()?;
-        rows.push(format!("File {{ name: {name:?}, media: {media:?}, tag: {tag:?}, gzip: include_bytes!({path:?}) }}"));
+        let gzip = format!("include_bytes!({path:?})");
+        rows.push(format!(
+            "File {{ name: {name:?}, media: {media:?}, tag: {tag:?}, gzip: {gzip} }}"
+        ));
     }
     rows.sort();
     fs::write(out.join("files.rs"), format!("&[{}]", rows.join(",\n")))

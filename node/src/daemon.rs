@@ -19,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 use crate::agent::node_settings::Offers;
 use crate::assembly::AssemblyError;
 use crate::config::ConfigError;
+use crate::error_text::with_sources;
 use crate::frontend::Frontend;
 use crate::lifecycle::{clean_up, live};
 use crate::membership::keys::KeyError;
@@ -218,12 +219,6 @@ impl Reminder {
             self.0 = Some((text, Instant::now()));
         }
     }
-}
-
-/// The message of `error`, followed by the messages of its causes.
-pub(crate) fn with_sources(error: &dyn std::error::Error) -> String {
-    let sources = std::iter::successors(error.source(), |error| error.source());
-    sources.fold(error.to_string(), |text, source| format!("{text}: {source}"))
 }
 
 /// How long the first start is retried after this error. Zero if only a user can fix the error.

@@ -16,6 +16,7 @@ pub mod daemon;
 pub mod disk;
 pub mod dispatch;
 pub mod doctor;
+mod error_text;
 pub mod folders;
 pub mod frontend;
 pub mod fuzz;

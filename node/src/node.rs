@@ -46,7 +46,7 @@ use crate::membership::{authority, leave, sealing};
 use crate::metrics;
 use crate::network::firewalls::{self, Traffic};
 use crate::recovery::{epoch, running_node};
-use crate::remote::checkup::{Checkup, Question};
+use crate::remote::checkup_messages::{Checkup, Question};
 use crate::remote::cpu_use::TaskTop;
 use crate::remote::logs;
 use crate::remote::request::{Reach, ReachError};

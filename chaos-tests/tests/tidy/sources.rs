@@ -46,6 +46,7 @@ const OWNED: [(&[&str], &[&str]); 11] = [
             "node/runtime/src/",
             "node/images/src/registry/helper.rs",
             "node/network/src/start.rs",
+            "node/api/native/src/pasted_trial.rs",
             "cli/src/hosting/",
             "cli/build.rs",
         ],

@@ -17,6 +17,7 @@ use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
+use super::exit_signals::ExitSignals;
 use crate::args::Global;
 use crate::client::{Client, Remote};
 use crate::exit::Failure;
@@ -34,14 +35,14 @@ const HEAD_MAX: u64 = 64 << 10;
 /// of a worker can only read.
 ///
 /// On a node, the command opens a port on 127.0.0.1, which stays open until --off. Other machines reach it through
-/// `ssh -L`. With a context, the command opens that port on this machine, and runs until Ctrl-C.
+/// `ssh -L`. With a context, the command opens a port on this machine until Ctrl-C, which also signs out.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm dashboard\n  \
     swarm dashboard --tls --ttl 1h\n  \
     swarm dashboard --off")]
 pub(crate) struct Dashboard {
-    /// Port on 127.0.0.1; 0 is any [default: the current one, initially 7377 if it is free]
+    /// Port on 127.0.0.1; 0 is any [default: the current one, or 7377; 7378 on workers; any with a context]
     #[arg(long, value_name = "PORT")]
     port: Option<u16>,
     /// Link to the manager's API port instead; the browser has to trust its CA
@@ -70,10 +71,22 @@ impl Dashboard {
             let code = code(&client, self.ttl).await?;
             // Only the manager that has answered knows the code.
             let manager = client.destination().to_string();
-            return match self.tls {
-                true => output::line(&format!("https://{manager}/#code={code}")),
-                false => tunnel(remote, &manager, self.port, &code).await,
-            };
+            if self.tls {
+                return output::line(&format!("https://{manager}/#code={code}"));
+            }
+            let mut signals = ExitSignals::new()
+                .map_err(|error| Failure::failed(format!("cannot watch signals: {error}")))?;
+            let mut tunnel = Box::pin(tunnel(remote, &manager, self.port, &code));
+            tokio::select! {
+                failed = &mut tunnel => return failed,
+                _number = signals.asked() => {}
+            }
+            // The session ends before the port is free, since the page would send its token to the next listener.
+            let digest = swarm_node::gate::digest(code.as_bytes());
+            return client
+                .remove::<Value>("/v1/dashboard/links", &[("digest", &digest)])
+                .await
+                .map(drop);
         }
         let info: Info = client.get("/v1/info", &[]).await?;
         match (self.tls, info.role) {
@@ -141,7 +154,7 @@ async fn tunnel(
     let tls = Connector::new(&remote.settings().port.certificate, None)
         .map_err(|it| Failure::failed(it.to_string()))?;
     let (listener, way) =
-        (browser::listen(port).await.map_err(failed)?, Arc::new((tls, manager.to_owned())));
+        (browser::listen(port, 0).await.map_err(failed)?, Arc::new((tls, manager.to_owned())));
     output::line(&format!("http://{}/#code={code}", listener.local_addr().map_err(failed)?))?;
     output::note(&format!("The link works once. This command forwards to {manager} until Ctrl-C."));
     let (tasks, slots) = (TaskGroup::new(), Arc::new(Semaphore::new(CONNECTIONS_MAX)));

@@ -43,7 +43,7 @@ use crate::identity::token::TokenOrder;
 use crate::images::NodeImages;
 use crate::metrics;
 pub use crate::network::firewalls::Traffic;
-use crate::remote::checkup::{Checkup, Question};
+use crate::remote::checkup_messages::{Checkup, Question};
 use crate::remote::cpu_use::TaskTop;
 use crate::remote::request::{Reach, ReachError};
 use swarm_runtime::logs::{LogLine, LogQuery};

@@ -8,7 +8,7 @@ use swarm_net::ca::Identity;
 
 use super::{Finding, Inputs};
 use crate::config::{ConfigError, NodeConfig};
-use crate::daemon::with_sources;
+use crate::error_text::with_sources;
 use crate::membership::keys::KeyRing;
 use crate::recovery::advice::remedy_without_quorum;
 use crate::recovery::quarantine::{self, MARKER_FILE};

@@ -29,6 +29,8 @@ pub struct Gate {
 pub(super) struct Session {
     pub(super) caller: Caller,
     pub(super) until: Timestamp,
+    /// The digest of the code or access token from which the session was made.
+    pub(super) source: String,
 }
 
 /// What a remote client presents.

@@ -22,5 +22,6 @@ use crate::backend::Backend;
 pub use entrance::{Gate, Proof, digest};
 pub use login::Confirmed;
 pub use pass::Pass;
+pub use sessions::SessionPort;
 pub use shares::Seat;
 pub use views::Views;

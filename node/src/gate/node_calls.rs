@@ -33,7 +33,7 @@ use crate::backend::{
 };
 use crate::doctor::peer_clocks::PeerClock;
 use crate::propose::READ_PATIENCE;
-use crate::remote::checkup::{Checkup, Question};
+use crate::remote::checkup_messages::{Checkup, Question};
 use crate::remote::cpu_use::TaskTop;
 use crate::remote::request::{
     EnterAsk, ExecAsk, FilesAsk, ForwardAsk, Reach, ReachError, VolumeOperation,

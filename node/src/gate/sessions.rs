@@ -17,13 +17,23 @@ const CODE_LIFETIME: Duration = Duration::from_secs(600);
 /// Maximum number of links and sessions of a user, or of a namespace's service accounts.
 const OWN_MAX: usize = 64;
 
-/// For the digest of each code and token: the end of its validity, and its session.
-type Table = BTreeMap<String, (Timestamp, Arc<Session>)>;
+/// The lifetime of a session, unless its link states another.
+const LIFETIME: Duration = Duration::from_secs(12 * 3600);
 
-fn insert(table: &mut Table, prefix: &str, until: Timestamp, session: Arc<Session>) -> String {
-    let secret = format!("{prefix}{:032x}", rand::random::<u128>());
-    table.insert(digest(secret.as_bytes()), (until.min(session.until), session));
-    secret
+/// The port of a session. A token that has leaked from the end of an SSH tunnel is useless over the network.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum SessionPort {
+    /// The dashboard's port.
+    Loopback,
+    /// The API's port.
+    Tls,
+}
+
+/// For the digest of each code, and of each token with its port: the end of its validity, and its session.
+type Table = BTreeMap<(String, Option<SessionPort>), (Timestamp, Arc<Session>)>;
+
+fn draw(prefix: &str) -> String {
+    format!("{prefix}{:032x}", rand::random::<u128>())
 }
 
 impl Gate {
@@ -32,58 +42,90 @@ impl Gate {
         act(&mut table.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Creates the code of a link, for a session of `caller` that ends after `ttl`.
-    ///
-    /// # Errors
-    /// When the request comes from a session, which must not prolong itself.
-    pub fn link(&self, caller: Caller, ttl: Duration) -> Result<String, Denial> {
-        if self.is_session() {
-            return Err(Denial::Forbidden(
-                "a session creates no links: run `swarm dashboard`".to_owned(),
-            ));
-        }
+    fn store(
+        &self,
+        secret: &str,
+        port: Option<SessionPort>,
+        until: Timestamp,
+        session: Arc<Session>,
+    ) {
         let party = |it: &Caller| it.to_string().split('/').next().map(str::to_owned);
-        let (now, own) = (self.now(), party(&caller));
-        Ok(self.with_table(|table| {
+        let (now, own) = (self.now(), party(&session.caller));
+        self.with_table(|table| {
             table.retain(|_, (until, _)| now < *until);
             let others = table.iter().filter(|(_, it)| party(&it.1.caller) == own);
             let ends: Vec<_> = others.map(|(key, it)| (it.1.until, key.clone())).collect();
             if let Some((_, first)) = ends.iter().min().filter(|_| ends.len() >= OWN_MAX) {
                 table.remove(first);
             }
-            insert(
-                table,
-                CODE,
-                now.after(CODE_LIFETIME),
-                Arc::new(Session { caller, until: now.after(ttl) }),
-            )
-        }))
+            table.insert((digest(secret.as_bytes()), port), (until, session));
+        });
     }
 
-    /// Exchanges the code of a link for the token of its session. A valid token is returned as it is.
+    /// Creates the code of a link, for a session of `caller` that ends after `ttl`.
+    ///
+    /// # Errors
+    /// When the request comes from a session.
+    pub fn link(&self, caller: Caller, ttl: Option<Duration>) -> Result<String, Denial> {
+        if self.is_session() {
+            return Err(Denial::Forbidden(
+                "a session creates no links: run `swarm dashboard`".to_owned(),
+            ));
+        }
+        let (code, now) = (draw(CODE), self.now());
+        let session = Session {
+            caller,
+            until: now.after(ttl.unwrap_or(LIFETIME)),
+            source: digest(code.as_bytes()),
+        };
+        self.store(&code, None, now.after(CODE_LIFETIME), session.into());
+        Ok(code)
+    }
+
+    /// Ends the link of `caller` whose code has this digest, and its session.
+    pub fn unlink(&self, caller: &Caller, digest: &str) {
+        self.with_table(|table| {
+            table.retain(|_, (_, it)| it.source != digest || it.caller != *caller)
+        });
+    }
+
+    /// Exchanges the code of a link for the token of its session. A valid token is returned as it is, except that
+    /// a page without TLS gets a session for an access token: any later program on its port reads its storage.
     ///
     /// # Errors
     /// When `secret` is neither.
-    pub fn sign_in(&self, secret: &str) -> Result<String, Denial> {
-        let now = self.now();
-        let exchange = |table: &mut Table| {
-            let (_, session) = table.remove(&digest(secret.as_bytes())).filter(|it| now < it.0)?;
-            Some(insert(table, TOKEN, session.until, session))
+    pub fn sign_in(
+        &self,
+        secret: &str,
+        port: SessionPort,
+        lacks_tls: bool,
+    ) -> Result<String, Denial> {
+        let (now, source) = (self.now(), digest(secret.as_bytes()));
+        let session = if secret.starts_with(CODE) {
+            self.with_table(|it| it.remove(&(source, None)))
+                .filter(|it| now < it.0)
+                .ok_or(Denial::SignedOut)?
+                .1
+        } else {
+            let (gate, caller) = self.enter(secret, port)?;
+            if gate.is_session() || !lacks_tls {
+                return Ok(secret.to_owned());
+            }
+            Arc::new(Session { caller, until: now.after(LIFETIME), source })
         };
-        let token = match secret.starts_with(CODE) {
-            true => self.with_table(exchange).ok_or(Denial::SignedOut)?,
-            false => secret.to_owned(),
-        };
-        self.enter(&token).map(|_valid| token)
+        let token = draw(TOKEN);
+        self.store(&token, Some(port), session.until, session);
+        self.enter(&token, port).map(|_valid| token)
     }
 
     /// The holder of an access token or of a session's token, and the gate for the holder's requests.
     ///
     /// # Errors
     /// When the token is not valid. A worker also refuses an access token that it could use to make changes.
-    pub fn enter(&self, token: &str) -> Result<(Self, Caller), Denial> {
+    pub fn enter(&self, token: &str, port: SessionPort) -> Result<(Self, Caller), Denial> {
         let (session, caller) = if token.starts_with(TOKEN) {
-            let found = self.with_table(|it| it.get(&digest(token.as_bytes())).cloned());
+            let found =
+                self.with_table(|it| it.get(&(digest(token.as_bytes()), Some(port))).cloned());
             let (_, session) = found.ok_or(Denial::SignedOut)?;
             (Some(Arc::downgrade(&session)), session.caller.clone())
         } else {

@@ -1,18 +1,16 @@
 //! Measurements of any node's machine: both ends of [`Method::Checkup`].
-//!
-//! The messages are JSON, so nodes of different versions may know different fields.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_net::rpc::{Method, Refusal, RefusalCode};
-use swarm_network::control::PeerStatus;
-use tokio::sync::Semaphore;
+use tokio::sync::{Mutex, Semaphore};
+use tokio::time::Instant;
 
+use super::checkup_messages::{Checkup, Question};
 use crate::config::NodeConfig;
 use crate::core::Core;
 use crate::doctor::{self, Finding, Inputs, peer_clocks};
@@ -20,31 +18,10 @@ use crate::recovery::epoch;
 
 /// Deadline of a call to another node.
 const DEADLINE: Duration = Duration::from_secs(15);
+/// For this time, a measurement that uses the disk is not repeated.
+const FRESH: Duration = Duration::from_secs(20);
 /// A leader that has been silent for this long has no quorum.
 const SILENCE: Duration = Duration::from_secs(5);
-
-/// What a node measures.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub enum Question {
-    /// The checks of `swarm doctor`.
-    Doctor,
-    /// The paths to the other nodes.
-    Paths,
-    /// The sizes of these volumes.
-    Volumes(Vec<ObjectId>),
-}
-
-/// The result. Only the field for the question has entries.
-#[derive(Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Checkup {
-    /// The findings of `swarm doctor`.
-    pub findings: Vec<Finding>,
-    /// The paths to the other nodes.
-    pub paths: BTreeMap<NodeId, PeerStatus>,
-    /// The bytes of each volume that has a directory on the node.
-    pub volumes: Vec<(ObjectId, u64)>,
-}
 
 /// Asks `node`, which may be this node.
 pub(crate) async fn ask(
@@ -74,22 +51,41 @@ pub(crate) async fn serve(core: &Arc<Core>, body: &[u8]) -> Result<Bytes, Refusa
 }
 
 async fn measure(core: &Arc<Core>, question: Question) -> Result<Checkup, String> {
-    static WALKS: Semaphore = Semaphore::const_new(2);
+    static LATEST: Mutex<Option<(Instant, Vec<Finding>)>> = Mutex::const_new(None);
     let mut found = Checkup::default();
     match question {
-        Question::Doctor => found.findings = findings(core).await,
-        Question::Paths => found.paths = crate::network::paths(core).await?,
-        Question::Volumes(ids) => {
-            let (turn, volumes) = (WALKS.acquire().await, core.volumes.clone());
-            let walk = move || {
-                let _turn = turn;
-                let wanted = volumes.directories().into_iter().filter(|it| ids.contains(&it.0));
-                wanted.map(|(id, path)| (id, crate::disk::tree::bytes_in(&path))).collect()
+        Question::Doctor => {
+            let mut latest = LATEST.lock().await;
+            let fresh = match latest.take().filter(|it| it.0.elapsed() < FRESH) {
+                Some(known) => known,
+                None => (Instant::now(), findings(core).await),
             };
-            found.volumes = core.work.run(walk).await;
+            found.findings.clone_from(&latest.insert(fresh).1);
         }
+        Question::Paths => found.paths = crate::network::paths(core).await?,
+        Question::Volumes(ids) => found.volumes = sizes(core, ids).await,
     }
     Ok(found)
+}
+
+async fn sizes(core: &Core, ids: Vec<ObjectId>) -> Vec<(ObjectId, u64)> {
+    /// Each size, with the end of its validity.
+    static KNOWN: Mutex<BTreeMap<ObjectId, (u64, Instant)>> = Mutex::const_new(BTreeMap::new());
+    let (mut known, volumes) = (KNOWN.lock().await, core.volumes.clone());
+    let walk = move || {
+        known.retain(|_, it| Instant::now() < it.1);
+        let wanted = volumes.directories().into_iter().filter(|it| ids.contains(&it.0));
+        wanted
+            .map(|(id, path)| {
+                let began = Instant::now();
+                // A large volume is walked for at most a twentieth of the time.
+                let measure =
+                    || (crate::disk::tree::bytes_in(&path), began + FRESH + 20 * began.elapsed());
+                (id, known.entry(id).or_insert_with(measure).0)
+            })
+            .collect()
+    };
+    core.work.run(walk).await
 }
 
 /// Runs the checks of `swarm doctor` on this machine. They write a file, so they run one at a time.

@@ -12,7 +12,7 @@ use swarm_runtime::logs::LogQuery;
 use crate::backend::{LogsError, TaskLine};
 
 /// Maximum memory for the newest matches. Older ones are left out.
-const KEPT_BYTES_MAX: usize = 8 << 20;
+const KEPT_BYTES_MAX: usize = 1 << 20;
 
 pub(super) type Lines = BoxStream<'static, Result<TaskLine, LogsError>>;
 

@@ -4,7 +4,8 @@
 //! chooses the node and the task.
 
 pub(crate) mod audit;
-pub mod checkup;
+pub(crate) mod checkup;
+pub mod checkup_messages;
 pub mod cpu_use;
 pub(crate) mod enter;
 pub mod exec;

@@ -10,7 +10,7 @@ use crate::support::{IDLE, skip};
 const TOOLS: &str = r##"
 on() { local n=$1; shift; nsenter --net="$(cat net$n)" "$@"; }
 web() { on "$(cat at)" curl -s -w ' =%{http_code}' --cacert .config/swarm/contexts/prod/ca.pem "$@"; }
-exchange() { web "$(cat base)/v1/dashboard/sessions" -d "{\"Secret\":\"$1\"}"; }
+exchange() { web "$(cat base)/v1/dashboard/sessions" -d "{\"Secret\":\"$1\"}" "${@:2}"; }
 enter() { echo $1 >at; echo "${2%/#*}" >base; exchange "${2#*=}" | grep -o 'SWMSES-[0-9a-f]*' >token; }
 api() { local path=$1; shift; web -H "Authorization: Bearer $(cat token)" "$(cat base)$path" "$@"; }
 terminal() {
@@ -18,7 +18,8 @@ terminal() {
         'Sec-WebSocket-Version: 13' 'Sec-WebSocket-Key: a' \
         "Sec-WebSocket-Protocol: swarm-chunks, bearer.$(cat token)" '' >request
     printf "$2" >>request
-    on "$(cat at)" bash -c 'exec 3<>/dev/tcp/127.0.0.1/7377; cat request >&3; tr -cd " -~" <&3'
+    on "$(cat at)" bash -c 'exec 3<>/dev/tcp/127.0.0.1/$(cut -d: -f3 base)
+        cat request >&3; tr -cd " -~" <&3'
 }
 "##;
 
@@ -54,10 +55,10 @@ async fn every_node_serves_the_dashboard_with_the_rights_of_the_link() -> Result
         .await?;
     it.visit(SIGN_IN).await?;
     it.visit(ROUTES).await?;
-    it.soon_says(&format!("{TOOLS}api /v1/summary"), r#""LastLine":"fatal: broken""#).await?;
+    it.soon_says(&format!("{TOOLS}api /v1/summary"), "exit code 3").await?;
     it.visit(OPERATOR).await?;
     it.visit(ENDINGS).await?;
-    let tunnel = it.stream("bash -c 'exec $PROGRAM dashboard 2>&1 >link'").await?;
+    let tunnel = it.stream("bash -c 'echo $$ >pid; exec $PROGRAM dashboard 2>&1 >link'").await?;
     it.visit(LAPTOP).await?;
     drop(tunnel);
     it.visit(WORKER).await?;
@@ -82,6 +83,7 @@ const SIGN_IN: &[(&str, &str)] = &[
     ("api /v1/nodes -H 'Origin: http://127.0.0.1:8080'", "=403"),
     ("api /v1/backup -X POST", "only on the node's socket"),
     ("api /v1/dashboard/links -X POST", "=403"),
+    (r#"web -H "Authorization: Bearer $(cat token)" https://10.66.0.1:2377/v1/rights"#, "=401"),
     ("api /containers/json", "=404"),
     ("root audit --denied --format json | grep /v1/backup", r#""Credential":"dashboard""#),
 ];
@@ -112,6 +114,17 @@ const ROUTES: &[(&str, &str)] = &[
         api /v1/deploy -d "{\"Name\":\"s\",\"Text\":\"$text\",\"Variables\":{\"X\":\"1\"}}" | grep created
         printf "$text" | X=1 root stack deploy -c - --format json s | grep -v 'updated\|created'"#,
         "unchanged",
+    ),
+    // Small files that would take hours, and gigabytes.
+    (
+        r#"text="services: {a: {image: app:1, ports: [$(printf '1-65535,%.0s' {1..5000})]}}"
+        api /v1/deploy -d "{\"Name\":\"s\",\"Text\":\"$text\"}""#,
+        "takes more than",
+    ),
+    (
+        r#"text="services: {a: {image: app:1, env_file: [$(printf '~/a, %.0s' {1..3000})]}}"
+        api /v1/deploy -d "{\"Name\":\"s\",\"Text\":\"$text\",\"Variables\":{\"HOME\":\"$(printf %099999d)\"}}""#,
+        "takes more than",
     ),
     ("api /v1/volume-sizes", r#""Missing":[]"#),
 ];
@@ -154,6 +167,9 @@ const LAPTOP: &[(&str, &str)] = &[
     ("enter 2 $(cat link); api /v1/rights", r#""Subject":"user:alice","Admin":false"#),
     ("web $(cat base)/v1/rights", "=401"),
     ("! api /v1/rights -H 'Host: other.example'", "=000"),
+    ("echo https://10.66.0.1:2377 >base; api /v1/rights", "=200"),
+    ("kill $(cat pid); api /v1/events || true; api /v1/rights", "=401"),
+    ("enter 2 $(swarm dashboard --tls); api /v1/rights", "=200"),
     ("root user rm alice; api /v1/rights", "=401"),
 ];
 
@@ -167,6 +183,7 @@ const WORKER: &[(&str, &str)] = &[
     ("terminal 'web.1/terminal?namespace=shop' 'end\\n'", "403 Forbidden"),
     ("root access-token create --for bob >bob; root grant add viewer --to bob", ""),
     ("swarm --data-dir n1 node ls; exchange $(cat bob)", r#""Reason":"""#),
+    ("exchange $(cat bob) -H \"Origin: $(cat base)\"", "SWMSES-"),
     (
         "root grant add operator --to bob; swarm --data-dir n1 node ls; exchange $(cat bob)",
         "use a manager",

@@ -11,7 +11,7 @@ use swarm_control::node_names::NodeNames;
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::kind::Kind;
 use swarm_node::doctor::Finding;
-use swarm_node::remote::checkup::{Checkup, Question};
+use swarm_node::remote::checkup_messages::{Checkup, Question};
 use utoipa::ToSchema;
 
 use super::errors::ApiError;

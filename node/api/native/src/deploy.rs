@@ -16,7 +16,7 @@ use super::pasted::{Content, FILE, FileFormat, PastedFile};
 use super::request::{GUARD, Json, Params, Write};
 use super::state::Api;
 use super::types::{ApplyAnswer, ErrorBody};
-use super::{answer, manifests};
+use super::{answer, manifests, pasted_trial};
 
 const BODY_MAX: usize = 1 << 20;
 
@@ -59,8 +59,8 @@ pub(super) async fn deploy(
     let (is_dry, prune) =
         (params.switch("dry-run")? == Some(true), params.switch("prune")? == Some(true));
     let view = read.view.clone();
-    let ((format, content), name) =
-        api.reading.alone(move || (file.read(&view), file.name)).await?;
+    let parse = move || pasted_trial::check(&file).map(|()| (file.read(&view), file.name));
+    let ((format, content), name) = api.reading.alone(parse).await?.map_err(ApiError::too_large)?;
     let is_compose = format == FileFormat::Compose;
     let set = name.clone().map(if is_compose { Set::Stack } else { Set::Named });
     let options = Options { set, prune, pull: is_compose, is_dry };

@@ -30,6 +30,7 @@ use super::types::{ErrorBody, LogEntry};
 
 /// Maximum number of services in one stream.
 const SERVICES_MAX: usize = 200;
+const SEARCH_MAX: usize = 1024;
 /// How long a silent node may delay the lines of the other nodes.
 const WINDOW: Duration = Duration::from_millis(300);
 /// How long a line may take to reach the client. When following, new lines are read every 100 ms and then merged.
@@ -42,6 +43,11 @@ pub(super) fn query(
     others: &[&str],
 ) -> Result<LogQuery, ApiError> {
     params.allow(&[&["follow", "since", "stale", "tail", "until"], others].concat())?;
+    if params.text("search").is_some_and(|it| it.len() > SEARCH_MAX) {
+        return Err(ApiError::invalid(format!(
+            "parameter search: the text is longer than {SEARCH_MAX} bytes"
+        )));
+    }
     let until = params.time("until")?;
     let follow = params.switch("follow")?.unwrap_or(false);
     Ok(LogQuery {

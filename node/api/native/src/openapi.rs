@@ -98,6 +98,7 @@ use super::{
         super::deploy::deploy,
         access::rights::rights,
         access::sessions::create_link,
+        access::sessions::remove_link,
         access::sessions::sign_in,
         access::sessions::sign_out,
         exec::exec,

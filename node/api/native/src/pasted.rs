@@ -24,7 +24,7 @@ const FOLDER_DEPTH: usize = 16;
 const MISTAKES_MAX: usize = 100;
 
 /// A file to deploy.
-#[derive(Deserialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct PastedFile {
     /// A Compose file, Kubernetes manifests, or a file for `swarm apply`.

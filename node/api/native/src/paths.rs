@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use swarm_model::id::NodeId;
 use swarm_model::view::View;
 use swarm_network::control::PeerStatus;
-use swarm_node::remote::checkup::Question;
+use swarm_node::remote::checkup_messages::Question;
 use utoipa::ToSchema;
 
 use super::answer;

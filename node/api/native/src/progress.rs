@@ -325,7 +325,7 @@ fn reason(Reason { cause, task, text, last_line }: Reason) -> ProgressReason {
 }
 
 /// The last error line of a task, if its node answers in time.
-pub(super) async fn last_line(api: &Api, task: TaskId, node: NodeId) -> Option<String> {
+async fn last_line(api: &Api, task: TaskId, node: NodeId) -> Option<String> {
     let query = LogQuery { tail: Some(LINES_READ), ..LogQuery::default() };
     let mut lines = api.backend.logs(node, vec![task], query);
     let reading = async move {

@@ -176,6 +176,7 @@ fn of_dashboard() -> Vec<Route> {
     use super::access::{rights, sessions};
     vec![
         post("/v1/dashboard/links", Login, sessions::create_link),
+        delete("/v1/dashboard/links", Login, sessions::remove_link),
         post("/v1/dashboard/sessions", Nothing, sessions::sign_in),
         delete("/v1/dashboard/sessions", Login, sessions::sign_out),
         get("/v1/rights", Login, rights::rights),

@@ -1,16 +1,13 @@
 //! `/v1/summary`: all services and their present tasks in brief, with what is wrong. It has no specs, so a client
 //! can read it after every change.
 
-use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use axum::extract::State;
 use axum::response::Response;
-use futures::future::join_all;
 use serde::Serialize;
 use swarm_access::Action;
-use swarm_access::resources::{GET, LIST, LOGS, NODE_STATS, TASKS};
+use swarm_access::resources::{GET, LIST, NODE_STATS, TASKS};
 use swarm_control::progress::{Cause, Ending, Expect, Phase, Reason, Seen};
 use swarm_control::{Outlook, outlook, task_name};
 use swarm_model::id::{NodeId, ObjectId, ServiceId, TaskId};
@@ -24,6 +21,7 @@ use swarm_model::task::Task;
 use swarm_model::task_state::ObservedState;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
+use swarm_runtime::blocking::Blocking;
 use utoipa::ToSchema;
 
 use super::consistency::Read;
@@ -34,10 +32,6 @@ use super::types::{ErrorBody, ProgressEntry, RunEntry, ServiceEntry, UpdateStatu
 use super::{progress, services};
 
 const REASONS_MAX: usize = 3;
-/// Maximum number of tasks whose output one request reads. Later requests read the others.
-const READS_MAX: usize = 16;
-/// Maximum number of remembered error lines.
-const LINES_MAX: usize = 1024;
 
 /// The cluster in brief.
 #[derive(Debug, Default, Serialize, ToSchema)]
@@ -112,9 +106,6 @@ pub(super) struct NodeSummary {
     reserved: Resources,
 }
 
-/// The last error line of each failure that a summary has named.
-type LastLines = Mutex<BTreeMap<(TaskId, Version), Option<String>>>;
-
 /// Lists the services and tasks that the caller may see.
 #[utoipa::path(get, path = "/v1/summary", tag = "info", params(("stale" = Option<bool>, Query)),
     responses((status = 200, description = "the cluster in brief", body = Summary),
@@ -125,9 +116,7 @@ pub(super) async fn summary(
     read: Read,
 ) -> Result<Response, ApiError> {
     params.allow(&["stale"])?;
-    let mut all = gather(&api, &read.view);
-    add_last_lines(&api, &read.view, &mut all.services).await;
-    Ok(read.answer(&all))
+    Ok(Blocking::Threads.run(move || read.answer(&gather(&api, &read.view))).await)
 }
 
 fn gather(api: &Api, view: &View) -> Summary {
@@ -250,38 +239,4 @@ fn progress_of(view: &View, service: &Service, now: Timestamp) -> Option<Progres
         _ => {}
     }
     Some(progress::entry(found))
-}
-
-async fn add_last_lines(api: &Api, view: &View, services: &mut [ServiceSummary]) {
-    let (cache, heard, mut reads) =
-        (api.backend.cache::<LastLines>(), api.backend.heard(), Vec::new());
-    let lock = || cache.lock().unwrap_or_else(PoisonError::into_inner);
-    for service in services {
-        let Some(progress) = &mut service.progress else { continue };
-        let may_read =
-            api.backend.rights().allows(&Action::new(GET, LOGS, Some(&service.namespace)));
-        for reason in &mut progress.reasons {
-            let task = reason.task.and_then(|id| view.tasks.get(&id));
-            let Some(task) = task.filter(|it| may_read && it.status.failed_by_program()) else {
-                continue;
-            };
-            let key = (task.id, task.meta.version);
-            if let Some(known) = lock().get(&key) {
-                reason.last_line.clone_from(known);
-            } else if let Some(node) =
-                task.node.filter(|it| heard.contains(it) && reads.len() < READS_MAX)
-            {
-                reads.push(async move {
-                    reason.last_line = progress::last_line(api, key.0, node).await;
-                    (key, reason.last_line.clone())
-                });
-            }
-        }
-    }
-    let read = join_all(reads).await;
-    let mut known = lock();
-    if known.len() > LINES_MAX {
-        known.clear();
-    }
-    known.extend(read);
 }

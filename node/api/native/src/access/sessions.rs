@@ -8,6 +8,7 @@ use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use swarm_access::Denial;
 use swarm_node::audit::AuditResult;
+use swarm_node::gate::SessionPort;
 use utoipa::ToSchema;
 
 use crate::answer;
@@ -16,7 +17,6 @@ use crate::request::{Json, Params};
 use crate::state::Api;
 use crate::types::{DashboardLink, ErrorBody};
 
-const TTL_MS: usize = 12 * 3600 * 1000;
 const TTL_MS_MAX: usize = 30 * 24 * 3600 * 1000;
 /// Time for a new credential to reach this replica.
 pub(crate) const REPLICATION: Duration = Duration::from_millis(200);
@@ -51,9 +51,26 @@ pub(crate) async fn create_link(
     let ttl = params.allow(&["ttl-ms"])?.count("ttl-ms", 1..=TTL_MS_MAX).map_err(|_range| {
         ApiError::invalid("the lifetime of a session must be from 1 ms to 30 days")
     })?;
-    let ttl = Duration::from_millis(ttl.unwrap_or(TTL_MS) as u64);
+    let ttl = ttl.map(|it| Duration::from_millis(it as u64));
     let code = api.backend.gate().link(api.backend.caller().clone(), ttl)?;
     Ok(answer::audited(AuditResult::Ok, answer::json(StatusCode::CREATED, &DashboardLink { code })))
+}
+
+/// Ends one of the caller's links, and its session.
+#[utoipa::path(delete, path = "/v1/dashboard/links", tag = "access",
+    params(("digest" = String, Query, description = "SHA-256 of the code, in lower-case hex")),
+    responses((status = 200, description = "the link is not valid any more"),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(crate) async fn remove_link(
+    State(api): State<Api>,
+    params: Params,
+) -> Result<Response, ApiError> {
+    let digest = params
+        .allow(&["digest"])?
+        .text("digest")
+        .ok_or_else(|| ApiError::invalid("parameter digest is missing"))?;
+    api.backend.gate().unlink(api.backend.caller(), digest);
+    Ok(answer::audited(AuditResult::Ok, answer::json(StatusCode::OK, &())))
 }
 
 /// Exchanges the code of a link for a token, or checks a token. Needs no credential and no quorum.
@@ -63,13 +80,19 @@ pub(crate) async fn create_link(
 pub(crate) async fn sign_in(
     State(api): State<Api>,
     params: Params,
+    head: http::request::Parts,
     Json(SignIn { secret }): Json<SignIn>,
 ) -> Result<Response, ApiError> {
     params.allow(&[])?;
-    let mut token = api.backend.gate().sign_in(secret.trim());
+    let port = head.extensions.get().copied().unwrap_or(SessionPort::Loopback);
+    let lacks_tls = head
+        .headers
+        .get(http::header::ORIGIN)
+        .is_some_and(|it| it.as_bytes().starts_with(b"http:"));
+    let mut token = api.backend.gate().sign_in(secret.trim(), port, lacks_tls);
     if token == Err(Denial::Unknown) {
         tokio::time::sleep(REPLICATION).await;
-        token = api.backend.gate().sign_in(secret.trim());
+        token = api.backend.gate().sign_in(secret.trim(), port, lacks_tls);
     }
     let answer = |token, reason| answer::json(StatusCode::OK, &SignedIn { token, reason });
     Ok(match token {

@@ -8,17 +8,15 @@ use http::uri::Authority;
 use http::{HeaderMap, HeaderValue, Response, header};
 use tokio::net::TcpListener;
 
-const DEFAULT_PORT: u16 = 7377;
-
 /// Returns the dashboard's file for the path and the headers of a request.
 pub type Page = fn(&str, &HeaderMap) -> Option<Response<Bytes>>;
 
-/// Listens on loopback. Without a `port`, takes the default one, or else any.
+/// Listens on loopback. Without a `port`, takes `default`, or else any.
 ///
 /// # Errors
 /// A message for the user.
-pub async fn listen(port: Option<u16>) -> io::Result<TcpListener> {
-    let wanted = port.unwrap_or(DEFAULT_PORT);
+pub async fn listen(port: Option<u16>, default: u16) -> io::Result<TcpListener> {
+    let wanted = port.unwrap_or(default);
     match TcpListener::bind((Ipv4Addr::LOCALHOST, wanted)).await {
         Err(_taken) if port.is_none() => TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await,
         Err(error) => Err(io::Error::other(format!(

@@ -7,7 +7,7 @@ use http::{HeaderValue, Method, Request, StatusCode, header};
 use hyper::body::{Body as _, Incoming};
 use serde_json::{Map, Value, json};
 use swarm_access::{Caller, Denial};
-use swarm_node::gate::{Gate, Proof};
+use swarm_node::gate::{Gate, Proof, SessionPort};
 use tokio::sync::watch;
 
 use super::browser;
@@ -159,7 +159,7 @@ impl Client {
         let has_sessions = dialect == Dialect::Native && !matches!(self.port.users, Users::Tasks);
         let identify = || {
             if let Some(token) = token.filter(|_| has_sessions) {
-                return gate.enter(token);
+                return gate.enter(token, self.session_port());
             }
             let proof = token.map(Proof::Token).or(self.key.as_deref().map(Proof::Key));
             Ok((gate.clone(), gate.identify(proof.ok_or(Denial::Anonymous)?)?))
@@ -177,7 +177,16 @@ impl Client {
         }
     }
 
-    async fn redeem(&self, request: Request<Incoming>) -> Response {
+    fn session_port(&self) -> SessionPort {
+        if matches!(self.port.users, Users::Dashboard) {
+            SessionPort::Loopback
+        } else {
+            SessionPort::Tls
+        }
+    }
+
+    async fn redeem(&self, mut request: Request<Incoming>) -> Response {
+        request.extensions_mut().insert(self.session_port());
         if request.body().size_hint().upper().is_none_or(|size| size > STRANGER_BODY_MAX) {
             let why = format!("this request needs a Content-Length of at most {STRANGER_BODY_MAX}");
             return ApiError::too_large(why).into_response();

@@ -24,6 +24,9 @@ use crate::translator::Native;
 
 /// The file in the data directory that has the cluster's id and the port's number.
 const FILE: &str = "dashboard.json";
+const PORT: u16 = 7377;
+/// On the same port, the page of a worker would share the storage of a manager's page.
+const WORKER_PORT: u16 = 7378;
 
 /// Dropping the value closes the port.
 struct Open {
@@ -46,7 +49,8 @@ fn file(served: &Served) -> (PathBuf, ClusterId) {
 }
 
 async fn open(served: &Served, number: Option<u16>) -> io::Result<Open> {
-    let socket = browser::listen(number).await?;
+    let is_worker = served.native.backend().facts().role == swarm_model::node::Role::Worker;
+    let socket = browser::listen(number, if is_worker { WORKER_PORT } else { PORT }).await?;
     let (address, closed) = (socket.local_addr()?, served.closing.begun().child_token());
     let serving =
         listener::serve(socket, Port::new(served.clone(), Users::Dashboard, Acceptor::Plain));
