@@ -99,14 +99,15 @@ fn percent(cpu_milli: u64) -> String {
 
 /// The samples of the tasks in `entries`.
 async fn task_rows(client: &Client, entries: Vec<TopEntry>) -> Result<Vec<TaskRow>, Failure> {
-    let UsageReport { tasks, .. } = client.get("/v1/usage", &[]).await?;
+    let UsageReport { tasks, missing, .. } = client.get("/v1/usage", &[]).await?;
     let mut rows = Vec::new();
-    for TopEntry { task, name, node, error, .. } in entries {
+    for TopEntry { task, name, node, node_id, .. } in entries {
         let Ok(at) = tasks.binary_search_by_key(&task, |it| it.task) else {
-            output::warning(&format!(
-                "{name} on node {node}: {}",
-                error.as_deref().unwrap_or("it has no sample")
-            ));
+            let why = missing
+                .iter()
+                .find(|it| it.node == node_id)
+                .map_or("it has no sample", |it| it.error.as_str());
+            output::warning(&format!("{name} on node {node}: {why}"));
             continue;
         };
         let usage = tasks[at].clone();
@@ -127,11 +128,13 @@ impl Top {
     /// # Errors
     /// When no service or task has this name, or the node does not answer.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let query = stale_query(self.list.stale);
+        let names_only: &[(&str, &str)] = if self.tasks { &[("processes", "false")] } else { &[] };
+        let query = &[stale_query(self.list.stale), names_only].concat();
         let entries: Vec<TopEntry> = match &self.reference {
             None => {
                 let filters = self.list.query();
-                let query = list_query(filters.as_deref(), self.list.stale);
+                let mut query = list_query(filters.as_deref(), self.list.stale);
+                query.extend_from_slice(names_only);
                 client.get("/v1/top", &query).await?
             }
             Some(reference) => {

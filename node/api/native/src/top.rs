@@ -93,6 +93,7 @@ impl From<Busy> for TopProcess {
 /// Shows the processes of all running tasks.
 #[utoipa::path(get, path = "/v1/top", tag = "tasks",
     params(("filters" = Option<String>, Query, description = "keys: node, service"),
+        ("processes" = Option<bool>, Query, description = "false lists only the tasks"),
         ("stale" = Option<bool>, Query)),
     responses((status = 200, description = "sorted by service and slot; an incomplete entry has the field Error",
             body = [TopEntry]),
@@ -102,7 +103,7 @@ pub(super) async fn of_all(
     params: Params,
     read: Read,
 ) -> Result<Response, ApiError> {
-    let filters = params.allow(&["filters", "stale"])?.text("filters");
+    let filters = params.allow(&["filters", "processes", "stale"])?.text("filters");
     let filters = Filters::parse(filters, &["node", "service"])?;
     let (view, this) = (&read.view, api.backend.node_id());
     let services = read.found(tasks::services(view, &filters))?;
@@ -115,12 +116,13 @@ pub(super) async fn of_all(
             && (nodes.is_empty() || task.node.is_some_and(|node| nodes.contains(&node)))
     };
     let running = running(view.tasks.values().map(AsRef::as_ref).filter(wanted));
-    Ok(read.answer(&entries(&api, &read.view, running).await?))
+    Ok(read.answer(&entries(&api, &params, &read.view, running).await?))
 }
 
 /// Shows the processes of the running tasks of a service.
 #[utoipa::path(get, path = "/v1/services/{ref}/top", tag = "tasks",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
+        ("processes" = Option<bool>, Query, description = "false lists only the tasks"),
         ("stale" = Option<bool>, Query)),
     responses((status = 200, description = "sorted by slot; an incomplete entry has the field Error",
             body = [TopEntry]),
@@ -131,16 +133,17 @@ pub(super) async fn of_service(
     params: Params,
     read: Read,
 ) -> Result<Response, ApiError> {
-    params.allow(&["stale"])?;
+    params.allow(&["processes", "stale"])?;
     let service = read.found(resolve::service(&read.view, &reference))?;
     let running = running(read.view.tasks_of(service.id).map(AsRef::as_ref));
-    Ok(read.answer(&entries(&api, &read.view, running).await?))
+    Ok(read.answer(&entries(&api, &params, &read.view, running).await?))
 }
 
 /// Shows the processes of one running task.
 #[utoipa::path(get, path = "/v1/tasks/{ref}/top", tag = "tasks",
     params(("ref" = String, Path,
             description = "id, unique prefix of the id, or name like web.1"),
+        ("processes" = Option<bool>, Query, description = "false lists only the tasks"),
         ("stale" = Option<bool>, Query)),
     responses((status = 200, description = "a single entry", body = [TopEntry]),
         (status = "default", description = "failed", body = ErrorBody)))]
@@ -150,10 +153,10 @@ pub(super) async fn of_task(
     params: Params,
     read: Read,
 ) -> Result<Response, ApiError> {
-    params.allow(&["stale"])?;
+    params.allow(&["processes", "stale"])?;
     let task = read.found(resolve::task(&read.view, &reference))?;
     let task = session::running(&api, &read.view, task)?;
-    Ok(read.answer(&entries(&api, &read.view, vec![task]).await?))
+    Ok(read.answer(&entries(&api, &params, &read.view, vec![task]).await?))
 }
 
 fn running<'a>(tasks: impl Iterator<Item = &'a Task>) -> Vec<&'a Task> {
@@ -161,7 +164,12 @@ fn running<'a>(tasks: impl Iterator<Item = &'a Task>) -> Vec<&'a Task> {
 }
 
 /// The processes of `tasks`, sorted by service and slot. Their nodes are queried concurrently.
-async fn entries(api: &Api, view: &View, tasks: Vec<&Task>) -> Result<Vec<TopEntry>, ApiError> {
+async fn entries(
+    api: &Api,
+    params: &Params,
+    view: &View,
+    tasks: Vec<&Task>,
+) -> Result<Vec<TopEntry>, ApiError> {
     if tasks.len() > TASKS_MAX {
         let many = format!(
             "there are {} tasks, but at most {TASKS_MAX} can be shown at once",
@@ -175,9 +183,11 @@ async fn entries(api: &Api, view: &View, tasks: Vec<&Task>) -> Result<Vec<TopEnt
             by_node.entry(node).or_default().push(task);
         }
     }
+    let with_processes = params.switch("processes")?.unwrap_or(true);
     let node_names = NodeNames::of(view);
-    let asked =
-        by_node.into_iter().map(|(node, tasks)| of_node(api, view, &node_names, node, tasks));
+    let asked = by_node
+        .into_iter()
+        .map(|(node, tasks)| of_node(api, view, &node_names, node, tasks, with_processes));
     let mut all = join_all(asked).await.concat();
     all.sort_by_cached_key(|entry| place_of(view, entry));
     Ok(all)
@@ -196,10 +206,12 @@ async fn of_node(
     node_names: &NodeNames<'_>,
     node: NodeId,
     tasks: Vec<&Task>,
+    with_processes: bool,
 ) -> Vec<TopEntry> {
     let at = node_names.get(node).to_string();
     let ids = tasks.iter().map(|task| task.id).collect();
-    let (told, lost) = match api.backend.top(node, ids).await {
+    let answer = if with_processes { api.backend.top(node, ids).await } else { Ok(Vec::new()) };
+    let (told, lost) = match answer {
         Ok(told) => (told, "its node has no such task".to_owned()),
         Err(error) => (Vec::new(), error.to_string()),
     };
@@ -207,7 +219,7 @@ async fn of_node(
     let entry = |task: &Task| {
         let (processes, error) = match told.remove(&task.id) {
             Some(TaskTop { processes, error, .. }) => (processes, error),
-            None => (Vec::new(), Some(lost.clone())),
+            None => (Vec::new(), with_processes.then(|| lost.clone())),
         };
         TopEntry {
             task: task.id,
