@@ -36,21 +36,21 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "The last run of {{ $labels.namespace }}/{{ $labels.service }} has failed."}
       - alert: SwarmOutOfMemory
-        expr: increase(node_vmstat_oom_kill[10m]) > 0 and on (cluster, node) swarm_build_info
+        expr: increase(node_vmstat_oom_kill[10m]) > 0 and on (job, instance) swarm_build_info
         labels: {severity: warning}
         annotations: {summary: "A process on {{ $labels.node }} was killed for lack of memory."}
       - alert: SwarmMemoryLow
-        expr: node_memory_MemAvailable_bytes / node_memory_MemTotal_bytes < 0.05 and on (cluster, node) swarm_build_info
+        expr: node_memory_MemAvailable_bytes / node_memory_MemTotal_bytes < 0.05 and on (job, instance) swarm_build_info
         for: 10m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.node }} uses over 95 % of its memory."}
       - alert: SwarmDiskLow
-        expr: node_filesystem_avail_bytes / node_filesystem_size_bytes < 0.1 and on (cluster, node) swarm_build_info
+        expr: node_filesystem_avail_bytes / node_filesystem_size_bytes < 0.1 and on (job, instance) swarm_build_info
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.mountpoint }} on {{ $labels.node }} is over 90 % full."}
       - alert: SwarmDiskFilling
-        expr: predict_linear(node_filesystem_avail_bytes[6h], 86400) < 0 and on (cluster, node) swarm_build_info
+        expr: predict_linear(node_filesystem_avail_bytes[6h], 86400) < 0 and on (job, instance) swarm_build_info
         for: 1h
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.mountpoint }} on {{ $labels.node }} will be full within a day."}

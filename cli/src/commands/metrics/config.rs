@@ -23,6 +23,11 @@ use crate::output;
 /// The account of the tokens.
 const ACCOUNT: &str = "swarm-metrics";
 const SECTION: &str = "scrape_configs:";
+/// Tenants control what their tasks answer.
+const TASK_LIMITS: &str = "  follow_redirects: false
+  sample_limit: 20000
+  body_size_limit: 16MB
+  metric_relabel_configs: [{action: drop, source_labels: [__name__], regex: '(swarm|kube)_.*'}]";
 
 /// Print the scrape jobs for Prometheus
 ///
@@ -120,9 +125,9 @@ impl Config {
     fn jobs(&self, port: &PortInfo, token: &str) -> String {
         let name = &self.name;
         let login = |indent: &str| {
-            format!(
-                "{indent}authorization: {{credentials: '{token}'}}\n{indent}tls_config: {{ca_file: '{name}-ca.pem'}}"
-            )
+            // For discovery, Prometheus 2.42 has no default type.
+            let bearer = format!("authorization: {{type: Bearer, credentials: '{token}'}}");
+            format!("{indent}{bearer}\n{indent}tls_config: {{ca_file: '{name}-ca.pem'}}")
         };
         let job = |suffix: &str, query: &str| {
             let mut lines = vec![
@@ -147,7 +152,7 @@ impl Config {
         lines.push(
             "# Tasks with prometheus.io/scrape. This job must not send them the token.".to_owned(),
         );
-        lines.extend([job("-tasks", "?tasks=true"), "  follow_redirects: false".to_owned()]);
+        lines.extend([job("-tasks", "?tasks=true"), TASK_LIMITS.to_owned()]);
         lines.join("\n")
     }
 }
