@@ -103,6 +103,24 @@ impl Exposition {
         family.push(&format!("{name}_sum"), labels, &(sum_us as f64 / 1e6));
     }
 
+    /// Keeps the series whose names have one of the `prefixes`, and whose labels begin with `first`.
+    pub fn restrict(&mut self, prefixes: &[&str], Labels(first): &Labels) {
+        self.0.retain(|name, family| {
+            let is_own = |line: &&str| {
+                let parts = line.strip_prefix(name.as_str()).and_then(|it| it.split_once('{'));
+                line.ends_with('\n')
+                    && parts.is_some_and(|(suffix, labels)| {
+                        ["", "_bucket", "_count", "_sum"].contains(&suffix)
+                            && labels.starts_with(first.as_str())
+                    })
+            };
+            family.lines = family.lines.split_inclusive('\n').filter(is_own).collect();
+            prefixes.iter().any(|it| name.starts_with(it))
+                && name.bytes().all(|it| it.is_ascii_alphanumeric() || it == b'_')
+                && !family.help.contains('\n')
+        });
+    }
+
     /// The text.
     pub fn render(self, format: Format) -> String {
         let mut text = String::new();

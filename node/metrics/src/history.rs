@@ -149,12 +149,12 @@ impl History {
         Some(series)
     }
 
-    /// Shortens the longest rings until all fit.
+    /// Shortens the longest rings of slots until all fit.
     fn fit(&mut self) {
         let mut points = Window::POINTS_MAX as usize;
         while self.bytes() > BYTES_MAX && points > 0 {
             points = points * 7 / 8;
-            for series in self.series.values_mut() {
+            for (_, series) in self.series.iter_mut().filter(|it| matches!(it.0, Key::Slot(..))) {
                 series.samples.keep(2 * points);
                 series.minutes.keep(points);
                 series.hours.keep(points);

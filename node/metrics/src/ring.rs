@@ -42,6 +42,7 @@ impl<T: Copy, const POINTS: usize> Ring<T, POINTS> {
             run.start += 1;
             if run.start == run.end {
                 self.runs.pop_front();
+                self.runs.shrink_to((2 * self.runs.len()).next_power_of_two());
             }
         }
     }

@@ -183,3 +183,18 @@ fn any_label_stays_one_short_line() {
     let long = text(&"\"".repeat(1 << 20), Format::Classic);
     assert!(long.len() < 2000 && long.contains("TYPE a_total") && long.ends_with("\\\"\"} 1\n"));
 }
+
+#[test]
+fn a_node_reports_only_its_own_series() {
+    let (mut out, [own, other]) =
+        (Exposition::default(), ["a", "ab"].map(|it| Labels::default().with("node", it)));
+    out.add("node_load1", "L.", &own, "1\nkube_node_info 1");
+    out.add("node_load1", "L.", &other, 2);
+    out.add("node_load5", "L.\nkube_node_info 1", &own, 3);
+    out.add("kube_node_info", "K.", &own, 4);
+    out.restrict(&["node_"], &own);
+    assert_eq!(
+        out.render(Format::Classic),
+        "# HELP node_load1 L.\n# TYPE node_load1 gauge\nnode_load1{node=\"a\"} 1\n"
+    );
+}

@@ -1,15 +1,30 @@
 //! The resource use that a caller may see: that of the tasks in its view, and with a right that of the nodes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use swarm_access::Action;
 use swarm_access::resources::{GET, LIST, NODE_STATS, USAGE};
+use swarm_control::node_names::NodeNames;
+use swarm_metrics::{Key, Labels};
 use swarm_model::id::{NodeId, ServiceId};
 use swarm_model::units::Timestamp;
 
 use super::pass::Pass;
-use crate::metrics::{Answer, Question, Subjects};
+use crate::metrics::{Answer, POINTS_MAX, Question, Subjects};
+
+/// How the names of the series begin that a node reports about itself.
+const OF_NODES: &[&str] = &[
+    "node_",
+    "machine_",
+    "swarm_build_",
+    "swarm_certificate_",
+    "swarm_log_",
+    "swarm_peer_",
+    "swarm_raft_",
+    "swarm_start_",
+    "swarm_store_",
+];
 
 impl Pass {
     /// Whether the caller may see figures of whole nodes, which include the tasks of all namespaces.
@@ -38,10 +53,31 @@ impl Pass {
             }
             Question::History { .. } | Question::Sample => {}
         }
-        let mut answer = self.gate.backend.metrics(node, question).await?;
-        if let Answer::Sample(sample) = &mut answer {
-            sample.tasks.retain(|it, _| view.tasks.contains_key(it));
-            sample.machine = sample.machine.filter(|_| sees_machines);
+        let mut answer = self.gate.backend.metrics(node, question.clone()).await?;
+        // Workers are less trusted, so an answer counts only for its own node, and for what was asked.
+        match (&mut answer, question) {
+            (Answer::Sample(sample), Question::Sample) => {
+                sample.tasks.retain(|it, _| view.tasks.contains_key(it));
+                sample.machine = sample.machine.filter(|_| sees_machines);
+            }
+            (Answer::Scrape(series, _), Question::Scrape { with_node, .. }) => {
+                let own = Labels::default().with("node", NodeNames::of(&view).get(node));
+                series.restrict(if with_node { OF_NODES } else { &[] }, &own);
+            }
+            (Answer::History(curves), Question::History { subjects, window, .. }) => {
+                let asked: Option<BTreeSet<ServiceId>> = match subjects {
+                    Subjects::Node => None,
+                    Subjects::Services(all) | Subjects::Slots(all) => {
+                        Some(all.into_iter().collect())
+                    }
+                };
+                curves.retain(|(key, _)| match key {
+                    Key::Slot(service, _) => asked.as_ref().is_some_and(|it| it.contains(service)),
+                    Key::Machine | Key::Disk | Key::Temperature | Key::Network => asked.is_none(),
+                });
+                curves.truncate(POINTS_MAX / window.points().max(1));
+            }
+            _ => return Err("it has answered another question".to_owned()),
         }
         Ok(answer)
     }

@@ -90,6 +90,7 @@ async fn metrics_are_filtered_for_the_caller_and_outlive_tasks_and_daemons() -> 
     it.as_root(commands(&page("docs/metrics.md")?, "Current use")?).await?;
     it.says("root top --tasks", "hidden.1").await?;
 
+    it.soon_says(&get("tenant", "/v1/history?points=360"), &web).await?;
     let first = first_sample(&it).await?;
     it.run("root -n shop service update --force web").await?;
     it.cluster.node(1).stop().await?;

@@ -42,7 +42,8 @@ pub(crate) async fn answer(call: &Call, target: &Target) -> Result<Reply, Error>
         });
         if kind == "Pod" {
             let entry = by_task.get(tasks.get(&(text("namespace"), text("name")))?)?;
-            metrics["containers"] = json!([{"name": containers(object), "usage": usage(entry.cpu_milli, entry.memory)}]);
+            let used = usage(entry.cpu_milli, entry.memory);
+            metrics["containers"] = json!([{"name": containers(object), "usage": used}]);
             return Some(metrics);
         }
         let node = &snapshot.nodes.iter().find(|it| it.node.id.to_string() == text("uid"))?.node;

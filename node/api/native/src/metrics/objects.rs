@@ -111,6 +111,9 @@ impl<'a> Writer<'a> {
         if self.is_new("Namespace", workload, "") {
             self.flag("kube_namespace_labels", "A namespace with services.", &namespace, true);
         }
+        if service.template.standalone().is_some() {
+            return;
+        }
         let restarts: u64 =
             tasks.iter().filter(|it| it.is_active()).map(|it| u64::from(it.restart.streak)).sum();
         self.out.add(
@@ -246,6 +249,8 @@ impl<'a> Writer<'a> {
         let is_probed = status.state == ObservedState::Starting && status.health.is_some();
         let runs = status.runs() || is_probed && !status.is_restarting();
         let restarts = earlier.len() as u64 + status.restarts.map_or(0, |it| u64::from(it.count));
+        // Only the last few tasks of a slot are kept.
+        let restarts = restarts.max(u64::from(task.restart.streak));
         self.flag(
             "kube_pod_container_info",
             "A container.",
