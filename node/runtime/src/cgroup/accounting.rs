@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::Read as _;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use super::group::Group;
@@ -39,6 +40,17 @@ impl Group {
             |v2| field(&text(v2, "cpu.stat")?, "usage_usec"),
             |v1| Some(number(v1, "cpuacct.usage")? / 1000),
         )
+    }
+
+    /// Like [`Self::members`], but cheaper for the usual group: a few processes, and no subgroup.
+    pub(crate) fn pids(&self) -> Option<Vec<i32>> {
+        let leaf =
+            self.unified.as_deref().filter(|it| it.metadata().is_ok_and(|it| it.nlink() == 2));
+        // A longer list may need several reads.
+        match leaf.and_then(|it| text(it, "cgroup.procs")).filter(|it| it.len() < 2048) {
+            Some(listed) => Some(listed.lines().filter_map(|it| it.parse().ok()).collect()),
+            None => self.members().map(Vec::from_iter),
+        }
     }
 
     pub(crate) fn throttled_us(&self) -> Option<u64> {

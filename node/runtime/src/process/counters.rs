@@ -76,8 +76,7 @@ impl Source {
     fn read(&mut self, task: TaskId, detail: Detail, census: &ProcessTable) -> Counters {
         let (group, start) = (&self.group, &self.start);
         let pids = LazyCell::new(|| -> Vec<i32> {
-            let known =
-                group.members().map(Vec::from_iter).or_else(|| descendants(start.supervisor.pid));
+            let known = group.pids().or_else(|| descendants(start.supervisor.pid));
             known.unwrap_or_else(|| Vec::from_iter(census.related_processes(start, task)))
         });
         let stats =
