@@ -9,6 +9,7 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use swarm_control::subnets::Routes;
 use swarm_model::actor::Actor;
+use swarm_model::alert::AlertChannel;
 use swarm_model::cluster::{Cluster, LimitedToken};
 use swarm_model::command::Op;
 use swarm_model::config::Data;
@@ -377,8 +378,12 @@ impl Backend for Node {
         running_node::order(&self.core, lost).boxed()
     }
 
-    fn alerting(&self) -> Option<crate::alerts::Alerting> {
-        Some(crate::alerts::Alerting(self.core.clone()))
+    fn test_channel(&self, channel: AlertChannel) -> BoxFuture<'_, Result<(), String>> {
+        crate::alerts::requests::test(&self.core, channel).boxed()
+    }
+
+    fn record_backup(&self, error: String) -> BoxFuture<'_, ()> {
+        crate::alerts::requests::record_backup(&self.core, error).boxed()
     }
 
     fn backup(&self, stale: bool) -> BoxFuture<'_, Result<Vec<u8>, ProposeError>> {

@@ -2,10 +2,10 @@
 
 mod courier;
 mod destination;
-mod handle;
 mod machine;
 pub(crate) mod output;
 pub(crate) mod quorum;
+pub(crate) mod requests;
 mod smtp;
 mod table;
 mod watch;
@@ -15,7 +15,6 @@ use std::sync::Arc;
 use swarm_runtime::blocking::Blocking;
 
 pub use self::destination::Destination;
-pub use self::handle::Alerting;
 use crate::core::Core;
 
 /// Runs until the daemon stops. A simulated node has no machine and no receivers.

@@ -19,6 +19,7 @@ use tokio::sync::watch;
 
 use swarm_control::subnets::Routes;
 use swarm_model::actor::Actor;
+use swarm_model::alert::AlertChannel;
 use swarm_model::command::Op;
 use swarm_model::config::Data;
 use swarm_model::event::Event;
@@ -288,9 +289,14 @@ pub trait Backend: Debug + Send + Sync + 'static {
         async { Err(ProposeError::Unavailable { reason: NO_DISK.to_owned() }) }.boxed()
     }
 
-    /// The alerting of this node; `None` if it sends no alerts.
-    fn alerting(&self) -> Option<crate::alerts::Alerting> {
-        None
+    /// Sends a test message from this node, or says why that fails.
+    fn test_channel(&self, _channel: AlertChannel) -> BoxFuture<'_, Result<(), String>> {
+        async { Err("this node sends no alerts".to_owned()) }.boxed()
+    }
+
+    /// Records the result of a backup for the alerts. The error is empty after a success.
+    fn record_backup(&self, _error: String) -> BoxFuture<'_, ()> {
+        async {}.boxed()
     }
 
     /// An unencrypted archive of the whole local state and the managers' keys. `stale` means that the state may

@@ -14,7 +14,7 @@ use swarm_model::view::View;
 use tokio::time::timeout;
 
 use super::pass::Pass;
-use crate::alerts::{Alerting, output, quorum};
+use crate::alerts::{output, quorum};
 
 /// How long a list waits for the output of tasks.
 const OUTPUT_PATIENCE: Duration = Duration::from_millis(300);
@@ -32,11 +32,6 @@ impl Pass {
     /// The whole table of alerts. A handler shows only what its route and [`Self::view`] allow.
     pub fn alert_table(&self) -> Arc<Alerts> {
         self.gate.backend.view().alerts.clone()
-    }
-
-    /// See [`crate::backend::Backend::alerting`].
-    pub fn alerting(&self) -> Option<Alerting> {
-        self.gate.backend.alerting()
     }
 
     /// Whether the caller may read the alerts of the whole cluster.

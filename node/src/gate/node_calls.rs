@@ -11,6 +11,7 @@ use swarm_access::Action;
 use swarm_access::resources::{GET, PATCH, SECRETS, UPDATE};
 use swarm_control::subnets::Routes;
 use swarm_model::actor::Actor;
+use swarm_model::alert::AlertChannel;
 use swarm_model::config::Data;
 use swarm_model::id::{NodeId, ObjectId, RequestId, TaskId};
 use swarm_model::log_sink::LogSinks;
@@ -85,6 +86,8 @@ impl Pass {
         leave(caller: Actor, force: bool) -> Proposed<'_, ()>;
         recovery() -> Proposed<'_, RecoveryReport>;
         recover(lost: BTreeSet<NodeId>) -> Proposed<'_, ()>;
+        test_channel(channel: AlertChannel) -> BoxFuture<'_, Result<(), String>>;
+        record_backup(error: String) -> BoxFuture<'_, ()>;
         backup(stale: bool) -> Proposed<'_, Vec<u8>>;
     }
 

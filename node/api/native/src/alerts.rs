@@ -322,11 +322,9 @@ pub(super) async fn test_channel(
 ) -> Answer {
     params.allow(&[])?;
     let channel = channel(&api, &name).await?;
-    let alerting =
-        api.backend.alerting().ok_or_else(|| ApiError::unavailable("this node sends no alerts"))?;
     // Clients would repeat the request after a status of 503.
     let failed = |why| ApiError::conflict(format!("cannot send to channel {name}: {why}"));
-    alerting.test(&channel).await.map_err(failed)?;
+    api.backend.test_channel(channel).await.map_err(failed)?;
     Ok(answer::written_json("{}"))
 }
 
@@ -340,8 +338,6 @@ pub(super) async fn backup_result(
     Json(result): Json<BackupResult>,
 ) -> Answer {
     params.allow(&[])?;
-    if let Some(alerting) = api.backend.alerting() {
-        alerting.record_backup(&result.error).await;
-    }
+    api.backend.record_backup(result.error).await;
     Ok(answer::written_json("{}"))
 }

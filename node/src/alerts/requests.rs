@@ -1,0 +1,30 @@
+//! What the API asks of the node's alerting.
+
+use swarm_alerts::one_line;
+use swarm_model::alert::{AlertChannel, AlertEdit};
+
+use super::{destination, quorum, table};
+use crate::core::Core;
+
+/// Sends a test message from this node.
+pub(crate) async fn test(core: &Core, channel: AlertChannel) -> Result<(), String> {
+    if core.keys.keys().is_none() {
+        return Err("only managers send alerts: run the command on one of them".into());
+    }
+    let message = destination::test_message(core);
+    destination::send(core, &channel, &message).await.map_err(|it| it.to_string())
+}
+
+/// Records the result of a backup, if the cluster can store it now.
+pub(crate) async fn record_backup(core: &Core, error: String) {
+    let view = core.consensus.view();
+    // A failure says nothing about a cluster that has never had a backup.
+    let matters = error.is_empty() || view.alerts.backup_at.is_some();
+    if matters
+        && quorum::exists(core)
+        && table::is_writable(core, &view)
+        && let Err(error) = table::report(core, AlertEdit::Backup(one_line(&error))).await
+    {
+        tracing::warn!(error, "cannot record the result of a backup");
+    }
+}
