@@ -53,14 +53,17 @@ pub(crate) fn state<'a>(
     }
     let awaits_turn =
         !is_placed && (before.is_some_and(Task::holds_node) || awaits_dependency(view, service));
-    if !task.status.error.is_empty() && !task.status.runs() && !awaits_turn {
+    // A single end, or one without a result, may have been a reboot.
+    let is_repeated =
+        |ended: &Task| task.restart.streak > 1 && last_exit(ended) != Some(ExitStatus::default());
+    let is_excused = awaits_turn || task.status.is_restarting() && !is_repeated(task);
+    if !task.status.error.is_empty() && !task.status.runs() && !is_excused {
         return Some(SlotState::Failing(task));
     }
-    // A single end without an exit status may have been a reboot.
     let repeats = |it: &&Task| {
         it.template_version == task.template_version
             && (ended_at(it).is_some() || it.status.state == ObservedState::Rejected)
-            && task.restart.streak > u32::from(it.status.exit.is_none())
+            && is_repeated(it)
     };
     if let Some(failed) = before.filter(repeats).filter(|_| !task.status.runs()) {
         return Some(SlotState::Failing(failed));

@@ -127,6 +127,11 @@ fn a_site_starts_after_a_power_cut_without_a_message() {
     site.run(50);
     site.set(NODE, Ready);
     site.run(900);
+    // All programs end once, and need minutes to start.
+    site.life = 0;
+    assert!(site.run(5));
+    (site.life, site.start) = (u64::MAX, 200);
+    site.run(600);
     assert_eq!(site.told(), NOTHING);
 }
 
@@ -154,8 +159,7 @@ fn failed_updates_and_jobs_fire_and_absorb_their_dependents() {
 fn a_degraded_service_is_told_again_when_it_goes_down_and_then_daily() {
     let mut site = Site::new(1);
     let mut spec = ServiceSpec { mode: ServiceMode::Replicated { replicas: 2 }, ..fragile("web") };
-    spec.task_template.resources.reservations.cpu =
-        site.view().nodes[&NODE].description.resources.cpu;
+    spec.task_template.placement.max_replicas_per_node = 1;
     site.life = 600;
     site.create(spec);
     site.run(300);
