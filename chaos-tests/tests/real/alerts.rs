@@ -104,7 +104,9 @@ async fn a_flapping_service_gives_two_messages_on_each_channel() -> Result<()> {
     drained(&cluster, 0, "picky").await?;
     let shown = shell(&cluster, 0, "swarm alert channel ls --format json").await?;
     ensure!(
-        shown.contains("status 503") && shown.contains("dropped") && !shown.contains("hidden"),
+        shown.contains("status 503")
+            && shown.contains("not sent again")
+            && !shown.contains("hidden"),
         "{shown}"
     );
     receiver.set("/away", 200);
@@ -185,8 +187,10 @@ async fn bad_input_is_refused(cluster: &Cluster, url: &str) -> Result<()> {
 
 async fn the_page_works(cluster: &Cluster, receiver: &Receiver) -> Result<()> {
     let page = page("docs/alerts.md")?.replace("https://ntfy.example", &receiver.url);
-    for heading in ["First steps", "Rules", "Silences"] {
-        shell(cluster, 0, &commands(&page, heading)?.join("\n")).await?;
+    for lines in
+        [commands(&page, "First steps")?, commands(&page, "Rules")?, commands(&page, "Silences")?]
+    {
+        shell(cluster, 0, &lines.join("\n")).await?;
     }
     ensure!(receiver.got("/site7", 200, 1).await?[0].head.contains("title: [test]"));
     let script = format!(

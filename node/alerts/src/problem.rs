@@ -1,5 +1,6 @@
 //! Creates problems, and has those of the cluster and of unreachable nodes.
 
+use swarm_control::node_names::NodeNames;
 use swarm_model::alert::{AlertProblem, AlertRule, AlertTarget, Alerts, HOUR, TEXT_MAX};
 use swarm_model::node::{Availability, Node, Reachability};
 use swarm_model::units::Timestamp;
@@ -55,14 +56,14 @@ pub fn no_quorum(observer: &str, voters: usize, silent: &[&str]) -> AlertProblem
 }
 
 /// A drained node is expected to be turned off.
-pub(crate) fn node_down(node: &Node) -> Option<AlertProblem> {
+pub(crate) fn node_down(node: &Node, names: &NodeNames<'_>) -> Option<AlertProblem> {
     if node.status.reachability != Reachability::Down
         || node.spec.availability == Availability::Drain
     {
         return None;
     }
     let name = &node.description.hostname;
-    let summary = format!("Node {name} is down");
+    let summary = format!("Node {} is down", names.get(node.id));
     let step = "Check its power and its network. If it is off on purpose, drain or remove it.";
     // Users paste the command into a shell, and a host name may contain any character.
     let command = format!("swarm node ps {}", node.id.short());

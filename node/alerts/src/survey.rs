@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
+use swarm_control::node_names::NodeNames;
 use swarm_model::alert::{AlertProblem, AlertRule, AlertTarget};
 use swarm_model::id::ServiceId;
 use swarm_model::node::Reachability;
@@ -78,9 +79,9 @@ fn changed_services(old: &View, new: &View) -> BTreeSet<ServiceId> {
 }
 
 fn of_nodes(view: &View) -> Vec<AlertProblem> {
-    let mut all = Vec::new();
+    let (mut all, names) = (Vec::new(), NodeNames::of(view));
     for node in view.nodes.values() {
-        let down = problem::node_down(node);
+        let down = problem::node_down(node, &names);
         // The report of a node that is down keeps its alerts open, and fires no new one.
         if down.is_some() || node.status.reachability != Reachability::Down {
             let caused_by = down.as_ref().map(|it| it.target);

@@ -44,7 +44,7 @@ impl Letter<'_> {
             return format!("[TEST] {TEST}");
         };
         let plain =
-            |c: char| if c.is_ascii_alphanumeric() || ".,:-_/%".contains(c) { c } else { ' ' };
+            |c: char| if c.is_ascii_alphanumeric() || ".,:-_/%()".contains(c) { c } else { ' ' };
         let summary: String = first.problem.summary.chars().take(TITLE_MAX).map(plain).collect();
         let digest = if self.message.is_digest { ", DIGEST" } else { "" };
         let more = match others.len() as u64 + self.message.truncated {

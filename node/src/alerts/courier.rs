@@ -91,7 +91,7 @@ async fn attempt(core: &Core, channel: &AlertChannel, message: &AlertMessage) ->
         Ok(()) => return (true, String::new()),
         Err(Failure::Temporary(why)) if core.clock.now().since(message.at) < KEPT => (false, why),
         Err(Failure::Temporary(why) | Failure::Refused(why)) => {
-            (true, format!("a message was dropped: {why}"))
+            (true, format!("{why}; the message is not sent again"))
         }
     };
     let error = one_line(&error);

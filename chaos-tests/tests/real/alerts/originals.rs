@@ -106,7 +106,11 @@ async fn webhooks_equal_those_of_alertmanager_and_mail_arrives() -> Result<()> {
         "--config.file=config.yml --storage.path=data --cluster.listen-address= \
          --web.listen-address={ip}:9093 --web.external-url=https://site.example"
     );
-    let mut original = Command::new(tools.join("usr/bin/prometheus-alertmanager"));
+    // Debian's build reads its templates from a fixed path.
+    let script =
+        r#"mount --bind "$0/share" /usr/share && exec "$0/bin/prometheus-alertmanager" "$@""#;
+    let mut original = Command::new("unshare");
+    original.args(["--mount", "sh", "-c", script]).arg(tools.join("usr"));
     let _original = start(&cluster, original.args(options.split(' ')), 9093).await?;
     let script = format!("{QUICK}; swarm alert settings --url https://site.example");
     shell(&cluster, 0, &format!("{script}; swarm alert channel add hook webhook {url}/own"))
