@@ -1,5 +1,6 @@
 // Calls of the node's API. The token travels only in a header: a cookie would also reach other ports of the host.
 import { signal } from "@preact/signals";
+import { noteClock } from "../lib/timing";
 import { isRecord } from "../lib/patch";
 import type { components } from "./schema";
 
@@ -72,6 +73,7 @@ export async function send(method: string, path: string, call: Call = {}): Promi
   const response = await fetch(`/v1/${path}${queryString(call.query)}`, request).catch(() => {
     throw new ApiError("The node does not answer.", "unreachable");
   });
+  noteClock(response.headers.get("Date"));
   if (response.ok) return response;
   if (response.status === 401 && bearer && bearer === token.peek()) setToken(null, "Your session has ended.");
   const body: unknown = await response.json().catch(() => null);

@@ -19,6 +19,44 @@ export interface components {
             UID?: number | null;
             User?: components["schemas"]["ActingUser"] | null;
         };
+        AlertEntry: {
+            EndedAt?: components["schemas"]["Timestamp"] | null;
+            ID: string;
+            Problem: components["schemas"]["AlertProblem"];
+            Severity: components["schemas"]["AlertSeverity"];
+            SilencedUntil?: components["schemas"]["Timestamp"] | null;
+            Since?: components["schemas"]["Timestamp"] | null;
+            State: components["schemas"]["AlertState"];
+        };
+        AlertProblem: {
+            Cause: string;
+            CausedBy?: components["schemas"]["AlertTarget"] | null;
+            Command: string;
+            ExitCode?: number | null;
+            LastLine?: string | null;
+            Name: string;
+            Namespace?: components["schemas"]["Namespace"] | null;
+            NextStep: string;
+            Rule: components["schemas"]["AlertRule"];
+            Summary: string;
+            Target: components["schemas"]["AlertTarget"];
+            Task?: components["schemas"]["TaskId"] | null;
+        };
+        AlertRule: "no-quorum" | "node-down" | "out-of-memory" | "restarts" | "service-down" | "update-failed" | "job-failed" | "service-degraded" | "disk-usage" | "disk-filling" | "memory-usage" | "certificate" | "doctor" | "logs-lost" | "backup-failed" | "backup-overdue";
+        AlertSeverity: "warning" | "critical";
+        AlertSilence: {
+            By: string;
+            Comment: string;
+            Rule?: components["schemas"]["AlertRule"] | null;
+            Target: components["schemas"]["AlertTarget"];
+            Until: components["schemas"]["Timestamp"];
+        };
+        AlertState: "pending" | "firing" | "recovering" | "resolved";
+        AlertTarget: "Cluster" | {
+            Node: components["schemas"]["NodeId"];
+        } | {
+            Service: components["schemas"]["ServiceId"];
+        };
         Amounts: {
             CPUMilli?: number;
             MemoryBytes?: number;
@@ -79,12 +117,31 @@ export interface components {
             ReadOnly?: boolean;
         };
         Bytes: number;
+        CallerRights: {
+            Admin: boolean;
+            Cluster: string[];
+            ExpiresAt?: components["schemas"]["Timestamp"] | null;
+            Namespaces: {
+                [key: string]: string[];
+            };
+            Subject: string;
+            Worker: boolean;
+        };
         Canary: "Trying" | "Waiting" | "Promoted";
         CatchUp: "last" | "none" | "all";
         CertificateRecord: {
             Ca?: number;
             PublicKey?: components["schemas"]["PublicKey"] | null;
         };
+        ChannelEntry: {
+            DeliveredAt?: components["schemas"]["Timestamp"] | null;
+            Error: string;
+            Host: string;
+            Kind: components["schemas"]["ChannelKind"];
+            Name: components["schemas"]["Name"];
+            Waiting: number;
+        };
+        ChannelKind: "webhook" | "ntfy" | "slack" | "email" | "heartbeat";
         Check: {
             Command: string[];
         } | {
@@ -200,7 +257,7 @@ export interface components {
                 [key: string]: string;
             };
             Log?: components["schemas"]["LogRotation"] | null;
-            Network?: components["schemas"]["Network"] | null;
+            Network?: components["schemas"]["NetworkMode"] | null;
             NewPrivileges?: boolean;
             NoHealthcheck?: boolean;
             OomScoreAdj?: number | null;
@@ -241,6 +298,12 @@ export interface components {
         };
         Data: string;
         DefaultNetwork: "host" | "isolated";
+        Deployed: {
+            Errors: components["schemas"]["Mistake"][];
+            Format: components["schemas"]["FileFormat"];
+            Name?: components["schemas"]["Name"] | null;
+            Result?: components["schemas"]["ApplyAnswer"] | null;
+        };
         DesiredState: "Ready" | "Running" | "Shutdown" | "Remove";
         DeviceMapping: {
             Path: string;
@@ -314,10 +377,17 @@ export interface components {
             Identity?: boolean;
         };
         FailureAction: "pause" | "continue" | "rollback";
+        FileFormat: "compose" | "kubernetes" | "native";
         FileSystem: {
             Device?: string;
             Options?: string;
             Type?: string;
+        };
+        Finding: {
+            Check: string;
+            Fix?: string;
+            Found: string;
+            Verdict: components["schemas"]["Severity"];
         };
         Forecast: {
             Finished: boolean;
@@ -441,6 +511,7 @@ export interface components {
             MemoryBytes?: components["schemas"]["Bytes"] | null;
             Pids?: number | null;
         };
+        LinuxNamespace: "mount" | "pid" | "net" | "ipc";
         ListenAddress: {
             Address: string;
             Protocol?: components["schemas"]["Protocol"];
@@ -461,9 +532,36 @@ export interface components {
             TaskID?: components["schemas"]["TaskId"] | null;
             TaskName: string;
         };
+        LogFormat: "otlp" | "loki" | "syslog";
+        LogKind: "tasks" | "daemon" | "audit" | "events";
         LogRotation: {
             FileSizeBytes: components["schemas"]["Bytes"];
             Files: number;
+        };
+        LogSelector: {
+            Labels?: {
+                [key: string]: string;
+            };
+            Namespaces?: components["schemas"]["Namespace"][];
+            Services?: components["schemas"]["Name"][];
+            Sources?: components["schemas"]["LogKind"][];
+        };
+        LogSinkEntry: {
+            Address: string;
+            BufferBytes: number;
+            CreatedAt: components["schemas"]["Timestamp"];
+            Format: components["schemas"]["LogFormat"];
+            ID: components["schemas"]["ObjectId"];
+            Name: components["schemas"]["Name"];
+            Nodes: components["schemas"]["LogSinkNode"][];
+            Selector: components["schemas"]["LogSelector"];
+            UpdatedAt: components["schemas"]["Timestamp"];
+            Version: components["schemas"]["Version"];
+        };
+        LogSinkNode: {
+            Hostname: string;
+            NodeID: components["schemas"]["NodeId"];
+            Status?: components["schemas"]["SinkStatus"] | null;
         };
         ManagerStatus: "Leader" | "Reachable" | "Unreachable" | "Standby";
         Meta: {
@@ -472,6 +570,15 @@ export interface components {
             Version: components["schemas"]["Version"];
         };
         MilliCpu: number;
+        MissingSamples: {
+            Error: string;
+            Hostname: string;
+            NodeID: components["schemas"]["NodeId"];
+        };
+        Mistake: {
+            Line?: number | null;
+            Message: string;
+        };
         Mount: {
             Source: components["schemas"]["MountSource"];
             Target: string;
@@ -502,10 +609,19 @@ export interface components {
             Quota?: components["schemas"]["Quota"];
         };
         Network: {
+            Addresses?: components["schemas"]["NetworkAddresses"];
             ID: components["schemas"]["ObjectId"];
+            IPv6Subnet?: string;
             Meta: components["schemas"]["Meta"];
             Spec: components["schemas"]["NetworkSpec"];
         };
+        NetworkAddresses: {
+            Services: {
+                [key: string]: string;
+            };
+            Subnet: string;
+        };
+        NetworkMode: "host" | "none";
         NetworkReference: {
             Address?: string | null;
             Aliases?: components["schemas"]["Name"][];
@@ -562,6 +678,10 @@ export interface components {
             Reachability: components["schemas"]["Reachability"];
             Since: components["schemas"]["Timestamp"];
         };
+        NodeSummary: {
+            ID: components["schemas"]["NodeId"];
+            Reserved: components["schemas"]["Resources"];
+        };
         NodeUpdate: {
             Availability?: components["schemas"]["Availability"] | null;
             DrainDeadlineMs?: number | null;
@@ -570,6 +690,16 @@ export interface components {
             };
             LabelsRemove?: string[];
             Role?: components["schemas"]["Role"] | null;
+        };
+        NodeUsage: {
+            CPUMilli: number | null;
+            CPUTotalMilli: number | null;
+            Celsius: number | null;
+            Disk: number | null;
+            DiskTotal: number | null;
+            Memory: number | null;
+            MemoryTotal: number | null;
+            NodeID: components["schemas"]["NodeId"];
         };
         NodeVerdict: {
             Hostname: string;
@@ -614,6 +744,31 @@ export interface components {
             Constraints?: string[];
             MaxReplicasPerNode?: number;
             Preferences?: string[];
+        };
+        Planned: {
+            CreateService: {
+                Spec: components["schemas"]["ServiceSpec"];
+            };
+        } | {
+            UpdateService: {
+                Service: string;
+                Spec: components["schemas"]["ServiceSpec"];
+                Version?: components["schemas"]["Version"] | null;
+            };
+        } | {
+            RollbackService: {
+                Service: string;
+                To?: components["schemas"]["Version"] | null;
+            };
+        } | {
+            RemoveService: {
+                Service: string;
+            };
+        } | {
+            UpdateNode: {
+                Node: string;
+                Update: components["schemas"]["NodeUpdate"];
+            };
         };
         Port: {
             Protocol?: components["schemas"]["Protocol"];
@@ -671,7 +826,7 @@ export interface components {
             Groups?: string[];
             Hostname?: string | null;
             Mounts?: components["schemas"]["Mount"][];
-            Namespaces?: components["schemas"]["Namespace"][];
+            Namespaces?: components["schemas"]["LinuxNamespace"][];
             Networks?: components["schemas"]["NetworkReference"][];
             Post?: components["schemas"]["Hook"] | null;
             Pre?: components["schemas"]["Hook"] | null;
@@ -928,6 +1083,29 @@ export interface components {
             TaskTemplate: components["schemas"]["TaskTemplate"];
             UpdateConfig?: components["schemas"]["UpdatePolicy"];
         };
+        ServiceSummary: {
+            Desired: number;
+            ID: components["schemas"]["ServiceId"];
+            Image?: string | null;
+            Mode: string;
+            Name: string;
+            Namespace: components["schemas"]["Namespace"];
+            NextRunAt?: components["schemas"]["Timestamp"] | null;
+            Ports: components["schemas"]["Port"][];
+            Progress?: components["schemas"]["ProgressEntry"] | null;
+            Ready: number;
+            Resource?: string | null;
+            Restarts: number;
+            RunStatus?: components["schemas"]["RunEntry"] | null;
+            Set?: string | null;
+            Stack?: string | null;
+            Standalone: boolean;
+            UpdateStatus?: components["schemas"]["UpdateStatus"] | null;
+            Updated: number;
+            Uses: components["schemas"]["ObjectId"][];
+            Version: components["schemas"]["Version"];
+        };
+        Severity: "Ok" | "Warn" | "Bad";
         Share: {
             Count: number;
         } | {
@@ -952,6 +1130,24 @@ export interface components {
                 ID: components["schemas"]["AccountId"];
                 Until: components["schemas"]["Timestamp"];
             };
+        };
+        SignedIn: {
+            Reason: string;
+            Token?: string | null;
+        };
+        SilenceEntry: {
+            Name: string;
+            Namespace?: components["schemas"]["Namespace"] | null;
+            Silence: components["schemas"]["AlertSilence"];
+        };
+        SinkStatus: {
+            FailingSince?: components["schemas"]["Timestamp"] | null;
+            LagMs?: number;
+            LastError?: string | null;
+            LastLossAt?: components["schemas"]["Timestamp"] | null;
+            LostLines?: number;
+            PendingBytes?: number;
+            ShippedLines?: number;
         };
         Slot: {
             Replica: number;
@@ -990,6 +1186,12 @@ export interface components {
             To?: components["schemas"]["Place"] | null;
         };
         StepKind: "preempt" | "stop" | "start" | "replace" | "move" | "wait";
+        Summary: {
+            Nodes: components["schemas"]["NodeSummary"][];
+            Quorum: boolean;
+            Services: components["schemas"]["ServiceSummary"][];
+            Tasks: components["schemas"]["TaskSummary"][];
+        };
         Task: {
             Desired: components["schemas"]["DesiredState"];
             Eviction?: components["schemas"]["Eviction"] | null;
@@ -1030,6 +1232,15 @@ export interface components {
             Since: components["schemas"]["Timestamp"];
             State: components["schemas"]["ObservedState"];
         };
+        TaskSummary: {
+            Current: boolean;
+            ID: components["schemas"]["TaskId"];
+            Name: string;
+            Node?: components["schemas"]["NodeId"] | null;
+            Ready: boolean;
+            Service: components["schemas"]["ServiceId"];
+            State: components["schemas"]["ObservedState"];
+        };
         TaskTemplate: {
             DrainDelayMs?: number;
             ForceUpdate?: number;
@@ -1046,6 +1257,13 @@ export interface components {
             StopGraceMs?: number;
             StopSignal?: components["schemas"]["Signal"];
             WaitForReady?: boolean;
+        };
+        TaskUsage: {
+            CPUMilli: number;
+            ID: components["schemas"]["TaskId"];
+            Memory: number;
+            NodeID: components["schemas"]["NodeId"];
+            ServiceID: components["schemas"]["ServiceId"];
         };
         Tenant: number;
         Term: number;
@@ -1109,11 +1327,42 @@ export interface components {
             StartedAt: components["schemas"]["Timestamp"];
             State: string;
         };
+        UsageHistory: {
+            Missing: components["schemas"]["MissingSamples"][];
+            Points: number;
+            Series: components["schemas"]["UsageSeries"][];
+            Start: number;
+            Step: number;
+        };
+        UsageMetric: "cpu" | "memory" | "disk" | "temperature" | "receive" | "transmit";
+        UsageReport: {
+            Missing: components["schemas"]["MissingSamples"][];
+            Nodes: components["schemas"]["NodeUsage"][];
+            Tasks: components["schemas"]["TaskUsage"][];
+        };
+        UsageSeries: {
+            Max: (number | null)[];
+            Mean: (number | null)[];
+            Metric: components["schemas"]["UsageMetric"];
+            NodeID: components["schemas"]["NodeId"] | null;
+            ServiceID: components["schemas"]["ServiceId"] | null;
+            Slot: string | null;
+        };
         Version: number;
         Volume: {
             ID: components["schemas"]["ObjectId"];
             Meta: components["schemas"]["Meta"];
             Spec: components["schemas"]["VolumeSpec"];
+            Status?: components["schemas"]["VolumeStatus"];
+        };
+        VolumeSize: {
+            Bytes: number;
+            ID: components["schemas"]["ObjectId"];
+            NodeID: components["schemas"]["NodeId"];
+        };
+        VolumeSizes: {
+            Missing: string[];
+            Sizes: components["schemas"]["VolumeSize"][];
         };
         VolumeSource: {
             FileSystem?: components["schemas"]["FileSystem"] | null;
@@ -1139,6 +1388,13 @@ export interface components {
             Options?: {
                 [key: string]: string;
             };
+        };
+        VolumeStatus: {
+            ClaimedBy?: string | null;
+            Lost?: boolean;
+            Nodes: components["schemas"]["Place"][];
+            Removing: boolean;
+            Services: string[];
         };
         Waiting: {
             Reason: string;

@@ -11,6 +11,7 @@ import { choicesOf } from "./change";
 import { offer } from "./dialog";
 
 const SUBJECTS = "user:NAME or account:NAMESPACE/NAME";
+const qualified = (name: string) => (name.includes(":") ? name : `user:${name}`).trim();
 const place = (name?: string | null) => (name ? `the namespace ${name}` : "the whole cluster");
 
 export const inviteUser = () =>
@@ -29,12 +30,12 @@ export const inviteUser = () =>
       return {
         effect: `${name} gets a code that works once, for 24 hours. A new user has no rights until you add a grant.`,
         command: swarm("user", "invite", name),
-        apply: () => post("credentials", { body: { Subject: name, Kind: "invitation", Digest: digest } }),
+        apply: () =>
+          post("credentials", { body: { Subject: qualified(name), Kind: "invitation", Digest: digest } }),
         result: () => (
           <>
             <p>
-              Send this code to {name}, for the sign-in page or for <code>swarm context add</code>. It is
-              shown only now.
+              Send this code to {name}, for <code>swarm context add</code>. It is shown only now.
             </p>
             <Command plain text={code} />
           </>
@@ -83,8 +84,9 @@ export function addGrant(roles: Api["RoleEntry"][]) {
       },
       plan: ({ subject, role, scope }) => ({
         effect: `${subject} gets the role ${role} in ${place(scope)}.`,
-        command: swarm("grant", "add", role, "--to", subject, ...option("-n", scope)),
-        apply: () => post("grants", { body: { Subject: subject, Role: role, Namespace: scope || null } }),
+        command: swarm("grant", "add", role, "--to", qualified(subject), ...option("-n", scope)),
+        apply: () =>
+          post("grants", { body: { Subject: qualified(subject), Role: role, Namespace: scope || null } }),
       }),
     })
   );
@@ -136,7 +138,7 @@ export function createToken() {
       plan: async ({ subject, description, days }) => {
         const { secret, digest } = await newSecret("token");
         const body: Api["CredentialRequest"] = {
-          Subject: subject,
+          Subject: qualified(subject),
           Kind: "token",
           Digest: digest,
           TtlMs: Number(days) * DAY,
@@ -148,7 +150,7 @@ export function createToken() {
             "access-token",
             "create",
             "--for",
-            subject,
+            qualified(subject),
             "--ttl",
             `${days}d`,
             ...option("--description", description),

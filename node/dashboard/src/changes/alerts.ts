@@ -13,7 +13,7 @@ import { offer } from "./dialog";
 function scopeOf(target: Target) {
   const [service, node] = [servicesById.value.get(targetId(target)), nodesById.value.get(targetId(target))];
   const namespace = service?.Namespace;
-  if (!can("create alerts", namespace) || (target !== "Cluster" && !service && !node)) return undefined;
+  if (!can("update alerts", namespace) || (target !== "Cluster" && !service && !node)) return undefined;
   const words = service ? ["--service", service.Name] : node ? ["--node", nodeReference(node)] : ["--all"];
   return {
     name: service?.Name ?? node?.Description.Hostname ?? "the whole cluster",
@@ -122,7 +122,7 @@ export const addChannel = () =>
   });
 
 export const testChannel = ({ Name, Host }: Channel) =>
-  can("create alertchannels") &&
+  can("update alertchannels") &&
   offer("Test", Send, {
     title: `Test ${Name}`,
     verb: "Send test",

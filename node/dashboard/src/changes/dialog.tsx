@@ -118,6 +118,7 @@ function ChangeDialog<Key extends string>({ change }: { change: Change<Key> }) {
     <Dialog title={change.title} kind={change.wide ? "wide" : undefined}>
       <form onSubmit={(event) => void submit(event)}>
         <div class="dialog-body">
+          {change.warning && <Notice tone="warning">{change.warning}</Notice>}
           <div class="fields">
             {fields.map(([key, field]) => (
               <Input
@@ -141,7 +142,7 @@ function ChangeDialog<Key extends string>({ change }: { change: Change<Key> }) {
           ) : (
             isComplete && !query.error && !blocked && <Skeleton rows={3} />
           )}
-          {change.warning && <Notice tone="warning">{change.warning}</Notice>}
+
           {change.typedName && (
             <Input
               field={{ label: `Type ${change.typedName} to confirm` }}

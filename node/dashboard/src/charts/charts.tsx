@@ -13,8 +13,8 @@ import { Empty, Loaded } from "../ui/states";
 import { type Figure, HEIGHT, options } from "./plot";
 
 const RANGES = new Map([
-  ["15m", 900],
-  ["", 3600],
+  ["", 900],
+  ["1h", 3600],
   ["24h", 86_400],
   ["7d", 604_800],
   ["30d", 2_592_000],
@@ -98,7 +98,7 @@ export function Charts({
   figures: Figure[];
 }) {
   const query = useHistory(
-    { by, [by]: id, range: RANGES.get(param("range")) ?? 3600, points: 360 },
+    { by, [by]: id, range: RANGES.get(param("range")) ?? 900, points: 360 },
     namespace,
   );
   const missing = query.data?.Missing.map((it) => it.Hostname) ?? [];
@@ -109,7 +109,7 @@ export function Charts({
         <Segments
           label="Time range"
           name="range"
-          choices={[...RANGES.keys()].map((it) => [it, it || "1h"])}
+          choices={[...RANGES.keys()].map((it) => [it, it || "15m"])}
         />
       }
     >

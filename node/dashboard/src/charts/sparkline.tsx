@@ -2,8 +2,14 @@
 import type { Points } from "../state/usage";
 
 /** `floor` is the least top of the scale, so that noise around zero stays flat. */
-export function Sparkline({ points, floor }: { points: Points; floor: number }) {
-  const top = Math.max(floor, ...points.map((value) => (value ?? 0) * 1.2));
+export function Sparkline({ points: all, floor }: { points: Points; floor: number }) {
+  // The samples of a new object fill the width.
+  const known = all.slice(
+    all.findIndex((it) => it !== null),
+    all.at(-1) === null ? -1 : undefined,
+  );
+  const points = known.length === 1 ? [...known, ...known] : known;
+  const top = Math.max(floor, ...points.map((value) => (value ?? 0) * 1.4));
   let [line, area, start] = ["", "", 0];
   points.forEach((value, x) => {
     if (value === null) return;

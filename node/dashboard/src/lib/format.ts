@@ -46,6 +46,10 @@ export function relativeTime(at: string | number, now: number): string {
 export const imageName = (image: string) =>
   image.replace(/@sha256:.*/, "").replace(/^docker\.io\/(library\/)?/, "");
 
+/** The task of a global service is named after its node's id, for which this puts the host name. */
+export const taskName = (name: string, hostname?: string) =>
+  name.replace(/(?<=\.)[0-9a-z]{25}$/, (id) => hostname || id);
+
 /** Lists the first few names, and counts the rest. */
 export function some(names: string[], shown = 3): string {
   const rest = names.length - shown;

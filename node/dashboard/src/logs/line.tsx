@@ -1,14 +1,14 @@
 // One line of a log. JSON and very long lines are folded.
 import { ChevronDown, ChevronRight } from "lucide-preact";
 import { useState } from "preact/hooks";
-import { clip, clockTime, exactTime } from "../lib/format";
+import { clip, clockTime, exactTime, taskName } from "../lib/format";
 import { isRecord } from "../lib/patch";
 import { Name } from "../ui/text";
 import { type Piece, pieces, plainText } from "./ansi";
 import type { Line } from "./buffer";
 
 const FOLD_AT = 1000;
-const TASK_COLOURS = ["blue", "cyan", "magenta", "green", "yellow"];
+const TASK_COLOURS = ["blue", "cyan", "magenta", "grey"];
 const ERROR = /\b(FATAL|ERROR|PANIC|CRITICAL)\b|^(error|fatal|panic)\b|level"?[=:] ?"?(error|fatal)/;
 
 function parse(text: string): Record<string, unknown> | undefined {
@@ -67,7 +67,7 @@ export function LogLine({ line, search }: { line: Line; search: string }) {
         {clockTime(line.At)}
       </time>
       <span class={taskColour(line.TaskName)}>
-        <Name text={line.TaskName} />
+        <Name text={taskName(line.TaskName, line.NodeHostname)} />
       </span>
       <span class="log-text">
         {(record ?? line.Line.length > FOLD_AT) && (

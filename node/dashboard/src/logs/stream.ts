@@ -1,6 +1,8 @@
-// Follows a log. After a lost connection or in a tab that was hidden, it continues behind the last line.
+// Follows a log. After a lost connection or in a tab that was hidden, it reads the log anew: the nodes'
+// clocks differ, so no time is safe to continue from.
 import { useEffect, useState } from "preact/hooks";
 import { type Call, lines, messageOf, send } from "../api/client";
+import { nodeTime } from "../lib/timing";
 import { isVisible } from "../state/browser";
 import { isConnected } from "../state/connection";
 import { type Block, type Line, append } from "./buffer";
@@ -21,8 +23,6 @@ interface Log {
 
 /** The stream does not mark the end of the old lines. After this silence, the log counts as empty. */
 const EMPTY_AFTER_MS = 800;
-
-const identity = (line: Line) => `${line.At} ${line.TaskID ?? ""} ${line.Line}`;
 
 function withLines(log: Log, batch: Line[]): Log {
   const missing = new Set(log.missing);
@@ -55,20 +55,16 @@ export function useLog({ path, namespace, query }: Source, rangeMs?: number) {
     let timer: number | undefined;
 
     async function follow() {
-      const known = log.blocks.flatMap((it) => it.lines);
-      const since = known.at(-1)?.At ?? (rangeMs && new Date(Date.now() - rangeMs).toISOString());
-      const seen = new Set(known.filter((it) => it.At === since).map(identity));
-      const resumed = known.length > 0 && { tail: 10_000 };
+      const since = rangeMs && new Date(nodeTime() - rangeMs).toISOString();
       const response = await send("GET", path, {
         namespace,
         signal: stop.signal,
-        query: { ...query, ...resumed, since, follow: true, stale: true },
+        query: { ...query, since, follow: true, stale: true },
       });
-      update({ error: undefined, missing: [] });
+      update({ error: undefined, missing: [], blocks: [], phase: "loading" });
       timer = setTimeout(() => update({ phase: "live" }), EMPTY_AFTER_MS);
       for await (const batch of lines<Line>(response)) {
-        const fresh = batch.filter((it) => it.At !== since || !seen.has(identity(it)));
-        setLog((old) => withLines(old, fresh));
+        setLog((old) => withLines(old, batch));
       }
     }
 

@@ -1,5 +1,5 @@
 // A log with its search, time range, pause and download.
-import { ArrowDownToLine, CirclePause, Download, Pause, Radio, TextAlignStart } from "lucide-preact";
+import { ArrowDownToLine, CirclePause, Download, Pause, Radio, ScrollText } from "lucide-preact";
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import type { Service } from "../api/types";
@@ -56,7 +56,7 @@ function Log({
       : { tone: "good", word: "Following", icon: Radio };
   }
   function content() {
-    if (blocks.length > 0)
+    if ((paused ?? blocks).length > 0)
       return (
         <Lines blocks={paused ?? blocks} search={search} isFollowing={!paused} setFollowing={setFollowing} />
       );
@@ -66,7 +66,7 @@ function Log({
       <NoMatch />
     ) : (
       <Empty
-        icon={TextAlignStart}
+        icon={ScrollText}
         text="No task has printed anything in this time range."
         command={only && swarmIn(only.Namespace, "service", "logs", "-f", only.Name)}
       />

@@ -19,6 +19,7 @@ const join = (...parts: (string | false | undefined)[]) => parts.filter(Boolean)
 /** Replaces "uid 0 on 178d3xgapqc7" with "root on rack-1". */
 export function actorName(actor = ""): string {
   const hostname = (id: string) => nodes.value.find((it) => it.ID.startsWith(id))?.Description.Hostname ?? id;
+  if (/^(user|account):/.test(actor)) return actor.replace(/ on \w+$/, "");
   return actor.replace(/^uid 0\b/, "root").replace(/(?<= on )\w{12,}/, hostname);
 }
 

@@ -1,5 +1,5 @@
 // Links to objects, to their logs and to their shells.
-import { TextAlignStart, SquareTerminal } from "lucide-preact";
+import { ScrollText, SquareTerminal } from "lucide-preact";
 import { queryString } from "../api/client";
 import type { Node, Service, Task } from "../api/types";
 import { clip, some } from "../lib/format";
@@ -78,7 +78,7 @@ export function LogsLink(props: Props) {
   const href = link(["logs"], { service: `${service.Namespace}/${service.Name}`, task: task?.ID ?? "" });
   return (
     <a {...look("Logs", props)} href={href} data-key="l">
-      <TextAlignStart />
+      <ScrollText />
       {labelled && "Logs"}
     </a>
   );

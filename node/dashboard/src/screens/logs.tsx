@@ -1,5 +1,5 @@
 // What did a task, a service or a stack print?
-import { TextAlignStart, X } from "lucide-preact";
+import { ScrollText, X } from "lucide-preact";
 import type { Service } from "../api/types";
 import { LogViewer } from "../logs/viewer";
 import { serviceLink } from "../model/links";
@@ -57,7 +57,7 @@ export function LogsScreen() {
       ) : (
         <div class="card">
           {kind ? (
-            <Empty icon={TextAlignStart} text={`This ${kind} does not exist, or you may not see it.`}>
+            <Empty icon={ScrollText} text={`This ${kind} does not exist, or you may not see it.`}>
               <button class="button" onClick={() => choose("")}>
                 Show all logs
               </button>

@@ -7,7 +7,7 @@ import {
   Layers,
   LogOut,
   type LucideIcon,
-  TextAlignStart,
+  ScrollText,
   Server,
   SunMoon,
 } from "lucide-preact";
@@ -53,7 +53,7 @@ export function knownEntries(): Entry[] {
     ...services
       .filter((it) => can("get pods/log", it.Namespace))
       .map((it) =>
-        place("Logs", TextAlignStart, `Logs of ${it.Name}`, () => serviceLink(it, "logs"), it.Namespace),
+        place("Logs", ScrollText, `Logs of ${it.Name}`, () => serviceLink(it, "logs"), it.Namespace),
       ),
     ...services.flatMap((it) => actions(serviceActions(it), it.Name, it.Namespace)),
     ...nodes.value.flatMap((it) => actions(nodeActions(it), it.Description.Hostname)),

@@ -1,5 +1,5 @@
 // The sidebar, which becomes a bottom bar on a phone.
-import { Keyboard, LogOut, Menu, Moon, Sun } from "lucide-preact";
+import { Folder, Keyboard, LogOut, Ellipsis, Moon, Sun } from "lucide-preact";
 import { choicesOf } from "../changes/change";
 import { actorName } from "../model/events";
 import { worstTone } from "../model/states";
@@ -37,7 +37,15 @@ function Item({ screen }: { screen: Screen }) {
 
 function NamespaceChoice() {
   const names = [...new Set([...namespaces.value, namespace.value])].filter(Boolean);
-  if (names.length < 2 && !namespace.value) return null;
+  if (names.length < 2 && !namespace.value) {
+    const [only = "default"] = names;
+    return only === "default" ? null : (
+      <div class="card row only-namespace">
+        <Folder class="muted" />
+        <Name text={only} />
+      </div>
+    );
+  }
   const select = (ns: string) =>
     go(link(route.value.path.slice(0, currentScreen().object ? 1 : undefined), { ns }));
   return (
@@ -77,6 +85,8 @@ function showMore() {
   openDialog(
     <Dialog title="More">
       <div class="dialog-body">
+        <Account />
+        <NamespaceChoice />
         <div data-focus tabIndex={-1}>
           {allowedScreens()
             .slice(IN_BOTTOM_BAR)
@@ -84,8 +94,6 @@ function showMore() {
               <Item screen={screen} />
             ))}
         </div>
-        <NamespaceChoice />
-        <Account />
       </div>
     </Dialog>,
   );
@@ -100,7 +108,7 @@ export function Navigation({ skip }: { skip: () => void }) {
           <Item key={screen.id} screen={screen} />
         ))}
         <button class="nav-item" onClick={showMore}>
-          <Menu />
+          <Ellipsis />
           More
         </button>
       </nav>

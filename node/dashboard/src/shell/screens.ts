@@ -8,7 +8,7 @@ import {
   LayoutGrid,
   type LucideIcon,
   Rocket,
-  TextAlignStart,
+  ScrollText,
   Server,
 } from "lucide-preact";
 import type { FunctionComponent } from "preact";
@@ -47,7 +47,7 @@ const SCREENS: Screen[] = [
     view: ServicesScreen,
     detail: { view: ServiceScreen, nameAt: 2 },
   },
-  { id: "logs", title: "Logs", icon: TextAlignStart, right: "get pods/log", view: LogsScreen },
+  { id: "logs", title: "Logs", icon: ScrollText, right: "get pods/log", view: LogsScreen },
   {
     id: "nodes",
     title: "Nodes",

@@ -14,7 +14,7 @@ export function SignIn() {
   }, []);
   function submit(event: Event) {
     event.preventDefault();
-    if (!secret.trim()) signInReason.value = "Paste a token or an invitation code.";
+    if (!secret.trim()) signInReason.value = "Paste a token first.";
     else if (!isSigningIn.value) void signIn(secret);
   }
   if (isSigningIn.value && !secret) return <main aria-busy="true" />;
@@ -34,7 +34,11 @@ export function SignIn() {
         </div>
         <div class="or label">or</div>
         <Input
-          field={{ label: "Token or invitation code", kind: "secret", placeholder: "swmt_…" }}
+          field={{
+            label: location.protocol === "https:" ? "Token or invitation code" : "Token",
+            kind: "secret",
+            placeholder: "swmt_…",
+          }}
           value={secret}
           onChange={setSecret}
         />

@@ -1,5 +1,6 @@
 // What the browser knows, as signals: the time, the window's size, the tab's visibility and the theme.
 import { computed, signal } from "@preact/signals";
+import { nodeTime } from "../lib/timing";
 
 function media(query: string) {
   const list = matchMedia(query);
@@ -15,9 +16,9 @@ export const isWide = media("(width >= 1280px)");
 export const isVisible = signal(!document.hidden);
 document.addEventListener("visibilitychange", () => (isVisible.value = !document.hidden));
 
-export const now = signal(Date.now());
+export const now = signal(nodeTime());
 setInterval(() => {
-  if (!document.hidden) now.value = Date.now();
+  if (!document.hidden) now.value = nodeTime();
 }, 1000);
 
 const THEME_KEY = "swarm.theme";

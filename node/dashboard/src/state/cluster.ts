@@ -3,8 +3,11 @@ import { computed, signal } from "@preact/signals";
 import type { Alert, ClusterEvent, Node, Summary, Target } from "../api/types";
 import { compare } from "../lib/format";
 import { isSelected } from "./route";
+import { can } from "./session";
 
-export const snapshot = signal<{ summary: Summary; nodes: Node[]; alerts: Alert[] } | undefined>(undefined);
+export const snapshot = signal<
+  { summary: Summary; nodes: Node[]; alerts: Alert[]; alertsFailure?: string } | undefined
+>(undefined);
 /** Why the last attempt to read the snapshot has failed. */
 export const failure = signal<string | undefined>(undefined);
 /** Newest first. */
@@ -53,5 +56,13 @@ function causeOf({ Problem: { CausedBy } }: Alert): string | undefined {
 
 /** The current problems of the selected namespace, by the id of the problem that causes them. */
 export const consequences = computed(() => Map.groupBy(openAlerts.value.filter(isShown), causeOf));
-/** The current problems that no other problem explains, worst first. */
-export const problems = computed(() => consequences.value.get(undefined) ?? []);
+/** A tenant cannot mend a node. A node that is down concerns the tenant only if its services suffer. */
+const concernsCaller = ({ ID, Problem }: Alert) =>
+  Problem.Rule !== "node-down" || can("get nodes/stats") || consequences.value.has(ID);
+
+/** The current problems that no other problem explains, worst first and silenced last. */
+export const problems = computed(() =>
+  (consequences.value.get(undefined) ?? [])
+    .filter(concernsCaller)
+    .toSorted((a, b) => Number(!!a.SilencedUntil) - Number(!!b.SilencedUntil)),
+);

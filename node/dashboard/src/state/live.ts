@@ -1,8 +1,8 @@
 // Keeps the cluster's state current: reads it, and reads it again after events. A hidden tab holds no connection.
 import { batch, effect, untracked } from "@preact/signals";
-import { get, lines, messageOf, read, send, token } from "../api/client";
+import { get, hasCode, lines, messageOf, read, send, token } from "../api/client";
 import type { Alert, ClusterEvent, Node, Summary } from "../api/types";
-import { coalesce, sleep } from "../lib/timing";
+import { coalesce, nodeTime, sleep } from "../lib/timing";
 import { isVisible } from "./browser";
 import { events, failure, snapshot } from "./cluster";
 import { connection, currentAt } from "./connection";
@@ -19,25 +19,30 @@ async function load(signal: AbortSignal) {
   const [summary, nodes, alerts] = await Promise.all([
     read<Summary>("summary", call),
     can("list nodes", "*") ? read<Node[]>("nodes", call) : [],
-    can("list alerts", "*") ? get<Alert[]>("alerts", call) : [],
+    can("list alerts", "*") ? get<Alert[]>("alerts", call).catch(messageOf) : [],
   ]);
   signal.throwIfAborted();
   batch(() => {
-    snapshot.value = { summary, nodes, alerts };
+    const problems =
+      typeof alerts === "string"
+        ? { alerts: snapshot.value?.alerts ?? [], alertsFailure: alerts }
+        : { alerts };
+    snapshot.value = { summary, nodes, ...problems };
     failure.value = undefined;
     connection.value = summary.Quorum ? "live" : "no-quorum";
-    if (summary.Quorum) currentAt.value = Date.now();
+    if (summary.Quorum) currentAt.value = nodeTime();
   });
 }
 
 async function followEvents(signal: AbortSignal, changed: () => void) {
-  // Unlike a revision, a time is never too old to resume from. It repeats a few events.
-  const known = events.value ?? [];
-  const seen = new Set(known.map((event) => event.Cursor));
-  const query = { stale: true, positions: true, since: known[0]?.Time ?? new Date(0).toISOString() };
+  const query = {
+    stale: true,
+    positions: true,
+    since: events.value?.[0]?.Cursor ?? new Date(0).toISOString(),
+  };
   const response = await send("GET", "events", { namespace: "*", query, signal });
   for await (const received of lines<ClusterEvent | { Position: number }>(response)) {
-    const fresh = received.filter((line) => "Type" in line).filter((event) => !seen.has(event.Cursor));
+    const fresh = received.filter((line) => "Type" in line);
     events.value ??= [];
     if (fresh.length === 0) continue;
     events.value = [...fresh.toReversed(), ...events.value].slice(0, EVENTS_KEPT);
@@ -58,8 +63,9 @@ function connect(signal: AbortSignal) {
       signal.throwIfAborted();
       if (mustCheck) await checkSession();
       mustCheck = false;
+      signal.throwIfAborted();
       await load(signal);
-      if (!isFollowing && can("list events", "*")) void follow();
+      if (!isFollowing && can("watch events", "*")) void follow();
     } catch (error) {
       if (signal.aborted) return;
       failure.value = messageOf(error);
@@ -75,7 +81,11 @@ function connect(signal: AbortSignal) {
   async function follow() {
     isFollowing = true;
     // The stream ends when the node stops or the caller loses a right. The next read tells which.
-    await Promise.allSettled([followEvents(signal, update), sleep(1000)]);
+    const [end] = await Promise.allSettled([followEvents(signal, update), sleep(1000)]);
+    if (end.status === "rejected" && hasCode(end.reason, "gone")) {
+      events.value = undefined;
+      invalidate();
+    }
     isFollowing = false;
     checkAndUpdate();
   }

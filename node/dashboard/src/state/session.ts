@@ -31,13 +31,17 @@ export async function checkSession() {
   const checked = token.peek();
   if (!checked) return;
   const { Token } = await exchange(checked);
-  const current = Token ? await get<Rights>("rights") : undefined;
+  const current = Token === checked ? await get<Rights>("rights") : undefined;
   if (token.peek() !== checked) return;
-  if (!current) setToken(null, "Your session has ended.");
+  // The node may have exchanged an access token for a session.
+  if (!current) setToken(Token ?? null, Token ? "" : "Your session has ended.");
   else if (JSON.stringify(current) !== JSON.stringify(rights.peek())) rights.value = current;
 }
 
 async function redeem(Secret: string): Promise<string> {
+  // Over plain HTTP, the browser keeps only a session. The invitation would be used up for a few hours of access.
+  if (location.protocol !== "https:")
+    throw new Error("Use this invitation with `swarm context add`, then run `swarm dashboard`.");
   const { secret, digest } = await newSecret("token");
   await post("invitations/redeem", {
     body: { Secret, Kind: "token", Digest: digest, Description: "dashboard" },
@@ -64,7 +68,9 @@ export function signInFromLink() {
   const { hash } = location;
   if (!hash.startsWith("#code=")) return;
   history.replaceState(null, "", "#/");
-  void signIn(hash);
+  // A link with a token could sign the visitor in to the sender's account at any time.
+  if (hash.startsWith("#code=SWMLNK-")) void signIn(hash);
+  else signInReason.value = "This is not a link of `swarm dashboard`.";
 }
 
 export function signOut() {

@@ -3,6 +3,7 @@ import { Bot, KeyRound, ShieldCheck, User, Users as Group } from "lucide-preact"
 import { type Api, get, read } from "../../api/client";
 import { addGrant, createToken, inviteUser, removeGrant, removeUser, revoke } from "../../changes/access";
 import { capital, some } from "../../lib/format";
+import { nodeTime } from "../../lib/timing";
 import { onTypes, useQuery } from "../../state/query";
 import { isSelected } from "../../state/route";
 import { can, rights } from "../../state/session";
@@ -115,7 +116,7 @@ export function Grants() {
 
 function Expiry({ at }: { at?: string | null }) {
   if (!at) return <Note text="Never" />;
-  return Date.parse(at) < Date.now() ? <Status tone="idle" word="Expired" /> : <Time at={at} />;
+  return Date.parse(at) < nodeTime() ? <Status tone="idle" word="Expired" /> : <Time at={at} />;
 }
 
 export function Tokens() {

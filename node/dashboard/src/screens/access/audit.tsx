@@ -1,9 +1,10 @@
 // The audit log of all nodes.
-import { Ban, CircleX, TextAlignStart } from "lucide-preact";
+import { Ban, CircleX, ScrollText } from "lucide-preact";
 import { type Api, get } from "../../api/client";
 import { showDetails } from "../../changes/dialog";
 import { Warnings } from "../../changes/plan";
 import { DAY, HOUR, capital, clip } from "../../lib/format";
+import { nodeTime } from "../../lib/timing";
 import { actorName } from "../../model/events";
 import { NamespaceTag } from "../../model/links";
 import { useQuery } from "../../state/query";
@@ -28,6 +29,11 @@ const RESULTS: Record<Api["AuditResult"], State> = {
   unknown: { tone: "idle", word: "Unknown" },
 };
 
+function actionOf({ Verb = "", Object: object, Request }: Api["AuditEntry"]): string {
+  if (object) return capital(`${Verb} ${object.replace(/ [0-9a-z]{25}(?= )/, "")}`);
+  return Verb !== "login" && Request ? Request : capital(Verb);
+}
+
 function show(entry: Api["AuditEntry"]) {
   const facts = Object.entries(entry).map(([name, value]) => [name, clip(String(value))] as const);
   showDetails("Audit entry", <Facts rows facts={Object.fromEntries(facts)} />);
@@ -38,7 +44,7 @@ export function Audit() {
   const filters = { denied: param("show") === "denied", namespace: namespace.value };
   const load = () =>
     get<Api["AuditAnswer"]>("audit", {
-      query: { ...filters, since: new Date(Date.now() - range).toISOString() },
+      query: { ...filters, since: new Date(nodeTime() - range).toISOString() },
     });
   const query = useQuery(JSON.stringify([range, filters]), load, { everyMs: 15_000 });
   const rows = query.data?.Entries.map((entry, index) => ({ ...entry, entry, key: String(index) })).reverse();
@@ -70,7 +76,7 @@ export function Audit() {
         }
         empty={
           <Empty
-            icon={TextAlignStart}
+            icon={ScrollText}
             text="There are no entries in this time range."
             command="swarm audit --since 30d"
           />
@@ -82,7 +88,7 @@ export function Audit() {
             compact: "below",
             cell: (it) => (
               <>
-                <Note text={capital([it.Verb, it.Object].join(" "))} />
+                <Note text={actionOf(it)} />
                 <NamespaceTag name={it.Namespace} />
                 {(it.Count ?? 1) > 1 && <span class="count">{it.Count}×</span>}
               </>

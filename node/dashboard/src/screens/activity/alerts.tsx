@@ -9,6 +9,7 @@ import { objectLink } from "../../model/links";
 import { toneOf } from "../../model/states";
 import { isOpen, isShown, targetId } from "../../state/cluster";
 import { onTypes, useQuery } from "../../state/query";
+import { isSelected } from "../../state/route";
 import { ActionButton } from "../../ui/actions";
 import { List, where } from "../../ui/list";
 import { Empty } from "../../ui/states";
@@ -44,7 +45,7 @@ export function Alerts() {
           title: "Alert",
           cell: (it) => (
             <a class="line" href={open(it)} data-tip={clip(it.Problem.Summary)}>
-              {clip(it.Problem.Summary)}
+              {clip(it.Problem.Summary.replace(/: .*/, ""))}
             </a>
           ),
         },
@@ -57,7 +58,7 @@ export function Alerts() {
         count: 1,
         cell: (it) => (
           <ActionButton
-            action={isOpen(it) && silence(it.Problem.Target)}
+            action={isOpen(it) && !it.SilencedUntil && silence(it.Problem.Target)}
             iconFor={it.Problem.Name || "the cluster"}
           />
         ),
@@ -75,7 +76,7 @@ export function Silences() {
   return (
     <List
       label="Silences"
-      query={query}
+      query={where(query, (it) => !it.Namespace || isSelected(it.Namespace))}
       rowKey={({ Silence }) => targetId(Silence.Target) + (Silence.Rule ?? "")}
       text={(it) => `${name(it)} ${it.Silence.Comment}`}
       tools={

@@ -1,5 +1,5 @@
 // Where alerts and logs are sent, and whether they arrive.
-import { TextAlignStart, Send } from "lucide-preact";
+import { ScrollText, Send } from "lucide-preact";
 import { get } from "../../api/client";
 import type { Channel, Sink } from "../../api/types";
 import { addChannel, removeChannel, testChannel } from "../../changes/alerts";
@@ -70,14 +70,14 @@ function summarize(sink: Sink) {
   const statuses = sink.Nodes.flatMap((it) => it.Status ?? []);
   const failing = statuses.find((it) => it.FailingSince);
   const silent = some(sink.Nodes.filter((it) => !it.Status).map((it) => it.Hostname));
-  const shipped = sum(statuses.map((it) => it.ShippedLines));
+  const shipped = sum(statuses.map((it) => it.ShippedLines ?? 0));
   return {
     ...sink,
     shipped,
     state: failing ? FAILING : shipped > 0 ? WORKING : UNUSED,
     note: failing?.LastError ?? (silent && `No answer from ${silent}`),
-    lost: sum(statuses.map((it) => it.LostLines)),
-    lag: Math.max(0, ...statuses.map((it) => it.LagMs)),
+    lost: sum(statuses.map((it) => it.LostLines ?? 0)),
+    lag: Math.max(0, ...statuses.map((it) => it.LagMs ?? 0)),
   };
 }
 
@@ -90,7 +90,7 @@ export function Sinks() {
       text={(it) => [it.Name, it.Format, it.Address].join(" ")}
       empty={
         <Empty
-          icon={TextAlignStart}
+          icon={ScrollText}
           text="Logs stay on the nodes until you add a sink."
           command="swarm log-sink create central loki https://logs.example"
         />

@@ -3,13 +3,6 @@ import { useState } from "preact/hooks";
 
 const LINE_HEIGHT = 20;
 const LINES_IN_VIEW = 40;
-const EXAMPLE = `# Paste a Compose, Kubernetes or native file
-
-name: shop
-services:
-  web:
-    image: nginx:1.27
-    ports: ["8080:80"]`;
 
 export function selectLine(line: number) {
   const area = document.querySelector<HTMLTextAreaElement>(".editor textarea");
@@ -32,7 +25,7 @@ export function Editor({
 }) {
   const [top, setTop] = useState(0);
   const above = Math.floor(top / LINE_HEIGHT);
-  const length = Math.min((text || EXAMPLE).split("\n").length - above, LINES_IN_VIEW);
+  const length = Math.min(text.split("\n").length - above, LINES_IN_VIEW);
   const numbers = Array.from({ length }, (_, index) => above + index + 1);
   return (
     <div class="card editor">
@@ -45,7 +38,7 @@ export function Editor({
       </div>
       <textarea
         aria-label="File content"
-        placeholder={EXAMPLE}
+        placeholder="Paste a Compose, Kubernetes or native file"
         spellcheck={false}
         autocapitalize="off"
         value={text}

@@ -1,7 +1,7 @@
 // What will this file do?
 import { signal } from "@preact/signals";
 import { ListChecks, Rocket } from "lucide-preact";
-import { useRef, useState } from "preact/hooks";
+import { useEffect, useRef, useState } from "preact/hooks";
 import { type Call, hasCode, messageOf, post, token } from "../../api/client";
 import type { Deployment } from "../../api/types";
 import { choicesOf, parsePairs } from "../../changes/change";
@@ -152,6 +152,11 @@ export function DeployScreen() {
     "default";
   const draft = { ...stored.value, target };
   const { answer, error, isBusy, plan, apply } = useDeployment(draft);
+  useEffect(() => {
+    // In a narrow window, the plan is below the file.
+    if (answer ?? error)
+      document.querySelector("section[aria-label=Plan]")?.scrollIntoView({ block: "nearest" });
+  }, [answer, error]);
   const [typed, setTyped] = useState("");
   const toType = answer?.Result?.Objects.some((it) => it.Change === "removed")
     ? (answer.Name ?? target)

@@ -29,7 +29,7 @@ export function Doctor({ node }: { node: Node }) {
                 <span role="img" aria-label={it.Verdict}>
                   <ToneIcon tone={VERDICTS[it.Verdict]} />
                 </span>
-                <span>{capital(it.Check)}</span>
+                <span>{it.Check === "mtu" ? "MTU" : capital(it.Check)}</span>
                 <div>
                   <p class="muted">
                     <Message text={it.Found} />

@@ -6,14 +6,14 @@ import { nodeRole, nodeState } from "../../model/states";
 import { isCompact } from "../../state/browser";
 import { nodes, tasksByNode } from "../../state/cluster";
 import { can } from "../../state/session";
-import { useUsage } from "../../state/usage";
+import { seesUsage, useUsage } from "../../state/usage";
 import { ActionButton, Menu } from "../../ui/actions";
 import { Filter } from "../../ui/controls";
 import { Header } from "../../ui/layout";
 import { Status } from "../../ui/status";
 import { Table } from "../../ui/table";
 import { Name, None, Note, pairs } from "../../ui/text";
-import { Meter, loadOf } from "./meter";
+import { Meter, inBrief, loadOf } from "./meter";
 
 export function NodesScreen() {
   const usage = useUsage();
@@ -65,12 +65,20 @@ export function NodesScreen() {
               title: "Tasks",
               width: 52,
               numeric: true,
-              compact: "below",
-              cell: (it) => (isCompact.value ? count(tasksOn(it.ID), "task") : number(tasksOn(it.ID))),
+              cell: (it) => number(tasksOn(it.ID)),
             },
-            { title: "CPU", width: 176, cell: (it) => <Meter {...loadOf(it, usage).cpu} /> },
-            { title: "Memory", width: 160, cell: (it) => <Meter {...loadOf(it, usage).memory} /> },
-            {
+            isCompact.value && {
+              title: "Use",
+              compact: "below",
+              cell: (it) => <Note text={inBrief(loadOf(it, usage))} />,
+            },
+            seesUsage() && { title: "CPU", width: 176, cell: (it) => <Meter {...loadOf(it, usage).cpu} /> },
+            seesUsage() && {
+              title: "Memory",
+              width: 160,
+              cell: (it) => <Meter {...loadOf(it, usage).memory} />,
+            },
+            seesUsage() && {
               title: "Disk",
               width: 140,
               wideOnly: true,
@@ -86,7 +94,6 @@ export function NodesScreen() {
               title: "Version",
               width: 68,
               wideOnly: true,
-              compact: "below",
               cell: (it) => <Note text={it.Description.Version} />,
             },
           ]}

@@ -33,6 +33,12 @@ export function loadOf(node: Node, usage?: Usage) {
   };
 }
 
+export function inBrief({ cpu, memory }: ReturnType<typeof loadOf>): string {
+  return Object.entries({ CPU: cpu, memory })
+    .flatMap(([name, { used, total }]) => (used != null && total ? `${name} ${percent(used / total)}` : []))
+    .join(" · ");
+}
+
 /** With a title, the meter is small and shows only the use. */
 export function Meter({ title, used, reserved, total, format }: Load & { title?: string }) {
   if (!total && !title) return <None />;

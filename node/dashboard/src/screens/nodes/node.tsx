@@ -83,7 +83,7 @@ function Page({ node }: { node: Node }) {
       <Header
         title={Hostname}
         badge={<Status badge {...nodeState(node)} />}
-        subtitle={clip([nodeRole(node), node.Status.Addr, `${Os}/${Arch}`, `version ${Version}`].join(" · "))}
+        subtitle={clip([nodeRole(node), node.Status.Addr, `${Os}/${Arch}`, `v${Version}`].join(" · "))}
       >
         <ActionButton action={first} primary={isReady} />
         <Menu label="More actions" actions={more} />
@@ -98,8 +98,8 @@ function Page({ node }: { node: Node }) {
         {isReady && node.Spec.Availability === "drain" && can("list pods") && <Drain node={node} />}
         <Facts
           facts={{
-            [`CPU · ${cores(load.cpu.total ?? 0)}`]: <Meter {...load.cpu} />,
-            [`Memory · ${bytes(load.memory.total ?? 0)}`]: <Meter {...load.memory} />,
+            [`CPU · ${cores(load.cpu.total ?? 0)}`]: seesUsage() && <Meter {...load.cpu} />,
+            [`Memory · ${bytes(load.memory.total ?? 0)}`]: seesUsage() && <Meter {...load.memory} />,
             Disk: load.disk.total && <Meter {...load.disk} />,
             Temperature: load.temperature,
             Quorum: !node.Voter

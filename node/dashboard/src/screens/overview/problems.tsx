@@ -3,10 +3,11 @@ import { CornerDownRight } from "lucide-preact";
 import { useState } from "preact/hooks";
 import type { Alert } from "../../api/types";
 import { silence } from "../../changes/alerts";
-import { clip, count, exactTime } from "../../lib/format";
+import { capital, clip, count, exactTime } from "../../lib/format";
 import { plainText } from "../../logs/ansi";
 import { LogsLink, NamespaceTag, objectLink } from "../../model/links";
 import { toneOf } from "../../model/states";
+import { isPhone } from "../../state/browser";
 import { consequences, servicesById, targetId } from "../../state/cluster";
 import { ActionButton } from "../../ui/actions";
 import { useSteadyRows } from "../../ui/rows";
@@ -15,7 +16,7 @@ import { Command, Message, Time } from "../../ui/text";
 
 const SHOWN = 5;
 
-function Diagnosis({ alert }: { alert: Alert }) {
+function Diagnosis({ alert, brief }: { alert: Alert; brief: boolean }) {
   const { Cause, LastLine, NextStep, Command: command } = alert.Problem;
   const caused = consequences.value.get(alert.ID) ?? [];
   return (
@@ -23,7 +24,7 @@ function Diagnosis({ alert }: { alert: Alert }) {
       <div class="stack tight">
         {Cause && (
           <p class="muted">
-            <Message text={Cause} />
+            <Message text={Cause.replace(/^[a-z]+ /, capital)} />
           </p>
         )}
         {LastLine && <pre class="last-line bad">{plainText(clip(LastLine))}</pre>}
@@ -35,11 +36,11 @@ function Diagnosis({ alert }: { alert: Alert }) {
         ))}
         {caused.length > SHOWN && <p class="muted">and {caused.length - SHOWN} more</p>}
       </div>
-      <div class="stack tight">
+      <div class="stack tight next-step">
         <p>
-          <Message text={NextStep} />
+          <span class="label">Next step</span> <Message text={NextStep} />
         </p>
-        {command && <Command text={command} />}
+        {command && !brief && <Command text={command} />}
       </div>
     </div>
   );
@@ -83,7 +84,7 @@ function Problem({ alert, linked, isGone }: { alert: Alert; linked?: boolean; is
             </a>
           ))}
       </div>
-      <Diagnosis alert={alert} />
+      <Diagnosis alert={alert} brief={!!href && isPhone.value} />
     </div>
   );
 }

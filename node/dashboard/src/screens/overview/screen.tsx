@@ -5,14 +5,15 @@ import { Warnings } from "../../changes/plan";
 import { count } from "../../lib/format";
 import { describe, isNotable, isOfSelection } from "../../model/events";
 import { isJob, isLongRunning, updateState, worstTone } from "../../model/states";
-import { events, nodes, problems, services, tasksByNode } from "../../state/cluster";
+import { events, nodes, problems, services, snapshot, tasksByNode } from "../../state/cluster";
 import { connection } from "../../state/connection";
+import { refresh } from "../../state/live";
 import { onTypes, useQuery } from "../../state/query";
 import { link, namespace } from "../../state/route";
 import { can } from "../../state/session";
 import { Section } from "../../ui/layout";
 import { useSteadyRows } from "../../ui/rows";
-import { NoAccess, Skeleton } from "../../ui/states";
+import { Failure, NoAccess, Skeleton } from "../../ui/states";
 import { type Tone, ToneIcon } from "../../ui/status";
 import { Name, Note, Time } from "../../ui/text";
 import { NoServices } from "../services/list";
@@ -37,6 +38,7 @@ function verdict(): [Tone, string] {
       worstTone(problems.value),
       `${counted(problems.value.length, "problem", "needs", "need")} attention`,
     ];
+  if (snapshot.value?.alertsFailure) return ["warning", "The problems could not be read"];
   if (!can("list nodes", "*") && wanted.length === 0) return ["idle", "You have no access yet"];
   if (!can("list deployments", "*"))
     return down > 0 ? ["bad", `${counted(down, "node", "is", "are")} down`] : ["good", "No node is down"];
@@ -57,7 +59,7 @@ function Verdict() {
   const details = [
     nodes.value.length > 0 && `${ready} of ${count(nodes.value.length, "node")} ready`,
     updates > 0 && `${count(updates, "update")} under way`,
-    jobs > 0 && count(jobs, "job"),
+    jobs > 0 && updates === 0 && count(jobs, "job"),
   ];
   return (
     <div class="verdict">
@@ -136,6 +138,7 @@ export function OverviewScreen() {
   return (
     <>
       <Verdict />
+      {snapshot.value?.alertsFailure && <Failure message={snapshot.value.alertsFailure} retry={refresh} />}
       <Problems alerts={problems.value} linked />
       {services.value.length === 0 && can("list deployments", "*") ? (
         <div class="card">

@@ -41,10 +41,7 @@ function Reason({ service }: { service: Service }) {
   const alerts = problemsByTarget.value.get(service.ID);
   if (alerts) return <Problems alerts={alerts} />;
   const { Reasons = [], Downloads = [] } = service.Progress ?? {};
-  const text = [...Reasons, ...Downloads]
-    .flatMap((it) => [it.Message, it.LastLine])
-    .filter(Boolean)
-    .join("\n");
+  const text = [...Reasons, ...Downloads].map((it) => it.Message).join("\n");
   return text ? (
     <Notice tone="idle">
       <Message text={text} />
@@ -61,7 +58,7 @@ function Page({ service, tab }: { service: Service; tab?: string }) {
     kind,
     Stack && `stack ${clip(Stack, 100)}`,
     Resource?.split("/")[0],
-    `namespace ${Namespace}`,
+    Namespace !== "default" && `namespace ${Namespace}`,
   ];
   return (
     <>
@@ -95,7 +92,7 @@ function Page({ service, tab }: { service: Service; tab?: string }) {
                 (it) => `${it.PublishedPort || "any"}:${it.TargetPort}/${it.Protocol ?? "tcp"}`,
               ),
             ),
-            ID: <code data-tip={service.ID}>{service.ID.slice(0, 12)}</code>,
+            ID: !isPhone.value && <code data-tip={service.ID}>{service.ID.slice(0, 12)}</code>,
           }}
         />
       </div>

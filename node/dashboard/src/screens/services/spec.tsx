@@ -11,8 +11,12 @@ import { Segments } from "../../ui/controls";
 import { Loaded } from "../../ui/states";
 import { useDetails } from "./data";
 
-function isSet(value: unknown): boolean {
-  if (typeof value === "object" && value !== null) return Object.values(value).some(isSet);
+/** Variants that say something although they are empty. */
+const MARKERS = ["Global", "GlobalJob", "Unconfined"];
+
+function isSet([key, value]: [string, unknown]): boolean {
+  if (MARKERS.includes(key)) return true;
+  if (typeof value === "object" && value !== null) return Object.entries(value).some(isSet);
   return value !== null && value !== false;
 }
 
@@ -25,11 +29,11 @@ function outline(value: unknown, indent: string): ComponentChildren {
       2000,
     );
   return Object.entries(value)
-    .filter(([, it]) => isSet(it))
+    .filter(isSet)
     .map(([key, it], index) => [
       index > 0 && `\n${indent}`,
       <span class="ansi-blue">{clip(key)}:</span>,
-      [it].flat().some(isRecord) ? `\n${indent}  ` : " ",
+      [it].flat().some(isRecord) && !MARKERS.includes(key) ? `\n${indent}  ` : " ",
       outline(it, `${indent}  `),
     ]);
 }

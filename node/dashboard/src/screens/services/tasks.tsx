@@ -4,7 +4,7 @@ import { type Api, read } from "../../api/client";
 import type { ClusterEvent, Service } from "../../api/types";
 import { CPU } from "../../charts/charts";
 import { swarmIn } from "../../lib/command";
-import { bytes, capital } from "../../lib/format";
+import { bytes, capital, taskName } from "../../lib/format";
 import { LogsLink, NodeName, ShellLink, objectLink } from "../../model/links";
 import { taskState, updateState } from "../../model/states";
 import { servicesById, tasksByService } from "../../state/cluster";
@@ -106,7 +106,10 @@ export function Tasks({
             text={(it) => [it.Name, it.NodeHostname, stateOf(it).word, noteOf(it)].join(" ")}
             empty={<Empty icon={SquareDot} text={`This ${of} has no tasks.`} command={command} />}
             columns={[
-              { title: "Task", cell: (it) => <Name text={it.Name} href={open(it)} /> },
+              {
+                title: "Task",
+                cell: (it) => <Name text={taskName(it.Name, it.NodeHostname)} href={open(it)} />,
+              },
               { title: "State", width: 128, compact: "beside", cell: (it) => <Status {...stateOf(it)} /> },
               of === "service" && {
                 title: "Node",
