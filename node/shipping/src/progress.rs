@@ -126,7 +126,9 @@ impl Progress {
     }
 
     pub(crate) fn is_idle(&self) -> bool {
-        !self.has_left_file && self.cursors.values().all(|it| it.waiting_since.is_none())
+        !self.has_left_file
+            && self.status.pending_bytes == 0
+            && self.cursors.values().all(|it| it.waiting_since.is_none())
     }
 
     pub(crate) fn has_work(&self) -> bool {
