@@ -122,7 +122,11 @@ async fn live(
         }
     }
     let answer: ApplyAnswer = client.post("/v1/apply", &[], &declared).await?;
-    let wait = WaitOptions::at_most(RUN_WITHIN);
+    let mut wait = WaitOptions::at_most(RUN_WITHIN);
+    if is_example {
+        // Watching for an early exit would take a second for each service.
+        wait.monitor = Duration::ZERO;
+    }
     for object in answer.objects.iter().filter(|object| object.kind == "service") {
         let (id, name) = (&object.id, &object.name);
         let hint = format!("see `swarm --host {} service ps {name}`", client.destination());
