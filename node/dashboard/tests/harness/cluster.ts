@@ -20,6 +20,10 @@ export class Machine {
     this.directory = join(SCRATCH, name);
   }
 
+  get apiPort(): string {
+    return `https://${this.address}:2377`;
+  }
+
   /** Runs a script in which `swarm` talks to this node. */
   run(script: string, ...words: string[]): Promise<string> {
     const swarm = `swarm() { nsenter --net=/run/netns/${this.name} "$SWARM_BIN" --data-dir '${this.directory}' "$@"; }`;

@@ -45,7 +45,7 @@ function removeCgroup(group: string): true {
 const disk = mkdtempSync(join(tmpdir(), "dashboard-"));
 const memory = mkdtempSync("/dev/shm/dashboard-");
 const inherited = Object.entries(process.env).filter(([name]) =>
-  /^(PATH|SWARM_(BIN|TESTS|SHOTS|LOG))$/.test(name),
+  /^(PATH|SWARM_(BIN|TESTS|DIST|ONLY|SHOTS|LOG))$/.test(name),
 );
 const namespaces = ["--net", "--mount", "--pid", "--mount-proc", "--kill-child"];
 const child = spawn(

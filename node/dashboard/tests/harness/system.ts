@@ -19,3 +19,5 @@ export async function shell(script: string, ...words: string[]): Promise<string>
   const { stdout } = await promisify(execFile)("sh", ["-ec", script, "sh", ...words], options);
   return stdout.trim();
 }
+
+export const IS_FULL = process.argv.includes("--full");

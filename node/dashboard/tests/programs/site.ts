@@ -1,9 +1,10 @@
 // Runs the site of the tests until Ctrl-C, for work on the page.
 
 import { local, startCluster } from "../harness/cluster";
-import { deploySite } from "../site/site";
+import { addUsers, deploySite } from "../site/site";
 
 await startCluster();
+await addUsers();
 await deploySite();
 console.log(await local.run("swarm status || true"));
 console.log(`export SWARM_DATA_DIR=${local.directory}`);

@@ -2,6 +2,7 @@
 
 import { local, worker } from "../harness/cluster";
 import { until } from "../harness/wait";
+import { RECEIVER, startReceiver } from "./receiver";
 
 export const TOOLS = "registry.example/tools:1.8";
 export const ERROR_LINE = 'FATAL: password authentication failed for user "payments"';
@@ -36,7 +37,7 @@ const IMAGES = [
   "registry.example/logistics/warehouse/inventory-reconciliation:2026.12.1-bookworm",
 ];
 
-export async function importImages(): Promise<void> {
+async function importImages(): Promise<void> {
   await local.run(
     `mkdir -p image/bin image/etc image/tmp image/data
     cp /bin/busybox "$SWARM_TESTS/site/program" image/bin/
@@ -54,13 +55,29 @@ export async function importImages(): Promise<void> {
 export async function running(service: string, count: number): Promise<void> {
   await until(`${service} has ${String(count)} running tasks`, async () => {
     const tasks = await local.api<{ Status: { State: string } }[]>(
-      `/v1/tasks?filters=${encodeURIComponent(JSON.stringify({ service: [service] }))}`,
+      `/v1/tasks?filters=${encodeURIComponent(JSON.stringify({ service: [service], "desired-state": ["running"] }))}`,
     );
     return tasks.filter((task) => task.Status.State.toLowerCase() === "running").length === count;
   });
 }
 
-async function addUsers(): Promise<void> {
+/** The command that creates a service for one test. */
+export const CREATE =
+  "swarm service create -q -l addition --monitor 0s --update-monitor 100ms --rollback-monitor 100ms --stop-grace-period 100ms";
+
+export async function addService(name: string, options = "", script = "exec worker"): Promise<void> {
+  await local.run(`${CREATE} --name ${name} ${options} ${TOOLS} sh -c "$1"`, script);
+}
+
+export async function removeAdditions(): Promise<void> {
+  await local.run(
+    "for id in $(swarm service ls -q --filter label=addition); do swarm service rm -d $id; done",
+  );
+}
+
+export async function addUsers(): Promise<void> {
+  await local.run(`swarm update --api-listen on
+    for tenant in marketing research; do swarm namespace create $tenant --quota cpu=4,memory=8g; done`);
   for (const [role, user] of Object.entries(USERS)) {
     await local.api("/v1/accounts", { Subject: `user:${user}` });
     await local.run(
@@ -84,7 +101,6 @@ export async function deploySite(): Promise<void> {
   await until("the worker is down", async () => (await local.run("swarm node ls")).includes("Down"));
   await local.run(
     `for tenant in marketing research; do
-      swarm namespace create $tenant --quota cpu=4,memory=8g
       tar -C image -c . | swarm -n $tenant image import - registry.example/$tenant:1
     done
     swarm -n marketing service create -d --name newsletter --replicas 2 registry.example/marketing:1 worker
@@ -105,7 +121,10 @@ export async function deploySite(): Promise<void> {
     TaskTemplate: { Runtime: { Container: container } },
   });
   await local.api("/v1/containers/toolbox/start", {});
-  await addUsers();
+  await startReceiver();
+  await local.run(`swarm alert silence --service recommender --for 72h --comment 'The GPU arrives on Monday'
+    swarm alert channel add phone ntfy ${RECEIVER}/${CONFIDENTIAL.secret}
+    swarm log-sink create central loki ${RECEIVER}/${CONFIDENTIAL.secret} --select service=shop_db`);
   await running("shop_api", 4);
   await local.run("swarm service update -d --image registry.example/shop/api:2.5.0 shop_api");
   await running("shop_web", 3);
