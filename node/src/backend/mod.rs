@@ -42,7 +42,7 @@ pub use crate::folders::content::{Content, Contents};
 use crate::identity::Arrival;
 use crate::identity::token::TokenOrder;
 use crate::images::NodeImages;
-use crate::metrics;
+use crate::metrics::{self, Answer};
 pub use crate::network::firewalls::Traffic;
 use crate::remote::checkup_messages::{Checkup, Question};
 use crate::remote::cpu_use::TaskTop;
@@ -326,8 +326,8 @@ pub trait Backend: Debug + Send + Sync + 'static {
     fn metrics(
         &self,
         _node: NodeId,
-        _question: metrics::Question,
-    ) -> BoxFuture<'_, Result<metrics::Answer, String>> {
+        _: metrics::Question,
+    ) -> BoxFuture<'_, Result<Answer, String>> {
         async { Err("it takes no samples".to_owned()) }.boxed()
     }
 

@@ -119,5 +119,10 @@ async fn prometheus_scrapes_every_node_also_after_a_manager_has_died() -> Result
     it.value(r#"count(up{job="swarm"} == 0) >= 3 and sum(up{job="swarm"}) == 4"#).await?;
     it.value(r#"count(container_last_seen{container="busy"}) == 1 and count(kube_node_info) == 4"#)
         .await?;
-    it.value(r#"count(ALERTS{alertname="SwarmNodeDown"}) == 1"#).await.map(drop)
+    it.value(r#"count(ALERTS{alertname="SwarmNodeDown"}) == 1"#).await?;
+
+    // The last manager cannot know whether the others have gone on without it.
+    it.cluster.node((relay + 1) % 3).kill()?;
+    let alone = r#"sum(up{job="swarm"}) == 3 and max(swarm_raft_leader_known) == 0"#;
+    it.value(&format!("{alone} and absent(kube_node_info)")).await.map(drop)
 }

@@ -57,7 +57,13 @@ fn of_nodes(pass: &Pass, view: &View) -> Vec<TargetGroup> {
         return Vec::new();
     };
     let via = names.get(relay.id).to_string();
-    let labels = [("instance", "cluster"), ("via", &via), ("__metrics_path__", "/metrics/cluster")];
+    // Each side of a partition lists such a target, and the minority's series would contradict the majority's.
+    let labels = [
+        ("instance", "cluster"),
+        ("via", &via),
+        ("__metrics_path__", "/metrics/cluster"),
+        ("__param_current", "true"),
+    ];
     let mut all = vec![group(view, &relay.status.addr, &labels)];
     for node in nodes() {
         let server = if node.spec.role == Role::Manager { node } else { relay };

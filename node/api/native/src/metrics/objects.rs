@@ -44,7 +44,7 @@ pub(super) fn expose(pass: &Pass) -> Exposition {
     }
     for ((rule, severity), count) in pass.alert_counts() {
         let labels = Labels::default().with("rule", rule).with("severity", severity);
-        writer.out.add("swarm_alerts_firing", "Alerts that are firing.", &labels, count);
+        writer.out.add("swarm_alerts_firing", "Alerts that are not resolved yet.", &labels, count);
     }
     if let Some(at) = pass.last_backup() {
         let name = "swarm_backup_last_timestamp_seconds";

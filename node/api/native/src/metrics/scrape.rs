@@ -48,6 +48,7 @@ pub(crate) async fn of_node(
 
 /// The series of nodes, services and tasks in this node's replica. Scrape only one node for them.
 #[utoipa::path(get, path = "/metrics/cluster", tag = "metrics", operation_id = "cluster_metrics",
+    params(("current" = Option<bool>, Query, description = "true returns no series without a quorum")),
     responses((status = 200, description = "the series", body = String, content_type = "text/plain"),
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(crate) async fn of_cluster(
@@ -56,7 +57,10 @@ pub(crate) async fn of_cluster(
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     // The parameters of a job go to all of its targets.
-    params.allow(&["machine"])?;
+    let must_be_current = params.allow(&["machine", "current"])?.switch("current")? == Some(true);
+    if must_be_current && api.barrier().await.is_err() {
+        return Ok(respond(&headers, Exposition::default()));
+    }
     Ok(Blocking::Threads.run(move || respond(&headers, objects::expose(&api.backend))).await)
 }
 
