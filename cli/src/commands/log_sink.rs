@@ -9,6 +9,7 @@ use serde_json::Value;
 use swarm_manifest::{duration, quantity};
 use swarm_model::log_sink::{LogFormat, LogKind, LogSelector};
 use swarm_model::name::Name;
+use swarm_model::node_name::NodeName;
 use swarm_model::units::Bytes;
 use swarm_native::types::{LogSinkEntry, LogSinkRequest, Written};
 
@@ -33,6 +34,7 @@ pub(crate) enum LogSink {
         after_help = "Examples:\n  swarm log-sink create central loki https://logs.example\n  \
         swarm log-sink create security syslog tls://siem.example --select source=audit"
     )]
+    #[command(alias = "add")]
     Create {
         /// The name of the sink
         name: Name,
@@ -240,7 +242,7 @@ const COLUMNS: [Column; 8] = [
     ("Lag", "LAG", Cut::No),
     ("Shipped", "SHIPPED", Cut::No),
     ("Lost", "LOST", Cut::No),
-    ("Error", "LAST ERROR", Cut::Text),
+    ("Error", "LAST ERROR", Cut::No),
 ];
 
 #[derive(Debug, Serialize)]
@@ -249,7 +251,7 @@ struct SinkRow<'a> {
     name: &'a Name,
     protocol: LogFormat,
     address: &'a str,
-    node: &'a str,
+    node: String,
     lag: Option<String>,
     shipped: Option<u64>,
     lost: Option<u64>,
@@ -263,11 +265,14 @@ impl Row for SinkRow<'_> {
 fn rows(sink: &LogSinkEntry) -> impl Iterator<Item = SinkRow<'_>> {
     sink.nodes.iter().map(|node| {
         let status = node.status.as_ref();
+        let hostname_shared =
+            sink.nodes.iter().filter(|it| it.hostname == node.hostname).count() > 1;
         SinkRow {
             name: &sink.name,
             protocol: sink.format,
             address: &sink.address,
-            node: &node.hostname,
+            node: NodeName { id: node.node_id, hostname: node.hostname.clone(), hostname_shared }
+                .to_string(),
             lag: status.map(|it| duration::format(Duration::from_secs(it.lag_ms / 1000))),
             shipped: status.map(|it| it.shipped_lines),
             lost: status.map(|it| it.lost_lines),

@@ -38,7 +38,11 @@ pub(crate) fn loki(host: &Host, records: &[Record]) -> String {
     let streams = streams.into_iter().map(|(labels, values)| {
         let labels =
             ["source", "namespace", "service_name", "slot", "stream"].into_iter().zip(labels);
-        let labels = labels.chain([("cluster", &*host.cluster), ("node", &*host.name)]);
+        let labels = labels.chain([
+            ("cluster", &*host.cluster),
+            ("node", &*host.name),
+            ("node_id", &*host.id),
+        ]);
         let labels: Value = labels.filter(|it| !it.1.is_empty()).collect();
         format!(r#"{{"stream":{labels},"values":[{}]}}"#, values.join(","))
     });
@@ -54,6 +58,7 @@ pub(crate) fn otlp(host: &Host, records: &[Record]) -> String {
                 ("service.namespace", &origin.namespace),
                 ("host.name", &host.name),
                 ("swarm.cluster.id", &host.cluster),
+                ("swarm.node.id", &host.id),
                 ("swarm.source", origin.kind.name()),
                 ("swarm.task.slot", &origin.slot),
                 // Loki would make a label of `service.instance.id`.

@@ -16,6 +16,8 @@ const OVERHEAD: usize = 150;
 pub struct Host {
     /// The id of its cluster.
     pub cluster: String,
+    /// Its id, which tells apart nodes with the same host name.
+    pub id: String,
     /// Its host name.
     pub name: String,
 }

@@ -47,10 +47,16 @@ fn messages(host: &Host, record: &Record, most: usize) -> Vec<String> {
         record.at,
         origin.kind.name()
     );
-    let values =
-        [&*host.cluster, &origin.namespace, &origin.service, &origin.slot, record.stream_name()];
+    let values = [
+        &*host.cluster,
+        &host.id,
+        &origin.namespace,
+        &origin.service,
+        &origin.slot,
+        record.stream_name(),
+    ];
     for (key, value) in
-        ["cluster", "namespace", "service", "slot", "stream"].into_iter().zip(values)
+        ["cluster", "node_id", "namespace", "service", "slot", "stream"].into_iter().zip(values)
     {
         if !value.is_empty() {
             head += &format!(" {key}=\"{}\"", word(value, 63));

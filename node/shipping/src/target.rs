@@ -35,7 +35,8 @@ impl Target {
     /// # Errors
     /// A sentence that repeats no credential.
     pub fn check(&self, format: LogFormat) -> Result<WebUrl, String> {
-        let url = WebUrl::parse(&self.url)?;
+        let schemes = if format == LogFormat::Syslog { "tcp, tls or udp" } else { "https or http" };
+        let url = WebUrl::parse(&self.url).map_err(|why| format!("{why}; SCHEME is {schemes}"))?;
         let (scheme, is_syslog) = (url.scheme.as_str(), format == LogFormat::Syslog);
         let fault = if is_syslog && !["tcp", "tls", "udp"].contains(&scheme) {
             "the URL of a syslog server begins with tcp://, tls:// or udp://"

@@ -127,8 +127,11 @@ async fn ship(core: &Arc<Core>, origins: &Arc<Origins>) {
 }
 
 async fn send(core: Arc<Core>, id: ObjectId, sink: LogSink) -> Infallible {
-    let host =
-        Host { cluster: core.cluster_id.to_string(), name: core.description.hostname.clone() };
+    let host = Host {
+        id: core.id.to_string(),
+        cluster: core.cluster_id.to_string(),
+        name: core.description.hostname.clone(),
+    };
     loop {
         let target = calls::target(&core, id, &sink.settings.sealed).await;
         match target.and_then(|it| Client::new(sink.settings.format, it, host.clone())) {

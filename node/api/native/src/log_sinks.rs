@@ -202,6 +202,7 @@ async fn store(
             "the header {header} was set for another server: give it again, or remove it with --header-rm"
         )));
     }
+    warnings.extend(unknown_services(api, &selector));
     let text = serde_json::to_vec(&target).unwrap_or_default();
     let sealed = api.backend.seal(id, text.into()).await.map_err(|it| api.refused(it))?;
     let settings = Some(LogSinkSettings { name, format, address, sealed, selector, buffer_bytes });
@@ -209,6 +210,13 @@ async fn store(
         .propose(write, Op::EditLogSink(Box::new(LogSinkEdit { id, version, settings })))
         .await?;
     Ok(Written { warnings, ..write_response::of(&applied, id) })
+}
+
+fn unknown_services(api: &Api, selector: &LogSelector) -> Vec<String> {
+    let view = api.backend.widest_view();
+    let unknown =
+        selector.services.iter().filter(|name| !view.service_names.keys().any(|it| it.0 == **name));
+    unknown.map(|name| format!("no service has the name {name} yet")).collect()
 }
 
 fn check(name: &str, selector: &LogSelector, buffer_bytes: u64) -> Result<(), ApiError> {
