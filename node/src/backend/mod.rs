@@ -42,7 +42,7 @@ pub use crate::folders::content::{Content, Contents};
 use crate::identity::Arrival;
 use crate::identity::token::TokenOrder;
 use crate::images::NodeImages;
-use crate::metrics::{self, Answer};
+use crate::metrics::{Answer, Question as UsageQuestion};
 pub use crate::network::firewalls::Traffic;
 use crate::remote::checkup_messages::{Checkup, Question};
 use crate::remote::cpu_use::TaskTop;
@@ -323,11 +323,7 @@ pub trait Backend: Debug + Send + Sync + 'static {
     }
 
     /// Asks `node` about its resource use. An error says why the node did not answer.
-    fn metrics(
-        &self,
-        _node: NodeId,
-        _: metrics::Question,
-    ) -> BoxFuture<'_, Result<Answer, String>> {
+    fn metrics(&self, _node: NodeId, _ask: UsageQuestion) -> BoxFuture<'_, Result<Answer, String>> {
         async { Err("it takes no samples".to_owned()) }.boxed()
     }
 
