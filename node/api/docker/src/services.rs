@@ -187,7 +187,7 @@ async fn requested(
     if before.is_none() && request.wanted.name.is_empty() {
         request.wanted.name = format!("service-{:08x}", rand::random::<u32>());
     }
-    let networks = networks(&call.node, &request.wanted).await?;
+    let networks = networks(&call.node, &request.wanted, before).await?;
     let (mut spec, mut warnings) = request.apply(before, call.version, networks)?;
     crate::stack_folders::declare(&mut spec, before);
     if let Some(container) = spec.task_template.runtime.container() {
@@ -196,9 +196,19 @@ async fn requested(
     Ok((spec, warnings))
 }
 
-async fn networks(node: &Node, spec: &ServiceSpec) -> Result<Networks, Error> {
+async fn networks(
+    node: &Node,
+    spec: &ServiceSpec,
+    before: Option<&service::ServiceSpec>,
+) -> Result<Networks, Error> {
     let mut networks = Networks::new();
+    let joined = before.map_or(&[][..], |it| &it.task_template.runtime.program().networks[..]);
     for target in spec::targets(spec) {
+        // The request may not see a network that the service has joined, such as that of all pods.
+        if let Some(known) = joined.iter().find(|it| it.network.to_string() == target) {
+            networks.insert(target, (known.network, known.name.clone()));
+            continue;
+        }
         let path = super::networks::name::own_path(&super::scope::Scope::of(node).await, &target);
         let found: Value = node.get(&path, &[]).await?;
         let id: Option<ObjectId> = found["ID"].as_str().and_then(|id| id.parse().ok());
