@@ -212,6 +212,9 @@ impl<'a> Pod<'a> {
         }
         if task.desired > DesiredState::Running && !status.state.is_terminal() {
             object["metadata"]["deletionTimestamp"] = task.meta.updated_at.to_string().into();
+            // Without this field, `kubectl describe` panics.
+            object["metadata"]["deletionGracePeriodSeconds"] =
+                task.template.stop_grace_ms.div_ceil(1000).into();
         }
     }
 }
