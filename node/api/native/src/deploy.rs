@@ -19,6 +19,8 @@ use super::types::{ApplyAnswer, ErrorBody};
 use super::{answer, manifests, pasted_trial};
 
 const BODY_MAX: usize = 1 << 20;
+/// A message may quote the whole file.
+const MESSAGE_MAX: usize = 600;
 
 /// What a file does, or why it is refused.
 #[derive(Debug, Serialize, ToSchema)]
@@ -81,10 +83,12 @@ pub(super) async fn deploy(
         |errors, result| answer::json(StatusCode::OK, &Deployed { format, name, errors, result });
     match result {
         Ok(done) => Ok(answer(Vec::new(), Some(done))),
-        Err(error) if is_dry && error.status.is_client_error() => Ok(answer::refused(
-            error.status,
-            answer(error.message.lines().map(mistake).collect(), None),
-        )),
+        Err(error) if is_dry && (error.status.is_client_error() || error.code == "unavailable") => {
+            Ok(answer::refused(
+                error.status,
+                answer(error.message.lines().map(mistake).collect(), None),
+            ))
+        }
         Err(error) => Err(error),
     }
 }
@@ -93,5 +97,5 @@ pub(super) async fn deploy(
 fn mistake(text: &str) -> Mistake {
     let parts = text.strip_prefix(FILE).and_then(|it| it.strip_prefix(", line ")?.split_once(": "));
     let (line, message) = parts.unwrap_or(("", text));
-    Mistake { line: line.parse().ok(), message: message.to_owned() }
+    Mistake { line: line.parse().ok(), message: message.chars().take(MESSAGE_MAX).collect() }
 }

@@ -105,6 +105,7 @@ fn volume(
             let (path, read_only) = (path.clone(), *read_only || options.read_only);
             Ok(MountSource::Bind(BindSource { path, read_only, ..BindSource::default() }))
         }
+None if name.is_empty() => Err(item.fault("the source is empty: name one, or set its variable")),
         None => Err(item.fault(format!(
             "the volume {name} is not declared: add it to volumes at the top of the file, or write ./{name} for a \
              directory"
