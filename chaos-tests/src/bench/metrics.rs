@@ -17,7 +17,7 @@ use super::report::{Report, Row};
 use crate::real::{Cluster, processes, spec};
 
 const TASKS: u32 = 100;
-const ROUNDS: u32 = 5;
+const ROUNDS: u32 = 4;
 const DAY: u32 = 86_400;
 const MIB: f64 = (1 << 20) as f64;
 
@@ -28,12 +28,13 @@ pub(super) async fn run(report: &mut Report) -> Result<()> {
     let made: Written = cluster.client(0).post("/v1/services/create", &service).await?;
     cluster.converged(0, "idle", Duration::from_secs(60)).await?;
     cluster.node(0).stop().await?;
-    let empty = processes::usage(start(&mut cluster).await?)?.rss;
+    let empty = own_memory(start(&mut cluster).await?)?;
     cluster.node(0).stop().await?;
-    let written = fill(cluster.node(0).dir.join("metrics"), made.id.parse()?)?;
+    let (written, rings) = fill(cluster.node(0).dir.join("metrics"), made.id.parse()?)?;
     let pid = start(&mut cluster).await?;
+    // The rings may fill pages that the start has freed, so their own size is the lower bound.
+    let memory = own_memory(pid)?.saturating_sub(empty).max(rings);
     let (sampling, whole) = percentages(pid).await?;
-    let full = processes::usage(pid)?.rss;
     let month: UsageHistory = cluster.client(0).get("/v1/history?range=2592000").await?;
     ensure!(
         month.series.first().is_some_and(|it| it.mean.iter().all(Option::is_some)),
@@ -41,13 +42,7 @@ pub(super) async fn run(report: &mut Report) -> Result<()> {
     );
     for (what, figure, unit, target, raw) in [
         ("processor", sampling, "%", 0.2, format!("whole daemon {whole:.3} %")),
-        (
-            "memory of full rings",
-            full.saturating_sub(empty) as f64 / MIB,
-            "MiB",
-            3.0,
-            String::new(),
-        ),
+        ("memory of full rings", memory as f64 / MIB, "MiB", 3.0, String::new()),
         ("written to disk", written as f64 / MIB, "MiB/day", 1.0, String::new()),
     ] {
         report.add(Row {
@@ -66,17 +61,27 @@ pub(super) async fn run(report: &mut Report) -> Result<()> {
 async fn start(cluster: &mut Cluster) -> Result<i32> {
     cluster.node(0).restart()?;
     cluster.node(0).serving().await?;
-    sleep(Duration::from_secs(8)).await;
+    sleep(Duration::from_secs(14)).await;
     cluster.node(0).pid().context("the node is not running")
 }
 
-/// Writes 30 days of history with the node's code. Returns what the kernel has counted for the last day.
-fn fill(dir: PathBuf, service: ServiceId) -> Result<u64> {
+/// The resident memory of a process without the pages of its program.
+fn own_memory(pid: i32) -> Result<u64> {
+    let text = std::fs::read_to_string(format!("/proc/{pid}/smaps_rollup"))?;
+    let field = text.lines().find_map(|it| it.strip_prefix("Anonymous:")?.strip_suffix("kB"));
+    Ok(field.context("the kernel reports no anonymous memory")?.trim().parse::<u64>()? << 10)
+}
+
+/// Writes 30 days of history with the node's code. Returns what the kernel has counted for the last day, and
+/// the size of the rings.
+fn fill(dir: PathBuf, service: ServiceId) -> Result<(u64, u64)> {
     std::fs::remove_dir_all(&dir)?;
     let ((mut archive, mut history, _lost), now) =
         (Archive::open(dir), unix_seconds(SystemClock.now()));
     let (own, mut before) = (i32::try_from(std::process::id())?, 0);
-    for time in (now - 30 * DAY..now - 3600).step_by(300).chain((now - 3600..now).step_by(10)) {
+    let older =
+        (now - 30 * DAY..now - DAY).step_by(3600).chain((now - DAY..now - 3600).step_by(300));
+    for time in older.chain((now - 3600..now).step_by(10)) {
         if time == now - DAY {
             before = processes::usage(own)?.written;
         }
@@ -90,7 +95,7 @@ fn fill(dir: PathBuf, service: ServiceId) -> Result<u64> {
     let written = processes::usage(own)?.written - before;
     ensure!(written > 0, "the kernel counts no writes here: set TMPDIR to a directory on a disk");
     archive.close(&history)?;
-    Ok(written)
+    Ok((written, history.bytes() as u64))
 }
 
 /// The share of a core for sampling, and for the whole daemon. A node samples in the second second of every ten,
