@@ -5,7 +5,7 @@ import type { Node } from "../api/types";
 import { swarm } from "../lib/command";
 import { HOUR } from "../lib/format";
 import { nodeReference } from "../model/links";
-import { nodes } from "../state/cluster";
+import { nodeName, nodes } from "../state/cluster";
 import { go, link } from "../state/route";
 import { can } from "../state/session";
 import type { Action } from "../ui/actions";
@@ -47,7 +47,7 @@ const AVAILABILITIES = {
 
 function setAvailability(node: Node, to: Api["Availability"]) {
   const { verb, done, icon, effect } = AVAILABILITIES[to];
-  const name = node.Description.Hostname;
+  const name = nodeName(node);
   const options = to === "drain" ? ["drain"] : ["update", "--availability", to];
   return offer(verb, icon, {
     title: `${verb} ${name}`,
@@ -67,7 +67,7 @@ function editLabels(node: Node) {
     .filter((pair) => !/[\r\n]/.test(pair))
     .join("\n");
   return offer("Edit labels", Tag, {
-    title: `Labels of ${node.Description.Hostname}`,
+    title: `Labels of ${nodeName(node)}`,
     verb: "Save",
     done: "Labels saved",
     fields: {
@@ -90,7 +90,7 @@ function editLabels(node: Node) {
 }
 
 function removal(node: Node) {
-  const name = node.Description.Hostname;
+  const name = nodeName(node);
   return offer("Remove", Trash2, {
     title: `Remove ${name}`,
     verb: "Remove",

@@ -4,7 +4,7 @@ import { useState } from "preact/hooks";
 import type { Api } from "../api/client";
 import { capital, clip, count, duration, taskName } from "../lib/format";
 import { updateState } from "../model/states";
-import { servicesById } from "../state/cluster";
+import { nameOfNode, servicesById } from "../state/cluster";
 import { Notice, type State, Status } from "../ui/status";
 import { Message, Name } from "../ui/text";
 import type { Difference } from "./change";
@@ -76,9 +76,9 @@ export function Steps({ forecast }: { forecast: Api["Forecast"] }) {
             <Status {...STEPS[Kind]} />
             <Name text={taskName(name, (From ?? To)?.Hostname)} />
             <span class="row muted">
-              {From && <Name text={From.Hostname} />}
+              {From && <Name text={nameOfNode(From.ID) ?? From.Hostname} />}
               {From && To && From.ID !== To.ID && <ArrowRight role="img" aria-label="to" />}
-              {To && From?.ID !== To.ID && <Name text={To.Hostname} />}
+              {To && From?.ID !== To.ID && <Name text={nameOfNode(To.ID) ?? To.Hostname} />}
             </span>
             {Kind === "wait" && <p class="muted">{clip(capital(Reason))}</p>}
           </li>

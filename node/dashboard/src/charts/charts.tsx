@@ -41,8 +41,13 @@ function Chart({ figure, history }: { figure: Figure; history: History }) {
   latest.current = figure;
   const [plot, setPlot] = useState<uPlot>();
   const [cursor, setCursor] = useState<number>();
-  const points = pointsOf(history, figure.metric);
-  const timeOf = (index: number) => history.Start + index * history.Step;
+  const all = pointsOf(history, figure.metric);
+  // The default range begins with the first sample, so that a new object fills its chart.
+  const skipped = param("range")
+    ? 0
+    : Math.max(0, Math.min(all.findIndex((it) => it !== null) - 2, all.length - 12));
+  const points = all.slice(skipped);
+  const timeOf = (index: number) => history.Start + (skipped + index) * history.Step;
 
   useEffect(() => {
     const element = host.current;
@@ -132,7 +137,7 @@ export function Charts({
         }}
       </Loaded>
       {missing.length > 0 && (
-        <p class="label muted">No answer from {some(missing)}: samples from there are missing.</p>
+        <p class="label muted">No answer from {some(missing)}: any samples from there are missing.</p>
       )}
     </Section>
   );

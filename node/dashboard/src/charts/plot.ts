@@ -66,7 +66,7 @@ export function options(
   const [accent, muted, rule] = [colour(host, "accent"), colour(host, "muted"), colour(host, "rule")];
   const axis = { stroke: muted, font: "11px Inter, system-ui", ticks: { show: false } };
   const tick = (seconds: number, step: number) =>
-    step >= 86_400 ? DATE.format(seconds * 1000) : clockTime(seconds * 1000).slice(0, 5);
+    step >= 86_400 ? DATE.format(seconds * 1000) : clockTime(seconds * 1000).slice(0, step < 60 ? 8 : 5);
   return {
     width: host.clientWidth,
     height: HEIGHT,

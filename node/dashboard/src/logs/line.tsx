@@ -67,7 +67,7 @@ export function LogLine({ line, search }: { line: Line; search: string }) {
         {clockTime(line.At)}
       </time>
       <span class={taskColour(line.TaskName)}>
-        <Name text={taskName(line.TaskName, line.NodeHostname)} />
+        <Name text={taskName(line.TaskName, line.NodeHostnameShared ? "" : line.NodeHostname)} />
       </span>
       <span class="log-text">
         {(record ?? line.Line.length > FOLD_AT) && (

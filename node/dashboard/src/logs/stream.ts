@@ -4,6 +4,7 @@ import { useEffect, useState } from "preact/hooks";
 import { type Call, lines, messageOf, send } from "../api/client";
 import { nodeTime } from "../lib/timing";
 import { isVisible } from "../state/browser";
+import { nameOfNode } from "../state/cluster";
 import { isConnected } from "../state/connection";
 import { type Block, type Line, append } from "./buffer";
 
@@ -27,8 +28,9 @@ const EMPTY_AFTER_MS = 800;
 function withLines(log: Log, batch: Line[]): Log {
   const missing = new Set(log.missing);
   for (const line of batch) {
-    if (line.Error) missing.add(line.NodeHostname);
-    else missing.delete(line.NodeHostname);
+    const node = nameOfNode(line.NodeID) ?? line.NodeHostname;
+    if (line.Error) missing.add(node);
+    else missing.delete(node);
   }
   return {
     ...log,

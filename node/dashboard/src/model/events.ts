@@ -1,8 +1,18 @@
 // Events as short phrases.
-import { Bell, SquareDot, Box, HardDrive, KeyRound, Layers, type LucideIcon, Server } from "lucide-preact";
+import {
+  Bell,
+  SquareDot,
+  Box,
+  HardDrive,
+  KeyRound,
+  Layers,
+  type LucideIcon,
+  Server,
+  TriangleAlert,
+} from "lucide-preact";
 import type { ClusterEvent } from "../api/types";
 import { capital, count } from "../lib/format";
-import { nodes, nodesById, servicesById } from "../state/cluster";
+import { nameOfNode, nodes, servicesById } from "../state/cluster";
 import { isSelected, namespace } from "../state/route";
 import { objectLink } from "./links";
 
@@ -28,7 +38,7 @@ function phrase({ Type, Action, Attributes: it }: ClusterEvent): string {
   if (Action === "remove") return plain;
   switch (Type) {
     case "task": {
-      const node = nodesById.value.get(it.node ?? "")?.Description.Hostname;
+      const node = nameOfNode(it.node);
       const state = it.state === "Running" && it.desired !== "Running" ? "stopping" : (it.state ?? plain);
       return join(node ? `${state} on ${node}` : state, it.error, it.health);
     }
@@ -62,13 +72,16 @@ export function describe(event: ClusterEvent) {
     ? ["Alerts", Bell]
     : access
       ? ["Access", KeyRound]
-      : [event.Type === "cluster" ? "Cluster" : event.Name, ICONS[event.Type] ?? Layers];
+      : [
+          event.Type === "cluster" ? "Cluster" : (nameOfNode(event.ID) ?? event.Name),
+          ICONS[event.Type] ?? Layers,
+        ];
   return {
     key: event.Cursor ?? "",
     at: event.Time,
-    name,
-    icon,
-    text: capital(phrase(event)),
+    name: name.replace("//", "/"),
+    icon: event.Attributes.error || event.Attributes.state === "Down" ? TriangleAlert : icon,
+    text: capital(phrase(event).replace(/^(create|remove|update|change) /, "$1d ")),
     actor: actorName(by),
     href: objectLink(service ?? event.ID),
   };
@@ -77,6 +90,7 @@ export function describe(event: ClusterEvent) {
 /** Leaves out the steps that every task goes through. */
 export function isNotable({ Type, Action, Attributes }: ClusterEvent): boolean {
   if (Type === "task") return Action !== "remove" && !!Attributes.error && Attributes.desired === "Running";
+  if (Attributes.deleted && Type === "service") return false;
   return Type !== "cluster" || Object.keys(Attributes).length > 0;
 }
 

@@ -2,8 +2,8 @@
 import { ScrollText, SquareTerminal } from "lucide-preact";
 import { queryString } from "../api/client";
 import type { Node, Service, Task } from "../api/types";
-import { clip, some } from "../lib/format";
-import { nodes, nodesById, servicesById, tasksByService } from "../state/cluster";
+import { clip, some, sum } from "../lib/format";
+import { nodeName, nameOfNode, nodesById, servicesById, tasksByService } from "../state/cluster";
 import { link } from "../state/route";
 import { can } from "../state/session";
 import { Name, None } from "../ui/text";
@@ -14,7 +14,7 @@ export const serviceLink = (service: Service, ...tab: string[]) =>
 
 /** A node's host name, or its id if another node has the same name. */
 export function nodeReference({ ID, Description: { Hostname } }: Node): string {
-  const isShared = nodes.value.some((it) => it.ID !== ID && it.Description.Hostname === Hostname);
+  const isShared = nameOfNode(ID) !== Hostname;
   return isShared || !/^\w[\w.-]*$/.test(Hostname) || Hostname === "self" ? ID : Hostname;
 }
 
@@ -28,15 +28,20 @@ export function objectLink(id: string): string | undefined {
 
 export function NodeName({ id }: { id?: string | null }) {
   const node = nodesById.value.get(id ?? "");
-  return node ? <Name text={node.Description.Hostname} href={nodeLink(node)} /> : <None />;
+  return node ? <Name text={nodeName(node)} href={nodeLink(node)} /> : <None />;
 }
 
 export function ServiceNames({ services }: { services: Service[] }) {
-  const [first, ...rest] = services;
-  if (!first) return <span class="muted">Unused</span>;
+  const shown = services
+    .slice(0, 3)
+    .filter((_, index, all) => index === 0 || sum(all.slice(0, index + 1).map((it) => it.Name.length)) <= 32);
+  const rest = services.slice(shown.length);
+  if (shown.length === 0) return <span class="muted">Unused</span>;
   return (
     <>
-      <Name text={first.Name} href={serviceLink(first)} />
+      {shown.map((it) => (
+        <Name key={it.ID} text={it.Name} href={serviceLink(it)} />
+      ))}
       {rest.length > 0 && (
         <span
           class="count"

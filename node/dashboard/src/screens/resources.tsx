@@ -1,12 +1,12 @@
 // What uses this network, config, secret or image?
 import { FileText, KeyRound, Network as NetworkIcon, Package } from "lucide-preact";
-import { type Api, get } from "../api/client";
+import { type Api, get, read } from "../api/client";
 import type { Network } from "../api/types";
 import { showDetails } from "../changes/dialog";
 import { swarmIn } from "../lib/command";
 import { bytes, clip, compare, imageName } from "../lib/format";
 import { ServiceNames } from "../model/links";
-import { services, thisNode } from "../state/cluster";
+import { services, tasks, thisNode } from "../state/cluster";
 import { useQuery } from "../state/query";
 import { namespace, route } from "../state/route";
 import { can, namespacesWith } from "../state/session";
@@ -58,7 +58,9 @@ function Networks() {
         {
           title: "Driver",
           width: 140,
-          cell: ({ Spec }) => <Note text={`${Spec.Driver ?? ""}${Spec.Internal ? ", internal" : ""}`} />,
+          cell: ({ Spec }) => (
+            <Note text={`${Spec.Driver || "overlay"}${Spec.Internal ? ", internal" : ""}`} />
+          ),
         },
       ]}
     />
@@ -106,6 +108,20 @@ function Secrets() {
   );
 }
 
+/** The images of each service's tasks, while an update has not replaced them all. */
+function useOlderImages() {
+  const service = [...new Set(tasks.value.filter((it) => !it.Current).map((it) => it.Service))].slice(0, 100);
+  const filters = JSON.stringify({ service, "desired-state": ["running"] });
+  const { data = [] } = useQuery(service.length > 0 && filters, () =>
+    read<Api["TaskEntry"][]>("tasks", { namespace: "*", query: { filters } }),
+  );
+  const byService = Map.groupBy(data, (it) => it.ServiceID);
+  return (id: string) =>
+    (byService.get(id) ?? []).flatMap(({ Template: { Runtime } }) =>
+      "Container" in Runtime ? (Runtime.Container.Image ?? []) : [],
+    );
+}
+
 /** The images that services use, and those that this node stores. */
 function Images() {
   const store = namespace.value || (can("list images") ? "default" : namespacesWith("list images")[0]);
@@ -113,10 +129,14 @@ function Images() {
     can("list images", store) ? get<Api["ImageEntry"][]>("images", { namespace: store }) : [];
   const query = useQuery(`images ${store ?? ""}`, load, { everyMs: 15_000 });
   const tagged = (image: string) => imageName(image).replace(/(^|\/)[^/:]+$/, "$&:latest");
-  const users = Map.groupBy(
-    services.value.filter((it) => it.Image),
-    (it) => tagged(it.Image ?? ""),
+  const older = useOlderImages();
+  const uses = services.value.flatMap((service) =>
+    [...new Set([service.Image ?? [], older(service.ID)].flat().map(tagged))].map((name) => ({
+      name,
+      service,
+    })),
   );
+  const users = Map.groupBy(uses, (it) => it.name);
   const stored = new Map(
     query.data?.flatMap((it) =>
       (it.RepoTags.length > 0 ? it.RepoTags.map(tagged) : [it.ID.slice(0, 19)]).map((name) => [name, it]),
@@ -140,7 +160,7 @@ function Images() {
           {
             title: "Used by",
             compact: "below",
-            cell: (it) => <ServiceNames services={users.get(it.name) ?? []} />,
+            cell: (it) => <ServiceNames services={users.get(it.name)?.map((use) => use.service) ?? []} />,
           },
           {
             title: "ID",

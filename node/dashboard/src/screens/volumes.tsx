@@ -41,6 +41,7 @@ function show(volume: Volume) {
             20,
           ),
           "Used by": some(volume.Status?.Services ?? [], 20),
+          Backup: "No backup",
           Created: <Time at={volume.Meta.CreatedAt} />,
           Labels: <Tags items={pairs(Labels)} />,
         }}
@@ -96,7 +97,7 @@ export function VolumesScreen() {
             ),
           },
           { title: "Size", width: 90, numeric: true, compact: "below", cell: size },
-          { title: "Backup", width: 120, cell: () => <Note text="No backup" /> },
+          { title: "Backup", width: 120, compact: "below", cell: () => <Note wraps text="No backup" /> },
         ]}
       />
     </>

@@ -64,7 +64,7 @@ function Frame() {
     };
   }, []);
   return (
-    <div class={connection.value === "live" ? "frame" : "frame stale"}>
+    <div class={connection.value === "live" || !snapshot.value ? "frame" : "frame stale"}>
       <Navigation skip={() => main.current?.focus()} />
       <div class="page">
         <TopBar />

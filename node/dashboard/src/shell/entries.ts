@@ -21,7 +21,7 @@ import { serviceActions } from "../changes/services";
 import { capital } from "../lib/format";
 import { nodeLink, serviceLink } from "../model/links";
 import { switchTheme } from "../state/browser";
-import { allServices, nodes, tasksByService } from "../state/cluster";
+import { nodeName, allServices, nodes, tasksByService } from "../state/cluster";
 import { go, link } from "../state/route";
 import { can, namespaces, signOut } from "../state/session";
 import type { Action } from "../ui/actions";
@@ -48,7 +48,7 @@ export function knownEntries(): Entry[] {
   return [
     ...allowedScreens().map((it) => place("Screen", it.icon, it.title, () => link([it.id]))),
     ...services.map((it) => place("Service", Box, it.Name, () => serviceLink(it), it.Namespace)),
-    ...nodes.value.map((it) => place("Node", Server, it.Description.Hostname, () => nodeLink(it))),
+    ...nodes.value.map((it) => place("Node", Server, nodeName(it), () => nodeLink(it))),
     ...namespaces.value.map((ns) => place("Namespace", Layers, ns, () => link([], { ns }))),
     ...services
       .filter((it) => can("get pods/log", it.Namespace))
@@ -56,7 +56,7 @@ export function knownEntries(): Entry[] {
         place("Logs", ScrollText, `Logs of ${it.Name}`, () => serviceLink(it, "logs"), it.Namespace),
       ),
     ...services.flatMap((it) => actions(serviceActions(it), it.Name, it.Namespace)),
-    ...nodes.value.flatMap((it) => actions(nodeActions(it), it.Description.Hostname)),
+    ...nodes.value.flatMap((it) => actions(nodeActions(it), nodeName(it))),
     ...actions([addNode(), inviteUser(), createToken(), createTenant(), addChannel()]),
     { kind: "Page", icon: SunMoon, label: "Switch theme", run: switchTheme },
     { kind: "Page", icon: Keyboard, label: "Keyboard shortcuts", run: showHelp },

@@ -4,7 +4,7 @@ import { choicesOf } from "../changes/change";
 import { actorName } from "../model/events";
 import { worstTone } from "../model/states";
 import { isDark, isPhone, switchTheme } from "../state/browser";
-import { problems } from "../state/cluster";
+import { urgentProblems } from "../state/cluster";
 import { go, link, namespace, route } from "../state/route";
 import { namespaces, rights, signOut } from "../state/session";
 import { Select } from "../ui/controls";
@@ -16,7 +16,7 @@ import { type Screen, allowedScreens, currentScreen } from "./screens";
 const IN_BOTTOM_BAR = 4;
 
 function Item({ screen }: { screen: Screen }) {
-  const alerts = screen.id === "" ? problems.value : [];
+  const alerts = screen.id === "" ? urgentProblems.value : [];
   return (
     <a
       class="nav-item"

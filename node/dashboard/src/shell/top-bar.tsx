@@ -2,7 +2,7 @@
 import { ChevronRight, Radio, Search, Unplug } from "lucide-preact";
 import { useEffect } from "preact/hooks";
 import { clip } from "../lib/format";
-import { events, failure, nodesById, problems, snapshot, thisNode } from "../state/cluster";
+import { events, failure, nameOfNode, urgentProblems, snapshot, thisNode } from "../state/cluster";
 import { connection, currentAt } from "../state/connection";
 import { refresh } from "../state/live";
 import { link, namespace } from "../state/route";
@@ -27,7 +27,7 @@ function StaleBar() {
     <div class={`stale-bar ${state.tone}`}>
       <ToneIcon {...state} />
       <p class="grow">
-        <strong>{isLost ? clip(failure.value ?? "", 200) : "The cluster has no quorum."}</strong>{" "}
+        <strong>{isLost ? clip(failure.value ?? "", 200) : "This node reaches no quorum."}</strong>{" "}
         {at && (
           <>
             Last updated <Time at={at} />.{" "}
@@ -46,11 +46,8 @@ function StaleBar() {
 
 export function TopBar() {
   const { screen, object } = currentScreen();
-  const name = clip(
-    nodesById.value.get(object ?? "")?.Description.Hostname ?? object ?? screen?.title ?? "Not found",
-    200,
-  );
-  const title = `${problems.value.length > 0 ? `(${problems.value.length}) ` : ""}${name} · Swarm`;
+  const name = clip(nameOfNode(object) ?? object ?? screen?.title ?? "Not found", 200);
+  const title = `${urgentProblems.value.length > 0 ? `(${urgentProblems.value.length}) ` : ""}${name} · Swarm`;
   useEffect(() => {
     document.title = title;
   }, [title]);

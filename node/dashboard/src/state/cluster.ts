@@ -32,6 +32,18 @@ export const nodes = computed(() =>
   (snapshot.value?.nodes ?? []).toSorted((a, b) => compare(a.Description.Hostname, b.Description.Hostname)),
 );
 export const nodesById = computed(() => byId(nodes.value));
+const nodesByHostname = computed(() => Map.groupBy(nodes.value, (it) => it.Description.Hostname));
+
+/** The host name, with the start of the id if several nodes share it. */
+export function nodeName({ ID, Description: { Hostname } }: Node): string {
+  return nodesByHostname.value.get(Hostname)?.[1] ? `${Hostname} (${ID.slice(0, 6)})` : Hostname;
+}
+
+export function nameOfNode(id?: string | null): string | undefined {
+  const node = nodesById.value.get(id ?? "");
+  return node && nodeName(node);
+}
+
 export const thisNode = computed(() => nodes.value.find((it) => it.Self));
 export const reservedOn = (node: Node) =>
   snapshot.value?.summary.Nodes.find((it) => it.ID === node.ID)?.Reserved;
@@ -66,3 +78,5 @@ export const problems = computed(() =>
     .filter(concernsCaller)
     .toSorted((a, b) => Number(!!a.SilencedUntil) - Number(!!b.SilencedUntil)),
 );
+
+export const urgentProblems = computed(() => problems.value.filter((it) => !it.SilencedUntil));

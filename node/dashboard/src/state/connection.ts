@@ -10,6 +10,6 @@ export const currentAt = signal<number | undefined>(undefined);
 /** Why no change is possible now. */
 export const changesBlocked = computed(() => {
   if (connection.value === "lost") return "Changes are disabled: the node does not answer.";
-  if (connection.value === "no-quorum") return "Changes are disabled: the cluster has no quorum.";
+  if (connection.value === "no-quorum") return "Changes are disabled: this node reaches no quorum.";
   return undefined;
 });

@@ -11,29 +11,31 @@ export interface Action {
   run: () => void;
 }
 
-/** `iconFor` names the object of a button that shows only its icon. */
+/** `iconFor` names the object of a quiet button, which shows only its icon unless it is `labelled`. */
 export function ActionButton({
   action,
   primary,
   iconFor,
+  labelled = !iconFor,
 }: {
   action?: Action | false;
   primary?: boolean;
   iconFor?: string;
+  labelled?: boolean;
 }) {
   if (!action) return null;
   const blocked = changesBlocked.value;
   return (
     <button
-      class={`button ${primary ? "primary" : ""} ${iconFor ? "quiet icon" : ""} ${action.danger ? "danger" : ""}`}
+      class={`button ${primary ? "primary" : ""} ${iconFor ? "quiet" : ""} ${labelled ? "" : "icon"} ${action.danger ? "danger" : ""}`}
       aria-label={iconFor && `${action.label} ${clip(iconFor, 100)}`}
       aria-disabled={!!blocked}
       aria-description={blocked}
-      data-tip={blocked ?? (iconFor && action.label)}
+      data-tip={blocked ?? (labelled ? undefined : action.label)}
       onClick={blocked ? undefined : action.run}
     >
       <action.icon />
-      {!iconFor && action.label}
+      {labelled && action.label}
     </button>
   );
 }

@@ -1,6 +1,7 @@
 // Filters and choices. Their values are in the URL.
 import { ChevronsUpDown, Search } from "lucide-preact";
 import { clip } from "../lib/format";
+import { isPhone } from "../state/browser";
 import { param, setParams } from "../state/route";
 
 export type Choices = [value: string, label: string][];
@@ -12,7 +13,7 @@ export function Filter({ label }: { label: string }) {
       <input
         type="search"
         aria-label={label}
-        placeholder={label}
+        placeholder={isPhone.value ? label.split(" ")[0] : label}
         data-key="/"
         spellcheck={false}
         maxLength={200}

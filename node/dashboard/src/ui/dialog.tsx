@@ -58,6 +58,7 @@ export function Dialog({
   useLayoutEffect(() => {
     dialog.current?.showModal();
     const first = dialog.current?.querySelector<HTMLElement>("input, select, textarea, [data-focus]");
+    if (first instanceof HTMLTextAreaElement && kind === "wide") first.setSelectionRange(0, 0);
     first?.focus();
     if (first instanceof HTMLInputElement) first.select();
   }, []);

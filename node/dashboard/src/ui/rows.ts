@@ -3,6 +3,8 @@ import type { RefObject } from "preact";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 
 const STEP = 20;
+/** A table up to this length is rendered whole, so its rows may differ in height. */
+export const SHORT = 60;
 
 /** The range of rows that is in the window or near it. */
 export function useRowsInView(body: RefObject<HTMLElement | null>, rowHeight: number, total: number) {
@@ -16,6 +18,7 @@ export function useRowsInView(body: RefObject<HTMLElement | null>, rowHeight: nu
     addEventListener("scroll", measure, { passive: true });
     return () => removeEventListener("scroll", measure);
   }, [rowHeight, total]);
+  if (total <= SHORT) return [0, total] as const;
   return [
     first,
     Math.min(total, first + Math.ceil(Math.max(screen.height, innerHeight) / rowHeight) + 3 * STEP),

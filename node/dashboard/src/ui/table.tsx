@@ -4,7 +4,7 @@ import { useRef } from "preact/hooks";
 import { count, matches } from "../lib/format";
 import { isCompact, isPhone, isWide } from "../state/browser";
 import { go, param } from "../state/route";
-import { useRowsInView, useSteadyRows } from "./rows";
+import { SHORT, useRowsInView, useSteadyRows } from "./rows";
 import { NoMatch } from "./states";
 
 export interface Column<T> {
@@ -96,7 +96,11 @@ export function Table<T>(props: TableProps<T>) {
   return (
     <div class={groups ? "card table grouped" : "card table"} onPointerLeave={release}>
       {waiting > 0 && <span class="waiting">{count(waiting, "new row")}</span>}
-      <table aria-label={props.label} aria-rowcount={rows.length + 1}>
+      <table
+        class={rows.length <= SHORT ? "short" : undefined}
+        aria-label={props.label}
+        aria-rowcount={rows.length + 1}
+      >
         <colgroup>
           {columns.map(({ width }) => (
             <col style={{ width: width ? `${width}px` : "auto" }} />

@@ -31,11 +31,14 @@ export function Name({ text, href, mono }: { text: string; href?: string; mono?:
   );
 }
 
-/** One quiet line, with the whole text on hover. */
-export function Note({ text }: { text?: string | null }) {
+/** One quiet line, with the whole text on hover. With `wraps`, a short table shows all of it. */
+export function Note({ text, wraps }: { text?: string | null; wraps?: boolean }) {
   if (!text) return <None />;
   return (
-    <span class="line muted" data-tip={text.length > 24 ? clip(text) : undefined}>
+    <span
+      class={wraps ? "line muted wraps" : "line muted"}
+      data-tip={text.length > 24 ? clip(text) : undefined}
+    >
       {clip(text)}
     </span>
   );

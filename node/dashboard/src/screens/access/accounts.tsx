@@ -4,6 +4,7 @@ import { type Api, get, read } from "../../api/client";
 import { addGrant, createToken, inviteUser, removeGrant, removeUser, revoke } from "../../changes/access";
 import { capital, some } from "../../lib/format";
 import { nodeTime } from "../../lib/timing";
+import { isCompact } from "../../state/browser";
 import { onTypes, useQuery } from "../../state/query";
 import { isSelected } from "../../state/route";
 import { can, rights } from "../../state/session";
@@ -116,7 +117,14 @@ export function Grants() {
 
 function Expiry({ at }: { at?: string | null }) {
   if (!at) return <Note text="Never" />;
-  return Date.parse(at) < nodeTime() ? <Status tone="idle" word="Expired" /> : <Time at={at} />;
+  return Date.parse(at) < nodeTime() ? (
+    <Status tone="idle" word="Expired" />
+  ) : (
+    <span class="muted">
+      {isCompact.value && "Ends "}
+      <Time at={at} />
+    </span>
+  );
 }
 
 export function Tokens() {

@@ -25,10 +25,24 @@ function stateOf(alert: Alert): State {
     : { tone: "warning", word: "Pending", icon: Clock };
 }
 
+/** Puts each consequence below its cause. */
+function nested(all: Alert[]): Alert[] {
+  const causes = new Map(
+    all
+      .filter((it) => isOpen(it) && !it.Problem.CausedBy)
+      .toReversed()
+      .map((it) => [targetId(it.Problem.Target), it]),
+  );
+  const byCause = Map.groupBy(all, (it) =>
+    isOpen(it) && it.Problem.CausedBy ? causes.get(targetId(it.Problem.CausedBy)) : undefined,
+  );
+  return (byCause.get(undefined) ?? []).flatMap((it) => [it, ...(byCause.get(it) ?? [])]);
+}
+
 export function Alerts() {
   const query = useQuery(
     "alerts",
-    () => get<Alert[]>("alerts", { namespace: "*", query: { resolved: true } }),
+    () => get<Alert[]>("alerts", { namespace: "*", query: { resolved: true } }).then(nested),
     { on: () => true, everyMs: 5000 },
   );
   const open = (it: Alert) => objectLink(targetId(it.Problem.Target));
@@ -44,13 +58,13 @@ export function Alerts() {
         {
           title: "Alert",
           cell: (it) => (
-            <a class="line" href={open(it)} data-tip={clip(it.Problem.Summary)}>
+            <a class="line wraps" href={open(it)} data-tip={clip(it.Problem.Summary)}>
               {clip(it.Problem.Summary.replace(/: .*/, ""))}
             </a>
           ),
         },
         { title: "State", width: 136, compact: "below", cell: (it) => <Status {...stateOf(it)} /> },
-        { title: "Cause", wideOnly: true, cell: (it) => <Note text={it.Problem.Cause} /> },
+        { title: "Cause", wideOnly: true, cell: (it) => <Note wraps text={capital(it.Problem.Cause)} /> },
         { title: "Began", width: 100, compact: "below", cell: (it) => <Time at={it.Since} /> },
         { title: "Ended", width: 100, cell: (it) => <Time at={it.EndedAt} /> },
       ]}

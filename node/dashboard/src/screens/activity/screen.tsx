@@ -1,7 +1,7 @@
 // Who has changed what, and what has fired?
 import { Activity } from "lucide-preact";
 import { describe, isNotable, isOfSelection } from "../../model/events";
-import { events, problems } from "../../state/cluster";
+import { events, urgentProblems } from "../../state/cluster";
 import { refresh } from "../../state/live";
 import { param, route } from "../../state/route";
 import { can } from "../../state/session";
@@ -86,7 +86,7 @@ export function ActivityScreen() {
         current={route.value.path[1]}
         tabs={[
           { id: "events", view: <Events /> },
-          can("list alerts", "*") && { id: "alerts", count: problems.value.length, view: <Alerts /> },
+          can("list alerts", "*") && { id: "alerts", count: urgentProblems.value.length, view: <Alerts /> },
           can("list alerts", "*") && { id: "silences", view: <Silences /> },
           can("list alertchannels") && { id: "channels", view: <Channels /> },
           can("list logsinks") && { id: "sinks", title: "Log sinks", view: <Sinks /> },

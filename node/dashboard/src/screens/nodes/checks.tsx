@@ -4,9 +4,10 @@ import { type Api, get } from "../../api/client";
 import type { Finding, Node } from "../../api/types";
 import { bytes, capital, number, percent } from "../../lib/format";
 import { NodeName } from "../../model/links";
+import { nodesById } from "../../state/cluster";
 import { useQuery } from "../../state/query";
 import { Empty, Loaded } from "../../ui/states";
-import { Status, ToneIcon } from "../../ui/status";
+import { type State, Status, ToneIcon } from "../../ui/status";
 import { Table } from "../../ui/table";
 import { Message, None, Note } from "../../ui/text";
 
@@ -48,6 +49,15 @@ export function Doctor({ node }: { node: Node }) {
   );
 }
 
+function pathState(path: Api["PathEntry"]): State {
+  // The kernel carries the traffic, so a path can outlive the daemon.
+  if (nodesById.value.get(path.NodeID)?.Status.Reachability === "down")
+    return { tone: "bad", word: "Node down" };
+  if (path.State === "up" && (path.LostPermille ?? 0) >= 50)
+    return { tone: "warning", word: "Loses packets" };
+  return { tone: PATHS[path.State], word: capital(path.State) };
+}
+
 export function Paths({ node }: { node: Node }) {
   const query = useQuery(node.ID, () => get<Api["PathEntry"][]>("paths", { query: { node: node.ID } }), {
     everyMs: 5000,
@@ -66,9 +76,9 @@ export function Paths({ node }: { node: Node }) {
             { title: "To", cell: (it) => <NodeName id={it.NodeID} /> },
             {
               title: "State",
-              width: 120,
+              width: 150,
               compact: "beside",
-              cell: (it) => <Status tone={PATHS[it.State]} word={capital(it.State)} />,
+              cell: (it) => <Status {...pathState(it)} />,
             },
             {
               title: "Path",

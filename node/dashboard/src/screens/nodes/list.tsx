@@ -4,7 +4,7 @@ import { count, number } from "../../lib/format";
 import { nodeLink } from "../../model/links";
 import { nodeRole, nodeState } from "../../model/states";
 import { isCompact } from "../../state/browser";
-import { nodes, tasksByNode } from "../../state/cluster";
+import { nodeName, nodes, tasksByNode } from "../../state/cluster";
 import { can } from "../../state/session";
 import { seesUsage, useUsage } from "../../state/usage";
 import { ActionButton, Menu } from "../../ui/actions";
@@ -22,7 +22,7 @@ export function NodesScreen() {
   const spare = ready.filter((it) => it.Voter).length - Math.floor(voters / 2) - 1;
   const margin =
     spare > 0
-      ? `the quorum survives the loss of ${count(spare, "manager")}`
+      ? `${count(ready.filter((it) => it.Voter).length, "voter")} up, of which ${spare} may fail`
       : spare === 0
         ? "the quorum has no manager to spare"
         : "no quorum";
@@ -44,7 +44,7 @@ export function NodesScreen() {
           empty={null}
           text={(it) =>
             [
-              it.Description.Hostname,
+              nodeName(it),
               it.Status.Addr,
               it.Spec.Role,
               nodeRole(it),
@@ -53,7 +53,7 @@ export function NodesScreen() {
             ].join(" ")
           }
           columns={[
-            { title: "Name", cell: (it) => <Name text={it.Description.Hostname} href={nodeLink(it)} /> },
+            { title: "Name", cell: (it) => <Name text={nodeName(it)} href={nodeLink(it)} /> },
             { title: "State", width: 112, compact: "beside", cell: (it) => <Status {...nodeState(it)} /> },
             {
               title: "Role",
@@ -99,9 +99,7 @@ export function NodesScreen() {
           ]}
           actions={{
             count: 1,
-            cell: (it) => (
-              <Menu quiet label={`Actions for ${it.Description.Hostname}`} actions={nodeActions(it)} />
-            ),
+            cell: (it) => <Menu quiet label={`Actions for ${nodeName(it)}`} actions={nodeActions(it)} />,
           }}
         />
       </div>

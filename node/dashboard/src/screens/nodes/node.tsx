@@ -9,7 +9,7 @@ import { swarm } from "../../lib/command";
 import { bytes, capital, clip, cores, count } from "../../lib/format";
 import { nodeReference } from "../../model/links";
 import { nodeRole, nodeState } from "../../model/states";
-import { nodes, nodesById, problemsByTarget } from "../../state/cluster";
+import { nodeName, nodes, nodesById, problemsByTarget } from "../../state/cluster";
 import { onTypes, useQuery } from "../../state/query";
 import { link, namespace, route } from "../../state/route";
 import { can, rights } from "../../state/session";
@@ -74,18 +74,18 @@ function Page({ node }: { node: Node }) {
   const [, reference = "", tab] = route.value.path;
   const load = loadOf(node, useUsage());
   const [first, ...more] = nodeActions(node);
-  const { Hostname, Os, Arch, Version } = node.Description;
+  const { Os, Arch, Version } = node.Description;
   const isReady = node.Status.Reachability === "ready";
   const reports = isReady && can("get nodes/stats") && (node.Self || !rights.value?.Worker);
   const labels = pairs(node.Spec.Labels);
   return (
     <>
       <Header
-        title={Hostname}
+        title={nodeName(node)}
         badge={<Status badge {...nodeState(node)} />}
         subtitle={clip([nodeRole(node), node.Status.Addr, `${Os}/${Arch}`, `v${Version}`].join(" · "))}
       >
-        <ActionButton action={first} primary={isReady} />
+        <ActionButton action={first} primary={node.Spec.Availability !== "active"} />
         <Menu label="More actions" actions={more} />
       </Header>
       <div class="stack">
@@ -105,8 +105,8 @@ function Page({ node }: { node: Node }) {
             Quorum: !node.Voter
               ? "Does not vote"
               : holdsQuorum(node)
-                ? "Votes, and is needed"
-                : "Votes, can be spared",
+                ? "Needs this vote"
+                : "Holds without it",
             Labels: labels.length > 0 && <Tags items={labels} />,
           }}
         />

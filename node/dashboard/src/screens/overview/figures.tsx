@@ -1,9 +1,11 @@
 // The key figures: services, tasks, CPU and memory.
 import type { ComponentChildren } from "preact";
+import type { Usage } from "../../api/types";
 import { CPU, MEMORY } from "../../charts/charts";
 import { Sparkline } from "../../charts/sparkline";
 import { bytes, cores, number, percent, sum } from "../../lib/format";
 import { isLongRunning, nodeState, serviceState, taskState } from "../../model/states";
+import { isPhone } from "../../state/browser";
 import { nodes, services, tasks } from "../../state/cluster";
 import { namespace } from "../../state/route";
 import { can } from "../../state/session";
@@ -17,18 +19,25 @@ function Figure({
   title,
   value,
   detail,
+  aside,
+  isHigh,
   children,
 }: {
   title: string;
   value: string | false;
   detail: string;
+  aside?: string | false;
+  isHigh?: boolean;
   children: ComponentChildren;
 }) {
   return (
     <div>
-      <dt class="label">{title}</dt>
+      <dt class="label">
+        {title} <span class="muted">{aside}</span>
+      </dt>
       <dd>
-        <strong class="digits">{value || <None />}</strong> <span class="muted">{value && detail}</span>
+        <strong class={isHigh ? "digits toned warning" : "digits"}>{value || <None />}</strong>{" "}
+        <span class="muted">{value && detail}</span>
         {children}
       </dd>
     </div>
@@ -56,19 +65,20 @@ function Tally({ title, states, fine }: { title: string; states: State[]; fine?:
   );
 }
 
-export function Figures() {
+export function Figures({ usage }: { usage?: Usage }) {
   const ofNodes = seesUsage() && !namespace.value;
   const history = useHistory(
     { ...SPARKLINES, by: ofNodes ? "node" : "service" },
     namespace.value || "*",
   ).data;
   const [cpu, memory] = [pointsOf(history, "cpu"), pointsOf(history, "memory")];
-  const [usedCpu, usedMemory] = [newest(cpu), newest(memory)];
-  const capacities = nodes.value
-    .filter((it) => newest(pointsOf(history, "memory", it.ID)))
-    .map((it) => it.Description.Resources);
-  const allCpu = sum(capacities.map((it) => it.CPUMilli ?? 0)) || 1000;
-  const allMemory = sum(capacities.map((it) => it.MemoryBytes ?? 0));
+  // The figures come from the same samples as those on the nodes' cards.
+  const machines = (ofNodes && usage?.Nodes) || [];
+  const total = (key: "CPUMilli" | "CPUTotalMilli" | "Memory" | "MemoryTotal") =>
+    sum(machines.map((it) => it[key] ?? 0));
+  const [usedCpu, usedMemory] = [total("CPUMilli") || newest(cpu), total("Memory") || newest(memory)];
+  const [allCpu, allMemory] = [total("CPUTotalMilli") || 1000, total("MemoryTotal")];
+  const ofTasks = (key: "CPUMilli" | "Memory") => sum(usage?.Tasks.map((it) => it[key]) ?? []);
   const wanted = services.value.filter((it) => isLongRunning(it) && it.Desired > 0);
   const isFine = (tone: Tone) => tone === "good" || tone === "busy";
   return (
@@ -90,6 +100,8 @@ export function Figures() {
       )}
       <Figure
         title="CPU"
+        aside={allMemory > 0 && `Tasks ${percent(ofTasks("CPUMilli") / allCpu)}`}
+        isHigh={total("CPUMilli") > 0.9 * allCpu}
         value={usedCpu !== undefined && percent(usedCpu / allCpu)}
         detail={`of ${cores(allCpu)}`}
       >
@@ -97,6 +109,8 @@ export function Figures() {
       </Figure>
       <Figure
         title="Memory"
+        aside={allMemory > 0 && !isPhone.value && `Tasks ${bytes(ofTasks("Memory"))}`}
+        isHigh={total("Memory") > 0.9 * allMemory}
         value={usedMemory !== undefined && bytes(usedMemory)}
         detail={allMemory ? `of ${bytes(allMemory)}` : "in use"}
       >

@@ -3,10 +3,10 @@ import type { Node, Task, Usage } from "../../api/types";
 import { count, number } from "../../lib/format";
 import { nodeLink, objectLink } from "../../model/links";
 import { nodeRole, nodeState, taskState } from "../../model/states";
-import { nodes, tasks, tasksByNode } from "../../state/cluster";
+import { nodeName, nodes, tasks, tasksByNode } from "../../state/cluster";
 import { go, link } from "../../state/route";
 import { can } from "../../state/session";
-import { seesUsage, useUsage } from "../../state/usage";
+import { seesUsage } from "../../state/usage";
 import { Section } from "../../ui/layout";
 import { Status } from "../../ui/status";
 import { Name, Time } from "../../ui/text";
@@ -34,7 +34,7 @@ function Squares({ own }: { own: Task[] }) {
     ([word, all]) => `${all.length} ${word.toLowerCase()}`,
   );
   return (
-    <div class="squares" role="img" aria-label={`Tasks: ${words.join(", ") || "none"}`}>
+    <div class="squares" role="img" aria-label={`Tasks: ${words.join(", ")}`}>
       {notable(own, SQUARES_MAX, (it) => it.Ready).map((task) => {
         const { tone, word } = taskState(task);
         return (
@@ -60,7 +60,7 @@ function NodeCard({ node, usage }: { node: Node; usage?: Usage }) {
       <div>
         <div class="row">
           <h3 class="grow">
-            <Name text={node.Description.Hostname} href={nodeLink(node)} />
+            <Name text={nodeName(node)} href={nodeLink(node)} />
           </h3>
           <Status {...nodeState(node)} />
         </div>
@@ -69,7 +69,7 @@ function NodeCard({ node, usage }: { node: Node; usage?: Usage }) {
           {seesTasks && ` · ${count(own.length, "task")}`}
         </span>
       </div>
-      {seesTasks && <Squares own={own} />}
+      {own.length > 0 && <Squares own={own} />}
       {node.Status.Reachability === "down" ? (
         <p class="label muted">
           Last seen <Time at={node.Status.Since} />
@@ -87,8 +87,7 @@ function NodeCard({ node, usage }: { node: Node; usage?: Usage }) {
   );
 }
 
-export function NodeCards() {
-  const usage = useUsage();
+export function NodeCards({ usage }: { usage?: Usage }) {
   const tones = new Set<string>(tasks.value.filter((it) => it.Node).map((it) => taskState(it).tone));
   const legend = Object.entries(LEGEND).filter(([tone]) => tones.has(tone));
   return (

@@ -1,5 +1,5 @@
 // Current problems, each with its cause, its consequences and the next step.
-import { CornerDownRight } from "lucide-preact";
+import { BellOff, CornerDownRight } from "lucide-preact";
 import { useState } from "preact/hooks";
 import type { Alert } from "../../api/types";
 import { silence } from "../../changes/alerts";
@@ -31,7 +31,11 @@ function Diagnosis({ alert, brief }: { alert: Alert; brief: boolean }) {
         {caused.slice(0, SHOWN).map(({ Problem }) => (
           <p class="consequence">
             <CornerDownRight />
-            <a href={objectLink(targetId(Problem.Target))}>{clip(Problem.Summary)}</a>
+            <span>
+              <a href={objectLink(targetId(Problem.Target))}>{clip(Problem.Summary)}</a>
+              <br />
+              <span class="muted">{clip(capital(Problem.Cause))}</span>
+            </span>
           </p>
         ))}
         {caused.length > SHOWN && <p class="muted">and {caused.length - SHOWN} more</p>}
@@ -50,6 +54,23 @@ function Problem({ alert, linked, isGone }: { alert: Alert; linked?: boolean; is
   const { Target, Summary, Name, Namespace, LastLine } = alert.Problem;
   const service = servicesById.value.get(targetId(Target));
   const href = linked ? objectLink(targetId(Target)) : undefined;
+  if (href && alert.SilencedUntil) {
+    return (
+      <div class="problem silenced muted" data-row tabIndex={-1}>
+        <BellOff />
+        <div class="title">
+          <h2>
+            <a href={href} data-key="Enter">
+              {clip(Summary)}
+            </a>
+          </h2>
+          <span class="label muted">
+            Silence ends <Time at={alert.SilencedUntil} />
+          </span>
+        </div>
+      </div>
+    );
+  }
   return (
     <div class="problem" data-row tabIndex={-1}>
       <ToneIcon tone={isGone ? "good" : toneOf(alert)} />
@@ -73,8 +94,9 @@ function Problem({ alert, linked, isGone }: { alert: Alert; linked?: boolean; is
       </div>
       <div class="buttons">
         {Target !== "Cluster" && !alert.SilencedUntil && (
-          <ActionButton action={silence(Target)} iconFor={Name} />
+          <ActionButton action={silence(Target)} iconFor={Name} labelled />
         )}
+        {!href && service && LastLine && isPhone.value && <LogsLink service={service} labelled />}
         {href &&
           (service && LastLine ? (
             <LogsLink service={service} labelled />

@@ -5,12 +5,21 @@ import { Warnings } from "../../changes/plan";
 import { count } from "../../lib/format";
 import { describe, isNotable, isOfSelection } from "../../model/events";
 import { isJob, isLongRunning, updateState, worstTone } from "../../model/states";
-import { events, nodes, problems, services, snapshot, tasksByNode } from "../../state/cluster";
+import {
+  events,
+  nodes,
+  problems,
+  services,
+  snapshot,
+  tasksByNode,
+  urgentProblems,
+} from "../../state/cluster";
 import { connection } from "../../state/connection";
 import { refresh } from "../../state/live";
 import { onTypes, useQuery } from "../../state/query";
 import { link, namespace } from "../../state/route";
 import { can } from "../../state/session";
+import { useUsage } from "../../state/usage";
 import { Section } from "../../ui/layout";
 import { useSteadyRows } from "../../ui/rows";
 import { Failure, NoAccess, Skeleton } from "../../ui/states";
@@ -32,12 +41,12 @@ function verdict(): [Tone, string] {
   const short = wanted.filter((it) => it.Ready < it.Desired).length;
   const down = nodes.value.filter((it) => it.Status.Reachability === "down").length;
   const used = count([...tasksByNode.value.keys()].filter(Boolean).length, "node");
-  if (connection.value === "no-quorum") return ["bad", "The cluster has no quorum"];
+  if (connection.value === "no-quorum") return ["bad", "This node reaches no quorum"];
+  const urgent = urgentProblems.value;
+  if (urgent.length > 0)
+    return [worstTone(urgent), `${counted(urgent.length, "problem", "needs", "need")} attention`];
   if (problems.value.length > 0)
-    return [
-      worstTone(problems.value),
-      `${counted(problems.value.length, "problem", "needs", "need")} attention`,
-    ];
+    return ["idle", `${counted(problems.value.length, "problem", "is", "are")} silenced`];
   if (snapshot.value?.alertsFailure) return ["warning", "The problems could not be read"];
   if (!can("list nodes", "*") && wanted.length === 0) return ["idle", "You have no access yet"];
   if (!can("list deployments", "*"))
@@ -127,6 +136,7 @@ function Risks() {
 }
 
 export function OverviewScreen() {
+  const usage = useUsage();
   const updating = services.value.filter(updateState);
   if (!can("list nodes", "*") && !can("list deployments", "*"))
     return (
@@ -145,9 +155,9 @@ export function OverviewScreen() {
           <NoServices />
         </div>
       ) : (
-        <Figures />
+        <Figures usage={usage} />
       )}
-      {nodes.value.length > 0 && <NodeCards />}
+      {nodes.value.length > 0 && <NodeCards usage={usage} />}
       <div class="columns">
         {updating.length > 0 && (
           <Section title="Updates">

@@ -37,7 +37,8 @@ function heading({ Stack, Namespace, Standalone }: Service, members: Service[]) 
       <Name text={name} />
       {kind !== "Namespace" && <NamespaceTag name={Namespace} />}
       <span class="label muted grow line">
-        {kind} · {members.length}
+        {kind}
+        {Stack && ` · ${count(members.length, "service")}`}
       </span>
       {Stack && can("get pods/log", Namespace) && (
         <a class="link" href={link(["logs"], { stack: `${Namespace}/${Stack}` })}>

@@ -53,7 +53,9 @@ function Page({ service, tab }: { service: Service; tab?: string }) {
   const { Namespace, Stack, Resource, Image, RunStatus, NextRunAt } = service;
   const actions = serviceActions(service);
   const [first, second] = actions.filter((it) => !it.danger).slice(0, isPhone.value ? 1 : 2);
-  const kind = service.Standalone ? "Standalone container" : capital(service.Mode.replace("-", " "));
+  const kind = service.Standalone
+    ? "Standalone container"
+    : capital(isJob(service) ? service.Mode.replace("-", " ") : `${service.Mode} service`);
   const origin = [
     kind,
     Stack && `stack ${clip(Stack, 100)}`,
@@ -73,7 +75,7 @@ function Page({ service, tab }: { service: Service; tab?: string }) {
         <ActionButton action={first} primary={!problemsByTarget.value.has(service.ID)} />
         <Menu label="More actions" actions={actions.filter((it) => it !== first && it !== second)} />
       </Header>
-      <div class="stack">
+      <div class="stack before-tabs">
         <Reason service={service} />
         {updateState(service) && (
           <div class="card">

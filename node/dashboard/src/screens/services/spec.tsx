@@ -3,7 +3,7 @@ import type { ComponentChildren } from "preact";
 import type { Api } from "../../api/client";
 import type { Service } from "../../api/types";
 import { editSpec, mayEdit } from "../../changes/services";
-import { clip } from "../../lib/format";
+import { bytes, clip } from "../../lib/format";
 import { isRecord } from "../../lib/patch";
 import { param } from "../../state/route";
 import { ActionButton } from "../../ui/actions";
@@ -20,22 +20,28 @@ function isSet([key, value]: [string, unknown]): boolean {
   return value !== null && value !== false;
 }
 
-function outline(value: unknown, indent: string): ComponentChildren {
-  if (Array.isArray(value) && value.some(isRecord))
-    return value.map((item, index) => [index > 0 && `\n${indent}`, "- ", outline(item, `${indent}  `)]);
-  if (!isRecord(value))
-    return clip(
-      typeof value === "string" && /^[^\p{C}]+$/u.test(value) ? value : JSON.stringify(value),
-      2000,
+function show(key: string, value: unknown): string {
+  if (typeof value === "number" && key === "Mode") return `0${value.toString(8)}`;
+  if (typeof value === "number" && key.endsWith("Bytes")) return bytes(value);
+  return clip(typeof value === "string" && /^[^\p{C}]+$/u.test(value) ? value : JSON.stringify(value), 2000);
+}
+
+/** Variables often hold passwords, so only the complete JSON shows their values. */
+function outline(record: object, isMasked = false): ComponentChildren {
+  function field([key, value]: [string, unknown]) {
+    const parts = [value].flat().filter(isRecord);
+    return (
+      <li>
+        <span class="ansi-blue">{clip(key)}: </span>
+        {parts.length > 0
+          ? parts.map((part) => outline(part, key === "Env"))
+          : isMasked
+            ? "••••••"
+            : show(key, value)}
+      </li>
     );
-  return Object.entries(value)
-    .filter(isSet)
-    .map(([key, it], index) => [
-      index > 0 && `\n${indent}`,
-      <span class="ansi-blue">{clip(key)}:</span>,
-      [it].flat().some(isRecord) && !MARKERS.includes(key) ? `\n${indent}  ` : " ",
-      outline(it, `${indent}  `),
-    ]);
+  }
+  return <ul>{Object.entries(record).filter(isSet).map(field)}</ul>;
 }
 
 export function SpecView({ service }: { service: Service }) {
@@ -56,9 +62,9 @@ export function SpecView({ service }: { service: Service }) {
               <ActionButton action={mayEdit(service) && editSpec(service, Spec)} />
             </span>
           </div>
-          <pre class="card source" tabIndex={0}>
-            {param("form") ? clip(JSON.stringify(Spec, null, 2), 200_000) : outline(Spec, "")}
-          </pre>
+          <div class="card source mono outline" tabIndex={0}>
+            {param("form") ? clip(JSON.stringify(Spec, null, 2), 200_000) : outline(Spec)}
+          </div>
         </>
       )}
     </Loaded>

@@ -40,7 +40,9 @@ function stateOf(task: Task): State {
 
 function noteOf(task: Task): string {
   const service = servicesById.value.get(task.ServiceID);
-  const version = service && updateState(service) && `version ${task.TemplateVersion}`;
+  const brief =
+    service && updateState(service) && tasksByService.value.get(service.ID)?.find((it) => it.ID === task.ID);
+  const version = brief && (brief.Current ? "new version" : "old version");
   return capital(
     [...new Set([task.Status.Error, task.Status.Health?.Message, task.Note, version])]
       .filter(Boolean)
@@ -92,7 +94,7 @@ export function Tasks({
           name="show"
           choices={[
             ["", "Current"],
-            ["all", "With ended"],
+            ["all", "All"],
           ]}
         />
       </div>
@@ -118,7 +120,7 @@ export function Tasks({
                 cell: (it) => <NodeName id={it.NodeID} />,
               },
               { title: "Since", width: 104, compact: "below", cell: (it) => <Time at={it.Status.Since} /> },
-              { title: "Note", compact: "below", cell: (it) => <Note text={noteOf(it)} /> },
+              { title: "Note", compact: "below", cell: (it) => <Note wraps text={noteOf(it)} /> },
               {
                 title: "CPU",
                 width: 64,
@@ -169,7 +171,7 @@ function Placement({ service }: { service: Service }) {
               {
                 title: "Reason",
                 compact: "below",
-                cell: (it) => <Note text={capital(it.Refusals.join("; "))} />,
+                cell: (it) => <Note wraps text={capital(it.Refusals.join("; "))} />,
               },
             ]}
           />
