@@ -31,7 +31,7 @@ pub struct MachineFacts {
     pub certificate: Option<(Timestamp, Timestamp)>,
     /// Name, finding and remedy of a failed check of `swarm doctor`.
     pub failed_check: Option<[String; 3]>,
-    /// The time of the newest loss of log lines, and the name of the sink.
+    /// The time of the newest loss of log lines, and its cause.
     pub log_loss: Option<(Timestamp, String)>,
 }
 
@@ -84,12 +84,11 @@ pub fn machine_problems(
         let texts: [&str; _] = [found, &format!("On that node: {fix}."), "swarm doctor"];
         add(AlertRule::Doctor, &format!("fails a check: {check}"), texts);
     }
-    if let Some((_, sink)) = facts.log_loss.as_ref().filter(|it| now.since(it.0) < LOSS_SHOWN) {
-        let cause = format!("the sink {sink} refused them, or was unreachable for too long");
+    if let Some((_, cause)) = facts.log_loss.as_ref().filter(|it| now.since(it.0) < LOSS_SHOWN) {
         add(
             AlertRule::LogsLost,
             "has lost log lines",
-            [&cause, "Check the sink.", "swarm log-sink ls"],
+            [cause.as_str(), "Check the sink.", "swarm log-sink ls"],
         );
     }
     all.dedup_by_key(|it| it.key());

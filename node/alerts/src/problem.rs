@@ -2,6 +2,7 @@
 
 use swarm_control::node_names::NodeNames;
 use swarm_model::alert::{AlertProblem, AlertRule, AlertTarget, Alerts, HOUR, TEXT_MAX};
+use swarm_model::name::Name;
 use swarm_model::node::{Availability, Node, Reachability};
 use swarm_model::units::Timestamp;
 
@@ -39,19 +40,20 @@ pub(crate) fn new(
 }
 
 /// The problem of a node that hears no leader. `silent` has the names of the voters that it cannot reach.
-pub fn no_quorum(observer: &str, voters: usize, silent: &[&str]) -> AlertProblem {
+pub fn no_quorum(observer: &str, voters: usize, silent: &[String]) -> AlertProblem {
     let reached = voters.saturating_sub(silent.len());
-    let mut cause = format!("{observer} hears no leader, and reaches {reached} of {voters} voters");
+    let mut cause = format!("it hears no leader, and reaches {reached} of {voters} voters");
     if !silent.is_empty() {
         cause = format!("{cause}; unreachable: {}", silent.join(", "));
     }
-    let summary = "The cluster has no quorum: tasks keep running, but changes are refused";
-    let step = "Start the unreachable managers, or repair the network.";
+    // The node cannot know whether the others still have a quorum.
+    let summary = format!("Node {observer} has no quorum: it is cut off, or managers are down");
+    let step = "Check the other managers and the network to them. Tasks keep running.";
     new(
         AlertRule::NoQuorum,
         AlertTarget::Cluster,
         "cluster",
-        [summary, &cause, step, "swarm status"],
+        [&summary, &cause, step, "swarm status"],
     )
 }
 
@@ -64,10 +66,12 @@ pub(crate) fn node_down(node: &Node, names: &NodeNames<'_>) -> Option<AlertProbl
     }
     let name = &node.description.hostname;
     let summary = format!("Node {} is down", names.get(node.id));
-    let step = "Check its power and its network. If it is off on purpose, drain or remove it.";
+    let step = "Check its power, its network and its daemon. If it is off on purpose, drain it.";
     // Users paste the command into a shell, and a host name may contain any character.
-    let command = format!("swarm node ps {}", node.id.short());
-    let texts: [&str; _] = [&summary, "it does not answer the other nodes", step, &command];
+    let is_plain = name.parse::<Name>().is_ok() && !names.is_shared(name);
+    let reference = if is_plain { name.clone() } else { node.id.short() };
+    let command = format!("swarm node ps {reference}");
+    let texts: [&str; _] = [&summary, "its daemon does not answer the other nodes", step, &command];
     Some(new(AlertRule::NodeDown, AlertTarget::Node(node.id), name, texts))
 }
 

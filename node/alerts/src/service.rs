@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use swarm_model::alert::{AlertProblem, AlertRule, AlertTarget, HOUR};
+use swarm_model::anchor::{Anchor, anchor};
 use swarm_model::id::TaskId;
 use swarm_model::job::RunPhase;
 use swarm_model::meta::Version;
@@ -144,8 +145,15 @@ impl<'a> Examination<'a> {
         };
         let mut found = self.found(rule, &self.counted(what), Some(task), step);
         if let Some(node) = node.and_then(|id| self.view.nodes.get(&id)) {
+            let anchor = anchor(self.view, self.service, task);
             let (task, name) = (slot::label(task), &node.description.hostname);
-            found.cause = problem::one_line(&format!("{task} ran on {name}, which is down"));
+            let cause = match anchor {
+                Some(Anchor::Data(store)) => {
+                    format!("{task} cannot move: {store} is on {name}, which is down")
+                }
+                _ => format!("{task} ran on {name}, which is down"),
+            };
+            found.cause = problem::one_line(&cause);
             found.caused_by = Some(AlertTarget::Node(node.id));
             found.exit_code = None;
         }

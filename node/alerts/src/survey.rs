@@ -94,6 +94,16 @@ fn of_nodes(view: &View) -> Vec<AlertProblem> {
         }
         all.extend(down);
     }
+    // The cause is a sink, so the losses of all nodes are one problem.
+    let is_loss = |it: &AlertProblem| it.rule == AlertRule::LogsLost;
+    let loss = all.iter().find(|it| is_loss(it) && it.caused_by.is_none()).cloned();
+    all.retain(|it| !is_loss(it));
+    all.extend(loss.map(|it| AlertProblem {
+        target: AlertTarget::Cluster,
+        name: "cluster".into(),
+        summary: "Log lines were lost".into(),
+        ..it
+    }));
     all.retain(|it| Policy(&view.alerts).rule(it.rule, None).enabled);
     all
 }

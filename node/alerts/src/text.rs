@@ -47,9 +47,12 @@ impl Letter<'_> {
             |c: char| if c.is_ascii_alphanumeric() || ".,:-_/%()".contains(c) { c } else { ' ' };
         let summary: String = first.problem.summary.chars().take(TITLE_MAX).map(plain).collect();
         let digest = if self.message.is_digest { ", DIGEST" } else { "" };
-        let more = match others.len() as u64 + self.message.truncated {
-            0 => String::new(),
-            more => format!(" (and {more} more)"),
+        let resolved = others.iter().filter(|it| state(it) != state(first)).count();
+        let more = match ((others.len() - resolved) as u64 + self.message.truncated, resolved) {
+            (0, 0) => String::new(),
+            (more, 0) => format!(" (and {more} more)"),
+            (0, resolved) => format!(" (and {resolved} resolved)"),
+            (more, resolved) => format!(" (and {more} more, {resolved} resolved)"),
         };
         format!("[{}{digest}] {summary}{more}", state(first))
     }

@@ -42,7 +42,8 @@ impl Destination {
     /// # Errors
     /// The reason, for users. It repeats no value.
     pub fn validate(&self, kind: ChannelKind) -> Result<String, String> {
-        let url = WebUrl::parse(&self.url)?;
+        let scheme = if kind == ChannelKind::Email { "smtp" } else { "https" };
+        let url = WebUrl::parse(&self.url).map_err(|why| why.replace("SCHEME", scheme))?;
         check_authorities(&self.authorities)?;
         if kind == ChannelKind::Email {
             smtp::Security::of(&url)?;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use swarm_alerts::{MachineFacts, Policy, machine_problems};
+use swarm_control::node_names::NodeNames;
 use swarm_model::alert::{AlertEdit, AlertRule};
 use swarm_model::view::View;
 
@@ -39,12 +40,9 @@ impl Machine {
             self.checked_at = uptime;
         }
         let Some(facts) = self.facts(core) else { return };
-        let found = machine_problems(
-            &view.alerts,
-            (core.id, &core.description.hostname),
-            &facts,
-            core.clock.now(),
-        );
+        let name = NodeNames::of(view).get(core.id).to_string();
+        let found =
+            machine_problems(&view.alerts, (core.id, name.as_str()), &facts, core.clock.now());
         if !found.iter().map(|it| &it.summary).eq(known.iter().map(|it| &it.summary)) {
             self.reported_at = uptime;
             if let Err(error) = table::report(core, AlertEdit::Report(core.id, found)).await {
@@ -63,7 +61,16 @@ impl Machine {
             memory: gauges.memory.map(|it| (it.total, it.available)),
             certificate: Some((identity.issued_at(), identity.expires_at())),
             failed_check: self.failed_check.clone(),
-            log_loss: sinks.into_iter().filter_map(|it| Some((it.last_loss_at?, it.name))).max(),
+            log_loss: sinks
+                .into_iter()
+                .filter_map(|it| {
+                    let why = it
+                        .last_error
+                        .as_deref()
+                        .unwrap_or("it refused them, or was away for too long");
+                    Some((it.last_loss_at?, format!("sink {}: {why}", it.name)))
+                })
+                .max(),
         })
     }
 }

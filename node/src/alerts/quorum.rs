@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_alerts::Policy;
+use swarm_control::node_names::NodeNames;
 use swarm_model::alert::{Alert, AlertMessage, AlertProblem, AlertRule};
 use swarm_model::id::NodeId;
 use swarm_model::node::Role;
@@ -40,10 +41,11 @@ pub(crate) fn problem(
     voters: &BTreeSet<NodeId>,
     heard: &BTreeSet<NodeId>,
 ) -> Option<AlertProblem> {
-    let name = |id: &NodeId| view.nodes.get(id).map_or("?", |it| it.description.hostname.as_str());
+    let names = NodeNames::of(view);
+    let name = |id: &NodeId| names.get(*id).to_string();
     let silent: Vec<_> = voters.difference(heard).filter(|id| **id != own).map(name).collect();
     let is_on = Policy(&view.alerts).rule(AlertRule::NoQuorum, None).enabled;
-    is_on.then(|| swarm_alerts::no_quorum(name(&own), voters.len(), &silent))
+    is_on.then(|| swarm_alerts::no_quorum(&name(&own), voters.len(), &silent))
 }
 
 /// What a node remembers about its quorum.

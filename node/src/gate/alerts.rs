@@ -10,6 +10,7 @@ use swarm_access::{Action, Selection};
 use swarm_alerts::{AlertEntry, AlertState, Survey, entries};
 use swarm_model::alert::{AlertProblem, AlertRule, AlertTarget, Alerts};
 use swarm_model::id::{NodeId, TaskId};
+use swarm_model::units::{Timestamp, millis};
 use swarm_model::view::View;
 use tokio::time::timeout;
 
@@ -90,6 +91,8 @@ impl Pass {
             && consensus.leader_silent >= Some(delay)
         {
             entry.state = AlertState::Firing;
+            let silent = consensus.leader_silent.map_or(0, millis);
+            entry.since = Some(Timestamp::from_millis(now.as_millis().saturating_sub(silent)));
         }
         all
     }

@@ -85,7 +85,12 @@ impl Row for ChannelEntry {
     const KEY: &str = "Name";
 
     fn cell(&self, field: &str) -> Option<String> {
-        (field == "DeliveredAt").then(|| self.delivered_at.map(clock::ago).unwrap_or_default())
+        (field == "DeliveredAt").then(|| {
+            match self.kind == ChannelKind::Heartbeat && self.error.is_empty() {
+                true => "every minute".to_owned(),
+                false => self.delivered_at.map(clock::ago).unwrap_or_default(),
+            }
+        })
     }
 }
 

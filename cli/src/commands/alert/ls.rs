@@ -38,6 +38,9 @@ impl Row for AlertEntry {
             ("State", AlertState::Pending) if problem.caused_by.is_some() => "absorbed".into(),
             ("Rule", _) => problem.rule.name().into(),
             ("Since", _) => self.since.map(clock::ago).unwrap_or_default(),
+            ("Summary", AlertState::Recovering | AlertState::Resolved) => {
+                format!("Ended: {}", problem.summary)
+            }
             ("Summary", _) => problem.summary.clone(),
             ("Cause", _) => problem
                 .last_line

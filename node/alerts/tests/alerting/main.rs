@@ -283,5 +283,5 @@ fn a_node_reports_the_problems_of_its_machine() {
         "memory-usage certificate doctor logs-lost",
     );
     site.run(660);
-    assert_eq!(site.told(), ["logs-lost n1", "certificate n1, doctor n1", "memory-usage n1"]);
+    assert_eq!(site.told(), ["logs-lost cluster", "certificate n1, doctor n1", "memory-usage n1"]);
 }

@@ -130,7 +130,9 @@ pub(super) async fn silence(
             (Some(id), None) => (AlertTarget::Service(id), AlertRule::is_of_service),
             (None, Some(node)) => {
                 let id = resolve::node(&api.backend.view(), &node, api.backend.node_id())?.id;
-                (AlertTarget::Node(id), |it| it.is_of_machine() || it == AlertRule::NodeDown)
+                (AlertTarget::Node(id), |it| {
+                    it.is_of_machine() && it != AlertRule::LogsLost || it == AlertRule::NodeDown
+                })
             }
             (None, None) => (AlertTarget::Cluster, |_| true),
         };
