@@ -78,7 +78,7 @@ struct WebhookAlert {
 
 impl WebhookAlert {
     fn new(letter: &Letter<'_>, mut labels: Labels, mut annotations: Labels) -> Self {
-        labels.insert("cluster", letter.cluster.to_string());
+        labels.insert("cluster", letter.label());
         annotations.retain(|_, text| !text.is_empty());
         // Prometheus hashes the sorted names and values, each followed by the byte 255.
         let words = labels.iter().flat_map(|(name, value)| [*name, value.as_str()]);
@@ -150,8 +150,8 @@ fn webhook(letter: &Letter<'_>) -> String {
         "status": alerts[0].status,
         "alerts": alerts,
         "truncatedAlerts": letter.message.truncated,
-        "groupKey": format!("{{}}:{{cluster=\"{}\"}}", letter.cluster),
-        "groupLabels": { "cluster": letter.cluster },
+        "groupKey": format!("{{}}:{{cluster=\"{}\"}}", letter.label()),
+        "groupLabels": { "cluster": letter.label() },
         "commonLabels": common(|it| &it.labels),
         "commonAnnotations": common(|it| &it.annotations),
         "externalURL": letter.dashboard,

@@ -70,6 +70,7 @@ impl Policy<'_> {
             repeat_ms: Some(millis(self.repeat())),
             messages_per_hour: Some(self.messages_per_hour()),
             log_lines: Some(self.log_lines()),
+            name: Some(self.0.settings.name.clone().unwrap_or_default()),
             url: Some(self.0.settings.url.clone().unwrap_or_default()),
         }
     }

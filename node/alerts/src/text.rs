@@ -16,6 +16,8 @@ pub struct Letter<'a> {
     pub message: &'a AlertMessage,
     /// The sending cluster.
     pub cluster: ClusterId,
+    /// The name of that cluster; may be empty.
+    pub name: &'a str,
     /// The name of the channel.
     pub channel: &'a str,
     /// The address of the dashboard; may be empty.
@@ -32,6 +34,11 @@ impl Letter<'_> {
         )
     }
 
+    /// The value of the label `cluster`.
+    pub(crate) fn label(&self) -> String {
+        if self.name.is_empty() { self.cluster.to_string() } else { self.name.to_owned() }
+    }
+
     /// The highest severity of its firing alerts.
     pub(crate) fn severity(&self) -> Option<AlertSeverity> {
         let firing = self.message.alerts.iter().filter(|it| it.ended_at.is_none());
@@ -40,8 +47,9 @@ impl Letter<'_> {
 
     /// One line without any character that has a meaning in a header, a mention or a link.
     pub(crate) fn title(&self) -> String {
+        let name = if self.name.is_empty() { String::new() } else { format!("{}: ", self.name) };
         let Some((first, others)) = self.message.alerts.split_first() else {
-            return format!("[TEST] {TEST}");
+            return format!("[TEST] {name}{TEST}");
         };
         let plain =
             |c: char| if c.is_ascii_alphanumeric() || ".,:-_/%()".contains(c) { c } else { ' ' };
@@ -54,7 +62,7 @@ impl Letter<'_> {
             (0, resolved) => format!(" (and {resolved} resolved)"),
             (more, resolved) => format!(" (and {more} more, {resolved} resolved)"),
         };
-        format!("[{}{digest}] {summary}{more}", state(first))
+        format!("[{}{digest}] {name}{summary}{more}", state(first))
     }
 
     /// The page of the dashboard for `alerts`; empty if there is no dashboard.

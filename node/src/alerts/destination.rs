@@ -111,8 +111,14 @@ async fn deliver(
     let opened = opened.map_err(|why| format!("cannot decrypt the URL: {why}"))?;
     let to: Destination = serde_json::from_slice(opened.as_slice()).map_err(io::Error::other)?;
     let (web, dashboard) = (Web::new(&to.authorities), &dashboard(core));
-    let letter =
-        Letter { message, cluster: core.cluster_id, channel: channel.name.as_str(), dashboard };
+    let name = core.consensus.view().alerts.settings.name.clone().unwrap_or_default();
+    let letter = Letter {
+        message,
+        cluster: core.cluster_id,
+        name: &name,
+        channel: channel.name.as_str(),
+        dashboard,
+    };
     if channel.kind == ChannelKind::Email {
         let (url, addresses) = (WebUrl::parse(&to.url)?, Addresses::parse(&to.from, &to.to)?);
         let session = smtp::Session::open(&web, &url, core.addr().ip(), DEADLINE).await?;

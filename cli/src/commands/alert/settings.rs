@@ -19,6 +19,9 @@ use crate::output::{self, table};
     after_help = "Examples:\n  swarm alert settings\n  swarm alert settings --repeat 4h --log-lines off"
 )]
 pub(crate) struct Settings {
+    /// What messages call this cluster
+    #[arg(long)]
+    name: Option<String>,
     /// How long a message waits for more alerts
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     group: Option<Duration>,
@@ -49,6 +52,7 @@ impl Settings {
             messages_per_hour: self.messages_per_hour,
             log_lines: self.log_lines,
             url: self.url,
+            name: self.name,
         };
         if change != AlertSettingsSpec::default() {
             client.post::<_, Written>(PATH, &[], &change).await?;
@@ -56,6 +60,7 @@ impl Settings {
         let spec: AlertSettingsSpec = client.get(PATH, &[("stale", "true")]).await?;
         let time = |ms| duration::format(Duration::from_millis(ms));
         let rows = [
+            ("name", spec.name),
             ("group", spec.group_ms.map(time)),
             ("resolve", spec.resolve_ms.map(time)),
             ("repeat", spec.repeat_ms.map(time)),

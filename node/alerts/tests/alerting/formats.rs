@@ -23,6 +23,7 @@ fn hostile_text_stays_text() {
         message: &message,
         cluster: ClusterId::from_raw(1),
         channel: "c",
+        name: "site7",
         dashboard: "https://site.example",
     };
     let json = |kind| serde_json::from_str::<Value>(&post(kind, &letter).unwrap().body).unwrap();
@@ -48,7 +49,7 @@ fn hostile_text_stays_text() {
     let to = |text: &str| Addresses::parse("site@example.org", &[text.into()]);
     let mail = to("ops@example.org").unwrap().data(&letter).unwrap();
     assert!(
-        mail.is_ascii() && mail.contains("Subject: [FIRING] x") && !mail.contains("\nBcc"),
+        mail.is_ascii() && mail.contains("Subject: [FIRING] site7: x") && !mail.contains("\nBcc"),
         "{mail}"
     );
     assert_eq!(mail.lines().filter(|it| *it == "." || it.len() > 998).count(), 1);

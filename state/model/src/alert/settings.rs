@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::problem::{AlertTarget, TEXT_MAX};
 use super::rule::{AlertRule, TIME_MAX_MS};
+use crate::name::Name;
 use crate::units::Timestamp;
 
 /// Settings of all alerts. A change keeps the fields that it leaves out.
@@ -24,6 +25,8 @@ pub struct AlertSettingsSpec {
     /// The address of the dashboard, for links. If empty, links lead to the sending manager.
     #[serde(rename = "URL")]
     pub url: Option<String>,
+    /// What messages call this cluster; may be empty.
+    pub name: Option<String>,
 }
 
 impl AlertSettingsSpec {
@@ -37,6 +40,7 @@ impl AlertSettingsSpec {
             messages_per_hour: self.messages_per_hour.or(base.messages_per_hour),
             log_lines: self.log_lines.or(base.log_lines),
             url: self.url.clone().or_else(|| base.url.clone()),
+            name: self.name.clone().or_else(|| base.name.clone()),
         }
     }
 
@@ -53,6 +57,8 @@ impl AlertSettingsSpec {
             Err("the number of messages must be from 1 to 1000".into())
         } else if self.url.as_deref().is_some_and(|it| !it.is_empty() && !is_link(it)) {
             Err("the URL must look like https://HOST[:PORT][/PATH]".into())
+        } else if let Some(name) = self.name.as_deref().filter(|it| !it.is_empty()) {
+            name.parse::<Name>().map(drop).map_err(|error| error.to_string())
         } else {
             Ok(())
         }
