@@ -2,6 +2,7 @@
 import { FitAddon } from "@xterm/addon-fit";
 import { Terminal } from "@xterm/xterm";
 import { queryString, token } from "../api/client";
+import { isDark } from "../state/browser";
 
 const KIND = { input: 0, size: 2, output: 16, errors: 17, end: 19 };
 const CHUNK_BYTES = 16 * 1024;
@@ -20,18 +21,20 @@ interface Options {
   onEnd: (end: End) => void;
 }
 
-function openTerminal(host: HTMLElement) {
-  const { color, backgroundColor, fontFamily } = getComputedStyle(host);
-  const theme = {
+function themeOf(host: HTMLElement) {
+  const { color, backgroundColor } = getComputedStyle(host);
+  return {
     foreground: color,
     background: backgroundColor,
     cursor: color,
     cursorAccent: backgroundColor,
     selectionBackground: "#8e9bff55",
   };
+}
+
+function openTerminal(host: HTMLElement) {
   const terminal = new Terminal({
-    theme,
-    fontFamily,
+    fontFamily: getComputedStyle(host).fontFamily,
     fontSize: 13,
     lineHeight: 1.25,
     scrollback: 10_000,
@@ -56,6 +59,7 @@ export function connect(
   { task, namespace, container, onOpen, onEnd }: Options,
 ): () => void {
   const { terminal, observer } = openTerminal(host);
+  const stopTheming = isDark.subscribe(() => (terminal.options.theme = themeOf(host)));
   const query = queryString({ namespace, container, rows: terminal.rows, columns: terminal.cols });
   const url = `${location.origin.replace("http", "ws")}/v1/tasks/${task}/terminal${query}`;
   const socket = new WebSocket(url, ["swarm-chunks", `bearer.${token.peek() ?? ""}`]);
@@ -98,6 +102,7 @@ export function connect(
     socket.onclose = socket.onmessage = null;
     socket.close();
     observer.disconnect();
+    stopTheming();
     terminal.dispose();
   };
 }
