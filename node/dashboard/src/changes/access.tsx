@@ -44,7 +44,7 @@ export const inviteUser = () =>
     },
   });
 
-export const removeUser = ({ ID, Subject }: Api["AccountEntry"]) =>
+export const removeUser = ({ Subject }: Api["AccountEntry"]) =>
   can("delete users") &&
   offer("Remove", Trash2, {
     title: `Remove ${Subject}`,
@@ -54,7 +54,7 @@ export const removeUser = ({ ID, Subject }: Api["AccountEntry"]) =>
     plan: () => ({
       effect: "The account is removed with all its credentials and grants. Its open sessions end.",
       command: swarm("user", "rm", Subject),
-      apply: () => remove(`accounts/${ID}`),
+      apply: () => remove(`accounts/${encodeURIComponent(Subject)}`),
     }),
   });
 
