@@ -64,7 +64,7 @@ export async function visit({ name, role = "admin", run }: Scenario, deviceScale
     await run(tab);
   } catch (error) {
     await tab.screenshot(`failed-${name.replace(/\W+/g, "-")}`);
-    const text = (await tab.page.locator("dialog, main").last().innerText())
+    const text = (await tab.page.locator("body, main, dialog").last().innerText())
       .replace(/\s+/g, " ")
       .slice(0, 1000);
     throw new Error([`${tab.page.url().slice(0, 200)} shows: ${text}`, ...tab.findings].join("\n"), {

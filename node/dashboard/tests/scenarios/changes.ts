@@ -65,7 +65,7 @@ function serviceChanges(name: string): Record<string, Change> {
     },
     run: {
       ...service,
-      prepare: `${CREATE} --name ${name} --mode replicated-job --schedule '0 0 29 2 *' ${TOOLS} backup`,
+      prepare: `swarm service create -l addition --name ${name} --mode replicated-job --schedule '0 0 29 2 *' ${TOOLS} backup`,
       buttons: ["Run now"],
       proof: has("RunStatus", "complete"),
     },

@@ -101,6 +101,7 @@ export async function deploySite(): Promise<void> {
   await until("the worker is down", async () => (await local.run("swarm node ls")).includes("Down"));
   await local.run(
     `for tenant in marketing research; do
+      echo $tenant:1 >image/etc/image
       tar -C image -c . | swarm -n $tenant image import - registry.example/$tenant:1
     done
     swarm -n marketing service create -d --name newsletter --replicas 2 registry.example/marketing:1 worker
