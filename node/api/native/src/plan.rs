@@ -15,9 +15,11 @@ use swarm_model::actor::Actor;
 use swarm_model::command::{Command, Op};
 use swarm_model::event::Event;
 use swarm_model::id::ServiceId;
-use swarm_model::meta::{Revision, Term};
+use swarm_model::meta::{Meta, Revision, Term};
+use swarm_model::object::{Object, ObjectSpec};
 use swarm_model::outcome::Outcome;
 use swarm_model::place::Place;
+use swarm_model::secret::SecretSpec;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 use swarm_state::machine::Machine;
@@ -106,8 +108,9 @@ pub(super) async fn forecast_of(
     let is_whole =
         (widest.services.len(), widest.objects.len()) == (view.services.len(), view.objects.len());
     let view = if is_whole || *api.backend.lens() == Lens::WHOLE { view } else { &widest };
-    let (before, planned, now) =
+    let (mut before, planned, now) =
         (with_distinct_history(api, view, &ops), ops.clone(), api.backend.now());
+    add_hidden_secrets(api.backend.lens(), &mut before, &ops);
     let make = move || {
         let until = Instant::now() + PATIENCE;
         let trial = || Trial { machine: Machine::trial(before.clone()), until };
@@ -131,6 +134,35 @@ pub(super) async fn forecast_of(
         made.warnings.extend(warnings::of_op(api, [view, &after], op).await);
     }
     Ok(made)
+}
+
+/// An operator sees no secrets, but may scale a service that has some. The trial gets an empty secret for each
+/// one that the service's stored specs name, which tells the caller nothing new.
+fn add_hidden_secrets(lens: &Lens, view: &mut View, ops: &[Op]) {
+    for op in ops {
+        let (Op::UpdateService { id, .. } | Op::RollbackService { id, .. }) = op else { continue };
+        let current = view.services.get(id).map(|it| it.spec.clone());
+        let records = view.histories.get(id).into_iter().flat_map(|it| it.records());
+        let specs: Vec<_> = current.into_iter().chain(records.map(|it| it.spec.clone())).collect();
+        for spec in specs {
+            for used in &spec.task_template.runtime.program().secrets {
+                let Ok(name) = used.name.parse() else { continue };
+                let empty = SecretSpec::new(name, Default::default(), Default::default());
+                let mut empty = ObjectSpec::Secret(empty);
+                *empty.namespace_mut() = spec.namespace.clone();
+                if lens.shows(&Place::of_object(&empty)) {
+                    continue;
+                }
+                let version = used.version.unwrap_or_default();
+                if view.objects.contains_key(&used.secret) {
+                    view.set_former_object((used.secret, version), Some(Arc::new(empty)));
+                } else {
+                    let meta = Meta { version, ..Meta::default() };
+                    view.put_object(Object { id: used.secret, meta, spec: empty });
+                }
+            }
+        }
+    }
 }
 
 /// Templates that differ only in hidden values look equal, but a rollback between them replaces the tasks.
