@@ -156,6 +156,10 @@ impl<'a> Writer<'a> {
             desired,
         );
         self.out.add("swarm_service_ready_tasks", "Slots with a ready task.", &labels, ready);
+        self.replicas(workload, desired, ready);
+    }
+
+    fn replicas(&mut self, workload: &Workload<'a>, desired: usize, ready: usize) {
         let (kind, names): (_, &[&str]) = match workload.kind {
             "Deployment" => (
                 "deployment",
@@ -174,7 +178,7 @@ impl<'a> Writer<'a> {
         };
         if self.is_new(kind, workload, workload.name) {
             let (labels, lacking) =
-                (namespace.with(kind, workload.name), desired.saturating_sub(ready));
+                (workload.namespace().with(kind, workload.name), desired.saturating_sub(ready));
             let values = [
                 ("A workload.", 1),
                 ("Desired pods.", desired),
