@@ -117,7 +117,7 @@ export class Tab {
   }
 
   async signIn(secret: string): Promise<void> {
-    await this.field("Token or invitation code").fill(secret);
+    await this.page.getByLabel(/^Token/).fill(secret);
     await this.click("Sign in");
   }
 
