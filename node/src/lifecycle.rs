@@ -326,9 +326,7 @@ async fn start(
         clock,
         ids: Box::new(RandomIds),
         store,
-        transport: mesh
-            .clone()
-            .map_or_else(|| Arc::new(Isolation) as _, |mesh| Arc::new(mesh) as _),
+        transport: mesh.clone().map_or_else(|| Arc::new(Isolation) as _, |it| Arc::new(it) as _),
         members,
         handler,
         logs,

@@ -137,6 +137,7 @@ fn check_term(have: Term, given: Term) -> Result<(), Rejection> {
 }
 
 impl Change<'_> {
+    #[expect(clippy::too_many_lines, reason = "a table with one arm for each operation")]
     fn apply(&mut self, term: Term, op: &Op) -> Outcome {
         match op {
             Op::InitCluster { id, spec, ca_certificate, node } => {
