@@ -13,7 +13,7 @@ groups:
         labels: {severity: critical}
         annotations: {summary: "Node {{ $labels.node }} is down."}
       - alert: SwarmNoQuorum
-        expr: max by (cluster) (swarm_raft_leader_known) == 0
+        expr: max by (cluster) (swarm_raft_is_leader) == 0
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.cluster }} has no leader, and accepts no changes."}

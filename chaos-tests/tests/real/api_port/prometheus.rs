@@ -123,6 +123,6 @@ async fn prometheus_scrapes_every_node_also_after_a_manager_has_died() -> Result
 
     // The last manager cannot know whether the others have gone on without it.
     it.cluster.node((relay + 1) % 3).kill()?;
-    let alone = r#"sum(up{job="swarm"}) == 3 and max(swarm_raft_leader_known) == 0"#;
+    let alone = r#"sum(up{job="swarm"}) == 3 and max(swarm_raft_is_leader) == 0"#;
     it.value(&format!("{alone} and absent(kube_node_info)")).await.map(drop)
 }
