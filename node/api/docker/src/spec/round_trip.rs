@@ -14,6 +14,7 @@ use swarm_images::Reference;
 use swarm_model::file_system::without_passwords;
 use swarm_model::fnv;
 use swarm_model::labels::LABEL_MAX;
+use swarm_model::mount::MountSource;
 use swarm_model::runtime::RuntimeSpec;
 use swarm_model::service;
 use swarm_model::update::{Order, UpdatePolicy};
@@ -200,6 +201,14 @@ pub(super) fn remember(spec: &mut service::ServiceSpec, sent: &Value, hides_dige
 pub(crate) fn keep_record(before: &service::ServiceSpec, spec: &mut service::ServiceSpec) {
     spec.labels.remove(LABEL);
     spec.labels.extend(before.labels.get(LABEL).map(|it| (LABEL.to_owned(), it.clone())));
+    // A mount in the client's own form was translated again, and has lost the id of its volume.
+    for mount in &mut spec.task_template.runtime.program_mut().mounts {
+        if let MountSource::Volume(new) = &mut mount.source {
+            let old =
+                before.task_template.runtime.program().volumes().find(|it| it.name == new.name);
+            new.volume = new.volume.or(old.and_then(|it| it.volume));
+        }
+    }
 }
 
 /// Removes from `sent` the fields that the client's API version lacks. They have no effect and cause no warning,
