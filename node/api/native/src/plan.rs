@@ -111,6 +111,7 @@ pub(super) async fn forecast_of(
     let (mut before, planned, now) =
         (with_distinct_history(api, view, &ops), ops.clone(), api.backend.now());
     add_hidden_secrets(api.backend.lens(), &mut before, &ops);
+    add_hidden_networks(api, &mut before, &ops);
     let make = move || {
         let until = Instant::now() + PATIENCE;
         let trial = || Trial { machine: Machine::trial(before.clone()), until };
@@ -134,6 +135,22 @@ pub(super) async fn forecast_of(
         made.warnings.extend(warnings::of_op(api, [view, &after], op).await);
     }
     Ok(made)
+}
+
+/// A grant in one namespace does not show the network of all pods, but the trial needs it.
+fn add_hidden_networks(api: &Api, view: &mut View, ops: &[Op]) {
+    let whole = api.backend.translating().view();
+    for op in ops {
+        let (Op::UpdateService { id, .. } | Op::RollbackService { id, .. }) = op else { continue };
+        let Some(service) = view.services.get(id).cloned() else { continue };
+        for joined in &service.spec.task_template.runtime.program().networks {
+            if !view.objects.contains_key(&joined.network)
+                && let Some(network) = whole.objects.get(&joined.network)
+            {
+                view.put_object(Object::clone(network));
+            }
+        }
+    }
 }
 
 /// An operator sees no secrets, but may scale a service that has some. The trial gets an empty secret for each

@@ -109,6 +109,8 @@ async fn an_operator_steers_services_and_their_values_stay() {
     let plan = operator.ok("POST /v1/plan", &back).await;
     assert!(!has_marker(&plan));
     assert_eq!(plan["Services"], root.ok("POST /v1/plan", &back).await["Services"]);
+    let of_pods = json!({"Changes": [{"RollbackService": {"Service": "k.shop"}}]});
+    assert!(!has_marker(&operator.ok("POST /v1/plan", &of_pods).await));
     let paths =
         ["it", "k.shop", "nas"].map(|it| [format!("/v1/services/{it}"), format!("/services/{it}")]);
     for path in paths.as_flattened() {
