@@ -8,8 +8,8 @@ import { addUsers, running } from "../site/site";
 
 const [SERVICES, REPLICAS] = [100, 50];
 const TASKS = SERVICES * REPLICAS;
-/** With `--pending`, no node takes the tasks. Running them needs 10,000 processes. */
-const IS_PENDING = process.argv.includes("--pending");
+/** Without `--running`, no node takes the tasks. Running them needs 10,000 processes. */
+const IS_PENDING = !process.argv.includes("--running");
 
 function create(Name: string, Replicas: number): Promise<unknown> {
   const Placement = { Constraints: IS_PENDING ? ["node.labels.absent==yes"] : [] };

@@ -8,8 +8,8 @@ import { TESTS } from "../harness/system";
 import type { Tab } from "../harness/tab";
 import { addUsers, deploySite, ERROR_LINE } from "../site/site";
 
-/** The time that the sparklines cover. */
-const HISTORY_MS = 600_000;
+/** The time that the sparklines cover. The argument is in minutes. */
+const HISTORY_MS = Number(process.argv[2] ?? 2) * 60_000;
 
 async function run(tab: Tab): Promise<void> {
   await tab.open("");
