@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::FutureExt as _;
+use futures::future::{Shared, join_all};
 use swarm_access::resources::{ALERTS, GET, LIST, LOGS};
 use swarm_access::{Action, Selection};
 use swarm_alerts::{AlertEntry, AlertState, Survey, entries};
@@ -12,6 +13,8 @@ use swarm_model::alert::{AlertProblem, AlertRule, AlertTarget, Alerts};
 use swarm_model::id::{NodeId, TaskId};
 use swarm_model::units::{Timestamp, millis};
 use swarm_model::view::View;
+use swarm_net::task::TaskGroup;
+use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::pass::Pass;
@@ -19,11 +22,15 @@ use crate::alerts::{output, quorum};
 
 /// How long a list waits for the output of tasks.
 const OUTPUT_PATIENCE: Duration = Duration::from_millis(300);
-/// The number of outputs that one request reads.
+/// How long the reading goes on, for later lists.
+const OUTPUT_DEADLINE: Duration = Duration::from_secs(30);
+/// The number of outputs that are being read for one lens.
 const READ_AT_ONCE: usize = 32;
 
 /// The last error lines that requests with one lens have read.
-type Lines = BTreeMap<(NodeId, TaskId, u32), Option<String>>;
+type Lines = BTreeMap<(NodeId, TaskId, u32), Line>;
+/// A line, or an error after the deadline.
+type Line = Shared<oneshot::Receiver<Option<String>>>;
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
@@ -41,7 +48,7 @@ impl Pass {
     }
 
     /// The current problems and the stored alerts, as far as the request sees them.
-    pub async fn alerts(&self) -> Vec<AlertEntry> {
+    pub async fn alerts(&self, tasks: &TaskGroup) -> Vec<AlertEntry> {
         let (mut all, view, sees_all) = (self.all_alerts(), self.view(), self.sees_all_alerts());
         all.retain_mut(|AlertEntry { problem, state, .. }| {
             if !self.reads_logs(problem) {
@@ -66,7 +73,7 @@ impl Pass {
                 }
             }
         });
-        self.add_last_lines(&view, &mut all).await;
+        self.add_last_lines(&view, &mut all, tasks).await;
         all
     }
 
@@ -101,32 +108,51 @@ impl Pass {
         self.rights().allows(&Action::new(GET, LOGS, problem.namespace.as_ref()))
     }
 
-    async fn add_last_lines(&self, view: &View, all: &mut [AlertEntry]) {
-        let (cache, heard, table) =
-            (self.cache::<Mutex<Lines>>(), self.heard(), self.alert_table());
-        let (known, mut lines) = (lock(&cache).clone(), Lines::new());
-        let (mut wanted, mut reads) = (Vec::new(), Vec::new());
-        for entry in all.iter_mut().filter(|it| it.state <= AlertState::Firing) {
-            let source = output::source(view, &entry.problem);
-            let Some(source @ (node, task, _)) = source.filter(|_| self.reads_logs(&entry.problem))
-            else {
-                continue;
-            };
+    async fn add_last_lines(&self, view: &View, all: &mut [AlertEntry], tasks: &TaskGroup) {
+        let open = all.iter_mut().filter(|it| it.state <= AlertState::Firing);
+        let wanted: Vec<_> = open
+            .filter(|it| self.reads_logs(&it.problem))
+            .filter_map(|it| Some((output::source(view, &it.problem)?, &mut it.problem)))
+            .collect();
+        let (lines, begun) = self.read_lines(wanted.iter().map(|it| it.0), tasks);
+        timeout(self.timing().stretch(OUTPUT_PATIENCE), join_all(begun)).await.ok();
+        let table = self.alert_table();
+        for (source, problem) in wanted {
+            let stored = table.open.get(&problem.key()).map(|it| it.problem.last_line.clone());
+            let line = lines.get(&source).and_then(|it| it.clone().now_or_never()?.ok());
+            problem.last_line = line.or(stored).flatten();
+        }
+    }
+
+    /// Returns the lines of `sources`, and those of them that this call has begun to read.
+    fn read_lines(
+        &self,
+        sources: impl Iterator<Item = (NodeId, TaskId, u32)>,
+        tasks: &TaskGroup,
+    ) -> (Lines, Vec<Line>) {
+        let (cache, heard) = (self.cache::<Mutex<Lines>>(), self.heard());
+        let mut known = lock(&cache);
+        known.retain(|_, it| it.clone().now_or_never().is_none_or(|line| line.is_ok()));
+        let mut lines = known.clone();
+        lines.retain(|_, it| it.peek().is_none());
+        let (running, mut begun) = (lines.len(), Vec::new());
+        for source @ (node, task, _) in sources {
             if let Some(line) = known.get(&source) {
                 lines.insert(source, line.clone());
-            } else if reads.len() < READ_AT_ONCE && heard.contains(&node) {
-                let line = output::last_line(self.logs(node, vec![task], output::QUERY));
-                let line = timeout(self.timing().stretch(OUTPUT_PATIENCE), line);
-                reads.push(async move { Some((source, line.await.ok()?)) });
+            } else if running + begun.len() < READ_AT_ONCE && heard.contains(&node) {
+                let read = output::last_line(self.logs(node, vec![task], output::QUERY));
+                let ((sender, line), stop) = (oneshot::channel(), tasks.token());
+                tasks.spawn("last error line", async move {
+                    if let Some(Ok(text)) =
+                        stop.run_until_cancelled(timeout(OUTPUT_DEADLINE, read)).await
+                    {
+                        sender.send(text).ok();
+                    }
+                });
+                begun.push(lines.entry(source).or_insert(line.shared()).clone());
             }
-            wanted.push((source, &mut entry.problem));
         }
-        let read = join_all(reads).await;
-        lines.extend(read.into_iter().flatten());
-        for (source, problem) in wanted {
-            let stored = table.open.get(&problem.key()).map(|it| &it.problem.last_line);
-            problem.last_line = lines.get(&source).or(stored).cloned().flatten();
-        }
-        *lock(&cache) = lines;
+        known.clone_from(&lines);
+        (lines, begun)
     }
 }

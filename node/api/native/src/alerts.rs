@@ -77,7 +77,7 @@ async fn service(api: &Api, reference: Option<&str>) -> Result<Option<ServiceId>
 pub(super) async fn list(State(api): State<Api>, params: Params) -> Answer {
     let has_resolved = params.allow(&["resolved", "stale"])?.switch("resolved")? == Some(true);
     let read = read(&api, &params).await?;
-    let mut all = api.backend.alerts().await;
+    let mut all = api.backend.alerts(&api.tasks).await;
     all.retain(|it| has_resolved || it.state != AlertState::Resolved);
     Ok(read.answer(&all))
 }

@@ -30,7 +30,7 @@ export const badInput: Scenario[] = [
     name: "hostile log lines, variables and labels of a failed service stay text",
     core: true,
     async run(tab) {
-      const script = `printf '\\377\\0\\n'; echo "$TEXT"; echo '{"${MARKUP}":{"__proto__":1}}'; echo 'error: ${MARKUP}${ESCAPES}' >&2; exit 1`;
+      const script = `${MEGABYTE}; printf '\\377\\0\\n'; echo "$TEXT"; echo '{"${MARKUP}":{"__proto__":1}}'; echo 'error: ${MARKUP}${ESCAPES}' >&2; exit 1`;
       await local.run(
         `${CREATE} -d --name hostile --restart-condition none -e "TEXT=$1" -l "note=$1" ${TOOLS} sh -c "$2"`,
         HOSTILE,
