@@ -85,7 +85,7 @@ impl User {
     /// Sends `METHOD PATH`. The path chooses the API.
     pub(super) async fn open(&self, line: &str, body: &Value) -> Response<Incoming> {
         let (method, path) = line.split_once(' ').unwrap();
-        let translator = (!path.starts_with("/v1/"))
+        let translator = (!path.starts_with("/v1/") && !path.starts_with("/metrics"))
             .then(|| self.translators[usize::from(path.starts_with("/api"))].clone());
         let (native, (near, far)) = (self.native.clone(), tokio::io::duplex(1 << 16));
         let answer = hyper::service::service_fn(move |request| {
