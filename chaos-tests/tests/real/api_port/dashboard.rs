@@ -3,7 +3,7 @@
 use anyhow::Result;
 use swarm_chaos::real::busybox;
 
-use super::{NEEDS, Office};
+use super::{CLIENTS, NEEDS, Office};
 use crate::support::{IDLE, skip};
 
 /// `on N` runs a command on a node's machine. `enter` signs in with a link, and `api` then sends requests.
@@ -54,8 +54,13 @@ async fn every_node_serves_the_dashboard_with_the_rights_of_the_link() -> Result
     it.run("swarm service create --name web --constraint node.role==worker -e A=sesame app:1 app")
         .await?;
     it.visit(SIGN_IN).await?;
+    let refusal = "root audit --denied --format json | grep /v1/backup";
+    it.soon_says(refusal, r#""Credential":"dashboard""#).await?;
+    it.soon_says("swarm service logs web", "hay").await?;
     it.visit(ROUTES).await?;
     it.soon_says(&format!("{TOOLS}api /v1/summary"), "exit code 3").await?;
+    // docker and kubectl may have the address of the demoted node.
+    it.run(CLIENTS).await?;
     it.visit(OPERATOR).await?;
     it.visit(ENDINGS).await?;
     let tunnel = it.stream("bash -c 'echo $$ >pid; exec $PROGRAM dashboard 2>&1 >link'").await?;
@@ -85,7 +90,6 @@ const SIGN_IN: &[(&str, &str)] = &[
     ("api /v1/dashboard/links -X POST", "=403"),
     (r#"web -H "Authorization: Bearer $(cat token)" https://10.66.0.1:2377/v1/rights"#, "=401"),
     ("api /containers/json", "=404"),
-    ("root audit --denied --format json | grep /v1/backup", r#""Credential":"dashboard""#),
 ];
 
 const ROUTES: &[(&str, &str)] = &[
