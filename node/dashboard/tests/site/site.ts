@@ -106,7 +106,8 @@ export async function deploySite(): Promise<void> {
     done
     swarm -n marketing service create -d --name newsletter --replicas 2 registry.example/marketing:1 worker
     echo ${CONFIDENTIAL.secret} | swarm -n research secret create notebook-key -
-    swarm -n research service create -d --name notebook --secret notebook-key -v notebook-data:/data registry.example/research:1 worker
+    swarm -n research service create -d --name notebook --secret notebook-key -v notebook-data:/data \\
+      --constraint node.hostname==rack-1 registry.example/research:1 worker
 
     echo ${CONFIDENTIAL.secret} | swarm secret create db-password -
     swarm stack deploy -d -c "$SWARM_TESTS/site/shop.yaml" shop
