@@ -10,9 +10,11 @@ const TAIL = 8;
 /** A name that is cut in the middle if it does not fit. */
 export function Name({ text, href, mono }: { text: string; href?: string; mono?: boolean }) {
   const isLong = text.length > 2 * TAIL;
-  // The end that stays visible begins with a word, if there is one.
+  // The end that stays visible is an image's tag, or else begins with a word if there is one.
   const tail =
-    /(?<=[-_:/.])\S{5,}$/.exec(text.slice(-TAIL - 3))?.[0] ?? text.slice(-TAIL).replace(/.*\s/, "");
+    /:[\w.-]{5,18}$/.exec(text.slice(-19))?.[0] ??
+    /(?<=[-_:/.])\S{5,}$/.exec(text.slice(-TAIL - 3))?.[0] ??
+    text.slice(-TAIL).replace(/.*\s/, "");
   const parts = (
     <>
       <span>

@@ -22,10 +22,16 @@ function stateOf(alert: Alert): State {
   if (alert.State === "firing") return { tone: toneOf(alert), word: "Firing" };
   return alert.Problem.CausedBy
     ? { tone: "idle", word: "Consequence", icon: CornerDownRight }
-    : { tone: "warning", word: "Pending", icon: Clock };
+    : { tone: toneOf(alert), word: "Not sent yet", icon: Clock };
 }
 
-/** Puts each consequence below its cause. */
+function rank(alert: Alert): number {
+  if (!isOpen(alert)) return 3;
+  if (alert.SilencedUntil) return 2;
+  return alert.State === "firing" ? 0 : 1;
+}
+
+/** Puts firing alerts first, and each consequence below its cause. */
 function nested(all: Alert[]): Alert[] {
   const causes = new Map(
     all
@@ -36,7 +42,9 @@ function nested(all: Alert[]): Alert[] {
   const byCause = Map.groupBy(all, (it) =>
     isOpen(it) && it.Problem.CausedBy ? causes.get(targetId(it.Problem.CausedBy)) : undefined,
   );
-  return (byCause.get(undefined) ?? []).flatMap((it) => [it, ...(byCause.get(it) ?? [])]);
+  return (byCause.get(undefined) ?? [])
+    .toSorted((a, b) => rank(a) - rank(b))
+    .flatMap((it) => [it, ...(byCause.get(it) ?? [])]);
 }
 
 export function Alerts() {
@@ -64,8 +72,8 @@ export function Alerts() {
           ),
         },
         { title: "State", width: 136, compact: "below", cell: (it) => <Status {...stateOf(it)} /> },
-        { title: "Cause", wideOnly: true, cell: (it) => <Note wraps text={capital(it.Problem.Cause)} /> },
         { title: "Began", width: 100, compact: "below", cell: (it) => <Time at={it.Since} /> },
+        { title: "Cause", compact: "below", cell: (it) => <Note wraps text={capital(it.Problem.Cause)} /> },
         { title: "Ended", width: 100, cell: (it) => <Time at={it.EndedAt} /> },
       ]}
       actions={{

@@ -84,6 +84,9 @@ export function Tasks({
   // A slot's newest task comes first.
   const isCurrent = (task: Task, index: number, all: Task[]) =>
     !hasEnded(task) || (of === "service" && all[index - 1]?.Name !== task.Name);
+  // The name of a global service's task ends with its node, which a node's page need not repeat.
+  const name = (task: Task) =>
+    of === "node" ? task.Name.replace(`.${id}`, "") : taskName(task.Name, task.NodeHostname);
   const open = (task: Task) => (of === "node" ? objectLink(task.ServiceID) : undefined);
   return (
     <>
@@ -110,9 +113,14 @@ export function Tasks({
             columns={[
               {
                 title: "Task",
-                cell: (it) => <Name text={taskName(it.Name, it.NodeHostname)} href={open(it)} />,
+                cell: (it) => <Name text={name(it)} href={open(it)} />,
               },
-              { title: "State", width: 128, compact: "beside", cell: (it) => <Status {...stateOf(it)} /> },
+              {
+                title: "State",
+                width: 128,
+                compact: of === "node" ? "below" : "beside",
+                cell: (it) => <Status {...stateOf(it)} />,
+              },
               of === "service" && {
                 title: "Node",
                 width: 150,
