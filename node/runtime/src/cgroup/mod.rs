@@ -14,6 +14,7 @@ mod v2;
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use swarm_model::id::TaskId;
 use swarm_model::resources::Limits;
@@ -132,7 +133,10 @@ impl Cgroups {
 
     /// The reason why published ports cannot be translated for tasks in these groups; `None` if translation works.
     pub(crate) fn port_obstacle(&self) -> Option<String> {
-        let name = format!("ports-{}", std::process::id());
+        // Each trial removes its group, so trials that run at once need different names.
+        static TRIALS: AtomicU32 = AtomicU32::new(0);
+        let name =
+            format!("ports-{}-{}", std::process::id(), TRIALS.fetch_add(1, Ordering::Relaxed));
         let group = self.unified.as_ref().map(|parent| parent.join(name));
         let tried = match group.filter(|group| make(group).is_ok()) {
             Some(group) => {
@@ -450,6 +454,19 @@ mod tests {
                 std::thread::yield_now();
             }
         }
+    }
+
+    #[test]
+    fn trials_of_ports_that_run_at_once_agree() {
+        let name = format!("swarm-ports-{}", std::process::id());
+        let groups = Cgroups::probe(&name);
+        let alone = groups.port_obstacle();
+        let differs = || (0..20).map(|_| groups.port_obstacle()).find(|it| *it != alone);
+        let found = std::thread::scope(|scope| {
+            [(); 4].map(|()| scope.spawn(differs)).map(|it| it.join().unwrap())
+        });
+        Cgroups::trial(&name);
+        assert_eq!(found, [None, None, None, None]);
     }
 
     #[test]
