@@ -87,6 +87,7 @@ fn by_objects(view: &View, rights: &Rights, op: &Op) -> Verdict {
             judge.check(&Action { name, ..Action::new(UPDATE, NODES, None) })
         }
         Op::EditLogSink(_) => judge.admin("change log sinks"),
+        Op::EditRecords(_) => judge.admin("change the records of sites and fleets"),
         Op::RemoveNode { .. } | Op::AbandonNode { .. } => judge.cluster(DELETE, NODES),
         Op::UpdateCluster { .. } | Op::ReplaceCa(_) => judge.cluster(UPDATE, CLUSTER),
         Op::RotateToken { .. } | Op::CreateToken { .. } => judge.cluster(CREATE, JOIN_TOKENS),

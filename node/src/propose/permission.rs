@@ -79,6 +79,7 @@ fn askers(op: &Op) -> Askers {
         | Op::UpdateCluster { .. }
         | Op::RotateToken { .. }
         | Op::EditLogSink(_)
+        | Op::EditRecords(_)
         | Op::ReplaceCa(_)
         | Op::CreateToken { .. }
         | Op::AbandonNode { .. }
@@ -147,6 +148,9 @@ pub(super) fn check(core: &Core, from: Peer, op: &Op) -> Result<(), Refusal> {
         ),
         Askers::Managers if matches!(op, Op::Alerts(_)) => {
             "alerts are managed from manager nodes: run the command on one of them".into()
+        }
+        Askers::Managers if matches!(op, Op::EditRecords(_)) => {
+            "sites and fleets are managed from manager nodes: run the command on one of them".into()
         }
         Askers::Managers | Askers::Nobody => {
             "accounts, nodes and tokens are managed from manager nodes: run the command on one of them".into()

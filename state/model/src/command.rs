@@ -22,6 +22,7 @@ use crate::node::{NodeDescription, NodeSpec, Reachability, Role};
 use crate::object::ObjectSpec;
 use crate::plan::Change;
 use crate::public_key::PublicKey;
+use crate::record::RecordEdit;
 use crate::resource::ResourceSpec;
 use crate::service::ServiceSpec;
 use crate::task::TaskStatus;
@@ -383,6 +384,8 @@ pub enum Op {
     Alerts(Box<AlertEdit>),
     /// Creates, changes or removes a log sink.
     EditLogSink(Box<LogSinkEdit>),
+    /// Changes all of these records, or none.
+    EditRecords(Vec<RecordEdit>),
 }
 
 /// Configs have operations of their own, which predate the generic operations for objects. The older operations

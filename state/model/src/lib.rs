@@ -68,6 +68,7 @@ pub mod port;
 pub mod probe;
 pub mod public_key;
 pub mod ranges;
+pub mod record;
 pub mod reference;
 pub mod release;
 pub mod released_labels;

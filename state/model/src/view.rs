@@ -24,6 +24,7 @@ use crate::node::Reachability;
 use crate::nodes::Nodes;
 use crate::object::{Object, ObjectSpec, Use};
 use crate::port::Port;
+use crate::record::Records;
 use crate::resource::ResourceKey;
 use crate::resources::Resources;
 use crate::service::Service;
@@ -76,6 +77,8 @@ pub struct View {
     pub image_copies: Arc<ImageCopies>,
     /// The log sinks.
     pub log_sinks: Arc<LogSinks>,
+    /// The state of this cluster as a hub or a site. Empty in filtered views.
+    pub records: Records,
     /// The earlier specs of services, from their first update on.
     pub histories: OrdMap<ServiceId, Arc<History>>,
     /// The revision of the last change that makes a client's view outdated, such as a change of a spec, node or

@@ -100,6 +100,7 @@ pub fn governed(view: &View, op: &Op) -> BTreeSet<Namespace> {
         | Op::SetSealingKey { .. }
         | Op::ReportVolume { .. }
         | Op::EditLogSink(_)
+        | Op::EditRecords(_)
         | Op::PinKey { .. }
         | Op::ReplaceCa(_)
         | Op::ReportCertificate { .. }

@@ -78,6 +78,7 @@ impl Change<'_> {
             | Op::CreateToken { .. }
             | Op::SetSealingKey { .. }
             | Op::EditLogSink(_)
+            | Op::EditRecords(_)
             | Op::PinKey { .. }
             | Op::ReplaceCa(_)
             | Op::ReportCertificate { .. }

@@ -25,6 +25,7 @@ mod network;
 mod node;
 mod object;
 mod reconnect;
+mod record;
 mod recover;
 mod requests;
 mod resource;
@@ -197,6 +198,7 @@ impl Change<'_> {
             }
             Op::PinKey { id, key } => self.pin_key(*id, *key),
             Op::EditLogSink(edit) => self.edit_log_sink(edit),
+            Op::EditRecords(edits) => self.edit_records(edits),
             Op::Migrate { resources, has_more } => Ok(self.migrate(resources, *has_more)),
             Op::EditAll { edits } => self.edit_all(edits),
             Op::ReportStatus { node, reports } => self.report_status(*node, reports),

@@ -22,6 +22,7 @@ use swarm_model::meta::{Meta, Revision, Version};
 use swarm_model::namespace::Namespace;
 use swarm_model::node::Node;
 use swarm_model::object::{Declaration as _, Object, ObjectSpec};
+use swarm_model::record::Record;
 use swarm_model::resource::Resource;
 use swarm_model::restart::RestartRecord;
 use swarm_model::service::Service;
@@ -97,6 +98,8 @@ struct Stored {
     alerts: Option<Arc<Alerts>>,
     #[serde(default)]
     log_sinks: Arc<LogSinks>,
+    #[serde(default)]
+    records: Vec<(Arc<str>, Arc<Record>)>,
 }
 
 /// Converts `object` to a config; `None` for other kinds of objects.
@@ -202,6 +205,7 @@ impl Machine {
             addresses: view.addresses.iter().map(|(key, address)| (*key, *address)).collect(),
             image_copies: view.image_copies.clone(),
             log_sinks: view.log_sinks.clone(),
+            records: view.records.clone().into_iter().collect(),
             access: view.access.edits(),
             resources: view.resources.all().values().cloned().collect(),
             is_migrated: view.is_migrated,
@@ -216,6 +220,7 @@ impl Machine {
         let oldest = if !stored.namespaces.is_empty()
             || stored.alerts.is_some()
             || !stored.log_sinks.is_empty()
+            || !stored.records.is_empty()
         {
             Format::Tenth
         } else if stored.is_migrated {
@@ -255,6 +260,7 @@ impl Machine {
             alerts: stored.alerts.unwrap_or_default(),
             image_copies: stored.image_copies,
             log_sinks: stored.log_sinks,
+            records: stored.records.into_iter().collect(),
             access: Arc::new(stored.access.into_iter().collect()),
             former_objects: stored.former_objects.into_iter().collect(),
             volume_data: stored.volume_data.into_iter().collect(),

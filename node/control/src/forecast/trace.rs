@@ -112,6 +112,7 @@ impl Trace {
             | Op::RemoveObject { .. }
             | Op::SetSealingKey { .. }
             | Op::EditLogSink(_)
+            | Op::EditRecords(_)
             | Op::PinKey { .. }
             | Op::ReplaceCa(_)
             | Op::ReportCertificate { .. }
