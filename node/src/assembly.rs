@@ -191,6 +191,7 @@ async fn start_parts(mut parts: Parts) -> Result<Node, AssemblyError> {
         relay: Relay::default(),
         sandbox: Default::default(),
         entrances: Default::default(),
+        topics: Default::default(),
         images: parts.images,
         simulated_images: parts.simulated_images,
         upgrader: parts.upgrader,

@@ -96,6 +96,8 @@ pub struct Core {
     pub(crate) sandbox: Sandbox,
     /// The ways from tasks to the APIs.
     pub(crate) entrances: Entrances,
+    /// The listeners for streams of the federation.
+    pub(crate) topics: crate::federation::topics::Topics,
     /// The images of this node's containers; `None` if there is no disk to store images on.
     pub images: Option<NodeImages>,
     /// The source of images in a simulation, which has no image store.

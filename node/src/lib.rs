@@ -17,6 +17,7 @@ pub mod disk;
 pub mod dispatch;
 pub mod doctor;
 mod error_text;
+pub mod federation;
 pub mod folders;
 pub mod frontend;
 pub mod fuzz;

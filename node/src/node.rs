@@ -278,6 +278,10 @@ impl Backend for Node {
         self.core.consensus.logged_at()
     }
 
+    fn running(&self) -> Option<Arc<dyn std::any::Any + Send + Sync>> {
+        Some(self.core.clone())
+    }
+
     fn arrivals(&self) -> BoxStream<'static, Arrival> {
         self.core.entrances.arrivals()
     }

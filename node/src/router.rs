@@ -14,6 +14,7 @@ use tokio::sync::watch;
 
 use crate::core::Core;
 use crate::doctor::peer_clocks;
+use crate::federation::streams;
 use crate::identity::{signing, tunnel};
 use crate::membership::{authority, certificate, departure, join, maintenance, sealing};
 use crate::recovery::{incarnation, readmission};
@@ -78,6 +79,7 @@ impl Handler for Router {
                 dispatch::session::serve(core, from.node_id, from.key, hello, stream).boxed()
             }
             Method::TaskApi => tunnel::serve(core, from.node_id, hello, stream).boxed(),
+            Method::Federation => streams::serve(core, from.node_id, hello, stream).boxed(),
             Method::TaskLogs => logs::serve(core, hello, stream).boxed(),
             Method::LogSearch => logs::serve_search(core, hello, stream).boxed(),
             Method::Proxy => proxy::serve(core, from.node_id, hello, stream).boxed(),
@@ -173,6 +175,7 @@ fn member(core: Arc<Core>, peer: Peer, method: Method, body: Bytes) -> Answer {
         | Method::Forward
         | Method::Proxy
         | Method::TaskApi
+        | Method::Federation
         | Method::Volume
         | Method::Upgrade => async { Err(not_allowed()) }.boxed(),
     }

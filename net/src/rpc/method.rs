@@ -219,6 +219,8 @@ methods! {
     SignToken = 60, Rpc Unary Member;
     /// Carries a task's TLS connection to the APIs of the callee.
     TaskApi = 61, Proxy Stream Member;
+    /// Carries bytes between the parts of a hub or site on two nodes. Each topic checks the caller's role.
+    Federation = 80, Proxy Stream Member;
     /// The caller and the callee exchange the node statuses that they know (gossip's push/pull).
     GossipSync = 40, Gossip Unary Certified;
 }
@@ -233,8 +235,8 @@ impl Method {
             Self::GossipSync => 2 << 20,
             // A program with all of its arguments and variables.
             Self::Exec | Self::Enter => 512 << 10,
-            // A secret.
-            Self::Seal => (512 << 10) + LITTLE,
+            // A secret, or the files of a release.
+            Self::Seal => (1536 << 10) + LITTLE,
             // The ids of all tasks of a node, or of all members.
             Self::TaskLogs
             | Self::LogSearch

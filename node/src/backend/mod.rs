@@ -63,6 +63,11 @@ pub trait Backend: Debug + Send + Sync + 'static {
     /// The id of this node.
     fn node_id(&self) -> NodeId;
 
+    /// The parts of a running node, for [`crate::federation::Host`]. `None` in tests without peers.
+    fn running(&self) -> Option<Arc<dyn std::any::Any + Send + Sync>> {
+        None
+    }
+
     /// Facts about this node. The call reads several files of `/proc`, and is therefore more expensive than most
     /// requests.
     fn facts(&self) -> Facts;

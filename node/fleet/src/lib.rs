@@ -1,0 +1,1 @@
+//! Sites, fleets and releases, and all decisions about them. Pure.

@@ -1,0 +1,8 @@
+//! What the crate `swarm-federation` gets of a node. Nothing here knows sites or fleets.
+
+mod host;
+pub(crate) mod streams;
+pub(crate) mod topics;
+
+pub use self::host::{Host, SEALED_BYTES_MAX, is_conflict};
+pub use self::topics::{Callers, Listener};
