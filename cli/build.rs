@@ -1,7 +1,7 @@
 //! Passes linker options that make the binary smaller. Packed relocations save a megabyte and speed up the start.
-//! Identical code folding removes duplicate functions.
+//! Identical code folding removes duplicate functions. A release never unwinds, so it needs no unwind tables.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs};
 
@@ -10,6 +10,11 @@ const GLIBC: (u32, u32) = (2, 36);
 /// The linker option that merges identical functions. Duplicates arise because each crate has its own copy of
 /// generic functions.
 const FOLD: &str = "-Wl,--icf=all";
+/// A linker script that drops the unwind tables which the compiler emits even with `force-unwind-tables=no`.
+const NO_UNWINDING: &str =
+    "SECTIONS { /DISCARD/ : { *(.eh_frame) *(.eh_frame_hdr) } } INSERT AFTER .text;";
+/// Some static C libraries abort if a program without unwind tables asks for a backtrace.
+const PROBE: &str = "fn main() { drop(std::backtrace::Backtrace::force_capture()) }";
 
 fn main() {
     println!("cargo:rerun-if-changed=build.rs");
@@ -20,7 +25,24 @@ fn main() {
     }
     if env::var("PROFILE").is_ok_and(|it| it == "release") && links_with(FOLD) == Some(true) {
         println!("cargo:rustc-link-arg-bins={FOLD}");
+        // Profiles with debug information unwind, or serve profilers.
+        if env::var("DEBUG").is_ok_and(|it| it == "false")
+            && let Some(option) = no_unwinding()
+        {
+            println!("cargo:rustc-link-arg-bins={option}");
+        }
     }
+}
+
+/// The linker option for [`NO_UNWINDING`], if a program that is linked with it runs.
+fn no_unwinding() -> Option<String> {
+    let out = PathBuf::from(env::var_os("OUT_DIR")?);
+    let script = out.join("no-unwinding.ld");
+    fs::write(&script, NO_UNWINDING).ok()?;
+    let option = format!("-T{}", script.to_str()?);
+    let runs =
+        links_with(&option)? && Command::new(out.join("probe")).output().ok()?.status.success();
+    runs.then_some(option)
 }
 
 /// The version of this machine's glibc; `None` if the machine has another C library.
@@ -36,7 +58,7 @@ fn glibc() -> Option<(u32, u32)> {
 fn links_with(option: &str) -> Option<bool> {
     let out = env::var_os("OUT_DIR")?;
     let source = Path::new(&out).join("probe.rs");
-    fs::write(&source, "fn main() {}").ok()?;
+    fs::write(&source, PROBE).ok()?;
     let mut rustc = Command::new(env::var_os("RUSTC")?);
     rustc.arg(&source).arg("--out-dir").arg(&out).arg("--target").arg(env::var_os("TARGET")?);
     rustc.args(env::var("RUSTC_LINKER").map(|linker| format!("-Clinker={linker}")));
