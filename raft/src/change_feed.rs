@@ -85,6 +85,7 @@ fn is_same_cluster(old: &View, new: &View) -> bool {
         && Arc::ptr_eq(&old.alerts, &new.alerts)
         && Arc::ptr_eq(&old.log_sinks, &new.log_sinks)
         && old.records.ptr_eq(&new.records)
+        && Arc::ptr_eq(&old.access, &new.access)
         && old.removed_nodes.ptr_eq(&new.removed_nodes)
         && old.namespaces.all().ptr_eq(new.namespaces.all())
 }
