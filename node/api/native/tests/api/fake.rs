@@ -71,6 +71,8 @@ pub(crate) struct Fake {
     log_lines: watch::Sender<LogLines>,
     nodes: BTreeSet<NodeId>,
     quorum: AtomicBool,
+    /// Whether each read of the view checks for a held lock, which costs a thread.
+    pub(crate) checks_locks: AtomicBool,
     /// Number of reads that found no quorum.
     barred: watch::Sender<u32>,
     /// The node that is still reported as the leader while there is no quorum.
@@ -108,6 +110,7 @@ impl Fake {
             log_lines: watch::Sender::default(),
             nodes: (1..=nodes).map(node_id).collect(),
             quorum: AtomicBool::new(true),
+            checks_locks: AtomicBool::new(true),
             barred: watch::Sender::default(),
             lost_leader: Mutex::default(),
             silent_ms: AtomicU64::new(4321),
@@ -385,6 +388,9 @@ impl Backend for Fake {
     }
 
     fn view(&self) -> Arc<View> {
+        if !self.checks_locks.load(SeqCst) {
+            return self.views.borrow().clone();
+        }
         // Asserts that the caller holds no lock on the view, by taking the write lock in another thread. If the
         // caller held a read lock, the second read lock below could deadlock with a waiting writer.
         let (views, (done, is_done)) = (self.views.clone(), mpsc::channel());
