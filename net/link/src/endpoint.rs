@@ -1,0 +1,207 @@
+//! The UDP sockets of both ends, and a connection up to its greeting.
+
+use std::io;
+use std::net::{SocketAddr, UdpSocket};
+use std::sync::Arc;
+use std::time::Duration;
+
+use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
+use quinn::{Endpoint, EndpointConfig, IdleTimeout, TokioRuntime, TransportConfig, VarInt};
+use quinn_proto::HashedConnectionIdGenerator;
+use ring::hmac;
+use rustls::pki_types::CertificateDer;
+use swarm_model::public_key::PublicKey;
+use tokio::time::{Instant, timeout};
+
+use crate::admission::{Admission, Verdict};
+use crate::greeting::{BYTES_MAX, Greeting};
+use crate::key::ClusterKey;
+use crate::link::{Link, SPARE_STREAMS, explain};
+use crate::stream::Stream;
+use crate::tls;
+
+const PROTOCOL: &[u8] = b"swarm/site/1";
+/// Below the 30 s after which many NATs forget a UDP flow.
+const KEEP_ALIVE: Duration = Duration::from_secs(25);
+const SILENCE_MAX: Duration = Duration::from_secs(60);
+/// With the rate of admission, this bounds the number of strangers.
+const HANDSHAKE: Duration = Duration::from_secs(8);
+const STRANGER_WINDOW: u32 = 16 << 10;
+/// Unread bytes of one stream on the hub, and on a site, which downloads over long distances.
+const HUB_WINDOW: u32 = 256 << 10;
+const SITE_WINDOW: u32 = 1 << 20;
+/// Unacknowledged bytes of a link: twice what its transfers can occupy.
+const SEND_WINDOW: u64 = 16 << 20;
+const SOCKET_BUFFER: usize = 4 << 20;
+const REDIAL_MAX: Duration = Duration::from_secs(300);
+
+/// The pause before the next attempt of a site that has had no lasting link for the time `offline`.
+pub fn redial_pause(offline: Duration) -> Duration {
+    (offline / 4).clamp(Duration::from_secs(1), REDIAL_MAX).mul_f64(rand::random_range(0.5..1.0))
+}
+
+fn transport(window: u32, streams: u32) -> TransportConfig {
+    let mut config = TransportConfig::default();
+    config
+        .stream_receive_window(window.into())
+        .send_window(SEND_WINDOW)
+        .max_concurrent_bidi_streams(streams.into())
+        .max_concurrent_uni_streams(VarInt::from_u32(0))
+        .max_idle_timeout(IdleTimeout::try_from(SILENCE_MAX).ok())
+        .datagram_receive_buffer_size(None)
+        // On a narrow path, the repeated search would cost more bytes than the keep-alives.
+        .mtu_discovery_config(None);
+    config
+}
+
+fn bind(
+    address: SocketAddr,
+    config: EndpointConfig,
+    server: Option<quinn::ServerConfig>,
+) -> io::Result<Endpoint> {
+    let socket = UdpSocket::bind(address)?;
+    // The kernel cuts the size down to its limit.
+    rustix::net::sockopt::set_socket_recv_buffer_size(&socket, SOCKET_BUFFER).ok();
+    Endpoint::new(config, server, socket, Arc::new(TokioRuntime))
+}
+
+/// The port of a hub's manager. Dropping it closes all of its links.
+#[derive(Debug)]
+pub struct Listener {
+    endpoint: Endpoint,
+    admission: Admission,
+    started: Instant,
+}
+
+impl Listener {
+    /// Listens on `address`. `manager` identifies this manager, which after a restart resets its earlier links.
+    ///
+    /// # Errors
+    /// When the address cannot be bound.
+    pub fn bind(address: SocketAddr, key: &ClusterKey, manager: &[u8]) -> io::Result<Self> {
+        let crypto =
+            QuicServerConfig::try_from(tls::server(key, PROTOCOL)).map_err(io::Error::other)?;
+        let mut limits = transport(HUB_WINDOW, 1);
+        limits.receive_window(STRANGER_WINDOW.into());
+        let mut server = quinn::ServerConfig::with_crypto(Arc::new(crypto));
+        server
+            .transport_config(Arc::new(limits))
+            .max_incoming(1024)
+            .incoming_buffer_size(STRANGER_WINDOW.into())
+            .incoming_buffer_size_total(SOCKET_BUFFER as u64);
+        let resets = hmac::Key::new(hmac::HMAC_SHA256, &key.derive("reset", manager));
+        let ids =
+            u64::from_be_bytes(*key.derive("ids", manager).first_chunk().expect("it has 32 bytes"));
+        let mut config = EndpointConfig::new(Arc::new(resets));
+        config.cid_generator(move || Box::new(HashedConnectionIdGenerator::from_key(ids)));
+        let endpoint = bind(address, config, Some(server))?;
+        Ok(Self { endpoint, admission: Admission::default(), started: Instant::now() })
+    }
+
+    /// The bound address.
+    ///
+    /// # Errors
+    /// When the socket has failed.
+    pub fn address(&self) -> io::Result<SocketAddr> {
+        self.endpoint.local_addr()
+    }
+
+    /// The next caller within the rate of admission; `None` if the socket has failed. Cancel safe.
+    pub async fn accept(&mut self) -> Option<Arrival> {
+        loop {
+            let first = self.endpoint.accept().await?;
+            let second = self.started.elapsed().as_secs();
+            match self.admission.judge(
+                second,
+                first.remote_address().ip(),
+                first.remote_address_validated(),
+            ) {
+                Verdict::Accept => {
+                    if let Ok(connecting) = first.accept() {
+                        return Some(Arrival(connecting));
+                    }
+                }
+                Verdict::Prove => drop(first.retry()),
+                Verdict::Refuse => first.refuse(),
+            }
+            tokio::task::yield_now().await;
+        }
+    }
+}
+
+impl Drop for Listener {
+    fn drop(&mut self) {
+        self.endpoint.close(VarInt::from_u32(0), &[]);
+    }
+}
+
+/// A caller whose handshake has begun.
+#[derive(Debug)]
+pub struct Arrival(quinn::Connecting);
+
+impl Arrival {
+    /// The link, the key that the caller has proven, its greeting, and the stream of the greeting.
+    ///
+    /// # Errors
+    /// When the caller does not greet in time.
+    pub async fn greeting(self) -> io::Result<(Link, PublicKey, Greeting, Stream)> {
+        let greet = async {
+            let connection = self.0.await?;
+            let shown = connection
+                .peer_identity()
+                .and_then(|it| it.downcast::<Vec<CertificateDer<'static>>>().ok());
+            let key = shown
+                .and_then(|all| tls::key_of(all.first()?))
+                .ok_or(io::ErrorKind::PermissionDenied)?;
+            let (writer, reader) = connection.accept_bi().await?;
+            let mut stream = Stream::of_halves(Box::new(reader), Box::new(writer));
+            Ok((Link::new(connection), key, stream.receive(BYTES_MAX).await?, stream))
+        };
+        timeout(HANDSHAKE, greet).await?
+    }
+}
+
+/// The socket of a site. It accepts no connections, and stays open while one of its links does.
+#[derive(Debug, Clone)]
+pub struct Dialer(Endpoint);
+
+impl Dialer {
+    /// Opens a socket at `address`.
+    ///
+    /// # Errors
+    /// When the address cannot be bound.
+    pub fn bind(address: SocketAddr) -> io::Result<Self> {
+        bind(address, EndpointConfig::default(), None).map(Self)
+    }
+
+    /// Connects to the hub with the key `hub`. The returned stream is for the greeting.
+    ///
+    /// # Errors
+    /// `ConnectionRefused` if the hub is busy; another kind if that hub does not answer at `address`.
+    pub async fn dial(
+        &self,
+        address: SocketAddr,
+        own: &ClusterKey,
+        hub: PublicKey,
+    ) -> io::Result<(Link, Stream)> {
+        let crypto = QuicClientConfig::try_from(tls::client(own, hub, PROTOCOL))
+            .map_err(io::Error::other)?;
+        let mut limits = transport(SITE_WINDOW, SPARE_STREAMS);
+        limits.keep_alive_interval(Some(KEEP_ALIVE));
+        let mut config = quinn::ClientConfig::new(Arc::new(crypto));
+        config.transport_config(Arc::new(limits));
+        let connecting = self
+            .0
+            .connect_with(config, address, &address.ip().to_string())
+            .map_err(io::Error::other)?;
+        let connect = async {
+            let connection = connecting.await?;
+            let (writer, reader) = connection.open_bi().await?;
+            Ok((Link::new(connection), Stream::of_halves(Box::new(reader), Box::new(writer))))
+        };
+        timeout(HANDSHAKE, connect)
+            .await
+            .unwrap_or(Err(quinn::ConnectionError::TimedOut))
+            .map_err(explain)
+    }
+}
