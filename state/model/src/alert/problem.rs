@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::rule::AlertRule;
-use crate::id::{NodeId, ServiceId, TaskId};
+use crate::id::{NodeId, ObjectId, ServiceId, TaskId};
 use crate::namespace::Namespace;
 use crate::units::Timestamp;
 
@@ -20,6 +20,8 @@ pub enum AlertTarget {
     Node(NodeId),
     /// A service.
     Service(ServiceId),
+    /// A fleet, by a hash of its namespace and name.
+    Fleet(ObjectId),
 }
 
 impl AlertTarget {
@@ -43,7 +45,7 @@ pub struct AlertProblem {
     pub target: AlertTarget,
     /// The name of the object.
     pub name: String,
-    /// The namespace, if the object is a service.
+    /// The namespace, if the object is a service or a fleet.
     pub namespace: Option<Namespace>,
     /// What is wrong, in one line.
     pub summary: String,
@@ -61,6 +63,9 @@ pub struct AlertProblem {
     pub command: String,
     /// The object whose problem causes this one. Only that problem fires an alert.
     pub caused_by: Option<AlertTarget>,
+    /// The number of sites that share the problem; 0 if it is not about sites.
+    #[serde(default)]
+    pub sites: u32,
 }
 
 impl AlertProblem {

@@ -91,6 +91,11 @@ rules! {
     LogsLost        "logs-lost"        Machine Warning  0   None;
     BackupFailed    "backup-failed"    Cluster Warning  0   None;
     BackupOverdue   "backup-overdue"   Cluster Warning  0   Some(8);
+    RolloutHalted   "rollout-halted"   Cluster Critical 0   None;
+    SiteOffline     "site-offline"     Cluster Warning  3600 Some(1);
+    SiteCloned      "site-cloned"      Cluster Critical 0   None;
+    HubRestored     "hub-restored"     Cluster Warning  0   None;
+    ReleaseFailed   "release-failed"   Cluster Warning  0   None;
 }
 
 impl AlertRule {
