@@ -22,6 +22,8 @@ const LISTED_MAX: usize = 50;
 const TOLD_MAX: usize = 10_000;
 /// The time between two digests.
 const DIGEST: Duration = Duration::from_secs(900);
+/// The time in which sites dial a hub that has just started.
+const REDIAL: Duration = Duration::from_secs(360);
 
 /// The uptimes since which a key has had a problem without a break.
 #[derive(Debug, Clone, Copy)]
@@ -100,7 +102,11 @@ fn fire(
     uptime: Duration,
 ) -> Option<Alert> {
     let policy = Policy(table);
-    let delay = policy.rule(problem.rule, problem.target.service()).delay;
+    let mut delay = policy.rule(problem.rule, problem.target.service()).delay;
+    if problem.rule == AlertRule::SiteOffline {
+        // Each of its sites has been offline for the rule's time already.
+        delay = delay.min(REDIAL);
+    }
     let has_lasted = uptime - onset.critical.unwrap_or(onset.any) >= delay;
     let new = || Alert {
         problem: problem.clone(),
@@ -111,7 +117,8 @@ fn fire(
         first_rule: None,
     };
     let Some(old) = table.open.get(&problem.key()) else { return has_lasted.then(new) };
-    let is_worse = problem.rule.severity() > old.problem.rule.severity();
+    let is_worse =
+        problem.rule.severity() > old.problem.rule.severity() || has_spread(old, problem, now);
     let outgrows_silence = policy.silenced_until(&old.problem, now).is_some()
         && onset.unsilenced.is_some_and(|it| uptime - it >= delay);
     let is_repeated =
@@ -124,6 +131,13 @@ fn fire(
     // No message has called the alert resolved yet, so it simply goes on.
     let changed_at = old.changed_at.filter(|_| old.told_at.is_none());
     old.ended_at.map(|_| Alert { changed_at, ended_at: None, ..Alert::clone(old) })
+}
+
+/// Whether enough further sites have the problem for another message: twice as many, or any more after an hour.
+/// The stored number falls only with a repeat, so sites that come and go cause no writes.
+fn has_spread(old: &Alert, new: &AlertProblem, now: Timestamp) -> bool {
+    let is_old = old.changed_at.or(old.told_at).is_some_and(|it| apart(it, now) >= HOUR);
+    new.sites > old.problem.sites && (new.sites / 2 >= old.problem.sites || is_old)
 }
 
 /// Names the services that get no alert of their own because of `cause`.
@@ -158,11 +172,11 @@ fn tell(table: &Alerts, step: &mut AlertStep, now: Timestamp) {
     }
     let recent = table.sent.iter().filter(|it| apart(**it, now) < HOUR).count();
     let is_digest = recent >= policy.messages_per_hour() as usize;
-    // Noisy services must not delay the news that a node is down.
+    // Noisy services and fleets must not delay the news that a node is down.
     let is_urgent = |it: &Alert| {
         it.told_at.or(it.ended_at).is_none()
             && it.problem.rule.severity() == AlertSeverity::Critical
-            && !it.problem.rule.is_of_service()
+            && it.problem.namespace.is_none()
     };
     let is_held = is_digest && table.sent.last().is_some_and(|it| apart(*it, now) < DIGEST);
     let is_grouped = |it: &Alert| it.changed_at.is_some_and(|at| apart(at, now) >= policy.group());

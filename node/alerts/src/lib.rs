@@ -4,6 +4,7 @@
 
 mod engine;
 mod entry;
+pub mod federation;
 mod format;
 pub mod last_line;
 mod machine;

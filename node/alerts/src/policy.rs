@@ -102,6 +102,11 @@ pub fn condition(rule: AlertRule, threshold: u32) -> String {
         AlertRule::LogsLost => "log lines were lost on their way to a sink",
         AlertRule::BackupFailed => "the last backup failed, after an earlier one succeeded",
         AlertRule::BackupOverdue => "the last backup is # days old",
+        AlertRule::RolloutHalted => "the rollout of a fleet has halted after failures",
+        AlertRule::SiteOffline => "# or more sites have lost their link to this hub",
+        AlertRule::SiteCloned => "several clusters use the key of one site",
+        AlertRule::HubRestored => "fleets are paused because this hub was restored",
+        AlertRule::ReleaseFailed => "this site has rolled back a release of its hub",
     };
     text.replace('#', &threshold.to_string())
 }

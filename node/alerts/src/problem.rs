@@ -36,6 +36,7 @@ pub(crate) fn new(
         next_step,
         command,
         caused_by: None,
+        sites: 0,
     }
 }
 

@@ -89,6 +89,7 @@ fn of_nodes(view: &View) -> Vec<AlertProblem> {
             all.extend(reported.map(|it| AlertProblem {
                 caused_by,
                 namespace: None,
+                sites: 0,
                 ..it.clone()
             }));
         }

@@ -1,6 +1,6 @@
 //! A message as plain text.
 
-use swarm_model::alert::{Alert, AlertMessage, AlertSeverity, AlertTarget};
+use swarm_model::alert::{Alert, AlertMessage, AlertRule, AlertSeverity, AlertTarget};
 use swarm_model::fnv::hash64;
 use swarm_model::id::ClusterId;
 
@@ -72,7 +72,11 @@ impl Letter<'_> {
         }
         let only = alerts.first().filter(|_| alerts.len() == 1).map(|it| &it.problem);
         let page = only.map(|it| match it.target {
-            AlertTarget::Cluster => String::new(),
+            AlertTarget::Fleet(_) if it.rule == AlertRule::RolloutHalted => {
+                format!("fleet/{}/{}", it.namespace.clone().unwrap_or_default(), it.name)
+            }
+            AlertTarget::Cluster if it.sites > 0 => "fleet".into(),
+            AlertTarget::Cluster | AlertTarget::Fleet(_) => String::new(),
             AlertTarget::Node(id) => format!("nodes/{id}"),
             AlertTarget::Service(_) => {
                 format!("services/{}/{}", it.namespace.clone().unwrap_or_default(), it.name)

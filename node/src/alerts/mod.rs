@@ -7,6 +7,7 @@ pub(crate) mod output;
 pub(crate) mod quorum;
 pub(crate) mod requests;
 mod smtp;
+pub mod source;
 mod table;
 mod watch;
 

@@ -50,7 +50,8 @@ async fn lead(
     uptime: Duration,
 ) {
     let now = core.clock.now();
-    let problems = survey.problems(view, now);
+    let mut problems = survey.problems(view, now);
+    problems.extend(core.problem_source.problems(&view.alerts));
     let Some(mut step) = engine.step(&view.alerts, &problems, now, uptime) else { return };
     if Policy(&view.alerts).log_lines() {
         let firing = step.changed.iter_mut().filter(|it| it.ended_at.is_none());

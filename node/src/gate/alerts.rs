@@ -65,6 +65,12 @@ impl Pass {
                         && (*self.selection() == Selection::All
                             || self.selection().namespace() == problem.namespace)
                 }
+                AlertTarget::Fleet(_) => {
+                    let action = Action::new(LIST, ALERTS, problem.namespace.as_ref());
+                    (sees_all || *state <= AlertState::Firing && self.rights().allows(&action))
+                        && (*self.selection() == Selection::All
+                            || self.selection().namespace() == problem.namespace)
+                }
                 // The stored alert of a node names services of all namespaces.
                 AlertTarget::Cluster | AlertTarget::Node(_) => {
                     sees_all
@@ -91,6 +97,9 @@ impl Pass {
             ));
         }
         problems.extend(lock(&self.shared::<Mutex<Survey>>()).problems(&view, now));
+        if let Some(source) = self.gate.backend.problem_source() {
+            problems.extend(source.problems(&view.alerts));
+        }
         let mut all = entries(&view.alerts, problems, now);
         // This alert is not in the table.
         let delay = swarm_alerts::Policy(&view.alerts).rule(AlertRule::NoQuorum, None).delay;

@@ -2,6 +2,7 @@
 
 mod formats;
 mod site;
+mod sites;
 
 use site::{NODE, Site, service};
 use swarm_alerts::{MachineFacts, machine_problems};

@@ -37,7 +37,7 @@ impl IdSource for Ids {
 pub(crate) struct Site {
     machine: Machine,
     ids: Ids,
-    uptime: Duration,
+    pub(crate) uptime: Duration,
     pub(crate) leader: (Survey, Engine),
     pub(crate) problems: Vec<AlertProblem>,
     /// How many seconds a program needs to start.

@@ -1,0 +1,52 @@
+//! The messages and writes of a hub with 10,000 sites.
+
+use std::time::Duration;
+
+use swarm_alerts::Policy;
+use swarm_alerts::federation::sites_offline;
+use swarm_model::alert::{AlertEdit, HOUR};
+
+use crate::site::Site;
+
+const MINUTE: Duration = Duration::from_secs(60);
+
+/// Evaluates once a minute, while `offline(minute)` sites have been silent for `age`. Returns the number of writes.
+fn run(hub: &mut Site, minutes: usize, age: Duration, offline: fn(usize) -> usize) -> u64 {
+    let before = hub.view().alerts.steps;
+    for minute in 0..minutes {
+        hub.skip(MINUTE);
+        let (table, now) = (hub.view().alerts.clone(), hub.now());
+        let problem = sites_offline(Policy(&table), vec![(age, "shop"); offline(minute)]);
+        if let Some(step) = hub.leader.1.step(&table, problem.as_slice(), now, hub.uptime) {
+            hub.edit(AlertEdit::Step(step));
+        }
+    }
+    hub.view().alerts.steps - before
+}
+
+fn summaries(hub: &Site) -> Vec<&str> {
+    hub.messages().iter().flat_map(|it| &it.alerts).map(|it| &*it.problem.summary).collect()
+}
+
+#[test]
+fn silent_sites_share_one_message_and_flapping_sites_cause_no_write() {
+    let mut hub = Site::new(1);
+    assert_eq!(run(&mut hub, 120, 59 * MINUTE, |_| 10_000), 0, "each returns within the hour");
+    assert_eq!(run(&mut hub, 5, HOUR, |_| 10_000), 0, "a hub that was off waits for their calls");
+    assert_eq!(run(&mut hub, 5, HOUR, |_| 10_000), 2);
+    hub.change_leader();
+    assert_eq!(run(&mut hub, 180, HOUR, |minute| minute % 3 * 5000), 0);
+    assert_eq!(summaries(&hub), ["10000 sites are offline"]);
+    run(&mut hub, 10, HOUR, |_| 0);
+    assert_eq!(hub.told(), ["site-offline cluster", "-site-offline cluster"]);
+}
+
+#[test]
+fn a_site_that_stays_offline_does_not_hide_a_wider_outage() {
+    let mut hub = Site::new(1);
+    run(&mut hub, 10, HOUR, |_| 1);
+    run(&mut hub, 50, HOUR, |minute| 400 + minute);
+    assert_eq!(summaries(&hub), ["Site shop is offline", "400 sites are offline"]);
+    run(&mut hub, 200, HOUR, |_| 450);
+    assert_eq!(summaries(&hub)[2..], ["450 sites are offline"]);
+}
