@@ -73,3 +73,16 @@ groups:
         expr: increase(swarm_log_lines_lost_total[15m]) > 0
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.node }} has lost lines for the log sink {{ $labels.sink }}."}
+      - alert: SwarmRolloutStopped
+        expr: swarm_fleet_phase{phase=~"halted|restored"} == 1
+        labels: {severity: critical}
+        annotations: {summary: "The rollout of {{ $labels.namespace }}/{{ $labels.fleet }} has stopped: {{ $labels.phase }}."}
+      - alert: SwarmSitesOffline
+        expr: time() - min by (cluster) (swarm_site_last_seen_timestamp_seconds) > 3600
+        for: 6m
+        labels: {severity: warning}
+        annotations: {summary: "Sites of {{ $labels.cluster }} have been offline for over an hour."}
+      - alert: SwarmSitesCloned
+        expr: swarm_sites{state="cloned"} > 0
+        labels: {severity: critical}
+        annotations: {summary: "Several clusters use the key of one site of {{ $labels.cluster }}."}

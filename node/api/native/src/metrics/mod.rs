@@ -2,6 +2,7 @@
 
 mod containers;
 pub(crate) mod discovery;
+mod federation;
 pub(crate) mod history;
 mod objects;
 pub(crate) mod scrape;

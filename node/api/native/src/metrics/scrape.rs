@@ -7,7 +7,7 @@ use swarm_file::blocking::Blocking;
 use swarm_metrics::{Exposition, Format};
 use swarm_node::metrics::{Answer, Question};
 
-use super::{containers, objects};
+use super::{containers, federation, objects};
 use crate::errors::ApiError;
 use crate::request::Params;
 use crate::resolve;
@@ -61,7 +61,12 @@ pub(crate) async fn of_cluster(
     if must_be_current && api.barrier().await.is_err() {
         return Ok(respond(&headers, Exposition::default()));
     }
-    Ok(Blocking::Threads.run(move || respond(&headers, objects::expose(&api.backend))).await)
+    let collect = move || {
+        let mut out = objects::expose(&api.backend);
+        federation::expose(&mut out, &api);
+        respond(&headers, out)
+    };
+    Ok(Blocking::Threads.run(collect).await)
 }
 
 fn respond(headers: &HeaderMap, series: Exposition) -> Response {
