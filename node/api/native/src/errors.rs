@@ -130,6 +130,28 @@ impl From<Denial> for ApiError {
     }
 }
 
+impl From<swarm_federation::Error> for ApiError {
+    fn from(error: swarm_federation::Error) -> Self {
+        use swarm_federation::Error;
+        match error {
+            Error::Invalid(message) => Self::invalid(message),
+            Error::NotFound(message) => Self::no_route(message),
+            Error::Conflict(message) => Self::conflict(message),
+            Error::Forbidden(message) => Self::forbidden(message),
+            Error::Unavailable(message) => Self::unavailable(message),
+            Error::Propose(error) => Self::of_proposal(error, || {
+                ("no majority of the managers answers".to_owned(), "see `swarm status`")
+            }),
+        }
+    }
+}
+
+impl From<swarm_fleet::Error> for ApiError {
+    fn from(error: swarm_fleet::Error) -> Self {
+        swarm_federation::Error::from(error).into()
+    }
+}
+
 impl From<Rejection> for ApiError {
     fn from(rejection: Rejection) -> Self {
         let message = rejection.to_string();

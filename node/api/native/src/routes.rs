@@ -213,6 +213,7 @@ fn of_access() -> Vec<Route> {
         post("/v1/login/finish", Nothing, login::finish_login),
         get("/v1/whoami", Login, reviews::whoami),
         get("/v1/can-i", Login, reviews::can_i),
+        get("/v1/site-access", Login, super::access::sites::site_access),
     ]
 }
 
@@ -226,6 +227,7 @@ pub(super) fn all() -> Vec<Route> {
         of_dashboard(),
         of_access(),
         super::alerts::routes(),
+        super::federation::routes(),
     ];
     groups.into_iter().flatten().chain(objects::all_routes()).collect()
 }

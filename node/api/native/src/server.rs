@@ -22,12 +22,12 @@ use swarm_node::gate::Gate;
 
 use super::audit::{Origin, Recording};
 use super::connection::{self, ACCEPT_PAUSE};
-use super::dialect::Dialect;
+use super::dialect::{Dialect, split_site};
 use super::port::browser::Page;
 use super::port::{Served, dashboard, kubeconfig, managers};
 use super::shutdown::Shutdown;
 use super::translator::{Native, Translator};
-use super::types::{DASHBOARD_PATH, KUBECONFIG_PATH};
+use super::types::{DASHBOARD_PATH, KUBECONFIG_PATH, SITES_SOCKET};
 use swarm_node::api_socket::{self as socket, BindError};
 
 /// Maximum number of connections; further clients wait in the listen backlog.
@@ -121,7 +121,9 @@ impl Server {
                 closing.begun().clone().run_until_cancelled_owned(port).map(drop),
             );
         }
+        crate::federation::start::start(&served);
         served.native.spawn("dashboard port", dashboard::reopen(served.clone()));
+        crate::sites::serving::start(&served, sockets[0].path.with_file_name(SITES_SOCKET));
         let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX as usize));
         let take = |socket: &Socket, stream: UnixStream, slot| match stream.peer_cred() {
             Ok(peer) => {
@@ -194,6 +196,8 @@ async fn serve(
             let answer =
                 dashboard::answer(served, native, request.method().clone(), request.uri().clone());
             answer.map(|it| it.into_response()).boxed()
+        } else if split_site(request.uri().path()).is_some() {
+            crate::sites::proxy::answer(served, native, request).boxed()
         } else {
             native.answer(translator, served.with_state(request)).boxed()
         })

@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use swarm_access::{Action, Need};
+use swarm_federation::Federation;
 use swarm_model::command::Op;
 use swarm_model::id::{ID_LEN, NodeId, RequestId};
 use swarm_model::meta::Revision;
@@ -67,6 +68,8 @@ pub(super) struct Api {
     pub(super) disk_writes: DiskWrites,
     /// Owns work that continues after the response.
     pub(super) tasks: TaskGroup,
+    /// Sites and fleets. It checks no rights, so a handler authorizes first.
+    pub(super) federation: Federation,
     /// Limits the number of concurrent sessions.
     pub(super) sessions: Arc<Semaphore>,
     /// Allows only one container at a time to be paused for a commit to an image.
@@ -85,6 +88,7 @@ impl Api {
         let commits = Arc::new(Semaphore::new(1));
         let (disk_writes, planning, turn) = Default::default();
         Self {
+            federation: Federation::new(backend.gate().host(), tasks.clone()),
             backend,
             action: Arc::default(),
             seat: None,

@@ -12,6 +12,7 @@ mod disk_usage;
 mod endpoints;
 mod events;
 mod fields;
+mod fleets;
 mod images;
 mod log_sinks;
 mod login;
@@ -55,6 +56,7 @@ pub use disk_usage::{DiskGroup, DiskItem, DiskUsage, DiskUse};
 pub use endpoints::EndpointEntry;
 pub use events::{EventEntry, EventLine};
 pub use fields::{Field, Form};
+pub use fleets::*;
 pub use images::{
     ImageBlob, ImageDetails, ImageEntry, ImageLine, ImageName, ImageProgress, ImageRequest,
     ImageStep, ImagesRemoved, RegistryLogin, TagRequest,

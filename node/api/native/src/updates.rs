@@ -179,14 +179,17 @@ pub(super) fn differences(
     from: &ServiceSpec,
     to: &ServiceSpec,
 ) -> Result<Vec<Difference>, ApiError> {
-    let fields = |spec: &ServiceSpec| {
-        let value = serde_json::to_value(spec);
-        let value = value.map_err(|error| ApiError::internal(error.to_string()))?;
+    let json = |spec| serde_json::to_value(spec).map_err(|it| ApiError::internal(it.to_string()));
+    Ok(json_differences(json(from)?, json(to)?))
+}
+
+pub(super) fn json_differences(from: Value, to: Value) -> Vec<Difference> {
+    let fields = |value| {
         let mut fields = BTreeMap::new();
         flatten(String::new(), value, &mut fields);
-        Ok::<_, ApiError>(fields)
+        fields
     };
-    let (mut before, after) = (fields(from)?, fields(to)?);
+    let (mut before, after) = (fields(from), fields(to));
     let mut found = Vec::new();
     for (field, value) in after {
         let old = before.remove(&field);
@@ -200,7 +203,7 @@ pub(super) fn differences(
         to: None,
     }));
     found.sort_by(|left, right| left.field.cmp(&right.field));
-    Ok(found)
+    found
 }
 
 fn flatten(path: String, value: Value, into: &mut BTreeMap<String, Value>) {

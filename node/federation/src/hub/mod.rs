@@ -1,0 +1,30 @@
+//! The hub: sends targets and content to sites, keeps their summaries, and advances rollouts.
+
+mod content;
+mod control;
+mod entries;
+mod leader;
+mod reports;
+mod saving;
+mod sharing;
+
+pub use content::{Trial, content, limit_parsers, open, values};
+pub(crate) use control::{serve_control, serve_release};
+pub use entries::{
+    FleetEntry, FleetFailure, ReleaseEntry, SiteEntry, fleet, fleets, no_fleet, site, sites,
+};
+pub(crate) use leader::lead;
+pub use reports::{Snapshot, receive, reports};
+
+use crate::federation::Federation;
+
+/// What each manager of a hub runs.
+pub(crate) async fn run(fed: Federation) {
+    tokio::join!(
+        control::announce(&fed),
+        reports::follow_links(&fed),
+        saving::run(&fed),
+        sharing::offer(&fed),
+        sharing::subscribe(&fed),
+    );
+}
