@@ -54,6 +54,14 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Stack(commands::stack::Stack),
     #[command(subcommand)]
+    Site(commands::site::Site),
+    #[command(subcommand)]
+    Fleet(commands::fleet::Fleet),
+    #[command(subcommand)]
+    Hub(commands::hub::Hub),
+    #[command(subcommand)]
+    Bundle(commands::bundle::Bundle),
+    #[command(subcommand)]
     Plan(commands::plan::Plan),
     Rebalance(commands::rebalance::Rebalance),
     #[command(flatten)]

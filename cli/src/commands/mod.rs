@@ -6,6 +6,7 @@ pub(crate) mod alert;
 pub(crate) mod apply;
 pub(crate) mod audit;
 pub(crate) mod backup;
+pub(crate) mod bundle;
 pub(crate) mod ca;
 pub(crate) mod completion;
 pub(crate) mod context;
@@ -15,11 +16,14 @@ pub(crate) mod dashboard;
 pub(crate) mod dev;
 pub(crate) mod docker_env;
 pub(crate) mod doctor;
+mod each_site;
 pub(crate) mod events;
 pub(crate) mod exec;
 #[cfg(test)]
 mod fake_node;
+pub(crate) mod fleet;
 pub(crate) mod forward;
+pub(crate) mod hub;
 pub(crate) mod image;
 pub(crate) mod info;
 pub(crate) mod init;
@@ -39,6 +43,7 @@ pub(crate) mod recover;
 pub(crate) mod registry;
 pub(crate) mod service;
 mod shared;
+pub(crate) mod site;
 pub(crate) mod stack;
 pub(crate) mod start;
 pub(crate) mod status;
@@ -121,12 +126,18 @@ pub(crate) fn run(cli: Cli) -> Result<(), Failure> {
 
 /// A manager ends the streams of a revoked credential by closing their connections. A new request finds that out.
 async fn explain_loss(global: &Global, failure: &mut Failure) {
-    let Some(client) = global.client().ok().filter(|it| it.destination().remote().is_some()) else {
+    let Some(client) = global
+        .client()
+        .ok()
+        .filter(|it| it.destination().remote().is_some() || global.site.is_some())
+    else {
         return;
     };
     let whoami = client.get::<serde_json::Value>("/v1/whoami", &[]);
     match tokio::time::timeout(std::time::Duration::from_secs(2), whoami).await {
-        Ok(Err(refusal)) if refusal.exit == Exit::Failed => *failure = refusal,
+        Ok(Err(refusal)) if refusal.exit == Exit::Failed || global.site.is_some() => {
+            *failure = refusal
+        }
         Ok(Ok(_)) => {
             failure.message +=
                 "; the cluster still answers, so you may have lost a grant: see `swarm whoami`"
@@ -137,7 +148,28 @@ async fn explain_loss(global: &Global, failure: &mut Failure) {
 
 /// Keeps the commands that need this machine's node away from contexts.
 fn settled(global: Global, command: &Command) -> Result<Global, Failure> {
+    let needs_one = matches!(
+        command,
+        Command::Cp(_)
+            | Command::Forward(_)
+            | Command::DockerEnv(_)
+            | Command::Kubeconfig(_)
+            | Command::Metrics(_)
+            | Command::Image(image::Image::Save(_))
+            | Command::Volume(volume::Volume::Export(_))
+            | Command::Registry(registry::Registry::Serve(_))
+    );
+    if needs_one && global.sites.is_some() {
+        return Err(Failure::usage(
+            "this command uses files or ports of this machine: name one site with --site",
+        ));
+    }
     let global = match command {
+        Command::Context(_) | Command::Login(_) | Command::Dashboard(_)
+            if global.site.is_some() || global.sites.is_some() =>
+        {
+            global
+        }
         Command::Init(_)
         | Command::Join(_)
         | Command::Daemon(_)
@@ -154,6 +186,9 @@ fn settled(global: Global, command: &Command) -> Result<Global, Failure> {
 }
 
 async fn dispatch(global: &Global, command: Command) -> Result<(), Failure> {
+    if let Some(selector) = &global.sites {
+        return Box::pin(each_site::run(global, selector)).await;
+    }
     match command {
         Command::Completion(command) => command.run(&mut Cli::command()),
         Command::Man(command) => command.run(Cli::command()),
@@ -174,10 +209,12 @@ async fn dispatch(global: &Global, command: Command) -> Result<(), Failure> {
         Command::Apply(command) => Box::pin(command.run(global)).await,
         Command::Plan(command) => Box::pin(command.run(global)).await,
         Command::Stack(command) => Box::pin(command.run(global)).await,
+        Command::Hub(command) => Box::pin(command.run(global)).await,
         Command::Rebalance(command) => command.run(&global.client()?).await,
         Command::Object(command) => command.run(&global.client()?).await,
         Command::Registry(command) => Box::pin(command.run(&global.client()?)).await,
         Command::Image(command) => Box::pin(command.run(&global.client()?)).await,
+        Command::Bundle(command) => Box::pin(command.run(&global.client()?)).await,
         Command::Volume(command) => Box::pin(command.run(&global.client()?)).await,
         Command::System(command) => command.run(&global.client()?).await,
         Command::Exec(command) => Box::pin(command.run(&global.client()?)).await,
@@ -191,6 +228,8 @@ async fn dispatch(global: &Global, command: Command) -> Result<(), Failure> {
         Command::Info(command) => command.run(&global.client()?).await,
         Command::Doctor(command) => command.run(global).await,
         Command::Login(command) => Box::pin(command.run(global)).await,
+        Command::Site(command) => Box::pin(command.run(global)).await,
+        Command::Fleet(command) => Box::pin(command.run(global)).await,
         Command::Alert(command) => Box::pin(command.run(global)).await,
         Command::Context(command) => Box::pin(command.run(global)).await,
         Command::Access(command) => Box::pin(command.run(global)).await,

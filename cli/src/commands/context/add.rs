@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use clap::Args;
 use swarm_model::access::CredentialKind;
+use swarm_model::name::Name;
 use swarm_native::types::{AUTHORITIES_PATH, CredentialEntry, Identity, PortInfo, RedeemRequest};
 use swarm_net::port::{Connector, public_key};
 use swarm_node::config::CONFIG_FILE;
@@ -29,7 +30,14 @@ pub(crate) struct Add {
     /// A name for the context
     name: String,
     /// The code from `swarm user invite` or `swarm access-token create --code`; - is stdin
-    code: String,
+    #[arg(required_unless_present_any = ["site", "account"])]
+    code: Option<String>,
+    /// Instead of a code: reach this site without its hub, with the key of the current context
+    #[arg(long, value_name = "NAME", conflicts_with = "code")]
+    site: Option<Name>,
+    /// Instead of a code: in a container, use the service account of its task
+    #[arg(long, conflicts_with_all = ["code", "site"])]
+    account: bool,
     /// Use this address instead of those of the managers, as for a tunnel; may be repeated
     #[arg(long = "address", value_name = "HOST:PORT", value_parser = address)]
     addresses: Vec<String>,
@@ -55,8 +63,14 @@ impl Add {
             );
             return Err(Failure::new(Exit::Conflict, message));
         }
+        if self.account {
+            return of_account(&context, self.addresses).await;
+        }
+        let Some(code) = self.code else {
+            return of_site(&global.client()?.at(self.site), &context, self.addresses).await;
+        };
         let code: Code =
-            if self.code == "-" { text_file::read(Path::new("-"))? } else { self.code }.parse()?;
+            if code == "-" { text_file::read(Path::new("-"))? } else { code }.parse()?;
         let port = PortInfo { managers: code.addresses.clone(), ..PortInfo::default() };
         let mut settings = Settings { addresses: self.addresses, port, ..Settings::default() };
         settings.port.certificate = authority(&context, settings.clone(), &code).await?;
@@ -93,6 +107,45 @@ impl Add {
         }
         output::line(name)
     }
+}
+
+/// Stores and selects a context with the token that a task gets for its service account.
+async fn of_account(context: &Context, mut addresses: Vec<String>) -> Result<(), Failure> {
+    let folder = Path::new("/var/run/secrets/kubernetes.io/serviceaccount");
+    let [Ok(host), Ok(port)] =
+        ["KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT"].map(std::env::var)
+    else {
+        return Err(Failure::usage(
+            "--account works only in a container of a service with --account",
+        ));
+    };
+    addresses.push(format!("{host}:{port}"));
+    let token = Some(text_file::read(&folder.join("token"))?.trim().to_owned());
+    let mut settings = Settings { addresses, token, ..Settings::default() };
+    settings.port.certificate = text_file::read(&folder.join("ca.crt"))?;
+    context.key().or_else(|_none| context.create_key())?;
+    let remote = Remote::new(context.clone(), settings.clone(), context.connector(&settings)?);
+    settings.subject = Client::remote(remote).get::<Identity>("/v1/whoami", &[]).await?.subject;
+    context.save(&settings)?;
+    context::set_current(&context.name)?;
+    output::line(&context.name)
+}
+
+/// Stores a context for an offline grant. The site's addresses and CA come through the hub.
+async fn of_site(
+    client: &Client,
+    context: &Context,
+    addresses: Vec<String>,
+) -> Result<(), Failure> {
+    let has_key = |it: &&Remote| it.settings().token.is_none() && !it.settings().is_login;
+    let hub = client.destination().remote().filter(has_key).ok_or_else(|| {
+        Failure::usage("--site needs a context of the hub that was made from an invitation")
+    })?;
+    let (port, subject) =
+        (client.get("/v1/port", &[]).await?, format!("hub:{}", hub.settings().subject));
+    context.store_key(&hub.context.key()?)?;
+    context.save(&Settings { subject, addresses, port, ..Settings::default() })?;
+    output::line(&context.name)
 }
 
 /// Fetches the certificate of the CA whose digest is in the code. `settings` must have no token.

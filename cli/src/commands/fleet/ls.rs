@@ -1,0 +1,51 @@
+//! `swarm fleet ls`: the fleets and their rollouts.
+
+use clap::Args;
+use swarm_native::types::FleetEntry;
+
+use super::text;
+use crate::client::Client;
+use crate::exit::Failure;
+use crate::output::list::{self, Column, Cut, Row, ShowOptions};
+
+/// List the fleets
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:\n  swarm fleet ls\n  swarm fleet ls --format json")]
+pub(crate) struct Ls {
+    /// List the fleets of all namespaces
+    #[arg(short = 'A', long)]
+    all_namespaces: bool,
+    #[command(flatten)]
+    show: ShowOptions,
+}
+
+const COLUMNS: [Column; 6] = [
+    ("Namespace", "NAMESPACE", Cut::No),
+    ("Name", "NAME", Cut::No),
+    ("Release", "RELEASE", Cut::No),
+    ("Phase", "ROLLOUT", Cut::No),
+    ("Selector", "SELECTOR", Cut::Command),
+    ("Counts", "SITES", Cut::No),
+];
+
+impl Row for FleetEntry {
+    const KEY: &str = "Name";
+
+    fn cell(&self, field: &str) -> Option<String> {
+        Some(match field {
+            "Release" => self.status.release.to_string(),
+            "Phase" => text::phase(self),
+            "Selector" => self.spec.sites.to_string(),
+            "Counts" => text::sites_by_state(self),
+            _ => return None,
+        })
+    }
+}
+
+impl Ls {
+    pub(super) async fn run(self, client: Client) -> Result<(), Failure> {
+        let client = if self.all_namespaces { client.everywhere() } else { client };
+        let all: Vec<FleetEntry> = client.get("/v1/fleets", &[]).await?;
+        list::show(&all, &COLUMNS[usize::from(!self.all_namespaces)..], &self.show)
+    }
+}
