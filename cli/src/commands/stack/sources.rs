@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use swarm_manifest::compose::{self, Build, External, Host, Request, Warning};
+use swarm_manifest::compose::{self, Build, External, Request, Warning};
 use swarm_model::name::Name;
 use swarm_native::types::ApplyRequest;
 
-use crate::commands::{shell_variable, text_file};
+use crate::commands::shared::machine::Machine;
 use crate::exit::Failure;
 use crate::output;
 
@@ -42,31 +42,6 @@ pub(super) struct Content {
     pub(super) externals: Vec<External>,
     /// The project directory.
     pub(super) folder: PathBuf,
-}
-
-/// Gives the Compose parser access to the user's files and environment variables.
-struct Machine;
-
-impl Host for Machine {
-    fn text(&self, file: &Path) -> Result<String, String> {
-        text_file::read(file).map_err(|failure| failure.message)
-    }
-
-    fn bytes(&self, file: &Path) -> Result<Vec<u8>, String> {
-        text_file::bytes(file).map_err(|failure| failure.message)
-    }
-
-    fn has(&self, file: &Path) -> bool {
-        file.is_file()
-    }
-
-    fn has_content(&self, path: &Path) -> bool {
-        path.is_file() || path.read_dir().is_ok_and(|mut entries| entries.next().is_some())
-    }
-
-    fn variable(&self, name: &str) -> Option<String> {
-        shell_variable::read(name)
-    }
 }
 
 impl Sources {

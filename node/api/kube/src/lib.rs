@@ -59,7 +59,7 @@ pub use names::{
     REVISION_ANNOTATION, is_label_key, is_label_value, pod_name, secret_key, template_volume,
 };
 pub use namespace::{namespace_settings, quota_status};
-pub use object::{KEY_BYTES_MAX, Object, is_manifest, read};
+pub use object::{KEY_BYTES_MAX, Object, is_manifest, read, read_with};
 pub use pod_metadata::PodMetadata;
 pub use record::{HIDDEN, LAST_APPLIED, Recorded, typed};
 pub use retention::is_retained;

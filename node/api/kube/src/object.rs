@@ -15,7 +15,8 @@ pub struct Object {
     pub key: Key,
     /// The object's file; empty if the object comes from its record, which is the copy that the cluster stores.
     pub(crate) file: String,
-    pub(crate) tree: Node,
+    /// Its fields.
+    pub tree: Node,
     /// Fields that the API server adds to the metadata of the object's record, like `managedFields`.
     pub bookkeeping: serde_json::Map<String, serde_json::Value>,
 }
@@ -28,6 +29,11 @@ impl std::fmt::Debug for Object {
 }
 
 impl Object {
+    /// The name of the service or named object that it becomes.
+    pub fn native_name(&self, view: &swarm_model::view::View) -> swarm_model::name::Name {
+        self.key.native(view)
+    }
+
     /// The kind, namespace and name.
     pub fn key(&self) -> &Key {
         &self.key
@@ -79,6 +85,19 @@ pub fn is_manifest(text: &str) -> bool {
 /// # Errors
 /// The first line that is neither YAML nor JSON, or a document that is not an object of Kubernetes.
 pub fn read(file: &str, text: &str, namespace: &str) -> Result<Vec<Object>, Finding> {
+    read_with(file, text, namespace, &|_| Ok(()))
+}
+
+/// Like [`read`], but `prepare` changes each document first.
+///
+/// # Errors
+/// Those of [`read`] and of `prepare`.
+pub fn read_with(
+    file: &str,
+    text: &str,
+    namespace: &str,
+    prepare: &dyn Fn(&mut Node) -> Result<(), Fault>,
+) -> Result<Vec<Object>, Finding> {
     let mistake = |fault: Fault| {
         let line = text.lines().nth(fault.line.saturating_sub(1)).unwrap_or_default();
         let hint = if line.contains("{{") {
@@ -90,6 +109,7 @@ pub fn read(file: &str, text: &str, namespace: &str) -> Result<Vec<Object>, Find
     };
     let mut objects = Vec::new();
     let mut trees = documents(text).map_err(mistake)?;
+    trees.iter_mut().try_for_each(prepare).map_err(mistake)?;
     trees.reverse();
     while let Some(tree) = trees.pop() {
         let is_list = self::text(&tree, "kind").is_some_and(|kind| kind.ends_with("List"));

@@ -28,6 +28,7 @@ mod mounts;
 mod objects;
 mod paths;
 mod ports;
+pub mod project;
 mod scalar;
 mod section;
 mod service;
@@ -62,6 +63,8 @@ pub use self::build::Build;
 pub use self::diagnostic::{Fault, Place, Warning};
 pub use self::external::External;
 pub use self::host::Host;
+pub use self::section::UNKNOWN;
+pub use self::variables::site_value;
 
 /// The files of a stack.
 #[derive(Debug, Clone)]

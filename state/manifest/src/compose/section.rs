@@ -15,6 +15,8 @@ use crate::duration;
 
 /// The prefix of extension keys, which hold the author's own data and YAML anchors.
 const FOR_PEOPLE: &str = "x-";
+/// Follows the path of a key in the warning that this version does not know the key.
+pub const UNKNOWN: &str = " is unknown and has no effect";
 
 /// An object of a file.
 #[derive(Debug, Clone)]
@@ -67,7 +69,7 @@ impl<'a> Section<'a> {
                         notes.refuse(self.fault(place, &reason));
                     }
                     None => {
-                        notes.warn(place, format!("{shown} is unknown and has no effect"));
+                        notes.warn(place, format!("{shown}{UNKNOWN}"));
                     }
                 }
             }

@@ -111,6 +111,9 @@ impl Replacer<'_> {
 
     /// Expands the expression between the braces.
     fn expression(&mut self, inside: &str, depth: usize) -> Result<String, String> {
+        if inside.starts_with("site.") {
+            return site_value(inside, self.value);
+        }
         let name = name_at_start(inside);
         let rest = &inside[name.len()..];
         if rest.is_empty() && !name.is_empty() {
@@ -140,6 +143,21 @@ impl Replacer<'_> {
             )),
         }
     }
+}
+
+/// Expands `site.name`, `site.labels.KEY` or `site.labels.KEY:-default`. Only fleets have these variables.
+///
+/// # Errors
+/// When there is neither a value nor a default.
+pub fn site_value(inside: &str, value: &dyn Fn(&str) -> Option<String>) -> Result<String, String> {
+    let (name, default) = inside.split_once(":-").map_or((inside, None), |it| (it.0, Some(it.1)));
+    let given = value(name).filter(|it| !it.is_empty() || default.is_none());
+    given.or(default.map(str::to_owned)).ok_or_else(|| match name.strip_prefix("site.labels.") {
+        Some(key) => format!("the site has no label {key}: set it, or write ${{{name}:-default}}"),
+        None => {
+            format!("${{{name}}} has no value: a fleet has ${{site.name}} and ${{site.labels.KEY}}")
+        }
+    })
 }
 
 /// The name of a variable at the start of `text`; empty if there is none.

@@ -66,7 +66,7 @@ struct SecretEntry {
 }
 
 /// The objects of a file.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct Declared {
     /// Its configs.
     pub configs: Vec<ConfigSpec>,
@@ -88,6 +88,14 @@ pub type Files<'a> = &'a dyn Fn(Kind, &Path) -> Result<Vec<u8>, String>;
 /// # Errors
 /// The first invalid line.
 pub fn parse(text: &str, extension: Option<&str>, files: Files<'_>) -> Result<Declared, Fault> {
+    of_tree(&tree(text, extension)?, files)
+}
+
+/// The first half of [`parse`]: the values of a file, with all of its objects in lists.
+///
+/// # Errors
+/// The first invalid line.
+pub fn tree(text: &str, extension: Option<&str>) -> Result<Node, Fault> {
     let tree = match extension.map(str::to_lowercase).as_deref() {
         _ if text.trim().is_empty() => Ok(Node { line: 1, value: Value::Nothing }),
         Some("json") => json::parse(text),
@@ -110,9 +118,16 @@ pub fn parse(text: &str, extension: Option<&str>, files: Files<'_>) -> Result<De
         return Err(Fault::new(field.line, reason));
     }
     typos::refuse_inspect_output(&tree)?;
-    let tree = listed(tree)?;
-    typos::refuse_decimal_modes(&tree)?;
-    let manifest: Manifest = typed::read(&tree)?;
+    listed(tree)
+}
+
+/// The second half of [`parse`].
+///
+/// # Errors
+/// The first invalid line.
+pub fn of_tree(tree: &Node, files: Files<'_>) -> Result<Declared, Fault> {
+    typos::refuse_decimal_modes(tree)?;
+    let manifest: Manifest = typed::read(tree)?;
     let Manifest { configs, secrets, volumes, networks, services } = manifest;
     let has_objects = configs.is_some() || secrets.is_some() || volumes.is_some();
     if !has_objects && networks.is_none() && services.is_none() {
@@ -123,18 +138,18 @@ pub fn parse(text: &str, extension: Option<&str>, files: Files<'_>) -> Result<De
     let mut declared = Declared::default();
     for (at, entry) in configs.into_iter().flatten().enumerate() {
         let read = entry.read(files);
-        let line = item(&tree, "Configs", at).line;
+        let line = item(tree, "Configs", at).line;
         declared.configs.push(read.map_err(|reason| Fault::new(line, reason))?);
     }
     for (at, entry) in secrets.into_iter().flatten().enumerate() {
         let read = entry.read(files);
-        let line = item(&tree, "Secrets", at).line;
+        let line = item(tree, "Secrets", at).line;
         declared.secrets.push(read.map_err(|reason| Fault::new(line, reason))?);
     }
     declared.volumes = volumes.unwrap_or_default();
     declared.networks = networks.unwrap_or_default();
     declared.services = services.unwrap_or_default();
-    check(&tree, &declared)?;
+    check(tree, &declared)?;
     Ok(declared)
 }
 
