@@ -98,7 +98,7 @@ pub(crate) async fn post(
     })
 }
 
-fn refused(mistakes: &[impl ToString]) -> Failure {
+pub(crate) fn refused(mistakes: &[impl ToString]) -> Failure {
     let mut lines = mistakes.iter().take(MISTAKES_MAX).map(ToString::to_string);
     let mut failure = Failure::usage(lines.next().unwrap_or_default());
     failure.others.extend(lines);

@@ -2,9 +2,11 @@
 
 pub(crate) mod archive_file;
 pub(crate) mod exit_signals;
+pub(crate) mod fleet_files;
 pub(crate) mod guard;
 pub(crate) mod label_changes;
 pub(crate) mod last_line;
+pub(crate) mod machine;
 pub(crate) mod node_options;
 pub(crate) mod only_task;
 pub(crate) mod progress_watch;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
+use swarm_fleet::render::{FOLDER, project_folder};
 use swarm_manifest::compose::{self, External, Host, Stack};
 use swarm_manifest::tree::{Node, Value};
 use swarm_manifest::{native, yaml};
@@ -17,10 +18,6 @@ use super::types::{ApplyRequest, ManifestFile, ManifestRequest};
 
 /// The name of the file in messages.
 pub(super) const FILE: &str = "the file";
-/// A part of the path that stands for the missing project directory.
-const FOLDER: &str = "/<project>";
-/// The number of such parts, so that `../data` does not become a path of the node.
-const FOLDER_DEPTH: usize = 16;
 const MISTAKES_MAX: usize = 100;
 
 /// A file to deploy.
@@ -98,8 +95,7 @@ impl PastedFile {
             let own =
                 documents.into_iter().find_map(|it| it.field("name")?.node.text()?.parse().ok());
             self.name = self.name.take().or(own);
-            let joined =
-                |all: Vec<String>| all.join("\n").replace(&FOLDER.repeat(FOLDER_DEPTH), ".");
+            let joined = |all: Vec<String>| all.join("\n").replace(&project_folder(), ".");
             return (FileFormat::Compose, self.compose(view).map_err(joined));
         }
         let declared = native::parse(&self.text, None, &|_, file| Err(absent(file)));
@@ -119,7 +115,7 @@ impl PastedFile {
         let profiles =
             self.variables.get("COMPOSE_PROFILES").into_iter().flat_map(|it| it.split(','));
         let profiles: BTreeSet<_> = profiles.map(str::to_owned).collect();
-        let (files, folder) = ([PathBuf::from(FILE)], PathBuf::from(FOLDER.repeat(FOLDER_DEPTH)));
+        let (files, folder) = ([PathBuf::from(FILE)], PathBuf::from(project_folder()));
         let request =
             compose::Request { stack, files: &files, folder: &folder, profiles: &profiles };
         let stack = compose::translate(&request, self).map_err(|it| {

@@ -1,19 +1,27 @@
-//! Parses a pasted file in a process with limits, before the daemon does. Variables, ranges and `extends` let a
-//! small Compose file take gigabytes or hours. The parsers are pure, so the second run costs what the first has.
+//! Parses a pasted file or a release in a process with limits, before the daemon does. Variables, ranges and
+//! `extends` let a small Compose file take gigabytes or hours. The parsers are pure, so the second run costs what
+//! the first has.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::io::{self, Write as _};
 use std::process::{Command, ExitCode, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
+use crate::inline_files::InlineFiles;
 use rustix::process::{DumpableBehavior, Resource, Rlimit, set_dumpable_behavior, setrlimit};
+use swarm_fleet::render::{Content, Values};
 use swarm_model::view::View;
 
 use super::pasted::PastedFile;
 
 const ENTRY: &str = "file-trial";
+/// Marks the input as [`InlineFiles`].
+const INLINE: &str = "inline ";
 const MEMORY_MIB: u64 = 96;
 const SECONDS: u64 = 2;
+/// How many kinds of sites a release is tried for.
+const VARIANTS_MAX: usize = 16;
 
 /// Whether this program has the entry point. The programs of tests do not.
 static HAS_ENTRY: AtomicBool = AtomicBool::new(false);
@@ -29,16 +37,40 @@ fn run() -> io::Result<()> {
     for (resource, limit) in [(Resource::Data, MEMORY_MIB << 20), (Resource::Cpu, SECONDS)] {
         setrlimit(resource, Rlimit { current: Some(limit), maximum: Some(limit) })?;
     }
-    let mut file: PastedFile =
-        crate::json::from_slice(io::read_to_string(io::stdin())?.as_bytes())?;
-    drop(file.read(&View::default()));
+    let input = io::read_to_string(io::stdin())?;
+    if let Some(files) = input.strip_prefix(INLINE) {
+        drop(serde_json::from_slice::<InlineFiles>(files.as_bytes())?.collect());
+    } else if let Some((content, values)) = input.split_once('\n') {
+        let values: Values = serde_json::from_slice(values.as_bytes())?;
+        drop(Content::decode(content.as_bytes()).and_then(|it| it.render(&values)));
+    } else {
+        drop(crate::json::from_slice::<PastedFile>(input.as_bytes())?.read(&View::default()));
+    }
     Ok(())
 }
 
 /// Refuses a file that is too costly. Blocks.
 pub(super) fn check(file: &PastedFile) -> Result<(), String> {
+    trial(&|| serde_json::to_vec(file), "deploy it with `swarm`")
+}
+
+/// Refuses a release that is too costly for one of `sites`, or with all of its overrides. Blocks.
+pub(crate) fn check_release(content: &Content, sites: &[Values]) -> Result<(), String> {
+    let (mut whole, mut seen) = (content.clone(), BTreeSet::new());
+    whole.overrides.values_mut().for_each(|it| "all".clone_into(&mut it.sites));
+    let kinds = sites.iter().filter(|it| seen.insert(content.variant(it))).take(VARIANTS_MAX);
+    let with_all = sites.first().filter(|_| whole != *content).map(|it| (&whole, it));
+    kinds.map(|it| (content, it)).chain(with_all).try_for_each(|(content, values)| {
+        trial(
+            &|| Ok([content.encode(), serde_json::to_vec(values)?].join(&b'\n')),
+            "split it into several fleets",
+        )
+    })
+}
+
+fn trial(input: &dyn Fn() -> serde_json::Result<Vec<u8>>, advice: &str) -> Result<(), String> {
     let passes = || -> io::Result<bool> {
-        let (input, mut command) = (serde_json::to_vec(file)?, Command::new("/proc/self/exe"));
+        let (input, mut command) = (input()?, Command::new("/proc/self/exe"));
         command.arg(ENTRY).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
         let mut child = command.spawn()?;
         let is_sent = child.stdin.take().is_some_and(|mut it| it.write_all(&input).is_ok());
@@ -49,7 +81,13 @@ pub(super) fn check(file: &PastedFile) -> Result<(), String> {
     {
         return Ok(());
     }
-    Err(format!(
-        "reading the file takes more than {SECONDS} s or {MEMORY_MIB} MiB: deploy it with `swarm`"
-    ))
+    Err(format!("reading the file takes more than {SECONDS} s or {MEMORY_MIB} MiB: {advice}"))
+}
+
+/// Like [`check`], for the files of the kind Fleet.
+pub(crate) fn check_inline(files: &InlineFiles) -> Result<(), String> {
+    trial(
+        &|| Ok([INLINE.as_bytes(), &serde_json::to_vec(files)?].concat()),
+        "use `swarm fleet deploy`",
+    )
 }

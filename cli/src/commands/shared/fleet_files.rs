@@ -1,0 +1,162 @@
+//! Reads the files of a fleet from this machine, and signs them.
+
+use std::cell::OnceCell;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use swarm_fleet::render::{self, Content, Format, Machine, Override, Sources, Values};
+use swarm_manifest::compose::project::Listing;
+
+use super::{machine, shell_variable, text_file};
+use crate::exit::Failure;
+use crate::hosting::signer;
+use crate::manifest::kube;
+use crate::output;
+
+const STDIN: &str = "-";
+
+// The files of a release.
+#[derive(Debug, Args)]
+pub(crate) struct FleetFiles {
+    /// Compose file, Kubernetes manifests or their directory, or a file for `swarm apply`; later files are merged in
+    #[arg(short = 'f', long = "file", value_name = "PATH", required = true)]
+    files: Vec<PathBuf>,
+    /// Also merge this file on the selected sites, such as region==de:de.yaml
+    #[arg(long = "override", value_name = "SELECTOR:FILE", value_parser = selected_file)]
+    overrides: Vec<Override>,
+    /// Also deploy the Compose services with this profile
+    #[arg(long = "profile", value_name = "NAME", env = "COMPOSE_PROFILES", hide_env = true)]
+    #[arg(value_delimiter = ',')]
+    profiles: Vec<String>,
+}
+
+fn selected_file(text: &str) -> Result<Override, String> {
+    let parts = text.rsplit_once(':').filter(|it| !it.1.is_empty());
+    let (sites, file) = parts.ok_or("write SELECTOR:FILE, such as region==de:de.yaml")?;
+    Ok(Override { sites: sites.to_owned(), file: file.to_owned() })
+}
+
+/// The project directory.
+struct Folder {
+    path: PathBuf,
+    /// Files are read once for each kind of site, but the standard input can be read only once.
+    stdin: OnceCell<Result<Vec<u8>, String>>,
+}
+
+impl Folder {
+    /// The name of a file in the release.
+    fn name(&self, file: &Path) -> String {
+        let absolute = std::path::absolute(file).ok().filter(|_| file != Path::new(STDIN));
+        let file = absolute.as_deref().unwrap_or(file);
+        file.strip_prefix(&self.path).unwrap_or(file).display().to_string()
+    }
+}
+
+impl Machine for Folder {
+    fn bytes(&self, file: &str) -> Result<Vec<u8>, String> {
+        let read = |path: &Path| text_file::bytes(path).map_err(|it| it.message);
+        match file {
+            STDIN => self.stdin.get_or_init(|| read(Path::new(STDIN))).clone(),
+            _ => read(&self.path.join(file)),
+        }
+    }
+
+    fn has(&self, file: &str) -> bool {
+        self.path.join(file).is_file()
+    }
+
+    fn list(&self, path: &str) -> Result<Listing, String> {
+        machine::list(&self.path.join(path))
+    }
+
+    fn variable(&self, name: &str) -> Option<String> {
+        shell_variable::read(name)
+    }
+}
+
+impl FleetFiles {
+    /// Reads all that `sites` need, and prints the warnings. `fleet` has the namespace and the name.
+    pub(crate) fn collect(&self, fleet: &Values, sites: &[Values]) -> Result<Content, Failure> {
+        let mut files = Vec::new();
+        for path in &self.files {
+            files.extend(kube::files(path, false)?);
+        }
+        let first = files.first().and_then(|it| std::path::absolute(it).ok());
+        let path = first.as_deref().and_then(Path::parent).unwrap_or(Path::new("/")).to_owned();
+        let folder = Folder { path, stdin: OnceCell::new() };
+        let mut overrides = self.overrides.clone();
+        overrides.iter_mut().for_each(|it| it.file = folder.name(Path::new(&it.file)));
+        // A directory may also hold the overrides.
+        let entries = files.iter().map(|it| folder.name(it));
+        let entries = entries.filter(|name| overrides.iter().all(|it| it.file != *name)).collect();
+        let sources =
+            Sources { entries, overrides, profiles: self.profiles.iter().cloned().collect() };
+        let (content, warnings) = render::collect(&sources, &folder, fleet, sites)
+            .map_err(|mistakes| kube::refused(&Vec::from_iter(mistakes.lines())))?;
+        warnings.iter().for_each(|it| output::warning(it));
+        Ok(content)
+    }
+}
+
+// The signature for sites with `--require-key`.
+#[derive(Debug, Default, Args)]
+pub(crate) struct Signing {
+    /// Sign with this private key (ECDSA P-256 in PEM), for sites that have --require-key
+    #[arg(long, value_name = "FILE")]
+    key: Option<PathBuf>,
+    /// Sign with a shell command that reads the payload and prints the signature
+    #[arg(long, value_name = "COMMAND", conflicts_with = "key")]
+    signer: Option<String>,
+}
+
+impl Signing {
+    pub(crate) fn is_given(&self) -> bool {
+        self.key.is_some() || self.signer.is_some()
+    }
+
+    /// The key in `file`, or else the public half of `--key`.
+    pub(crate) fn public_key(&self, file: Option<&Path>) -> Result<render::PublicKey, Failure> {
+        if let Some(file) = file {
+            return render::PublicKey::parse(&text_file::read(file)?).map_err(Failure::usage);
+        }
+        let private = self.key.as_deref().map(text_file::read).transpose()?;
+        let point = private.and_then(|it| signer::point(&it)).map(Into::into);
+        point.ok_or_else(|| {
+            Failure::usage("add --public-key, to verify the release before it is signed")
+        })
+    }
+
+    /// Signs `content` as the release `number`, if the user has asked for that.
+    pub(crate) fn sign(
+        &self,
+        content: &mut Content,
+        namespace: &str,
+        fleet: &str,
+        number: u64,
+    ) -> Result<(), Failure> {
+        let sign: &dyn Fn(&str) -> Result<String, String> = match (&self.key, &self.signer) {
+            (Some(file), _) => &move |payload| {
+                let pem = text_file::read(file).map_err(|it| it.message)?;
+                signer::with_key(&pem, payload)
+                    .map_err(|why| format!("{}: {why}", text_file::name(file)))
+            },
+            (None, Some(line)) => &move |payload| signer::with_command(line, payload),
+            (None, None) => return Ok(()),
+        };
+        content.sign((namespace, fleet, number), rand::random(), sign).map_err(Failure::usage)
+    }
+
+    /// The encoded content that permits removing the releases up to `number` from one site, or from all.
+    pub(crate) fn removal(
+        &self,
+        namespace: &str,
+        fleet: &str,
+        number: u64,
+        site: Option<&str>,
+    ) -> Result<Option<String>, Failure> {
+        let only_site = site.map(str::to_owned);
+        let mut content = Content { format: Format::Removal, only_site, ..Content::default() };
+        self.sign(&mut content, namespace, fleet, number)?;
+        Ok(self.is_given().then(|| String::from_utf8_lossy(&content.encode()).into_owned()))
+    }
+}
