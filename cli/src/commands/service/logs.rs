@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
-use swarm_native::types::LogEntry;
+use swarm_native::types::{LogEntry, ServiceEntry};
 use swarm_options::timestamp;
 use swarm_runtime::logs::merge_by_time;
 
@@ -21,7 +21,7 @@ use crate::output::{self, escape};
 /// before it.
 const WINDOW: Duration = Duration::from_millis(300);
 
-/// Show the output of services or tasks
+/// Show the output of services or tasks, or of one stack or set
 ///
 /// Shows the lines of all tasks on all nodes, sorted by time. Nodes that cannot be reached are
 /// named on stderr. Colours are kept, other control characters are shown as escapes; --raw prints
@@ -114,8 +114,22 @@ impl Logs {
     /// # Errors
     /// When no service or task has this name, or the node does not answer.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
-        self.options.run(client, &self.references).await
+        match (self.options.run(client, &self.references).await, self.references.as_slice()) {
+            (Err(failure), [name]) if failure.is_not_found() => {
+                self.options.run(client, &members(client, name).await.ok_or(failure)?).await
+            }
+            (done, _) => done,
+        }
     }
+}
+
+/// The services of a stack or set. On a site, it has the name of its fleet.
+async fn members(client: &Client, name: &str) -> Option<Vec<String>> {
+    let all: Vec<ServiceEntry> = client.get("/v1/services", &[]).await.ok()?;
+    let own = all.iter().map(|it| &it.service).filter(|it| {
+        [it.spec.owner.stack.as_deref(), it.spec.owner.set.as_deref()].contains(&Some(name))
+    });
+    Some(Vec::from_iter(own.map(|it| it.id.to_string()))).filter(|it| !it.is_empty())
 }
 
 impl LogOptions {
@@ -123,7 +137,7 @@ impl LogOptions {
     ///
     /// # Errors
     /// The same as for [`Logs::run`].
-    pub(crate) async fn run(self, client: &Client, references: &[String]) -> Result<(), Failure> {
+    pub(crate) async fn run(&self, client: &Client, references: &[String]) -> Result<(), Failure> {
         let mut wanted = self.wanted()?;
         let mut tail = None;
         if let Some(Tail::Last(count)) = self.tail {

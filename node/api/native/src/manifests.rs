@@ -56,19 +56,40 @@ pub(super) async fn apply(
 pub(super) async fn perform(
     api: &Api,
     options: &Options,
-    mut write: Write,
+    write: Write,
     sent: ManifestRequest,
 ) -> Result<(ApplyAnswer, Read), ApiError> {
-    let set = if let Some(Set::Named(name)) = &options.set { Some(name.clone()) } else { None };
-    let mut request =
-        Request { delete: sent.delete, set, prune: options.prune, ..Request::default() };
     let home = api.backend.selection().namespace().unwrap_or_default();
     let (files, namespace) = (sent.files, sent.namespace.unwrap_or_else(|| home.to_string()));
     // Each object gets a copy of both.
     if namespace.len() > NAME_BYTES_MAX || files.iter().any(|it| it.name.len() > NAME_BYTES_MAX) {
         return Err(ApiError::invalid("the namespace or the name of a file is too long"));
     }
-    request.objects = api.reading.alone(move || read_all(&files, &namespace)).await??;
+    let objects = api.reading.alone(move || read_all(&files, &namespace)).await??;
+    let removal = if sent.delete { Removal::Named } else { Removal::Pruned };
+    translate(api, options, write, objects, removal).await
+}
+
+/// Which objects a request removes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Removal {
+    Named,
+    Pruned,
+    PrunedExceptClaims,
+}
+
+/// Like [`perform`], for parsed objects.
+pub(super) async fn translate(
+    api: &Api,
+    options: &Options,
+    mut write: Write,
+    objects: Vec<swarm_kube::Object>,
+    removal: Removal,
+) -> Result<(ApplyAnswer, Read), ApiError> {
+    let set = if let Some(Set::Named(name)) = &options.set { Some(name.clone()) } else { None };
+    let (delete, prune) = (removal == Removal::Named, options.prune);
+    let mut request = Request { objects, delete, set, prune, ..Request::default() };
+    let home = api.backend.selection().namespace().unwrap_or_default();
     let (own, api) = (&api.backend, api.with(api.backend.translating()));
     let mut tries = 1..TRIES;
     loop {
@@ -76,6 +97,9 @@ pub(super) async fn perform(
         read.view = migration::preview(read.view);
         let pruned = options.set.as_ref().filter(|_| options.prune);
         request.members = sets::resources(own, &read.view, pruned);
+        if removal == Removal::PrunedExceptClaims {
+            request.members.retain(|it| it.kind != "PersistentVolumeClaim");
+        }
         authorize(own.rights(), &request, &read.view)?;
         let mut changes = swarm_kube::translate(&request, &read.view).map_err(|it| refused(&it))?;
         check_selection(own.selection(), &read.view, &changes)?;

@@ -1,0 +1,276 @@
+//! The agent's loop: observes, lets the state machine decide, stores its state, and only then acts and reports.
+
+use std::collections::BTreeMap;
+use std::future::{pending, poll_fn};
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use swarm_fleet::agent::{Action, Agent, AgentState, Fault, Health, Job, Now, Observation, Source};
+use swarm_fleet::{FleetId, ReleaseKind, SiteFacts, Stage, Summary, Target};
+use swarm_model::access::hub::HubTerms;
+use swarm_model::meta::Version;
+use swarm_model::view::View;
+use tokio::time::{Instant, sleep};
+
+use super::applier::{Applier, Drift, Step};
+use super::control::Control;
+use super::health::Monitor;
+use super::jobs::Jobs;
+use super::{clock, facts, records, status};
+use crate::error::Error;
+use crate::federation::Federation;
+use crate::link::Membership;
+
+const PAUSE_APPLYING: Duration = Duration::from_millis(250);
+const PAUSE_BUSY: Duration = Duration::from_secs(1);
+const PAUSE_IDLE: Duration = Duration::from_secs(5);
+const TENANTS_PERIOD: Duration = Duration::from_secs(30);
+/// A larger target could not be stored, and the agent would then be unable to record a rollback.
+const TARGET_BYTES_MAX: usize = 512 << 10;
+
+/// Runs the agent while the cluster is a site. New terms start it anew, so that it checks waiting releases again.
+pub(crate) async fn run(fed: Federation, applier: Arc<dyn Applier>) {
+    let (fed, applier, mut views) = (&fed, &*applier, fed.host().views());
+    let version = |view: &View| view.records.get(HubTerms::KEY).map(|it| it.version);
+    loop {
+        let view = views.borrow_and_update().clone();
+        let (before, site) = (version(&view), HubTerms::of(&view).zip(Membership::of(&view)));
+        drop(view);
+        let work = async {
+            let Some((terms, membership)) = site else { return pending().await };
+            let (site, required_key) = (membership.name.to_string(), terms.required_key);
+            let jobs = Jobs { fed, applier, control: Control::default(), site, required_key };
+            tokio::join!(
+                drive(&jobs).boxed(),
+                jobs.control.run(fed).boxed(),
+                status::serve(fed, &jobs.control).boxed()
+            );
+        };
+        tokio::select! {
+            biased;
+            is_open = views.wait_for(|it| version(it) != before).map(|it| it.is_ok()) => if !is_open { return },
+            () = work => {}
+        }
+    }
+}
+
+enum Work {
+    /// With the revision at its start.
+    Job(Box<Job>, u64),
+    Comparison(FleetId),
+}
+
+struct Driver<'a> {
+    jobs: &'a Jobs<'a>,
+    agent: Agent,
+    /// The record as it was last read or written. A difference is a hold or a bundle from another manager.
+    stored: AgentState,
+    version: Option<Version>,
+    monitors: BTreeMap<FleetId, Monitor>,
+    /// Polled only while the state is stored.
+    work: Vec<(Work, BoxFuture<'a, Result<Drift, Fault>>)>,
+    began: Instant,
+    tenants_due: Instant,
+    premises: crate::tenants::Premises,
+    conflicts: Vec<String>,
+    /// Why the newest target was not taken.
+    refusal: Option<String>,
+}
+
+async fn drive(jobs: &Jobs<'_>) {
+    let host = jobs.fed.host();
+    // A new leader may not have applied the last changes of its predecessor yet.
+    while host.backend().read_barrier().await.is_err() {
+        sleep(PAUSE_APPLYING).await;
+    }
+    let (mut views, mut targets) = (host.views(), jobs.control.target.subscribe());
+    targets.mark_changed();
+    let (stored, began) = (records::load(&host.view()), Instant::now());
+    let (agent, tenants_due) = (Agent::new(stored.clone()), began);
+    let (version, monitors, work, conflicts, refusal) = Default::default();
+    let mut driver = Driver {
+        jobs,
+        agent,
+        stored,
+        version,
+        monitors,
+        work,
+        began,
+        tenants_due,
+        premises: Default::default(),
+        conflicts,
+        refusal,
+    };
+    loop {
+        if let Err(error) = driver.turn().await {
+            tracing::debug!(%error, "cannot store the state of the site's agent");
+            sleep(PAUSE_APPLYING).await;
+            continue;
+        }
+        let is_applying = driver.stored.fleets.values().any(|it| it.stage == Stage::Applying);
+        let pause = match (is_applying, driver.agent.is_busy()) {
+            (true, _) => PAUSE_APPLYING,
+            (false, true) => PAUSE_BUSY,
+            (false, false) => PAUSE_IDLE,
+        };
+        tokio::select! {
+            () = sleep(pause) => {}
+            Ok(()) = views.changed() => {}
+            () = driver.finish_one() => {}
+            Ok(()) = targets.changed() => match targets.borrow_and_update().as_deref() {
+                Some(target) => driver.accept(target, Source::Link),
+                None => driver.agent.disconnected(),
+            },
+        }
+    }
+}
+
+impl Driver<'_> {
+    fn accept(&mut self, target: &Target, source: Source) {
+        self.tenants_due = self.began;
+        self.refusal = if serde_json::to_vec(target).unwrap_or_default().len() > TARGET_BYTES_MAX {
+            Some(format!("the hub's target for this site has over {TARGET_BYTES_MAX} bytes"))
+        } else {
+            self.agent.accept(target.clone(), source).err().map(|it| it.to_string())
+        };
+    }
+
+    /// Takes over what others have written into the record.
+    fn follow(&mut self, view: &View) {
+        let version = view.records.get(AgentState::KEY).map(|it| it.version);
+        if std::mem::replace(&mut self.version, version) != version {
+            let stored = records::load(view);
+            if stored.hold != self.stored.hold {
+                self.agent.hold(stored.hold);
+            }
+            if stored.source == Source::Bundle
+                && (&stored.target, stored.source) != (&self.stored.target, self.stored.source)
+            {
+                self.accept(&stored.target, Source::Bundle);
+            }
+            self.stored = stored;
+        }
+    }
+
+    async fn turn(&mut self) -> Result<(), Error> {
+        let (jobs, host) = (self.jobs, self.jobs.fed.host());
+        let (view, wall) = (host.view(), host.now());
+        let now = Now { uptime: self.began.elapsed(), wall, minute: clock::minute(wall) };
+        let facts = facts::of(&view);
+        self.follow(&view);
+        self.observe(&view, &facts, &now);
+        for job in self.agent.step(&now, &facts) {
+            let is_new = self
+                .agent
+                .state()
+                .fleets
+                .get(&job.fleet)
+                .is_some_and(|it| it.stage == Stage::Applying);
+            let work = Work::Job(Box::new(job.clone()), view.revision.0);
+            self.work.push((
+                work,
+                async move { jobs.run(&job, is_new).await.map(|()| Drift::None) }.boxed(),
+            ));
+        }
+        self.work.retain(|(work, _)| !matches!(work, Work::Job(job, _) if !self.agent.wants(job)));
+        let state = self.agent.state().clone();
+        if state != self.stored {
+            jobs.fed.edit(records::save(&view, &state)).await?;
+            for (fleet, it) in &state.fleets {
+                if self.stored.fleets.get(fleet).map(|it| it.stage) != Some(it.stage) {
+                    let (release, error) = (it.attempt.order.number, it.failure.as_deref());
+                    tracing::info!(%fleet, release, stage = ?it.stage, error, "a release has reached a stage");
+                }
+            }
+            self.stored = state;
+        }
+        if let Some(tenancy) = &self.stored.target.tenancy
+            && (self.premises.advance(&host.view(), self.stored.hold.is_some())
+                || Instant::now() >= self.tenants_due)
+        {
+            self.conflicts =
+                crate::tenants::follow(host, tenancy, self.stored.hold.is_some()).boxed().await;
+            self.tenants_due = Instant::now() + TENANTS_PERIOD;
+        }
+        let notes = self.refusal.iter().chain(&self.conflicts).cloned().collect();
+        jobs.control
+            .summary
+            .send_replace(Some(Summary { notes, ..self.agent.summary(facts) }.bounded()));
+        Ok(())
+    }
+
+    fn observe(&mut self, view: &View, facts: &SiteFacts, now: &Now) {
+        for (id, fleet) in self.agent.state().fleets.clone() {
+            let Some(release) = fleet.current().cloned() else { continue };
+            let changes =
+                |it: &Job| it.fleet == id && !matches!(it.action, Action::Prepare | Action::Probe);
+            if self.work.iter().any(|(it, _)| matches!(it, Work::Job(job, _) if changes(job))) {
+                continue;
+            }
+            if release.order.kind == ReleaseKind::Programs {
+                let health = match facts.nodes - facts.nodes_ready {
+                    0 => Health::Healthy,
+                    count => {
+                        Health::Pending(format!("{count} of {} nodes are not ready", facts.nodes))
+                    }
+                };
+                self.agent
+                    .observe(&id, Observation { health, drifted: false, room: BTreeMap::new() });
+            }
+            let Some(home) = records::home(view, &id) else { continue };
+            let (jobs, monitor) = (self.jobs, self.monitors.entry(id.clone()).or_default());
+            monitor.trial.take_if(|_| !matches!(fleet.stage, Stage::Applying | Stage::Soaking));
+            self.agent.observe(&id, monitor.observe(view, &home, &release.order.shares, now));
+            let members = Some(home.members(view));
+            // One comparison at a time leaves the planner to the site's users.
+            let is_free = !self.work.iter().any(|(it, _)| matches!(it, Work::Comparison(_)));
+            if is_free && fleet.stage != Stage::Applying && monitor.compared != members {
+                monitor.compared = members;
+                let work = Work::Comparison(id.clone());
+                let compare = async move {
+                    let drift = jobs.perform(&id, &release, Step::Compare).await;
+                    if matches!(drift, Err(Fault::Transient(_))) {
+                        sleep(PAUSE_IDLE).await;
+                    }
+                    drift
+                };
+                self.work.push((work, compare.boxed()));
+            }
+        }
+    }
+
+    /// Waits for one piece of work, and takes its result. Cancel safe.
+    async fn finish_one(&mut self) {
+        let first = poll_fn(|context| {
+            let mut polls = self
+                .work
+                .iter_mut()
+                .enumerate()
+                .map(|(at, (_, it))| it.poll_unpin(context).map(|it| (at, it)));
+            polls.find(Poll::is_ready).unwrap_or(Poll::Pending)
+        });
+        let (at, result) = first.await;
+        match self.work.remove(at).0 {
+            Work::Comparison(id) => {
+                let monitor = self.monitors.entry(id).or_default();
+                match result {
+                    Ok(drift) => monitor.drift = drift,
+                    Err(Fault::Permanent(_)) => monitor.drift = Drift::Changed,
+                    Err(Fault::Transient(_)) => monitor.compared = None,
+                }
+            }
+            Work::Job(job, start) => {
+                if result.is_ok() && !matches!(job.action, Action::Prepare | Action::Probe) {
+                    self.work
+                        .retain(|(it, _)| !matches!(it, Work::Comparison(id) if *id == job.fleet));
+                    self.monitors.remove(&job.fleet);
+                    self.monitors.entry(job.fleet.clone()).or_default().trial = Some(start);
+                }
+                self.agent.finished(&job, result.map(drop));
+            }
+        }
+    }
+}

@@ -1,0 +1,140 @@
+//! Judges the services of a fleet, by the rules with which `swarm apply` waits for them.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use swarm_control::progress::{Ending, Expect, Phase, Seen, progress};
+use swarm_fleet::agent::{Health, Now, Observation};
+use swarm_model::id::ServiceId;
+use swarm_model::meta::Version;
+use swarm_model::service::Service;
+use swarm_model::task_state::ObservedState;
+use swarm_model::update::UpdateKind;
+use swarm_model::view::View;
+
+use super::applier::{Drift, Home};
+use super::facts::count;
+
+/// How long the tasks of a new release must run before its soak begins.
+const MONITOR: Duration = Duration::from_secs(2);
+
+/// What the agent has seen of a fleet since it last changed the fleet's objects.
+#[derive(Default)]
+pub(super) struct Monitor {
+    /// The revision before the release that is on trial.
+    pub(super) trial: Option<u64>,
+    pub(super) drift: Drift,
+    /// The members of the last comparison. Only a change of theirs needs another one.
+    pub(super) compared: Option<BTreeMap<u128, Version>>,
+    services: BTreeMap<(ServiceId, Version), Watched>,
+}
+
+#[derive(Default)]
+struct Watched {
+    seen: Seen,
+    /// The restarts in place, which may begin and end between two looks.
+    restarts: Option<u64>,
+    unsteady_until: Duration,
+}
+
+impl Monitor {
+    pub(super) fn observe(
+        &mut self,
+        view: &View,
+        home: &Home,
+        shares: &BTreeMap<String, u32>,
+        now: &Now,
+    ) -> Observation {
+        let mut health = match &self.drift {
+            Drift::Missing(name) => {
+                Health::Failed(format!("service {name} was removed on the site"))
+            }
+            Drift::None | Drift::Changed | Drift::Ending => Health::Healthy,
+        };
+        let (mut room, mut before) = (BTreeMap::new(), std::mem::take(&mut self.services));
+        for service in home.services(view) {
+            let key = (service.id, service.template_version);
+            let watched =
+                self.services.entry(key).or_insert(before.remove(&key).unwrap_or_default());
+            let name = home.declared(service.spec.name.as_str(), &service.spec.owner);
+            let active = view.tasks_of(service.id).filter(|it| it.is_active() && it.node.is_none());
+            let unplaced = count(active.filter(|it| {
+                it.status.state == ObservedState::Pending && !it.status.error.is_empty()
+            }));
+            let fit =
+                shares.get(name).filter(|_| unplaced > 0).map(|it| it.saturating_sub(unplaced));
+            room.extend(fit.map(|fit| (name.to_owned(), fit)));
+            let own = watched.judge(view, service, self.trial, fit, now);
+            if matches!(
+                (&health, &own),
+                (Health::Healthy, _) | (Health::Pending(_), Health::Failed(_))
+            ) {
+                health = own;
+            }
+        }
+        Observation { health, drifted: self.drift != Drift::None, room }
+    }
+}
+
+impl Watched {
+    /// `fit` is the number of replicas that suffices, if a share has no room.
+    fn judge(
+        &mut self,
+        view: &View,
+        service: &Service,
+        trial: Option<u64>,
+        fit: Option<u32>,
+        now: &Now,
+    ) -> Health {
+        let (name, is_job) = (&service.spec.name, service.spec.mode.is_job());
+        let rollback = service.update.as_ref().filter(|it| it.kind == UpdateKind::Rollback);
+        let expect = Expect {
+            since: (!is_job).then_some(Version(0)),
+            // A rollback counts only against the release that has caused it.
+            back: rollback.is_some_and(|it| trial.is_none_or(|start| it.id.0 <= start)),
+            monitor: trial.map_or(Duration::ZERO, |_| MONITOR),
+        };
+        self.seen.elapsed = now.uptime;
+        let found = progress(view, service, expect, &mut self.seen, now.wall);
+        let active = || view.tasks_of(service.id).filter(|it| it.is_active());
+        let restarts =
+            active().filter_map(|it| it.status.restarts).map(|it| u64::from(it.count)).sum();
+        if self.restarts.replace(restarts).is_some_and(|before| before < restarts) {
+            self.unsteady_until = now.uptime + expect.monitor;
+        }
+        // The advice after the semicolon is for a service that is managed by hand.
+        let short = |text: &str| text.split("; ").next().unwrap_or_default().to_owned();
+        let (message, reason) =
+            (short(&found.message), found.reasons.first().map(|it| short(&it.text)));
+        let why = reason
+            .filter(|it| !message.contains(it))
+            .map_or(message.clone(), |it| format!("{message}: {it}"));
+        let is_scaling =
+            service.spec.autoscale.is_some() && found.ready > 0 && found.reasons.is_empty();
+        match found.phase {
+            Phase::Ended(Ending::Replaced) => {
+                self.seen = Seen::default();
+                Health::Pending(why)
+            }
+            Phase::Ended(ending) if !ending.is_success() => Health::Failed(why),
+            Phase::RollingBack if !expect.back => Health::Failed(why),
+            _ if now.uptime < self.unsteady_until && !is_job => {
+                Health::Pending(format!("a task of {name} has restarted"))
+            }
+            Phase::Starting if is_scaling || fit.is_some_and(|fit| found.ready >= fit) => {
+                Health::Healthy
+            }
+            Phase::Ended(_)
+                if !is_job && active().any(|it| it.status.runs() && !it.status.is_ready()) =>
+            {
+                Health::Pending(format!("a task of {name} is not ready"))
+            }
+            Phase::Ended(_) => Health::Healthy,
+            Phase::Starting
+            | Phase::Updating
+            | Phase::RollingBack
+            | Phase::Running
+            | Phase::Draining => Health::Pending(why),
+        }
+    }
+}

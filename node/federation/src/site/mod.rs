@@ -1,0 +1,18 @@
+//! The agent of a site. It runs on the site's leader, and drives the state machine of `swarm-fleet`.
+//!
+//! All that the agent needs is in the site's own records, so a new leader continues without the hub.
+
+mod applier;
+pub(crate) mod clock;
+mod control;
+mod driver;
+mod facts;
+mod health;
+mod jobs;
+pub(crate) mod records;
+mod status;
+
+pub use applier::{Applier, Change, Drift, Home, Step};
+pub(crate) use driver::run;
+pub use records::{accept, check, hold};
+pub use status::{HubStatus, status, summary};
