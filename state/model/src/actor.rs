@@ -51,6 +51,10 @@ pub enum Signed {
         #[serde(rename = "Until")]
         until: Timestamp,
     },
+    /// A caller for whom this site's hub vouches.
+    Hub,
+    /// A release from this site's hub.
+    Release,
 }
 
 impl Actor {

@@ -1,5 +1,6 @@
 //! Accounts, credentials, roles and grants as they are stored. The crate `swarm-access` decides what they allow.
 
+pub mod hub;
 pub mod identity;
 mod oidc;
 mod subject;
@@ -106,6 +107,18 @@ pub struct Grant {
     pub namespace: Option<Namespace>,
     /// The name of the binding in `namespace` from which the grant was made.
     pub binding: Option<String>,
+    /// Set if the role applies on sites instead of this cluster.
+    #[serde(default)]
+    pub sites: Option<GrantSites>,
+}
+
+/// The sites on which a grant applies.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GrantSites {
+    /// The text of their selector.
+    pub selector: String,
+    /// Until this time, the sites also accept the user's public keys directly.
+    pub offline_until: Option<Timestamp>,
 }
 
 /// One change of [`Access`].

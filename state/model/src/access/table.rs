@@ -41,6 +41,7 @@ impl Default for Access {
             role: RoleName { namespace: None, name: ADMIN.to_owned() },
             namespace: None,
             binding: None,
+            sites: None,
         }));
         access
     }

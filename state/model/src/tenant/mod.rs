@@ -9,5 +9,7 @@ mod table;
 pub use admission::{Admission, Charge};
 pub use allowance::{Allowance, AllowedBind, ParseAllowanceError};
 pub use amounts::{Amounts, STATE_BYTES_MAX};
-pub use spec::{Confinement, Level, NamespaceEdit, NamespaceRecord, NamespaceSpec, Quota, Tenant};
+pub use spec::{
+    Confinement, HubMark, Level, NamespaceEdit, NamespaceRecord, NamespaceSpec, Quota, Tenant,
+};
 pub use table::Namespaces;

@@ -110,6 +110,12 @@ pub struct NamespaceSpec {
     /// Exceptions to the level.
     #[cfg_attr(feature = "schema", schema(value_type = Vec<String>))]
     pub allow: BTreeSet<Allowance>,
+    /// On a hub: the selector of the sites that get this namespace, each with these settings.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sites: Option<String>,
+    /// On a site: set if the namespace belongs to a hub. Ignored in requests.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub hub: Option<HubMark>,
 }
 
 impl NamespaceSpec {
@@ -127,6 +133,18 @@ impl NamespaceSpec {
         *cpu = cpu.or(self.quota.cpu.map(|it| MilliCpu(share(it.0, 100, 1000))));
         *memory = memory.or(self.quota.memory.map(|it| Bytes(share(it.0, 128 << 20, 1 << 30))));
     }
+}
+
+/// Ties a namespace of a site to one of its hub.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(rename_all = "PascalCase")]
+pub struct HubMark {
+    /// The text of the hub's key.
+    pub hub: String,
+    /// The number of the hub's tenant, or 0 for another namespace: a later tenant of the name inherits nothing.
+    /// Absent if the site has handed the namespace over, and the hub has not taken it yet.
+    pub tenant: Option<Tenant>,
 }
 
 /// A namespace that has settings.
