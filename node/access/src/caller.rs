@@ -1,10 +1,13 @@
 //! The sender of a request, and the credential that identifies it.
 
 use std::fmt;
+use std::sync::Arc;
 
+use swarm_model::access::hub::HubUser;
 use swarm_model::access::{Access, AccountName, Credential, CredentialKind, Grantee};
 use swarm_model::actor::{Actor, Signed, User};
 use swarm_model::id::{CredentialId, NodeId};
+use swarm_model::namespace::Namespace;
 use swarm_model::task::Task;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
@@ -29,6 +32,26 @@ pub enum Caller {
     },
     /// A client with a credential.
     Account(User),
+    /// The hub of this site, within the rights that the site has given it.
+    Hub(Arc<FromHub>),
+}
+
+/// The ways in which a hub acts on a site.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum FromHub {
+    /// A request that the hub has passed on.
+    Command(HubUser),
+    /// A client with a public key that the hub has copied to the site.
+    Key {
+        /// The holder's name on the hub.
+        name: String,
+        /// The key's digest.
+        digest: String,
+    },
+    /// A release for this namespace of the site. Its signature has been checked, if the site requires one.
+    Release(Namespace),
+    /// Such a release, whose author is only an editor of the namespace.
+    EditorsRelease(Namespace),
 }
 
 impl Caller {
@@ -52,8 +75,14 @@ impl Caller {
         let credential = CredentialId::from_raw(match signed {
             Signed::Task(id) => id.raw(),
             Signed::Account { id, .. } => id.raw(),
+            Signed::Hub | Signed::Release => 0,
         });
         Self::Account(User { name: account.to_string(), credential, signed: Some(signed) })
+    }
+
+    /// Whether the caller has a name, rather than a user id of this machine.
+    pub fn is_named(&self) -> bool {
+        matches!(self, Self::Account(_) | Self::Hub(_))
     }
 
     /// The origin of the changes that this caller sends to `node`.
@@ -64,6 +93,15 @@ impl Caller {
                 Actor { node, uid: Some(*uid), user: None }
             }
             Self::Account(user) => Actor { node, uid: None, user: Some(Box::new(user.clone())) },
+            Self::Hub(from) => {
+                let signed = Some(match **from {
+                    FromHub::Command(_) | FromHub::Key { .. } => Signed::Hub,
+                    FromHub::Release(_) | FromHub::EditorsRelease(_) => Signed::Release,
+                });
+                let user =
+                    User { name: self.to_string(), credential: CredentialId::default(), signed };
+                Actor { node, uid: None, user: Some(Box::new(user)) }
+            }
         }
     }
 }
@@ -87,6 +125,7 @@ pub(crate) fn credential_of(
             let is_current = access.login_of(found).is_none_or(|it| Some(&it.issuer) == issuer);
             return is_current.then(|| found.clone()).ok_or(Denial::LoggedOut);
         }
+        Some(Signed::Hub | Signed::Release) => return Err(Denial::Unknown),
         Some(Signed::Task(id)) => (
             view.tasks.get(&id).filter(|it| it.holds_node()).and_then(|it| account_of(view, it)),
             None,
@@ -129,6 +168,12 @@ impl fmt::Display for Caller {
             Self::Anonymous => f.write_str("anonymous"),
             Self::Owner { uid } | Self::Group { uid } => write!(f, "uid {uid}"),
             Self::Account(user) => f.write_str(&user.name),
+            Self::Hub(from) => match &**from {
+                FromHub::Command(HubUser { name, .. }) | FromHub::Key { name, .. } => {
+                    write!(f, "hub:{name}")
+                }
+                FromHub::Release(_) | FromHub::EditorsRelease(_) => f.write_str("hub"),
+            },
         }
     }
 }

@@ -8,16 +8,13 @@ use swarm_model::units::Timestamp;
 use crate::action::Action;
 use crate::caller::{Caller, valid};
 use crate::denial::Denial;
+use crate::granted::Granted;
 use crate::resources::{
     CLUSTER_GRANTS, CLUSTER_ROLES, CREATE, CREDENTIALS, DELETE, DELETE_COLLECTION, GRANTS, PATCH,
     ROLES, Resource, SERVICE_ACCOUNTS, SERVICE_TOKENS, UPDATE, USERS,
 };
-use crate::rights::{Granted, Rights};
-use crate::roles;
-
-/// Maximum number of combinations of verb, group, resource and name in a role. Each one is compared with the
-/// rules of a caller who stores or grants the role.
-const COMBINATIONS_MAX: usize = 20_000;
+use crate::rights::Rights;
+use crate::roles::{self, COMBINATIONS_MAX};
 
 impl Action {
     /// `verb` on the service accounts of `namespace`, or on users.
@@ -83,6 +80,7 @@ fn has_admin(access: &Access, now: Timestamp) -> bool {
         let rules = roles::rules(access, &grant.role);
         can_log_in
             && grant.namespace.is_none()
+            && grant.sites.is_none()
             && rules.is_some_and(|it| roles::allow_everything(it))
     })
 }
@@ -139,6 +137,9 @@ impl Judge<'_> {
             AccessEdit::RemoveRole(role) => self.any(&on_role(DELETE, role), &[DELETE_COLLECTION]),
             AccessEdit::AddGrant(grant) => {
                 self.change_grant(CREATE, grant)?;
+                if grant.sites.is_some() {
+                    self.holds(grant.namespace.as_ref(), &roles::PROXY)?;
+                }
                 match roles::rules(self.access, &grant.role) {
                     Some(rules) => self.holds(grant.namespace.as_ref(), rules),
                     None if self.rights.is_admin() => Ok(()),
@@ -184,19 +185,13 @@ impl Judge<'_> {
             return Ok(());
         }
         self.rights.check(&Action::on_credentials(CREATE, self.home(new.account)))?;
-        let Granted(granted) = Granted::of(self.access, Grantee::Account(new.account));
+        let Granted(granted) = Granted::anywhere(self.access, Grantee::Account(new.account));
         granted.iter().try_for_each(|(place, rules)| self.holds(place.as_ref(), rules))
     }
 
     /// Checks that the caller has all of `rules` in `namespace`.
     fn holds(&self, namespace: Option<&Namespace>, rules: &[Rule]) -> Result<(), Denial> {
-        let size = |it: &Rule| {
-            let lists = [&it.verbs, &it.groups, &it.resources, &it.names];
-            lists.iter().map(|list| list.len().max(1)).fold(1, usize::saturating_mul)
-        };
-        if !self.rights.is_admin()
-            && rules.iter().map(size).fold(0, usize::saturating_add) > COMBINATIONS_MAX
-        {
+        if !self.rights.is_admin() && roles::combinations(rules) > COMBINATIONS_MAX {
             return Err(Denial::Forbidden(format!(
                 "the role allows over {COMBINATIONS_MAX} actions: split it"
             )));

@@ -11,8 +11,8 @@ use swarm_model::service::ServiceSpec;
 use swarm_model::task::Task;
 use swarm_model::view::View;
 
+use crate::granted::Granted;
 use crate::lens::{Lens, Selection};
-use crate::rights::Granted;
 use crate::values;
 
 /// Follows the state through one lens.

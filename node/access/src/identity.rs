@@ -15,7 +15,8 @@ use swarm_model::view::View;
 
 use crate::caller::account_of;
 use crate::denial::Denial;
-use crate::rights::{Granted, Rights};
+use crate::granted::Granted;
+use crate::rights::Rights;
 use crate::roles;
 
 type Verdict = Result<(), Denial>;
@@ -27,7 +28,7 @@ impl Rights {
     /// A right that only the account has.
     pub fn check_covers(&self, access: &Access, account: &AccountName, deed: &str) -> Verdict {
         let Some(found) = access.account_named(account) else { return Ok(()) };
-        let granted = Granted::of(access, Grantee::Account(found.id));
+        let granted = Granted::anywhere(access, Grantee::Account(found.id));
         let lacking =
             granted.0.iter().find_map(|(place, rules)| self.lacking(place.as_ref(), rules));
         let (Some(action), caller) = (lacking, self.caller()) else { return Ok(()) };

@@ -14,6 +14,7 @@ use swarm_model::plan::Change;
 use swarm_model::resource::ResourceKey;
 use swarm_model::service::{Service, ServiceMode, ServiceSpec};
 use swarm_model::slot::Slot;
+use swarm_model::tenant::NamespaceEdit;
 use swarm_model::view::View;
 
 use crate::action::Action;
@@ -169,6 +170,9 @@ impl Judge<'_> {
                 Edit::PutResource { spec, .. } => self.check(&Action::on_key(UPDATE, &spec.key))?,
                 Edit::RemoveResource { key } => self.check(&Action::on_key(DELETE, key))?,
                 Edit::Require { .. } => self.writer()?,
+                Edit::Namespace(edit)
+                    if matches!(**edit, NamespaceEdit::Remove(_))
+                        && self.rights.removable().any(|it| it == edit.name()) => {}
                 Edit::Namespace(_) => self.admin("change the settings of a namespace")?,
                 Edit::CreateObject { id, spec, .. } | Edit::UpdateObject { id, spec, .. }
                     if is_translated =>

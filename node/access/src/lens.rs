@@ -10,8 +10,9 @@ use swarm_model::resource::ResourceKey;
 use swarm_model::view::View;
 
 use crate::action::Action;
+use crate::granted::Granted;
 use crate::resources::{GET, LIST, NODES, SECRETS};
-use crate::rights::{Granted, Rights};
+use crate::rights::Rights;
 
 /// The namespaces that a request asks for.
 #[derive(Debug, Clone, PartialEq, Eq)]

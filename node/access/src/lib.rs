@@ -9,6 +9,8 @@ mod caller;
 mod delegation;
 mod denial;
 mod filter;
+mod granted;
+mod hub;
 mod identity;
 mod judge;
 mod lens;
@@ -20,7 +22,7 @@ pub mod roles;
 pub mod values;
 
 pub use action::Action;
-pub use caller::{Caller, account_of};
+pub use caller::{Caller, FromHub, account_of};
 pub use denial::Denial;
 pub use filter::Filter;
 pub use judge::judge;

@@ -4,7 +4,7 @@ use crate::action::Action;
 use crate::caller::Caller;
 use crate::denial::Denial;
 use crate::lens::{Lens, Selection};
-use crate::resources::{CREATE, DELETE, OBJECTS, Resource, SERVICES, TASKS, UPDATE};
+use crate::resources::{CREATE, DELETE, NAMESPACES, OBJECTS, Resource, SERVICES, TASKS, UPDATE};
 use crate::rights::Rights;
 
 /// What a route demands of its caller. In addition, each change is judged by the objects that it touches.
@@ -66,6 +66,7 @@ pub fn admit(rights: &Rights, need: Need, selection: &Selection) -> Result<Lens,
             let first = results.next().expect("a route names at least one resource");
             first.or_else(|denial| results.find_map(Result::ok).ok_or(denial))
         }
+        Need::Right(DELETE, NAMESPACES) if rights.removable().next().is_some() => Ok(Lens::WHOLE),
         // A drain or a report about a node concerns the objects of all namespaces.
         Need::Right(verb, resource) if !resource.is_namespaced => {
             let action = Action::new(verb, resource, selection.namespace().as_ref());

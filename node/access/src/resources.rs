@@ -135,7 +135,25 @@ resources! {
     BUILDS = "swarm", "builds", false;
     /// The registry logins of the cluster and of its machines.
     LOGINS = "swarm", "registrylogins", false;
+    /// The sites of a hub.
+    SITES = "swarm", "sites", false;
+    /// Requests to sites. `get` makes the caller's other rights in the same place apply there.
+    SITE_PROXY = "swarm", "sites/proxy", true;
+    /// The tokens with which sites join.
+    SITE_TOKENS = "swarm", "sitetokens", false;
+    /// The hub of a site, and the rights that it has there.
+    HUBS = "swarm", "hubs", false;
+    /// Bundles and their receipts.
+    BUNDLES = "swarm", "bundles", false;
+    /// Fleets and their releases.
+    FLEETS = "swarm", "fleets", true;
+    /// Pauses, resumptions and rollbacks of a fleet.
+    FLEET_ROLLOUT = "swarm", "fleets/rollout", true;
 }
+
+/// The resources that a hub never changes on a site.
+pub(crate) const OF_FEDERATION: [Resource; 6] =
+    [SITES, SITE_TOKENS, HUBS, BUNDLES, FLEETS, FLEET_ROLLOUT];
 
 /// The resources that each tenant has for itself. All other namespaces share those of the cluster.
 pub const OF_TENANTS: [Resource; 6] = [IMAGES, IMAGE_DATA, PULL, PUSH, BUILDS, LOGINS];

@@ -1,9 +1,9 @@
 //! The rights of one caller, and the function that decides each action.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use swarm_model::access::{ADMIN, Access, Credential, Grantee, Rule, SOCKET_GROUP};
+use swarm_model::actor::{Signed, User};
 use swarm_model::cluster::WorkerChanges;
 use swarm_model::id::NodeId;
 use swarm_model::namespace::Namespace;
@@ -15,66 +15,17 @@ use swarm_model::view::View;
 use crate::action::Action;
 use crate::caller::{Caller, credential_of};
 use crate::denial::Denial;
+use crate::granted::Granted;
+use crate::hub::Limit;
 use crate::resources::{
     ATTACH, BACKUPS, BUILDS, CLUSTER, CONFIGS, CREATE, DELETE, EXEC, FORWARD, GET, IMAGES,
-    JOIN_TOKENS, LIST, LOGINS, NODES, PATCH, PROGRAMS, PULL, PUSH, READS, RECOVERY, SERVICES,
-    UPDATE, VOLUME_DATA, WRITES,
+    JOIN_TOKENS, LIST, LOGINS, NODES, OF_FEDERATION, PATCH, PROGRAMS, PULL, PUSH, RECOVERY,
+    SERVICES, SITE_PROXY, UPDATE, VOLUME_DATA, WRITES,
 };
 use crate::roles;
 
 pub(crate) const READ_ONLY: &str =
     "this node is a worker, where the dashboard has at most the role viewer: use a manager";
-
-/// Lists of rules, each with the namespace in which it applies; `None` is the whole cluster.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct Granted(pub(crate) Vec<(Option<Namespace>, Arc<[Rule]>)>);
-
-impl Granted {
-    pub(crate) fn of(access: &Access, to: Grantee) -> Self {
-        let is_program = matches!(&to, Grantee::Account(id)
-            if access.accounts().get(id).is_some_and(|it| it.name.namespace.is_some()));
-        let mut all = Vec::new();
-        for grant in access.grants_of(to) {
-            let Some(rules) = roles::rules(access, &grant.role) else { continue };
-            all.push((grant.namespace.clone(), rules.clone()));
-            // A chart that binds `view` to its service account expects the content of ConfigMaps.
-            if is_program && grant.binding.is_some() && roles::hide_values(rules) {
-                all.push((grant.namespace.clone(), roles::VALUES.clone()));
-            }
-        }
-        Self(all)
-    }
-
-    pub(crate) fn allows(&self, action: &Action) -> bool {
-        self.0.iter().any(|(place, rules)| {
-            (place.is_none() || *place == action.namespace || action.is_shared())
-                && rules.iter().any(|rule| action.matches(rule))
-        })
-    }
-
-    /// The namespaces in which `action` is allowed; `None` for all.
-    pub(crate) fn namespaces(&self, action: &Action) -> Option<BTreeSet<Namespace>> {
-        let matching = self.0.iter().filter(|(_, rules)| rules.iter().any(|it| action.matches(it)));
-        matching.map(|(place, _)| place.clone()).collect()
-    }
-
-    /// Whether the values of the object that `get` names are hidden: a viewer's or operator's grant shows the
-    /// object, and no other grant does.
-    pub(crate) fn hides(&self, get: &Action) -> bool {
-        let here = || self.0.iter().filter(|(place, _)| place.is_none() || *place == get.namespace);
-        let mut others = here().filter(|it| !roles::hide_values(&it.1)).flat_map(|it| it.1.iter());
-        here().any(|it| roles::hide_values(&it.1))
-            && !others.any(|rule| READS.into_iter().any(|verb| get.with_verb(verb).matches(rule)))
-    }
-
-    pub(crate) fn may_hide(&self) -> bool {
-        self.0.iter().any(|it| roles::hide_values(&it.1))
-    }
-
-    pub(crate) fn is_admin(&self) -> bool {
-        self.0.iter().any(|(place, rules)| place.is_none() && roles::allow_everything(rules))
-    }
-}
 
 /// What a caller may do through one node.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -91,6 +42,8 @@ pub struct Rights {
     /// Whether the request comes from a session of the dashboard.
     is_session: bool,
     namespaces: Namespaces,
+    /// Set if the caller acts for this site's hub.
+    pub(crate) hub: Option<Arc<Limit>>,
 }
 
 impl Rights {
@@ -100,12 +53,22 @@ impl Rights {
     /// When the caller's credential is no longer valid.
     pub fn of(view: &View, node: NodeId, caller: &Caller, now: Timestamp) -> Result<Self, Denial> {
         let access = &*view.access;
+        let (mut hub, mut home) = (None, None);
         let (granted, credential) = match caller {
             Caller::Anonymous => (Granted::default(), None),
             Caller::Owner { .. } => {
                 (Granted(Vec::from_iter(roles::built_in(ADMIN).map(|it| (None, it.clone())))), None)
             }
             Caller::Group { .. } => (Granted::of(access, Grantee::SocketGroup), None),
+            Caller::Hub(from) => {
+                let (limit, granted, namespace) = Limit::apply(view, from, now)?;
+                (hub, home) = (Some(limit), Some(namespace));
+                (granted, None)
+            }
+            // The serving node has applied the hub's rules. The leader knows only the site's limit.
+            Caller::Account(User {
+                signed: Some(it @ (Signed::Hub | Signed::Release)), ..
+            }) => (hub.insert(Limit::of(view, *it == Signed::Release)?).most.clone(), None),
             Caller::Account(user) => {
                 let mut found = credential_of(view, user, now)?;
                 let mut granted = Granted::of(access, Grantee::Account(found.account));
@@ -121,7 +84,8 @@ impl Rights {
             view.cluster.as_ref().map_or(WorkerChanges::Refuse, |it| it.spec.worker_changes);
         Ok(Self {
             caller: caller.clone(),
-            home: credential.as_ref().and_then(|it| access.home_of(it.account).cloned()),
+            home: credential.as_ref().and_then(|it| access.home_of(it.account).cloned()).or(home),
+            hub: hub.map(Arc::new),
             credential,
             granted,
             at: now,
@@ -138,19 +102,21 @@ impl Rights {
         let Some(viewer) = roles::built_in("viewer").filter(|_| self.is_on_worker()) else {
             return self;
         };
-        let holder = |rules: &Arc<[Rule]>| Self {
-            granted: Granted(vec![(None, rules.clone())]),
-            ..Self::default()
-        };
-        let limit = holder(viewer);
-        let is_within = |it: &&Rule| limit.lacking(None, std::slice::from_ref(*it)).is_none();
         for (_, rules) in &mut self.granted.0 {
-            *rules = match holder(rules).lacking(None, viewer) {
-                None => viewer.clone(),
-                Some(_) => rules.iter().filter(is_within).cloned().collect(),
-            };
+            *rules = Self::within(rules, viewer);
         }
         self
+    }
+
+    /// The part of `rules` that `limit` allows, too. A rule that exceeds the limit is left out as a whole.
+    pub(crate) fn within(rules: &Arc<[Rule]>, limit: &Arc<[Rule]>) -> Arc<[Rule]> {
+        let [own, most] = [rules, limit]
+            .map(|it| Self { granted: Granted(vec![(None, it.clone())]), ..Self::default() });
+        if own.lacking(None, limit).is_none() {
+            return limit.clone();
+        }
+        let is_within = |it: &&Rule| most.lacking(None, std::slice::from_ref(*it)).is_none();
+        rules.iter().filter(is_within).cloned().collect()
     }
 
     pub(crate) fn is_read_only(&self) -> bool {
@@ -170,7 +136,7 @@ impl Rights {
     ) -> Self {
         let mut granted = Granted::default();
         granted.0.extend(subjects.flat_map(|it| Granted::of(access, it).0));
-        let user = swarm_model::actor::User { name, credential: Default::default(), signed: None };
+        let user = User { name, credential: Default::default(), signed: None };
         Self { caller: Caller::Account(user), granted, ..Self::default() }
     }
 
@@ -234,6 +200,9 @@ impl Rights {
 
     /// The namespace of requests that name none: that of the credential, or else the one that has all grants.
     pub fn home(&self) -> Option<&Namespace> {
+        if self.hub.is_some() {
+            return self.home.as_ref().filter(|it| !it.is_default());
+        }
         self.credential().and_then(|it| it.namespace.as_ref()).or(self.home.as_ref()).or_else(
             || {
                 let ((first, _), others) = self.granted.0.split_first()?;
@@ -281,14 +250,24 @@ impl Rights {
             _ if !action.is_read() && is_on(&[BACKUPS, RECOVERY, PROGRAMS]) => {
                 format!("{}, and only on the node's socket", owner())
             }
-            (Caller::Account(_), Some(_)) if !action.is_read() => {
+            (Caller::Hub(_), _)
+                if action.is_on(SITE_PROXY) || !action.is_read() && is_on(&OF_FEDERATION) =>
+            {
+                format!(
+                    "a hub may not {verb} {resource} on its sites: run the command on the site itself"
+                )
+            }
+            (Caller::Account(_) | Caller::Hub(_), Some(_)) if !action.is_read() => {
                 "this node is a worker, where accounts can only read: connect to a manager"
                     .to_owned()
             }
             (_, Some(WorkerChanges::Refuse)) if is_like_a_deploy() => {
                 format!("{} on a worker: run the command on a manager", owner())
             }
-            (Caller::Account(_) | Caller::Group { .. } | Caller::Owner { .. }, _) => return Ok(()),
+            (
+                Caller::Account(_) | Caller::Hub(_) | Caller::Group { .. } | Caller::Owner { .. },
+                _,
+            ) => return Ok(()),
         };
         Err(Denial::Forbidden(reason))
     }
@@ -443,8 +422,11 @@ impl Rights {
 
     /// The refusal of `action`, with the weakest built-in role that allows it.
     pub(crate) fn missing(&self, action: &Action) -> Denial {
+        if let Some(limit) = &self.hub {
+            return limit.refusal(&self.caller, action);
+        }
         let subject = match &self.caller {
-            Caller::Anonymous => return Denial::Anonymous,
+            Caller::Anonymous | Caller::Hub(_) => return Denial::Anonymous,
             _ if self.is_read_only() => return Denial::Forbidden(READ_ONLY.to_owned()),
             Caller::Account(user) => &user.name,
             Caller::Owner { .. } | Caller::Group { .. } => SOCKET_GROUP,

@@ -17,6 +17,7 @@ const CORE: &str =
 const APPS: &str = "deployments statefulsets daemonsets replicasets";
 const SCALES: &str = "deployments/scale statefulsets/scale replicasets/scale";
 const ROUTING: &str = "ingresses networkpolicies";
+const TO_SITES: Row = ("get", "swarm", "sites/proxy");
 
 /// Each role has its own rows and those of the roles before it.
 const LADDER: [(&str, &[Row]); 5] = [
@@ -26,6 +27,7 @@ const LADDER: [(&str, &[Row]); 5] = [
             (READ, "metrics.k8s.io", "pods nodes"),
             (READ, "", "nodes nodes/stats"),
             (READ, "swarm", "clusters"),
+            (READ, "swarm", "sites hubs"),
         ],
     ),
     (
@@ -45,6 +47,8 @@ const LADDER: [(&str, &[Row]); 5] = [
             (READ, "scheduling.k8s.io", "priorityclasses"),
             (READ, "swarm", "logsinks"),
             (READ, "swarm", "networks images"),
+            (READ, "swarm", "fleets"),
+            TO_SITES,
         ],
     ),
     (
@@ -57,6 +61,7 @@ const LADDER: [(&str, &[Row]); 5] = [
             ("delete", "", "pods"),
             ("create", "", "pods/eviction"),
             ("update", "swarm", "alerts"),
+            ("update", "swarm", "fleets/rollout"),
         ],
     ),
     (
@@ -72,6 +77,7 @@ const LADDER: [(&str, &[Row]); 5] = [
             (WRITE, "policy", "poddisruptionbudgets"),
             (WRITE, "networking.k8s.io", ROUTING),
             (WRITE, "swarm", "networks images"),
+            (WRITE, "swarm", "fleets"),
             ("create", "swarm", "builds images/pull images/push"),
             ("get", "swarm", "images/data registrylogins"),
         ],
@@ -141,6 +147,32 @@ pub(crate) fn allow_everything(rules: &[Rule]) -> bool {
 pub(crate) fn hide_values(rules: &[Rule]) -> bool {
     let is_same = |own: &Arc<[Rule]>| std::ptr::eq(&**own, rules) || **own == *rules;
     ["viewer", "operator"].into_iter().filter_map(built_in).any(is_same)
+}
+
+/// What a grant for sites implies.
+pub(crate) static PROXY: LazyLock<Arc<[Rule]>> = LazyLock::new(|| [rule(&TO_SITES)].into());
+
+/// What a hub sees of a site outside of its tenants.
+pub(crate) static OUTLINE: LazyLock<Arc<[Rule]>> = LazyLock::new(|| {
+    [
+        (READ, "", "nodes nodes/stats"),
+        (READ, "metrics.k8s.io", "nodes"),
+        (READ, "swarm", "clusters hubs"),
+    ]
+    .iter()
+    .map(rule)
+    .collect()
+});
+
+/// Maximum number of combinations of verb, group, resource and name in rules that are compared with others.
+pub(crate) const COMBINATIONS_MAX: usize = 20_000;
+
+pub(crate) fn combinations(rules: &[Rule]) -> usize {
+    let size = |it: &Rule| {
+        let lists = [&it.verbs, &it.groups, &it.resources, &it.names];
+        lists.iter().map(|list| list.len().max(1)).fold(1, usize::saturating_mul)
+    };
+    rules.iter().map(size).fold(0, usize::saturating_add)
 }
 
 /// Allows reading the kinds that have values.

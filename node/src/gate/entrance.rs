@@ -3,7 +3,8 @@
 use std::sync::{Arc, Weak};
 
 use ring::digest::SHA256;
-use swarm_access::{Caller, Denial, Rights};
+use swarm_access::{Caller, Denial, FromHub, Rights};
+use swarm_model::access::hub::HubUser;
 use swarm_model::access::{AccessEdit, Credential, CredentialKind};
 use swarm_model::command::Op;
 use swarm_model::edit::Edit;
@@ -92,6 +93,14 @@ impl Gate {
         let (caller, audiences) =
             match (Caller::identify(&view.access, kind, &digest(bytes), now), proof) {
                 (Err(Denial::Unknown), Proof::Token(text)) => token::read(&view, text, now)?,
+                (Err(Denial::Unknown), Proof::Key(key)) => {
+                    let digest = digest(key);
+                    let name = HubUser::with_key(&view, &digest).ok_or(Denial::Unknown)?.name;
+                    (
+                        Caller::Hub(FromHub::Key { name, digest }.into()),
+                        vec![token::ISSUER.to_owned()],
+                    )
+                }
                 (stored, _) => (stored?, vec![token::ISSUER.to_owned()]),
             };
         Ok((Rights::of(&view, self.backend.node_id(), &caller, now)?, audiences))

@@ -221,11 +221,14 @@ impl Pass {
     }
 
     /// Refuses an account on a node that may have missed its revocation. The leader checks only changes.
-    pub(super) async fn check_contact(&self) -> Result<(), String> {
+    ///
+    /// # Errors
+    /// The reason.
+    pub async fn check_contact(&self) -> Result<(), String> {
         let Consensus { leader, leader_silent, .. } = self.consensus();
         let is_cut_off =
             leader_silent.map_or(leader.is_none(), |it| it > self.timing().stretch(CUT_OFF));
-        if !is_cut_off || self.rights().credential().is_none() {
+        if !is_cut_off || !self.caller().is_named() {
             return Ok(());
         }
         match timeout(self.timing().stretch(READ_PATIENCE), self.read_barrier()).await {

@@ -38,7 +38,10 @@ impl Pass {
     pub fn new(gate: Gate, caller: Caller, selection: Option<Selection>) -> Self {
         let rights = gate.rights(&caller).unwrap_or_default();
         let home = || rights.home().cloned().map_or(Selection::Global, Selection::One);
-        let selection = selection.unwrap_or_else(home);
+        let selection = match selection.unwrap_or_else(home) {
+            Selection::One(name) => Selection::One(rights.meant(&name)),
+            other @ (Selection::Global | Selection::All) => other,
+        };
         let lens = Lens::readable(&rights, selection.clone());
         Self { gate, caller, rights, selection, lens, is_named: false, window: OnceLock::new() }
     }
@@ -89,7 +92,11 @@ impl Pass {
         self.with(self.rights.clone(), Lens::WHOLE, true)
     }
 
-    pub(super) fn current_rights(&self) -> Result<Rights, Denial> {
+    /// The caller's rights now.
+    ///
+    /// # Errors
+    /// When the credential is no longer valid.
+    pub fn current_rights(&self) -> Result<Rights, Denial> {
         // The rights of root depend on no grant.
         if matches!(self.caller, Caller::Owner { .. }) && self.gate.session.is_none() {
             return Ok(self.rights.clone());

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::time::Duration;
 
-use swarm_access::{Caller, Denial, Selection, values};
+use swarm_access::{Denial, Selection, values};
 use swarm_model::command::Op;
 use swarm_model::edit::Edit;
 use swarm_model::id::{ObjectId, RequestId, ServiceId};
@@ -96,7 +96,7 @@ impl Pass {
     /// The request id for a client's idempotency key. Equal keys of different callers yield different ids, so that
     /// nobody gets another's answer. A local administrator's key stays, for retries at nodes of older versions.
     pub fn request_id(&self, key: RequestId) -> RequestId {
-        let is_local = !matches!(self.caller(), Caller::Account(_));
+        let is_local = !self.caller().is_named();
         if is_local && self.rights().is_admin() && *self.selection() == Selection::Global {
             return key;
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
-use swarm_access::{Caller, Denial};
+use swarm_access::{Caller, Denial, FromHub};
 use swarm_model::units::Timestamp;
 
 use super::entrance::{Gate, Proof, Session, digest};
@@ -70,6 +70,12 @@ impl Gate {
         if self.is_session() {
             return Err(Denial::Forbidden(
                 "a session creates no links: run `swarm dashboard`".to_owned(),
+            ));
+        }
+        // The session would outlast a revocation on the hub.
+        if matches!(&caller, Caller::Hub(it) if !matches!(**it, FromHub::Key { .. })) {
+            return Err(Denial::Forbidden(
+                "open the hub's dashboard, and choose the site there".to_owned(),
             ));
         }
         let (code, now) = (draw(CODE), self.now());

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use swarm_access::Caller;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep};
 
@@ -32,11 +31,12 @@ pub struct Seat(#[expect(dead_code, reason = "dropping is its use")] OwnedSemaph
 
 impl Pass {
     fn share<T>(&self, act: impl FnOnce(&mut Share, Instant) -> T) -> Option<T> {
-        let (Caller::Account(user), false) = (self.caller(), self.rights().is_admin()) else {
+        if !self.caller().is_named() || self.rights().is_admin() {
             return None;
-        };
+        }
+        let name = self.caller().to_string();
         let (party, shares, now) =
-            (user.name.split('/').next()?, self.shared::<Shares>(), Instant::now());
+            (name.split('/').next()?, self.shared::<Shares>(), Instant::now());
         let mut all = shares.0.lock().unwrap_or_else(PoisonError::into_inner);
         if !all.contains_key(party) {
             all.retain(|_, it| it.due > now || it.open.available_permits() < OPEN_MAX);

@@ -46,6 +46,7 @@ pub(super) fn account(view: &View, signed: Signed) -> Option<AccountName> {
     match signed {
         Signed::Task(id) => account_of(view, view.tasks.get(&id)?),
         Signed::Account { id, .. } => Some(view.access.accounts().get(&id)?.name.clone()),
+        Signed::Hub | Signed::Release => None,
     }
 }
 
@@ -66,6 +67,7 @@ impl TokenOrder {
             Signed::Task(_) if self.audiences.is_empty() => return Some(claims),
             Signed::Task(_) => now.after(LIFETIME),
             Signed::Account { until, .. } => until,
+            Signed::Hub | Signed::Release => return None,
         };
         claims["exp"] = (end.as_millis() / 1000).into();
         Some(claims)

@@ -255,6 +255,7 @@ mod tests {
             role,
             namespace: None,
             binding: None,
+            sites: None,
         };
         let edits = [AccessEdit::AddCredential(credential), AccessEdit::AddGrant(grant)];
         let actor =

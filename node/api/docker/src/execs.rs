@@ -82,8 +82,7 @@ type Key = (String, String);
 impl Execs {
     /// The instances of one caller.
     pub(crate) fn of(&self, caller: &Caller) -> Self {
-        let account =
-            if let Caller::Account(user) = caller { user.name.clone() } else { String::new() };
+        let account = if caller.is_named() { caller.to_string() } else { String::new() };
         Self { all: self.all.clone(), account }
     }
 

@@ -3,7 +3,7 @@
 use http::StatusCode;
 use serde_json::{Value, json};
 use swarm_access::resources::{LIST, READS, WRITES};
-use swarm_access::{Action, Caller, Rights};
+use swarm_access::{Action, Rights};
 use swarm_model::access::{Grantee, Rule, group_name};
 use swarm_model::namespace::Namespace;
 
@@ -29,7 +29,7 @@ pub(crate) fn review(version: &str, kind: &str, status: &Value) -> Reply {
 /// Tells the client its user name. A client of the Unix socket has no certificate, so its name is `local`.
 pub(crate) fn user(call: &Call) -> Reply {
     let mut info = user_info(call.node.0.backend().rights());
-    if !matches!(call.node.0.caller(), Caller::Account(_)) {
+    if !call.node.0.caller().is_named() {
         let has_key = call.head.extensions.get::<swarm_native::ViaKubeconfig>().is_some();
         info["username"] = if has_key { ADMIN } else { "local" }.into();
     }
