@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use axum::response::Response;
+use futures::future::BoxFuture;
 use http::Request;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -35,6 +36,16 @@ pub(super) async fn serve<F>(
     F: Future<Output = Response>,
 {
     serve_limited(stream, closing, None, answer).await;
+}
+
+/// Like [`serve_limited`], with one copy of the server's code for all callers.
+pub(super) fn serve_boxed<'a>(
+    stream: UnixStream,
+    closing: &'a Shutdown,
+    head_max: Option<usize>,
+    answer: &'a (dyn Fn(Request<Incoming>) -> BoxFuture<'a, Response> + Sync),
+) -> BoxFuture<'a, ()> {
+    Box::pin(serve_limited(stream, closing, head_max, answer))
 }
 
 /// Like [`serve`], with a limit for the size of a request's head in place of hyper's.

@@ -17,9 +17,15 @@ pub enum Dialect {
     Kubernetes,
 }
 
+/// The site in a path that begins with `/sites/NAME/`, and the path on that site.
+pub(crate) fn split_site(path: &str) -> Option<(&str, &str)> {
+    let rest = path.strip_prefix("/sites/")?;
+    Some(rest.split_at(rest.find('/')?))
+}
+
 impl Dialect {
     pub(crate) fn of_path(path: &str) -> Self {
-        match path.split('/').nth(1).unwrap_or_default() {
+        match split_site(path).map_or(path, |it| it.1).split('/').nth(1).unwrap_or_default() {
             "v1" | "metrics" => Self::Native,
             "api" | "apis" | "openapi" | "version" | "healthz" | "livez" | "readyz" => {
                 Self::Kubernetes

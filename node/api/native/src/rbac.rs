@@ -214,8 +214,14 @@ impl Mapping<'_> {
                 continue;
             };
             let id = GrantId::from_raw(self.pass.draw_id());
-            let grant =
-                Grant { id, to, role, namespace: namespace.clone(), binding: binding.clone() };
+            let grant = Grant {
+                id,
+                to,
+                role,
+                namespace: namespace.clone(),
+                binding: binding.clone(),
+                sites: None,
+            };
             let is_same = |it: &Grant| Grant { id, ..it.clone() } == grant;
             outdated.retain(|it| !is_same(it));
             if !self.access.grants_of(grant.to.clone()).any(is_same) {

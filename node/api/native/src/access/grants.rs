@@ -1,5 +1,7 @@
 //! `/v1/grants`: who has which role, and where.
 
+use std::time::Duration;
+
 use axum::extract::{Path, State};
 use axum::response::Response;
 use http::StatusCode;
@@ -7,7 +9,9 @@ use http::StatusCode;
 use swarm_access::Action;
 use swarm_access::resources::{CREATE, EXEC, LIST, SERVICES, TASKS, UPDATE};
 use swarm_access::{Rights, roles};
-use swarm_model::access::{Access, AccessEdit, Account, AccountName, Grant, Grantee, RoleName};
+use swarm_model::access::{
+    Access, AccessEdit, Account, AccountName, Grant, GrantSites, Grantee, RoleName,
+};
 use swarm_model::id::{AccountId, GrantId};
 use swarm_model::namespace::Namespace;
 use swarm_model::tenant::NamespaceRecord;
@@ -21,6 +25,8 @@ use crate::state::Api;
 use crate::types::{ErrorBody, GrantEntry, GrantRequest, Written};
 use crate::{answer, migration};
 
+const OFFLINE_MS_MAX: u64 = 366 * 24 * 3_600_000;
+
 pub(super) fn entry(access: &Access, grant: &Grant) -> GrantEntry {
     let kind = if grant.namespace.is_some() { "RoleBinding" } else { "ClusterRoleBinding" };
     GrantEntry {
@@ -29,6 +35,8 @@ pub(super) fn entry(access: &Access, grant: &Grant) -> GrantEntry {
         role: grant.role.name.clone(),
         namespace: grant.namespace.clone(),
         source: grant.binding.as_ref().map(|name| format!("{kind}/{name}")),
+        sites: grant.sites.as_ref().map(|it| it.selector.clone()),
+        offline_until: grant.sites.as_ref().and_then(|it| it.offline_until),
     }
 }
 
@@ -97,10 +105,11 @@ pub(crate) async fn create(
     Json(request): Json<GrantRequest>,
 ) -> Result<Response, ApiError> {
     params.allow(&[])?;
-    let GrantRequest { subject, role: name, namespace } = request;
+    let GrantRequest { subject, role: name, namespace, sites, offline_ms } = request;
     api.backend.rights().check(&Action::on_grants(CREATE, namespace.as_ref()))?;
     let access = current(&api).await;
     namespace.iter().try_for_each(|it| super::namespaces::check_exists(&api, it))?;
+    let sites = on_sites(&api, &subject, sites, offline_ms)?;
     let own = namespace.clone().filter(|_| roles::built_in(&name).is_none());
     let candidates = [own, None].map(|namespace| RoleName { namespace, name: name.clone() });
     let role = candidates.into_iter().find(|it| roles::rules(&access, it).is_some());
@@ -121,8 +130,14 @@ pub(crate) async fn create(
     let to = new
         .as_ref()
         .map_or_else(|| grantee(&access, &subject), |it| Ok(Grantee::Account(it.id)))?;
-    let grant =
-        Grant { id: GrantId::from_raw(api.backend.draw_id()), to, role, namespace, binding: None };
+    let grant = Grant {
+        id: GrantId::from_raw(api.backend.draw_id()),
+        to,
+        role,
+        namespace,
+        binding: None,
+        sites,
+    };
     // Until the migration, the Kubernetes objects of all namespaces are in `default`.
     let view = api.backend.widest_view();
     if !view.object_owners.is_empty() && migration::is_possible(&api, &view) {
@@ -140,8 +155,33 @@ pub(crate) async fn create(
         .find(is_same)
         .map_or(grant.id, |it| it.id)
         .to_string();
+    if let Some(sites) = &grant.sites {
+        written.warnings.extend(super::sites::unmatched(
+            &api,
+            &sites.selector,
+            grant.namespace.as_ref(),
+        ));
+    }
     written.warnings.extend(warnings(&view, &access, &grant, &subject));
     Ok(answer::json(StatusCode::CREATED, &written))
+}
+
+fn on_sites(
+    api: &Api,
+    subject: &str,
+    selector: Option<String>,
+    offline_ms: Option<u64>,
+) -> Result<Option<GrantSites>, ApiError> {
+    if offline_ms.is_some_and(|it| {
+        !(1..=OFFLINE_MS_MAX).contains(&it) || selector.is_none() || !subject.starts_with("user:")
+    }) {
+        return Err(ApiError::invalid(
+            "an offline grant selects sites, is for a user, and lasts up to 366 days",
+        ));
+    }
+    let offline_until = offline_ms.map(|it| api.backend.now().after(Duration::from_millis(it)));
+    let selector = selector.map(|it| super::sites::selector(api, &it)).transpose()?;
+    Ok(selector.map(|it| GrantSites { selector: it.to_string(), offline_until }))
 }
 
 /// Says where a grant reaches further than its author may expect.
@@ -167,8 +207,10 @@ fn warnings(view: &View, access: &Access, grant: &Grant, subject: &str) -> Vec<S
             }
             None => "the grant includes privileged namespaces".to_owned(),
         };
+        let nodes =
+            if grant.sites.is_some() { "the sites with --rights admin" } else { "all nodes" };
         warnings
-            .push(format!("{place}: with the role {name}, {subject} can become root on all nodes"));
+            .push(format!("{place}: with the role {name}, {subject} can become root on {nodes}"));
     }
     let home = subject.parse::<AccountName>().ok().and_then(|it| it.namespace);
     if let Some(home) = home.filter(|it| grant.namespace.is_none() && view.is_tenant(it)) {

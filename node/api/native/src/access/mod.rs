@@ -14,3 +14,4 @@ pub(super) mod reviews;
 pub(crate) mod rights;
 pub(super) mod roles;
 pub(crate) mod sessions;
+pub(super) mod sites;

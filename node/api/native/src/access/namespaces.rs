@@ -14,7 +14,7 @@ use swarm_model::view::View;
 use swarm_state::readers::all_read;
 
 use super::change::{current, missing, parse};
-use super::namespace_removal;
+use super::{namespace_removal, sites};
 use crate::consistency::Read;
 use crate::errors::ApiError;
 use crate::namespace_settings::{completed, consequences};
@@ -125,13 +125,17 @@ pub(crate) async fn create(
             "the name of a tenant is a part of DNS names, and cannot have a dot",
         ));
     }
+    sites::settle(&api, &NamespaceEntry::default(), &mut spec, None)?;
     let edit = NamespaceEdit::Create(completed(&NamespaceSpec::default(), spec, true)?);
     Ok(answer::json(StatusCode::CREATED, &commit(&api, &write, edit).await?))
 }
 
-/// Replaces the settings of a namespace. An omitted `Level` stays as it is. No task restarts.
+/// Replaces the settings of a namespace. No task restarts.
+///
+/// An omitted `Level` or `Sites` stays as it is; `Sites` may be `none`.
 #[utoipa::path(post, path = "/v1/namespaces/{ref}/update", tag = "access", request_body = NamespaceSpec,
     params(("ref" = String, Path, description = "the name"),
+        ("hub" = Option<bool>, Query, description = "whether a tenant of a site belongs to its hub"),
         ("version" = Option<u64>, Query, description = "the version that the settings must have")),
     responses((status = 200, description = "stored", body = Written),
         (status = "default", description = "failed", body = ErrorBody)))]
@@ -142,7 +146,7 @@ pub(crate) async fn update(
     write: Write,
     JsonWithFields(mut spec, fields): JsonWithFields<NamespaceSpec>,
 ) -> Result<Response, ApiError> {
-    let version = params.allow(&["version"])?.version()?;
+    let version = params.allow(&["version", "hub"])?.version()?;
     current(&api).await;
     let old = find(&api, &reference)?;
     fields.keep_if_omitted("Level", &mut spec.level, &old.spec.level);
@@ -150,6 +154,8 @@ pub(crate) async fn update(
         return Err(ApiError::invalid("Name: a namespace cannot be renamed"));
     }
     spec.name = old.spec.name.clone();
+    spec.sites = spec.sites.or_else(|| old.spec.sites.clone());
+    sites::settle(&api, &old, &mut spec, params.switch("hub")?)?;
     let edit = NamespaceEdit::Update(
         completed(&old.spec, spec, old.tenant.is_some())?,
         version.or(old.version),
@@ -175,6 +181,7 @@ pub(crate) async fn remove(
     let name = find(&api, &reference)?.spec.name;
     let edit = NamespaceEdit::Remove(name.clone());
     api.backend.judge(&op(edit.clone()))?;
+    sites::check_no_fleets(&api, &name)?;
     let whole = api.with(api.backend.translating());
     if !name.is_default()
         && let Some(waiting) = namespace_removal::clear(&whole, &write, &name, is_forced).await?
@@ -224,6 +231,7 @@ async fn commit(api: &Api, write: &Write, edit: NamespaceEdit) -> Result<Written
     if let Some(Some(why)) = view.nodes.values().map(|it| fence.check(it).err()).min() {
         warnings.push(format!("no node can run the containers of the namespace {name}: {why}"));
     }
+    warnings.extend(record.spec.sites.as_ref().and_then(|it| sites::unmatched(api, it, None)));
     warnings.extend(consequences(&api.backend, record));
     Ok(written)
 }

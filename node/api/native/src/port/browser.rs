@@ -57,7 +57,7 @@ pub(super) fn bearer(headers: &HeaderMap) -> Option<HeaderValue> {
 }
 
 /// Keeps a browser from storing a response of the API, and from taking it for a page.
-pub(super) fn protect(headers: &mut HeaderMap) {
+pub(crate) fn protect(headers: &mut HeaderMap) {
     headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
     headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::response::{IntoResponse as _, Response};
 use http::{HeaderValue, Method, Request, StatusCode, header};
 use hyper::body::{Body as _, Incoming};
-use serde_json::{Map, Value, json};
+use serde_json::json;
 use swarm_access::{Caller, Denial};
 use swarm_node::gate::{Gate, Proof, SessionPort};
 use tokio::sync::watch;
@@ -16,7 +16,7 @@ use super::settings::{Port, Users, ViaKubeconfig};
 use crate::access::sessions::REPLICATION;
 use crate::answer;
 use crate::audit::{Origin, Recording};
-use crate::dialect::Dialect;
+use crate::dialect::{Dialect, split_site};
 use crate::errors::ApiError;
 use crate::port_info;
 use crate::translator::Native;
@@ -201,15 +201,11 @@ impl Client {
         dialect: Dialect,
         request: Request<Incoming>,
     ) -> Response {
-        let translators = &self.port.served.translators;
-        if request.uri().path() == "/version" && request.method().is_safe() {
-            let versions = translators.iter().filter_map(|it| it.version().as_object().cloned());
-            let mut fields: Map<String, Value> = versions.flatten().collect();
-            // Go ignores the case of names, and would read Docker's object into the text `platform`.
-            fields.remove("Platform");
-            return answer::json(StatusCode::OK, &fields);
+        let (served, path) = (&self.port.served, request.uri().path());
+        // The port for kubectl serves only one API, also of sites.
+        if split_site(path).is_some() && Dialect::of_path(path) == dialect {
+            return Box::pin(crate::sites::proxy::answer(served, native, request)).await;
         }
-        let translator = translators.iter().find(|it| it.dialect() == dialect);
-        native.answer(translator.map(|it| &**it), request).await
+        served.route(native, dialect, request).await
     }
 }

@@ -25,7 +25,7 @@ const STRANGER: Duration = Duration::from_secs(15);
 /// Time for the last response, since a request may revoke its own credential or close the port.
 const GRACE: Duration = Duration::from_millis(500);
 /// Maximum size of a request's head in bytes.
-pub(super) const HEAD_MAX: usize = 64 << 10;
+pub(crate) const HEAD_MAX: usize = 64 << 10;
 
 /// Serves clients. Dropping the future closes the port and ends its connections.
 pub(super) async fn serve(socket: TcpListener, port: Arc<Port>) {
@@ -107,7 +107,7 @@ async fn lacks_credential(mut users: watch::Receiver<Option<Native>>) {
 }
 
 /// Copies both ways until the API closes its end. The client may end its input earlier, as in `docker exec -i`.
-async fn carry(client: Box<dyn Duplex>, mut api: UnixStream) -> io::Result<()> {
+pub(crate) async fn carry(client: Box<dyn Duplex>, mut api: UnixStream) -> io::Result<()> {
     let ((mut from_client, mut to_client), (mut from_api, mut to_api)) =
         (tokio::io::split(client), api.split());
     let input = async {

@@ -13,5 +13,6 @@ pub(crate) mod managers;
 mod settings;
 pub(crate) mod tasks;
 
+pub(crate) use listener::{HEAD_MAX, carry};
 pub(crate) use settings::Served;
 pub use settings::ViaKubeconfig;

@@ -2,6 +2,10 @@
 
 use std::sync::Arc;
 
+use axum::response::Response;
+use http::{Request, StatusCode};
+use hyper::body::Incoming;
+use serde_json::{Map, Value};
 use swarm_net::port::Acceptor;
 use swarm_node::audit::AuditLog;
 use tokio::sync::watch;
@@ -9,6 +13,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::browser::Page;
 use super::limits::Limits;
+use crate::answer;
+use crate::dialect::Dialect;
 use crate::port_info;
 use crate::shutdown::Shutdown;
 use crate::translator::{Native, Translator};
@@ -27,8 +33,27 @@ pub(crate) struct Served {
 }
 
 impl Served {
+    /// Passes a request to one of the APIs.
+    pub(crate) async fn route(
+        &self,
+        native: &Native,
+        dialect: Dialect,
+        request: Request<Incoming>,
+    ) -> Response {
+        let translators = &self.translators;
+        if request.uri().path() == "/version" && request.method().is_safe() {
+            let versions = translators.iter().filter_map(|it| it.version().as_object().cloned());
+            let mut fields: Map<String, Value> = versions.flatten().collect();
+            // Go ignores the case of names, and would read Docker's object into the text `platform`.
+            fields.remove("Platform");
+            return answer::json(StatusCode::OK, &fields);
+        }
+        let translator = translators.iter().find(|it| it.dialect() == dialect);
+        native.answer(translator.map(|it| &**it), request).await
+    }
+
     /// Gives the state of the port to the one route that reports it.
-    pub(crate) fn with_state<B>(&self, mut request: http::Request<B>) -> http::Request<B> {
+    pub(crate) fn with_state<B>(&self, mut request: Request<B>) -> Request<B> {
         if request.uri().path() == port_info::PATH {
             request.extensions_mut().insert(self.state.subscribe());
         }

@@ -138,6 +138,12 @@ pub struct GrantEntry {
     /// The Kubernetes binding from which the grant was made.
     #[serde(default)]
     pub source: Option<String>,
+    /// The selector of the sites on which the role applies, instead of this cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sites: Option<String>,
+    /// Until when these sites accept the user's public keys without the hub.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub offline_until: Option<Timestamp>,
 }
 
 /// Adds a grant.
@@ -151,6 +157,12 @@ pub struct GrantRequest {
     /// Where the role applies; missing for the whole cluster.
     #[serde(default)]
     pub namespace: Option<Namespace>,
+    /// The selector of the sites on which the role applies, instead of this cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sites: Option<String>,
+    /// How long these sites accept the user's public keys without the hub.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub offline_ms: Option<u64>,
 }
 
 /// Whether an action is allowed.

@@ -8,6 +8,10 @@ use utoipa::ToSchema;
 
 /// If a request to the port has this header, its response has it too, with a [`PortInfo`].
 pub const PORT_HEADER: &str = "swarm-port";
+/// The file name of a hub's socket on which [`SITE_HEADER`] selects a site.
+pub const SITES_SOCKET: &str = "sites.sock";
+/// Names the site of a request to [`SITES_SOCKET`].
+pub const SITE_HEADER: &str = "swarm-site";
 /// The route on the port that lists its current and former CAs (PEM), for clients that are not logged in.
 pub const AUTHORITIES_PATH: &str = "/swarm/authorities";
 /// The route on the socket of the Kubernetes API that manages the node's port for kubectl. POST opens the port at

@@ -1,0 +1,103 @@
+//! The sites that namespaces, grants and commands select.
+
+use std::collections::BTreeMap;
+
+use axum::extract::State;
+use axum::response::Response;
+use http::StatusCode;
+use swarm_federation::link::Links;
+use swarm_federation::{commands, tenants};
+use swarm_fleet::{Selector, store};
+use swarm_model::access::hub::HubTerms;
+use swarm_model::namespace::Namespace;
+use swarm_model::tenant::{HubMark, NamespaceSpec};
+
+use super::change::parse;
+use crate::answer;
+use crate::errors::ApiError;
+use crate::request::Params;
+use crate::state::Api;
+use crate::types::{ErrorBody, NamespaceEntry};
+
+pub(super) fn selector(api: &Api, text: &str) -> Result<Selector, ApiError> {
+    let selector: Selector = parse(text)?;
+    if selector.has_facts() {
+        return Err(ApiError::invalid("only fleets select sites by facts: use labels or names"));
+    }
+    if !tenants::is_hub(&api.federation.host().view()) {
+        return Err(ApiError::conflict("this cluster is no hub: see `swarm site token`"));
+    }
+    Ok(selector)
+}
+
+/// A warning if no site has both the selector's labels and the namespace.
+pub(super) fn unmatched(api: &Api, text: &str, namespace: Option<&Namespace>) -> Option<String> {
+    let (hub, selector) = (api.federation.hub(), text.parse::<Selector>().ok()?);
+    if hub.selected(&selector).next().is_none() {
+        return Some(format!("no site matches {selector} yet"));
+    }
+    let (name, view) = (namespace.filter(|it| !it.is_default())?, api.federation.host().view());
+    let own =
+        view.namespaces.get(name).and_then(|it| it.spec.sites.as_ref()?.parse::<Selector>().ok());
+    let is_there = own.is_some_and(|own| {
+        hub.selected(&selector).any(|(site, it)| own.matches(site.as_str(), &it.labels))
+    });
+    (!is_there).then(|| {
+        format!(
+            "none of these sites has the namespace: see `swarm namespace update {name} --sites`"
+        )
+    })
+}
+
+/// Checks the selector of new settings, and gives them their mark. `to_hub` hands a tenant over, or takes it back.
+pub(super) fn settle(
+    api: &Api,
+    old: &NamespaceEntry,
+    new: &mut NamespaceSpec,
+    to_hub: Option<bool>,
+) -> Result<(), ApiError> {
+    new.sites.take_if(|it| it == "none");
+    if let Some(text) = new.sites.as_ref().filter(|_| new.sites != old.spec.sites) {
+        tenants::check_name(&new.name).map_err(ApiError::invalid)?;
+        new.sites = Some(selector(api, text)?.to_string());
+    }
+    new.hub = old.spec.hub.clone().filter(|_| to_hub.is_none());
+    if to_hub == Some(true) {
+        let view = api.federation.host().view();
+        let terms = HubTerms::of(&view).filter(|_| old.tenant.is_some() && !tenants::is_hub(&view));
+        let terms = terms
+            .ok_or_else(|| ApiError::conflict("only a tenant of a site can be handed to a hub"))?;
+        new.hub = Some(HubMark { hub: terms.hub, tenant: None });
+    }
+    Ok(())
+}
+
+/// Refuses a namespace with fleets, which a later tenant of the name would inherit.
+pub(super) fn check_no_fleets(api: &Api, name: &Namespace) -> Result<(), ApiError> {
+    let (view, prefix) = (api.federation.host().view(), format!("fleet/{name}/"));
+    let Some((fleet, _)) = store::under(&view.records, &prefix).next() else { return Ok(()) };
+    Err(ApiError::conflict(format!(
+        "namespace {name} still has the fleet {fleet}: see `swarm -n {name} fleet rm`"
+    )))
+}
+
+/// Lists the sites that the caller can send requests to, as `/sites/NAME/PATH`.
+#[utoipa::path(get, path = "/v1/site-access", tag = "access",
+    params(("sites" = Option<String>, Query, description = "a selector")),
+    responses((status = 200, description = "whether each site is online", body = BTreeMap<String, bool>),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(crate) async fn site_access(
+    State(api): State<Api>,
+    params: Params,
+) -> Result<Response, ApiError> {
+    let selector = selector(&api, params.allow(&["sites"])?.text("sites").unwrap_or("all"))?;
+    api.federation.manager()?;
+    api.barrier().await.ok();
+    let (hub, links) = (api.federation.hub(), Links::of(&api.federation));
+    let names = hub.selected(&selector).map(|it| it.0);
+    let own =
+        names.filter(|it| commands::user_on(&api.federation, api.backend.rights(), it).is_some());
+    let all: BTreeMap<_, _> =
+        own.map(|it| (it.to_string(), links.presence(it).is_some())).collect();
+    Ok(answer::json(StatusCode::OK, &all))
+}
