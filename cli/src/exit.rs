@@ -57,7 +57,7 @@ impl Exit {
                 Self::Conflict
             }
             "revision_conflict" => Self::Outdated,
-            "no_quorum" | "unavailable" | "unknown_outcome" => Self::Unreachable,
+            "no_quorum" | "unavailable" | "site_offline" | "unknown_outcome" => Self::Unreachable,
             _ => Self::Failed,
         }
     }

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::builder::{OsStringValueParser, TypedValueParser as _};
+use swarm_model::name::Name;
 use swarm_model::namespace::Namespace;
 
 use crate::client::{Client, Endpoint, Remote};
@@ -32,6 +33,12 @@ pub(crate) struct Global {
     #[arg(short, long, env = "SWARM_NAMESPACE", hide_env_values = true, global = true)]
     #[arg(value_name = "NAME", help_heading = "Global options")]
     namespace: Option<String>,
+    /// Run the command on this site, through its hub; goes before the command
+    #[arg(long, value_name = "NAME", help_heading = "Global options")]
+    pub(crate) site: Option<Name>,
+    /// Run the command on each of these sites, like region==de or all; goes before the command
+    #[arg(long, value_name = "SELECTOR", conflicts_with = "site", help_heading = "Global options")]
+    pub(crate) sites: Option<String>,
 }
 
 impl Global {
@@ -84,7 +91,7 @@ impl Global {
             Some(context) => Client::remote(Remote::open(context)?),
             None => Client::new(self.endpoint()?),
         };
-        Ok(client.within(self.namespace()?.as_ref()))
+        Ok(client.within(self.namespace()?.as_ref()).at(self.site.clone()))
     }
 
     /// The namespace from the option or the variable. An empty variable counts as unset.
@@ -132,11 +139,16 @@ impl Global {
         }
     }
 
-    /// Refuses a context, for a command that needs a node's socket.
+    /// Refuses a context or a site, for a command that needs a node's socket.
     ///
     /// # Errors
-    /// When a context is selected.
+    /// When one is selected.
     pub(crate) fn require_local(&self) -> Result<(), Failure> {
+        if self.site.is_some() || self.sites.is_some() {
+            return Err(Failure::usage(
+                "this command acts on the machine where it runs: leave out --site and --sites",
+            ));
+        }
         let Some(Context { name, .. }) = self.context()? else { return Ok(()) };
         Err(Failure::usage(format!(
             "this command does not work through the context {name}: run it on the node, with --context {LOCAL}"

@@ -65,6 +65,7 @@ const LOG_ADVICE: &str = "leave it out; --raw shows the lines without task and n
 
 /// Docker options that swarm lacks. Each entry has the command, the names of the option, and what to use instead.
 const OPTIONS: &[(&str, &[&str], &str)] = &[
+    ("swarm", &["--site", "--sites"], "put it before the command: `swarm --site NAME node ls`"),
     (
         "swarm service",
         &["--log-driver", "--log-opt"],

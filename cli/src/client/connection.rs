@@ -108,6 +108,8 @@ where
     B: Body<Data = Bytes> + Send + 'static,
     B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
 {
+    let target = format!("{}{}", destination.prefix(), request.uri()).parse::<http::Uri>();
+    *request.uri_mut() = target.map_err(|error| SendError::Broken(error.to_string()))?;
     let stream = destination.connect(request.headers_mut()).await.map_err(SendError::Connect)?;
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
         .await

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::{fmt, io};
 
 use http::{HeaderMap, HeaderValue};
+use swarm_model::name::Name;
 use swarm_net::port::Duplex;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
@@ -20,9 +21,15 @@ pub(crate) enum Server {
 pub(crate) struct Destination {
     pub(super) server: Server,
     pub(super) namespace: Option<HeaderValue>,
+    pub(super) site: Option<Name>,
 }
 
 impl Destination {
+    /// The text that goes before each path.
+    pub(crate) fn prefix(&self) -> String {
+        self.site.as_ref().map(|it| format!("/sites/{it}")).unwrap_or_default()
+    }
+
     pub(crate) fn remote(&self) -> Option<&Remote> {
         match &self.server {
             Server::Local(_) => None,
@@ -55,7 +62,8 @@ impl fmt::Display for Destination {
         match &self.server {
             Server::Local(endpoint) => endpoint.fmt(f),
             Server::Remote(remote) => remote.settings().preferred.unwrap_or_default().fmt(f),
-        }
+        }?;
+        f.write_str(&self.prefix())
     }
 }
 

@@ -32,6 +32,7 @@ use hyper::body::Incoming;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use swarm_model::id::RequestId;
+use swarm_model::name::Name;
 use swarm_model::namespace::Namespace;
 use swarm_native::json;
 use swarm_native::types::Written;
@@ -77,7 +78,7 @@ impl Client {
     }
 
     fn of(server: Server) -> Self {
-        let destination = Destination { server, namespace: None };
+        let destination = Destination { server, namespace: None, site: None };
         Self { destination, tasks: TaskGroup::new(), has_warned: Arc::default() }
     }
 
@@ -91,6 +92,12 @@ impl Client {
     pub(crate) fn within(mut self, namespace: Option<&Namespace>) -> Self {
         let value = |it: &Namespace| it.to_string().parse().expect("a namespace is ASCII");
         self.destination.namespace = namespace.map(value);
+        self
+    }
+
+    /// The same client for a site of the node's cluster, or for that cluster itself.
+    pub(crate) fn at(mut self, site: Option<Name>) -> Self {
+        self.destination.site = site;
         self
     }
 
@@ -243,7 +250,10 @@ impl Client {
         deadline: Duration,
     ) -> Result<Reply, Failure> {
         let mut reply = self.exchange(request, deadline).await?;
-        if reply.lacks_quorum(request) && self.destination.remote().is_some_and(Remote::pass_over) {
+        if reply.lacks_quorum(request)
+            && self.destination.site.is_none()
+            && self.destination.remote().is_some_and(Remote::pass_over)
+        {
             let other = self.exchange(request, deadline).await.ok();
             reply = other.filter(|it| !it.lacks_quorum(request)).unwrap_or(reply);
         }

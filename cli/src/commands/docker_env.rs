@@ -2,7 +2,8 @@
 
 use clap::Args;
 use swarm_docker::SOCKET_NAME;
-use swarm_native::types::Identity;
+use swarm_model::name::Name;
+use swarm_native::types::{Identity, SITES_SOCKET};
 
 use crate::args::Global;
 use crate::exit::Failure;
@@ -12,12 +13,17 @@ use crate::output::line;
 ///
 /// The node serves Docker's API on the socket docker.sock in its data directory. With these variables, `docker
 /// service`, `docker stack`, `docker node` and others work with the cluster. With a context, Docker gets its
-/// identity and a manager that answers now. --namespace and contexts with a token need Docker 27.1 or later.
+/// identity and a manager that answers now. --namespace, contexts with a token, and --site without a context need
+/// Docker 27.1 or later.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     eval \"$(swarm docker-env)\"\n  \
     docker service ls")]
-pub(crate) struct DockerEnv {}
+pub(crate) struct DockerEnv {
+    /// Reach this site through its hub
+    #[arg(long, value_name = "NAME")]
+    site: Option<Name>,
+}
 
 impl DockerEnv {
     /// Prints the commands for a shell.
@@ -25,20 +31,24 @@ impl DockerEnv {
     /// # Errors
     /// When the node's socket cannot be determined, the context does not work, or stdout is closed.
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
-        let client = global.client()?;
+        let site = self.site.or_else(|| global.site.clone());
+        let client = global.client()?.at(site.clone());
         let mut headers: Vec<_> =
             global.namespace()?.iter().map(|it| format!("Swarm-Namespace={it}")).collect();
         // These variables would take precedence over `DOCKER_HOST`, or make the client use TLS on the socket.
         let mut unset = "DOCKER_CONTEXT DOCKER_TLS_VERIFY DOCKER_CERT_PATH";
         if let Some(remote) = client.destination().remote() {
-            client.get::<Identity>("/v1/whoami", &[]).await?;
+            // If this failed for an offline site, `eval` would leave Docker with its earlier host.
+            client.clone().at(None).get::<Identity>("/v1/whoami", &[]).await?;
             export("DOCKER_HOST", &format!("tcp://{}", client.destination()))?;
             export("DOCKER_CERT_PATH", &remote.context.dir.to_string_lossy())?;
             line("export DOCKER_TLS_VERIFY=1")?;
             headers.extend(remote.settings().token.map(|it| format!("Authorization=Bearer {it}")));
             unset = "DOCKER_CONTEXT";
         } else {
-            let socket = global.endpoint()?.served_socket().with_file_name(SOCKET_NAME);
+            let name = if site.is_some() { SITES_SOCKET } else { SOCKET_NAME };
+            headers.extend(site.iter().map(|it| format!("Swarm-Site={it}")));
+            let socket = global.endpoint()?.served_socket().with_file_name(name);
             export("DOCKER_HOST", &format!("unix://{}", socket.display()))?;
         }
         // Disable BuildKit, because the node serves only the API of Docker's classic builder.

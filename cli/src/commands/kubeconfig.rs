@@ -6,6 +6,7 @@ use clap::Args;
 use serde_json::{Value, json};
 use swarm_kubectl::SOCKET_NAME;
 use swarm_model::config::Data;
+use swarm_model::name::Name;
 use swarm_model::namespace::Namespace;
 use swarm_native::types::{Identity, KUBECONFIG_PATH, KubeconfigAccess};
 use swarm_net::port::SERVER_NAME;
@@ -35,6 +36,9 @@ pub(crate) struct Kubeconfig {
     /// Close the port, and revoke all its kubeconfigs
     #[arg(long, conflicts_with = "listen")]
     off: bool,
+    /// Reach this site through its hub
+    #[arg(long, value_name = "NAME", conflicts_with = "off")]
+    site: Option<Name>,
 }
 
 impl Kubeconfig {
@@ -46,9 +50,13 @@ impl Kubeconfig {
         if self.off || self.listen.is_some() {
             global.require_local()?;
         }
-        let client = global.client()?;
+        let client = global.client()?.at(self.site.or_else(|| global.site.clone()));
         if let Some(remote) = client.destination().remote() {
             return of_context(&client, remote, global.namespace()?).await;
+        }
+        let (prefix, mut namespace) = (client.destination().prefix(), global.namespace()?);
+        if !prefix.is_empty() {
+            namespace = namespace.or(client.get::<Identity>("/v1/whoami", &[]).await?.namespace);
         }
         let socket = global.endpoint()?.socket().with_file_name(SOCKET_NAME);
         let client = Client::new(Endpoint::parse(&format!("unix://{}", socket.display()))?);
@@ -65,9 +73,9 @@ impl Kubeconfig {
             );
             server.set_ip(Ipv4Addr::LOCALHOST.into());
         }
-        let cluster = cluster(&server, &access.server_name, access.authority);
+        let cluster = cluster(&format!("{server}{prefix}"), &access.server_name, access.authority);
         let user = key_user(access.certificate, access.key);
-        print(("swarm", &cluster), ("swarm-admin", &user), global.namespace()?)
+        print((&format!("swarm{prefix}"), &cluster), ("swarm-admin", &user), namespace)
     }
 }
 
@@ -89,7 +97,11 @@ async fn of_context(
     };
     let cluster = cluster(client.destination(), SERVER_NAME, settings.port.certificate);
     let name = &remote.context.name;
-    print((name, &cluster), (name, &user), namespace.or(identity.namespace))
+    print(
+        (&format!("{name}{}", client.destination().prefix()), &cluster),
+        (name, &user),
+        namespace.or(identity.namespace),
+    )
 }
 
 fn cluster(address: &impl std::fmt::Display, name: &str, authority: String) -> Value {

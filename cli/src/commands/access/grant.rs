@@ -1,6 +1,9 @@
 //! `swarm grant`: gives roles to users and service accounts.
 
+use std::time::Duration;
+
 use clap::Subcommand;
+use swarm_manifest::duration;
 use swarm_model::namespace::Namespace;
 use swarm_native::types::{GrantEntry, GrantRequest, Written};
 
@@ -25,6 +28,12 @@ pub(crate) enum Grant {
         /// user:NAME, account:NAMESPACE/NAME, group:NAME of the identity provider, or group:socket
         #[arg(long, value_name = "SUBJECT", value_parser = subject)]
         to: String,
+        /// Give the role on these sites instead of this cluster
+        #[arg(long, value_name = "SELECTOR")]
+        sites: Option<String>,
+        /// For this long, the sites also accept the user's keys without the hub
+        #[arg(long, value_name = "DURATION", requires = "sites", value_parser = duration::parse)]
+        offline: Option<Duration>,
     },
     /// List grants; with --namespace, those of that namespace
     #[command(
@@ -61,10 +70,17 @@ const COLUMNS: [Column; 5] = [
     ("Source", "SOURCE", Cut::Text),
 ];
 
+/// Where a grant applies.
+pub(super) fn place(grant: &GrantEntry) -> String {
+    let sites = grant.sites.iter().map(|it| format!(" on sites {it}"));
+    let offline = grant.offline_until.map(|it| format!(", offline until {it}"));
+    scope(grant.namespace.as_ref()) + &sites.chain(offline).collect::<String>()
+}
+
 impl Row for GrantEntry {
     fn cell(&self, field: &str) -> Option<String> {
         match field {
-            "Namespace" => Some(scope(self.namespace.as_ref())),
+            "Namespace" => Some(place(self)),
             "Source" => Some(self.source.clone().unwrap_or_default()),
             _ => None,
         }
@@ -78,8 +94,20 @@ impl Grant {
         namespace: Option<Namespace>,
     ) -> Result<(), Failure> {
         match self {
-            Self::Add { role, to } => {
-                let request = GrantRequest { subject: to, role, namespace };
+            Self::Add { role, to, sites, offline } => {
+                if let Some(selector) = &sites {
+                    // An older node would ignore the field, and give the role in its own cluster.
+                    client
+                        .get::<serde_json::Value>("/v1/site-access", &[("sites", selector)])
+                        .await?;
+                }
+                let request = GrantRequest {
+                    subject: to,
+                    role,
+                    namespace,
+                    sites,
+                    offline_ms: offline.map(duration::millis),
+                };
                 let written: Written = client.post("/v1/grants", &[], &request).await?;
                 report(&written, &written.id)
             }

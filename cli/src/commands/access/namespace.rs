@@ -48,6 +48,9 @@ pub(crate) enum Namespace {
         /// Withdraw an allowance
         #[arg(long, value_name = "KEY=VALUE", value_delimiter = ',')]
         allow_rm: Vec<Allowance>,
+        /// On a site: hand this tenant to the hub with all its data, or take it back
+        #[arg(long, value_parser = ["on", "off"])]
+        hub: Option<String>,
     },
     /// List namespaces
     #[command(visible_alias = "list", after_help = "Example:\n  swarm namespace ls")]
@@ -112,7 +115,7 @@ impl Namespace {
                 settings.apply(&mut spec)?;
                 report(&client.post(PATH, &[], &spec).await?, spec.name.as_str())
             }
-            Self::Update { name, settings, allow_rm } => {
+            Self::Update { name, settings, allow_rm, hub } => {
                 let NamespaceEntry { mut spec, version, .. } =
                     client.get(&format!("{PATH}/{name}"), &[]).await?;
                 if let Some(absent) = allow_rm.iter().find(|it| !spec.allow.remove(it)) {
@@ -123,7 +126,8 @@ impl Namespace {
                 }
                 settings.apply(&mut spec)?;
                 let version = version.map(|it| it.to_string());
-                let query = version.as_deref().map(|it| ("version", it));
+                let mut query = Vec::from_iter(version.as_deref().map(|it| ("version", it)));
+                query.extend(hub.map(|it| ("hub", if it == "on" { "true" } else { "false" })));
                 report(
                     &client.post(&format!("{PATH}/{name}/update"), query.as_slice(), &spec).await?,
                     name.as_str(),
@@ -188,7 +192,7 @@ fn describe(entry: &NamespaceEntry) -> String {
     fn row<T: Display>(name: &str, cells: [Option<T>; 3]) -> Vec<String> {
         [name.to_owned()].into_iter().chain(cells.map(or_dash)).collect()
     }
-    let NamespaceSpec { name, level, quota, default_limits: _, allow } = &entry.spec;
+    let NamespaceSpec { name, level, quota, allow, .. } = &entry.spec;
     let limits =
         NamespaceRecord { version: Version(0), tenant: entry.tenant, spec: entry.spec.clone() }
             .limits();
@@ -216,6 +220,8 @@ fn describe(entry: &NamespaceEntry) -> String {
         format!("Level:   {level}"),
         format!("Allowed: {}", or_dash((!allow.is_empty()).then(|| allow.join(", ")))),
     ];
+    lines.extend(entry.spec.sites.iter().map(|it| format!("Sites:   {it}")));
+    lines.extend(entry.spec.hub.iter().map(|_| "Owner:   the hub".to_owned()));
     lines.extend(
         entry
             .violations

@@ -21,11 +21,15 @@ pub(crate) struct Settings {
     /// or host-users
     #[arg(long, value_name = "KEY=VALUE", value_delimiter = ',')]
     allow: Vec<Allowance>,
+    /// On a hub: also create the namespace on these sites, each with these settings; `none` selects no site
+    #[arg(long, value_name = "SELECTOR")]
+    sites: Option<String>,
 }
 
 impl Settings {
     pub(super) fn apply(self, spec: &mut NamespaceSpec) -> Result<(), Failure> {
         spec.level = self.level.unwrap_or(spec.level);
+        spec.sites = self.sites;
         spec.allow.extend(self.allow);
         let (quota, limits) = (&mut spec.quota, &mut spec.default_limits);
         for text in &self.quota {

@@ -3,7 +3,7 @@
 use clap::Args;
 use swarm_native::types::{Identity, Verdict};
 
-use super::shared::{scope, subject};
+use super::shared::subject;
 use crate::client::Client;
 use crate::exit::Failure;
 use crate::output::format::Format;
@@ -83,8 +83,7 @@ impl Whoami {
         lines.extend(identity.namespace.map(|it| ("Namespace:", it.to_string())));
         lines.extend(identity.groups.into_iter().map(|it| ("Group:", it)));
         for grant in identity.grants {
-            lines
-                .push(("Grant:", format!("{} in {}", grant.role, scope(grant.namespace.as_ref()))));
+            lines.push(("Grant:", format!("{} in {}", grant.role, super::grant::place(&grant))));
         }
         lines.iter().try_for_each(|(title, text)| output::line(&format!("{title:12}{text}")))
     }

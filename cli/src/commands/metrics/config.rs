@@ -110,7 +110,13 @@ impl Config {
         };
         let made = client.post("/v1/credentials", &[], &request).await?;
         let grants: Vec<GrantEntry> = client.get("/v1/grants", &[]).await?;
-        let grant = GrantRequest { subject, role: "metrics".to_owned(), namespace };
+        let grant = GrantRequest {
+            subject,
+            role: "metrics".to_owned(),
+            namespace,
+            sites: None,
+            offline_ms: None,
+        };
         if !grants.iter().any(|it| {
             (&it.subject, &it.role, &it.namespace)
                 == (&grant.subject, &grant.role, &grant.namespace)
