@@ -1,0 +1,189 @@
+//! How clusters become sites and stop being sites: `/v1/site-tokens`, and changes of `/v1/sites` and `/v1/hub`.
+
+use axum::extract::{Path, State};
+use axum::response::Response;
+use futures::FutureExt as _;
+use http::StatusCode;
+use swarm_access::Need::Right;
+use swarm_access::resources::{CREATE, DELETE, HUBS, LIST, SITE_TOKENS, SITES, UPDATE};
+use swarm_federation::link::membership::{self, HubChange, HubJoined, Joining};
+use swarm_federation::link::sites::{self, SiteApproval, SiteChange, SiteChanged};
+use swarm_federation::link::tokens::{self, NewSiteToken, SiteTokenEntry, SiteTokenRequest};
+use swarm_model::fnv;
+use swarm_model::name::Name;
+
+use crate::answer;
+use crate::errors::ApiError;
+use crate::request::{Json, Params, Write};
+use crate::route::{Route, delete, get, post};
+use crate::state::Api;
+use crate::types::{ErrorBody, Written};
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        get("/v1/site-tokens", Right(LIST, SITE_TOKENS), list_site_tokens),
+        post("/v1/site-tokens/create", Right(CREATE, SITE_TOKENS), create_site_token),
+        delete("/v1/site-tokens/{ref}", Right(DELETE, SITE_TOKENS), revoke_site_token),
+        post("/v1/sites/{ref}/approve", Right(UPDATE, SITES), approve_site),
+        post("/v1/sites/{ref}/update", Right(UPDATE, SITES), update_site),
+        delete("/v1/sites/{ref}", Right(DELETE, SITES), remove_site),
+        post("/v1/hub/join", Right(CREATE, HUBS), join_hub),
+        post("/v1/hub/update", Right(UPDATE, HUBS), update_hub),
+        delete("/v1/hub", Right(DELETE, HUBS), leave_hub),
+    ]
+}
+
+/// Lists the site tokens that are still valid, without their secrets.
+#[utoipa::path(get, path = "/v1/site-tokens", tag = "sites",
+    responses((status = 200, description = "the tokens", body = [SiteTokenEntry]),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(crate) async fn list_site_tokens(
+    State(api): State<Api>,
+    params: Params,
+) -> Result<Response, ApiError> {
+    params.allow(&[])?;
+    api.barrier().await.ok();
+    Ok(answer::json(StatusCode::OK, &tokens::list(&api.federation)))
+}
+
+/// Creates a site token. The first one makes this cluster a hub.
+#[utoipa::path(post, path = "/v1/site-tokens/create", tag = "sites", request_body = SiteTokenRequest,
+    responses((status = 201, description = "created", body = NewSiteToken),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(crate) async fn create_site_token(
+    State(api): State<Api>,
+    params: Params,
+    write: Write,
+    Json(request): Json<SiteTokenRequest>,
+) -> Result<Response, ApiError> {
+    params.allow(&[])?;
+    let id = fnv::hash64(write.request.raw().to_le_bytes());
+    Ok(answer::json(
+        StatusCode::CREATED,
+        &tokens::create(&api.federation, id, &request).boxed().await?,
+    ))
+}
+
+/// Revokes a site token. The sites that have joined with it stay.
+#[utoipa::path(delete, path = "/v1/site-tokens/{ref}", tag = "sites",
+    params(("ref" = String, Path)),
+    responses((status = 200, description = "revoked", body = Written),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(crate) async fn revoke_site_token(
+    State(api): State<Api>,
+    Path(reference): Path<String>,
+    params: Params,
+) -> Result<Response, ApiError> {
+    params.allow(&[])?;
+    tokens::revoke(&api.federation, &reference).boxed().await?;
+    Ok(written(&api, reference))
+}
+
+/// Approves a site, or picks one copy of a cloned site.
+#[utoipa::path(post, path = "/v1/sites/{ref}/approve", tag = "sites", request_body = SiteApproval,
+    params(("ref" = String, Path)),
+    responses((status = 200, description = "approved", body = Written),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(crate) async fn approve_site(
+    State(api): State<Api>,
+    Path(reference): Path<String>,
+    params: Params,
+    Json(request): Json<SiteApproval>,
+) -> Result<Response, ApiError> {
+    params.allow(&[])?;
+    sites::approve(&api.federation, &name(&reference)?, request.copy.as_deref()).boxed().await?;
+    Ok(written(&api, reference))
+}
+
+/// Changes the labels of a site, or the limits of its downloads.
+#[utoipa::path(post, path = "/v1/sites/{ref}/update", tag = "sites", request_body = SiteChange,
+    params(("ref" = String, Path)),
+    responses((status = 200, description = "changed", body = SiteChanged),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(crate) async fn update_site(
+    State(api): State<Api>,
+    Path(reference): Path<String>,
+    params: Params,
+    Json(request): Json<SiteChange>,
+) -> Result<Response, ApiError> {
+    params.allow(&[])?;
+    let changed = sites::update(&api.federation, &name(&reference)?, &request).boxed().await?;
+    Ok(answer::json(StatusCode::OK, &changed))
+}
+
+/// Removes a site from this hub. Its services keep running.
+#[utoipa::path(delete, path = "/v1/sites/{ref}", tag = "sites",
+    params(("ref" = String, Path)),
+    responses((status = 200, description = "removed", body = Written),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(crate) async fn remove_site(
+    State(api): State<Api>,
+    Path(reference): Path<String>,
+    params: Params,
+) -> Result<Response, ApiError> {
+    params.allow(&[])?;
+    sites::remove(&api.federation, &name(&reference)?).boxed().await?;
+    Ok(written(&api, reference))
+}
+
+/// Makes this cluster a site of a hub.
+#[utoipa::path(post, path = "/v1/hub/join", tag = "sites", request_body = Joining,
+    responses((status = 200, description = "joined", body = HubJoined),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(crate) async fn join_hub(
+    State(api): State<Api>,
+    params: Params,
+    Json(request): Json<Joining>,
+) -> Result<Response, ApiError> {
+    params.allow(&[])?;
+    may_delegate(&api)?;
+    Ok(answer::json(StatusCode::OK, &membership::join(&api.federation, &request).boxed().await?))
+}
+
+/// Changes what the hub may do on this site, or where the site dials.
+#[utoipa::path(post, path = "/v1/hub/update", tag = "sites", request_body = HubChange,
+    responses((status = 200, description = "changed", body = Written),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(crate) async fn update_hub(
+    State(api): State<Api>,
+    params: Params,
+    Json(request): Json<HubChange>,
+) -> Result<Response, ApiError> {
+    params.allow(&[])?;
+    may_delegate(&api)?;
+    let name = membership::update(&api.federation, &request).boxed().await?;
+    Ok(written(&api, name.to_string()))
+}
+
+/// Leaves the hub. All services keep running.
+#[utoipa::path(delete, path = "/v1/hub", tag = "sites",
+    responses((status = 200, description = "left", body = Written),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(crate) async fn leave_hub(
+    State(api): State<Api>,
+    params: Params,
+) -> Result<Response, ApiError> {
+    params.allow(&[])?;
+    let name = membership::leave(&api.federation).boxed().await?;
+    Ok(written(&api, name.to_string()))
+}
+
+/// Otherwise, a caller with a narrow role could gain all rights through a hub of their own.
+fn may_delegate(api: &Api) -> Result<(), ApiError> {
+    match api.backend.rights().is_admin() {
+        true => Ok(()),
+        false => Err(ApiError::forbidden("only an administrator can give rights to a hub")),
+    }
+}
+
+fn name(reference: &str) -> Result<Name, ApiError> {
+    reference.parse::<Name>().map_err(|error| ApiError::invalid(error.to_string()))
+}
+
+fn written(api: &Api, id: String) -> Response {
+    let revision = api.federation.host().view().revision;
+    answer::json(
+        StatusCode::OK,
+        &Written { id, version: revision.into(), revision, warnings: Vec::new() },
+    )
+}

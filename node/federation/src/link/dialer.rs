@@ -1,0 +1,311 @@
+//! The site's end of the link. The leader dials, and relays for the other managers.
+
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Mutex;
+use std::time::Duration;
+use std::{fmt, io};
+
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, pending};
+use serde::{Deserialize, Serialize};
+use swarm_fleet::store;
+use swarm_link::greeting::{self, Greeting, Notice, Reply};
+use swarm_link::{ClusterKey, Kind, Link, Stream, decode, redial_pause};
+use swarm_model::units::Timestamp;
+use swarm_node::federation::Callers;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::addresses::{self, Dialed};
+use super::records::{Keys, Membership, printable};
+use super::streams::{self, BYTES_MAX, OnDrop, PATIENCE};
+use crate::error::Error;
+use crate::federation::{Federation, lock};
+
+const TOPIC: &str = "link to the hub";
+/// After a link of this age, the pauses between attempts begin anew.
+const LASTING: Duration = Duration::from_secs(10);
+/// The time for the hub's first notice, which may follow a probe of an earlier link.
+const VERDICT: Duration = Duration::from_secs(40);
+/// Bounds the work and the writes that a hub's notices cause.
+const NOTICE_PAUSE: Duration = Duration::from_millis(200);
+pub(super) const REASON_MAX: usize = 400;
+
+/// Handles a stream of the hub.
+pub(crate) type Handler = fn(Federation, Kind, Stream) -> BoxFuture<'static, ()>;
+
+/// The state of a site's link.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LinkState {
+    /// This node does not dial: it is not the leader of a site, or the site gets bundles.
+    #[default]
+    Off,
+    /// The site keeps dialing.
+    Down {
+        /// Why the last attempt or link has ended.
+        reason: String,
+    },
+    /// The site is connected, but the link carries no streams.
+    Waiting {
+        /// What an operator of the hub must do.
+        reason: String,
+    },
+    /// The link carries streams.
+    Up {
+        /// The hub's address.
+        address: String,
+        /// When the link began.
+        since: Timestamp,
+    },
+}
+
+impl LinkState {
+    /// Whether the link carries streams.
+    pub fn is_up(&self) -> bool {
+        matches!(self, Self::Up { .. })
+    }
+}
+
+impl fmt::Display for LinkState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Off => f.write_str("none"),
+            Self::Down { reason } => write!(f, "offline ({reason})"),
+            Self::Waiting { reason } => write!(f, "waiting ({reason})"),
+            Self::Up { address, .. } => write!(f, "online ({address})"),
+        }
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Uplink {
+    pub(super) state: watch::Sender<LinkState>,
+    link: Mutex<Option<Link>>,
+}
+
+impl Uplink {
+    fn set(&self, state: LinkState, link: Option<Link>) {
+        *lock(&self.link) = link;
+        let before = self.state.borrow().clone();
+        if std::mem::discriminant(&before) != std::mem::discriminant(&state) {
+            tracing::info!(%state, "link to the hub");
+        }
+        if before != state {
+            self.state.send_replace(state);
+        }
+    }
+
+    fn link(&self) -> Option<Link> {
+        lock(&self.link).clone()
+    }
+}
+
+/// Asks the leader for a stream of this kind, or else for its state.
+async fn ask_leader(fed: &Federation, kind: Option<Kind>) -> io::Result<Stream> {
+    let leader = fed
+        .host()
+        .leader()
+        .ok_or_else(|| io::Error::new(io::ErrorKind::NotConnected, "the site has no leader"))?;
+    let mut stream = Stream::new(fed.host().connect(leader, TOPIC).await?);
+    stream.send(&kind).await?;
+    Ok(stream)
+}
+
+pub(super) async fn open(fed: &Federation, kind: Kind) -> io::Result<Stream> {
+    match fed.part::<Uplink>().link() {
+        Some(link) => link.open(kind).await,
+        None => streams::relayed(ask_leader(fed, Some(kind)).await?).await,
+    }
+}
+
+pub(super) async fn leader_state(fed: &Federation) -> io::Result<LinkState> {
+    timeout(PATIENCE, ask_leader(fed, None).await?.receive(BYTES_MAX)).await?
+}
+
+async fn answer(fed: Federation, mut stream: Stream) -> io::Result<()> {
+    let uplink = fed.part::<Uplink>();
+    if let Some(kind) = timeout(PATIENCE, stream.receive(BYTES_MAX)).await?? {
+        return streams::relay(stream, uplink.link(), kind).await;
+    }
+    let state = uplink.state.borrow().clone();
+    stream.send(&state).await
+}
+
+/// Keeps a link while the cluster is a site. Runs on the leader.
+pub(crate) async fn run(fed: Federation, handler: Handler) {
+    let (mut views, mut managers) =
+        (fed.host().views(), fed.host().listen(TOPIC, Callers::Managers));
+    // Announced addresses matter only for the next link.
+    let wanted =
+        || Membership::of(&fed.host().view()).map(|it| Membership { addresses: Vec::new(), ..it });
+    loop {
+        let membership = wanted();
+        let mut dialing = match &membership {
+            Some(it) if !it.by_files => redial(&fed, handler).boxed(),
+            _ => pending().boxed(),
+        };
+        while wanted() == membership {
+            tokio::select! {
+                () = &mut dialing => {}
+                Ok(()) = views.changed() => {}
+                Some((_node, stream)) = managers.accept() => {
+                    fed.spawn("relay to the hub", answer(fed.clone(), Stream::new(stream)).map(drop));
+                }
+            }
+        }
+    }
+}
+
+async fn redial(fed: &Federation, handler: Handler) {
+    let uplink = fed.part::<Uplink>();
+    let _off = OnDrop(|| uplink.set(LinkState::Off, None));
+    uplink.set(LinkState::Down { reason: "dialing".to_owned() }, None);
+    let (mut lost, mut with_next) = (Instant::now(), false);
+    loop {
+        let began = Instant::now();
+        let ended = connect(fed, handler, with_next).await;
+        let was_connected = !matches!(*uplink.state.borrow(), LinkState::Down { .. });
+        if was_connected && began.elapsed() > LASTING {
+            lost = Instant::now();
+        }
+        with_next = !with_next
+            && matches!(ended, Ok(End::Refused(_)))
+            && Keys::load(fed, Membership::KEY).await.is_ok_and(|it| it.next.is_some());
+        let reason = match ended {
+            _ if with_next => "changing the site's key".to_owned(),
+            Ok(End::Refused(reason) | End::Other(reason)) => reason,
+            Err(error) => error.to_string(),
+        };
+        uplink.set(LinkState::Down { reason: printable(&reason, REASON_MAX) }, None);
+        if !with_next {
+            sleep(redial_pause(lost.elapsed())).await;
+        }
+    }
+}
+
+enum End {
+    Refused(String),
+    Other(String),
+}
+
+/// Dials once, with the current or the next key, and serves the link until it ends.
+async fn connect(fed: &Federation, handler: Handler, with_next: bool) -> io::Result<End> {
+    let mut membership = Membership::required(&fed.host().view()).map_err(io::Error::other)?;
+    let keys = Keys::load(fed, Membership::KEY).await.map_err(io::Error::other)?;
+    let key = keys.next.filter(|_| with_next).unwrap_or(keys.current);
+    if let Some(settings) = fed.hub().settings() {
+        membership.addresses =
+            vec![reachable(addresses::listening(fed, settings).await?).to_string()];
+    }
+    let dialed = addresses::dial(&membership, &key).await?;
+    let link = dialed.link.clone();
+    let _close = OnDrop(|| link.close());
+    let handle = |kind, stream| handler(fed.clone(), kind, stream);
+    let greeting = Greeting::Link {
+        name: membership.name,
+        hostname: fed.host().backend().facts().hostname,
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+    };
+    tokio::select! {
+        biased;
+        error = streams::serve(&link, Duration::ZERO, &handle) => Err(error),
+        end = converse(fed, dialed, &greeting, &key, with_next) => end,
+        () = link.unanswered() => Ok(End::Other("the hub has stopped answering".to_owned())),
+    }
+}
+
+/// The address at which a machine reaches its own listener.
+fn reachable(listening: SocketAddr) -> SocketAddr {
+    match listening {
+        _ if !listening.ip().is_unspecified() => listening,
+        SocketAddr::V4(_) => (Ipv4Addr::LOCALHOST, listening.port()).into(),
+        SocketAddr::V6(_) => (Ipv6Addr::LOCALHOST, listening.port()).into(),
+    }
+}
+
+/// Greets, and then acts on the hub's notices. `is_next` says that `key` is not yet the site's current key.
+async fn converse(
+    fed: &Federation,
+    dialed: Dialed,
+    greeting: &Greeting,
+    key: &ClusterKey,
+    mut is_next: bool,
+) -> io::Result<End> {
+    let Dialed { link, mut stream, address } = dialed;
+    let (uplink, backend, since) = (fed.part::<Uplink>(), fed.host().backend(), fed.host().now());
+    let (term, next) = (backend.consensus().term, ClusterKey::generate());
+    stream.send(greeting).await?;
+    let mut message = timeout(VERDICT, stream.receive_bytes(greeting::BYTES_MAX)).await??;
+    loop {
+        match decode(&message) {
+            Ok(Notice::Admitted { addresses }) => {
+                if std::mem::take(&mut is_next) {
+                    store_keys(fed, Keys::new(key.clone())).await.map_err(io::Error::other)?;
+                }
+                uplink.set(LinkState::Up { address: address.clone(), since }, Some(link.clone()));
+                if let Err(error) = store_addresses(fed, &addresses, &address).await {
+                    tracing::warn!(%error, "cannot store the hub's addresses");
+                }
+            }
+            Ok(Notice::Waiting(reason)) => {
+                uplink.set(LinkState::Waiting { reason: printable(&reason, REASON_MAX) }, None)
+            }
+            Ok(Notice::Refused(reason)) => return Ok(End::Refused(reason)),
+            Ok(Notice::Unavailable(reason)) => return Ok(End::Other(reason)),
+            Ok(Notice::Probe) => {
+                let is_confirmed = backend.read_barrier().await.is_ok();
+                let now = backend.consensus();
+                if !is_confirmed || now.term != term || now.leader != Some(backend.node_id()) {
+                    return Ok(End::Other("this node no longer leads the site".to_owned()));
+                }
+                stream.send(&Reply::Leading).await?;
+            }
+            Ok(Notice::Rekey) => {
+                store_keys(fed, Keys { current: key.clone(), next: Some(next.clone()) })
+                    .await
+                    .map_err(io::Error::other)?;
+                stream
+                    .send(&Reply::Rekeyed { key: next.public(), secret: *next.secret().expose() })
+                    .await?;
+            }
+            Err(error) => tracing::debug!(%error, "skipping a notice of a newer hub"),
+        }
+        sleep(NOTICE_PAUSE).await;
+        message = stream.receive_bytes(greeting::BYTES_MAX).await?;
+    }
+}
+
+async fn store_keys(fed: &Federation, keys: Keys) -> Result<(), Error> {
+    let view = fed.host().view();
+    let sealed = keys.seal(fed, Membership::KEY).await?;
+    fed.edit(vec![store::put_sealed(
+        &view.records,
+        Membership::KEY,
+        &Membership::required(&view)?,
+        sealed,
+    )])
+    .await
+}
+
+/// The address in use stays until another one has worked, so a mistyped address strands no site.
+async fn store_addresses(
+    fed: &Federation,
+    announced: &[String],
+    in_use: &String,
+) -> Result<(), Error> {
+    let view = fed.host().view();
+    let (membership, mut addresses) =
+        (Membership::required(&view)?, addresses::parse(announced, &[])?);
+    if membership.addresses.contains(in_use) && !addresses.contains(in_use) {
+        addresses.push(in_use.clone());
+    }
+    if addresses == membership.addresses {
+        return Ok(());
+    }
+    fed.edit(vec![store::put(
+        &view.records,
+        Membership::KEY,
+        &Membership { addresses, ..membership },
+    )])
+    .await
+}

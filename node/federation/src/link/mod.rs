@@ -1,0 +1,21 @@
+//! Who belongs to a hub, and both ends of the links. What the streams of a link carry is left to other modules.
+
+mod addresses;
+pub(crate) mod dialer;
+mod enrolment;
+mod handle;
+pub(crate) mod listener;
+pub mod membership;
+mod peers;
+mod presence;
+mod records;
+mod session;
+pub mod sites;
+mod streams;
+pub mod tokens;
+
+pub use dialer::LinkState;
+pub use handle::Links;
+pub use membership::Joining;
+pub use presence::Presence;
+pub use records::Membership;

@@ -1,0 +1,114 @@
+//! A site's record of its hub, the private keys of both ends, and how records are changed.
+
+use serde::{Deserialize, Serialize};
+use swarm_fleet::{HubSettings, store};
+use swarm_link::{ClusterKey, decode, encode};
+use swarm_model::config::Data;
+use swarm_model::name::Name;
+use swarm_model::public_key::PublicKey;
+use swarm_model::units::Timestamp;
+use swarm_model::view::View;
+
+use crate::error::Error;
+use crate::federation::Federation;
+
+const ATTEMPTS: usize = 32;
+
+/// Makes a cluster a site. The sealed part has its private key.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Membership {
+    /// The site's name on the hub.
+    pub name: Name,
+    /// The hub's pinned key.
+    pub hub: PublicKey,
+    /// The addresses that the hub has announced.
+    pub addresses: Vec<String>,
+    /// The addresses that were given on this site. They are tried first.
+    pub own_addresses: Vec<String>,
+    /// Whether the site has no link, and gets bundles.
+    pub by_files: bool,
+    /// When `hub join` last ran.
+    pub joined: Timestamp,
+}
+
+impl Membership {
+    /// The record's key.
+    pub const KEY: &str = "link/membership";
+
+    /// The record of a cluster that is a site.
+    pub fn of(view: &View) -> Option<Self> {
+        store::get(&view.records, Self::KEY)
+    }
+
+    pub(super) fn required(view: &View) -> Result<Self, Error> {
+        Self::of(view).ok_or_else(|| {
+            Error::NotFound("this cluster has no hub: see `swarm hub join`".to_owned())
+        })
+    }
+}
+
+/// The sealed part of the hub's record and of a membership.
+pub(super) struct Keys {
+    pub(super) current: ClusterKey,
+    /// The key that a picked clone has offered to its hub.
+    pub(super) next: Option<ClusterKey>,
+}
+
+impl Keys {
+    pub(super) fn new(current: ClusterKey) -> Self {
+        Self { current, next: None }
+    }
+
+    pub(super) async fn load(fed: &Federation, record: &str) -> Result<Self, Error> {
+        let keys = decode(unseal(fed, record).await?.as_slice());
+        let (current, next) = keys.map_err(|error| {
+            Error::Unavailable(format!("cannot read the key of {record}: {error}"))
+        })?;
+        Ok(Self { current, next })
+    }
+
+    pub(super) async fn seal(&self, fed: &Federation, record: &str) -> Result<Option<Data>, Error> {
+        Ok(Some(fed.host().seal(record, encode(&(&self.current, &self.next))).await?))
+    }
+}
+
+pub(super) async fn unseal(fed: &Federation, record: &str) -> Result<Data, Error> {
+    let sealed = fed.host().view().records.get(record).and_then(|it| it.sealed.clone());
+    let sealed = sealed.ok_or_else(|| Error::NotFound(format!("{record} does not exist")))?;
+    Ok(fed.host().open(record, &sealed).await?)
+}
+
+pub(super) async fn hub_key(fed: &Federation) -> Result<ClusterKey, Error> {
+    if fed.hub().settings().is_none() {
+        return Err(Error::NotFound("this cluster is no hub: see `swarm site token`".to_owned()));
+    }
+    Ok(Keys::load(fed, HubSettings::KEY).await?.current)
+}
+
+/// A public key as the hub's records have it.
+pub(super) fn stored(key: PublicKey) -> Data {
+    key.as_bytes().to_vec().into()
+}
+
+/// Runs `attempt` on a manager with a current view, and again while another change comes first.
+pub(super) async fn change<T, F>(fed: &Federation, attempt: impl Fn() -> F) -> Result<T, Error>
+where
+    F: Future<Output = Result<T, Error>>,
+{
+    fed.manager()?;
+    // Without a quorum, the write reports the details.
+    fed.host().backend().read_barrier().await.ok();
+    for _ in 0..ATTEMPTS {
+        match Box::pin(attempt()).await {
+            Err(error) if error.is_outdated() => {}
+            result => return result,
+        }
+    }
+    Err(Error::Unavailable("too many other changes came first: try again".to_owned()))
+}
+
+/// A text of the other cluster, made safe for logs and terminals.
+pub(super) fn printable(text: &str, characters_max: usize) -> String {
+    text.chars().filter(|it| !it.is_control()).take(characters_max).collect()
+}

@@ -1,0 +1,190 @@
+//! What the operators of a hub do to one site: approve, pick a copy, change, remove.
+
+use serde::{Deserialize, Serialize};
+use swarm_fleet::{FleetId, Hub, LOCAL, Site, SiteAdmission, ops, store};
+use swarm_link::greeting::{Notice, Reply};
+use swarm_model::labels::Labels;
+use swarm_model::name::Name;
+use utoipa::ToSchema;
+
+use super::peers;
+use super::presence::{Presence, Table};
+use super::records::{change, stored};
+use crate::error::Error;
+use crate::federation::Federation;
+
+/// The approval of a site.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct SiteApproval {
+    /// The copy of a cloned site that keeps the name. An approval without it fails, and lists the copies.
+    pub copy: Option<String>,
+}
+
+/// A change of a site. Absent fields stay.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct SiteChange {
+    /// The labels to set.
+    #[schema(value_type = std::collections::BTreeMap<String, String>)]
+    pub labels_add: Labels,
+    /// The labels to remove first.
+    pub labels_remove: Vec<String>,
+    /// The limit of downloads in bytes a second; 0 for none.
+    pub transfer_rate: Option<u64>,
+    /// When the site downloads, like `22:00-06:00`, or `always`.
+    pub transfer_window: Option<String>,
+    /// 1 confirms that the site loses the fleets that no longer select it.
+    pub confirm: Option<usize>,
+    /// Pending removals, with their signatures.
+    pub removals: Vec<SiteRemoval>,
+}
+
+/// The pending removal of a fleet from one site.
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct SiteRemoval {
+    /// The fleet.
+    pub fleet: FleetId,
+    /// Its newest release.
+    pub release: u64,
+    /// The signature for a site that requires a key.
+    pub signature: Option<String>,
+}
+
+/// The result of a [`SiteChange`].
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct SiteChanged {
+    /// The removals that the site has yet to confirm.
+    pub removals: Vec<SiteRemoval>,
+    /// The parts of the change that had no effect.
+    pub warnings: Vec<String>,
+}
+
+fn find(hub: &Hub, name: &Name) -> Result<Site, Error> {
+    hub.site(name)
+        .cloned()
+        .ok_or_else(|| Error::NotFound(format!("site {name} does not exist: see `swarm site ls`")))
+}
+
+/// Lets a site get releases and secrets. The picked copy of a cloned site gets a new key, which the others lack.
+///
+/// # Errors
+/// When the site does not exist, or is cloned and `copy` names none of its links.
+pub async fn approve(fed: &Federation, name: &Name, copy: Option<&str>) -> Result<(), Error> {
+    change(fed, || async {
+        let (hub, record) = (fed.hub(), Site::key(name));
+        let mut site = find(&hub, name)?;
+        let edit = match (std::mem::replace(&mut site.admission, SiteAdmission::Approved), copy) {
+            (SiteAdmission::Approved, None) => return Ok(()),
+            (SiteAdmission::Pending, None) => store::put(hub.records(), &record, &site),
+            (SiteAdmission::Approved | SiteAdmission::Pending, Some(_)) => {
+                return Err(Error::Conflict(format!(
+                    "site {name} is not cloned: leave out --copy"
+                )));
+            }
+            (SiteAdmission::Cloned, _) => {
+                let link = pick(name, fed.part::<Table>().all(name), copy)?;
+                let Some(Reply::Rekeyed { key, secret }) =
+                    peers::ask(fed, name, &link, Notice::Rekey).await
+                else {
+                    return Err(Error::Unavailable(format!(
+                        "this copy of {name} does not answer: pick again"
+                    )));
+                };
+                if hub.site_by_key(key.as_bytes()).is_some() {
+                    return Err(Error::Conflict(format!(
+                        "this copy of {name} has offered a key that is in use"
+                    )));
+                }
+                site.key = stored(key);
+                let sealed = fed.host().seal(&record, secret.to_vec()).await?;
+                store::put_sealed(hub.records(), &record, &site, Some(sealed))
+            }
+        };
+        fed.edit(vec![edit]).await
+    })
+    .await
+}
+
+fn pick(name: &Name, links: Vec<Presence>, copy: Option<&str>) -> Result<Presence, Error> {
+    let advice = if links.is_empty() {
+        "No copy is connected now"
+    } else {
+        "Pick the copy that keeps the name:"
+    };
+    let mut message = format!("site {name} was cloned, and gets no releases. {advice}");
+    for link in links {
+        let id = format!("{:012x}", link.id);
+        if copy == Some(&id) {
+            return Ok(link);
+        }
+        let Presence { hostname, address, .. } = link;
+        message += &format!(
+            "\n  swarm site approve {name} --copy {id}    # from {address}, host {hostname}"
+        );
+    }
+    Err(Error::Conflict(message))
+}
+
+/// Changes a site's labels or limits.
+///
+/// # Errors
+/// When the site does not exist, a value is invalid, or the site would lose a fleet without confirmation.
+pub async fn update(
+    fed: &Federation,
+    name: &Name,
+    wanted: &SiteChange,
+) -> Result<SiteChanged, Error> {
+    let warnings = change(fed, || async {
+        let (hub, mut warnings) = (fed.hub(), Vec::new());
+        let mut site = find(&hub, name)?;
+        for key in &wanted.labels_remove {
+            if site.labels.remove(key).is_none() {
+                warnings.push(format!("label {key} was not set"));
+            }
+        }
+        site.labels.extend(wanted.labels_add.clone());
+        site.transfer.rate = wanted.transfer_rate.or(site.transfer.rate).filter(|it| *it > 0);
+        match wanted.transfer_window.as_deref() {
+            Some("always") => site.transfer.window = None,
+            Some(window) => site.transfer.window = Some(window.parse()?),
+            None => {}
+        }
+        let mut edits = ops::update_site(&hub, name, &site)?.confirmed(wanted.confirm)?;
+        for SiteRemoval { fleet, signature, .. } in &wanted.removals {
+            // A site that needs no signature may have finished already.
+            if let (Some(signature), Some(_pending)) = (signature, hub.removal(fleet, name)) {
+                edits.extend(ops::sign_removal(&hub, fleet, name, signature.clone())?.edits);
+            }
+        }
+        fed.edit(edits).await.map(|()| warnings)
+    })
+    .await?;
+    let hub = fed.hub();
+    let removals = hub.fleets().filter_map(|(id, fleet)| {
+        let signature = hub.removal(id, name)?.signature.clone();
+        Some(SiteRemoval { fleet: id.clone(), release: fleet.release, signature })
+    });
+    Ok(SiteChanged { removals: removals.collect(), warnings })
+}
+
+/// Forgets a site and ends its link. Its services keep running.
+///
+/// # Errors
+/// When the site does not exist, or is the hub itself.
+pub async fn remove(fed: &Federation, name: &Name) -> Result<(), Error> {
+    change(fed, || async {
+        let hub = fed.hub();
+        find(&hub, name)?;
+        if name.as_str() == LOCAL {
+            return Err(Error::Conflict(
+                "site local is the hub itself: see `swarm hub leave`".to_owned(),
+            ));
+        }
+        let edits = ops::remove_site(&hub, name)?.confirmed(None)?;
+        fed.edit(edits).await
+    })
+    .await
+}
