@@ -1,0 +1,164 @@
+//! What a site tells its hub. Summaries are untrusted, and stay out of Raft.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use swarm_model::name::{NAME_MAX, Name};
+use utoipa::ToSchema;
+
+use crate::spec::{FleetId, Split};
+use crate::text::clipped;
+
+/// The largest summary in the link's encoding.
+pub const SUMMARY_BYTES_MAX: usize = 4096;
+/// The part of a summary for fleets. The rest is for the facts.
+const REPORTS_BYTES_MAX: usize = SUMMARY_BYTES_MAX - 512;
+pub(crate) const MESSAGE_BYTES_MAX: usize = 400;
+
+/// The status of a site.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "PascalCase", default)]
+#[schema(as = SiteSummary)]
+pub struct Summary {
+    /// What the site is.
+    pub facts: SiteFacts,
+    /// Whether `hub hold` is in effect.
+    pub held: bool,
+    /// The fleets, the most recently changed first.
+    pub fleets: Vec<FleetReport>,
+    /// How many fleets did not fit.
+    pub omitted: usize,
+    /// Problems that belong to no fleet, such as a conflict of namespaces.
+    pub notes: Vec<String>,
+}
+
+/// What a site says about itself.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct SiteFacts {
+    /// The lowest version of `swarm` on its nodes.
+    pub version: String,
+    /// The architectures of its nodes, such as `amd64`.
+    pub architectures: Vec<String>,
+    /// All nodes.
+    pub nodes: u32,
+    /// The nodes that are ready.
+    pub nodes_ready: u32,
+    /// The tasks that should run.
+    pub tasks: u32,
+    /// The tasks that run.
+    pub tasks_running: u32,
+    /// The CPUs of all nodes, in thousandths.
+    pub milli_cpus: u64,
+    /// The memory of all nodes.
+    pub memory_bytes: u64,
+    /// The alerts that are firing.
+    pub alerts: u32,
+    /// The bytes of images and programs that it has downloaded from the hub.
+    pub downloaded_bytes: u64,
+}
+
+/// The status of one fleet on a site.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct FleetReport {
+    /// The fleet.
+    pub fleet: FleetId,
+    /// The release that the stage is about.
+    pub number: u64,
+    /// Distinguishes orders with this number.
+    pub mark: u32,
+    /// Whether the order is a removal from this site alone.
+    pub is_removal: bool,
+    /// How far the site is.
+    pub stage: Stage,
+    /// The last release that passed its soak, unless it was removed.
+    pub running: Option<u64>,
+    /// Whether the fleet's services are healthy now.
+    pub healthy: bool,
+    /// Whether the objects differ from the release.
+    pub drifted: bool,
+    /// How many replicas fit, for each split service whose share does not.
+    pub room: BTreeMap<String, u32>,
+    /// What is wrong.
+    pub message: String,
+}
+
+/// How far a site is with an order.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+#[schema(as = ReleaseStage)]
+pub enum Stage {
+    /// It downloads and verifies the release.
+    #[default]
+    Downloading,
+    /// It waits for the window, or for the end of a hold.
+    Waiting,
+    /// It asks the hub whether it may start.
+    Ready,
+    /// It applies the release, and waits until it is healthy.
+    Applying,
+    /// The release is healthy, and must stay so.
+    Soaking,
+    /// The release has passed, or the removal is finished.
+    Done,
+    /// The release has failed, and the site restores the previous one.
+    Restoring,
+    /// The site has restored the previous release, and does not try this number again.
+    Failed,
+    /// The site cannot use the release, and has changed nothing.
+    Refused,
+    /// The site's facts do not match the selector.
+    Skipped,
+}
+
+impl Summary {
+    /// The report about a fleet.
+    pub fn fleet(&self, id: &FleetId) -> Option<&FleetReport> {
+        self.fleets.iter().find(|report| report.fleet == *id)
+    }
+
+    /// Whether a rollout waits for this summary: it has a request to start, or a result, that `sent` lacks.
+    pub fn is_urgent(&self, sent: &Self) -> bool {
+        let key = |report: &FleetReport| (report.number, report.mark, report.stage);
+        self.fleets.iter().any(|report| {
+            !matches!(
+                report.stage,
+                Stage::Downloading | Stage::Waiting | Stage::Applying | Stage::Soaking
+            ) && sent.fleet(&report.fleet).map(key) != Some(key(report))
+        })
+    }
+
+    /// Cuts the summary down to [`SUMMARY_BYTES_MAX`], and removes control characters. Messages give way first.
+    #[must_use]
+    pub fn bounded(mut self) -> Self {
+        self.facts.architectures.truncate(8);
+        for text in self.facts.architectures.iter_mut().chain([&mut self.facts.version]) {
+            *text = clipped(text, 32);
+        }
+        let (mut left, count) = (REPORTS_BYTES_MAX, self.fleets.len());
+        self.fleets.retain_mut(|report| {
+            let room = report.room.iter().take(Split::SERVICES_MAX);
+            report.room = room.map(|(service, fit)| (clipped(service, NAME_MAX), *fit)).collect();
+            let names = report.fleet.namespace.as_str().len() + report.fleet.name.as_str().len();
+            let bytes = 36 + names + report.room.keys().map(|name| name.len() + 6).sum::<usize>();
+            left.checked_sub(bytes).inspect(|rest| left = *rest).is_some()
+        });
+        self.omitted = self.omitted.saturating_add(count - self.fleets.len());
+        self.notes.truncate(8);
+        for text in self.fleets.iter_mut().map(|report| &mut report.message).chain(&mut self.notes)
+        {
+            *text = clipped(text, left.min(MESSAGE_BYTES_MAX));
+            left -= text.len();
+        }
+        self
+    }
+}
+
+/// What a manager knows about the sites, apart from the records.
+pub trait Reports {
+    /// Whether the site has a link to any manager.
+    fn is_online(&self, site: &Name) -> bool;
+    /// The site's last summary, from its link or from a receipt.
+    fn summary(&self, site: &Name) -> Option<&Summary>;
+}
