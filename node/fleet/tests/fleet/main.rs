@@ -1,0 +1,5 @@
+//! Tests of the decisions about sites and fleets, and of rendering.
+#![cfg(test)]
+
+mod rendering;
+mod rollouts;
