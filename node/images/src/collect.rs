@@ -218,7 +218,9 @@ impl Images {
             return Some("a task: remove its service, or try again when the task has stopped");
         }
         if self.names().pins().contains(&digest) {
-            return Some("a service, or an earlier version of one: remove the service first");
+            return Some(
+                "a service, or an earlier version of one: remove the service first, or its fleet",
+            );
         }
         let is_leased = self.leases().held().contains_key(&digest);
         is_leased.then_some("a container that is starting, or a pull: try again afterwards")

@@ -305,6 +305,12 @@ pub enum Error {
     /// Reading or writing the table of image names failed.
     #[error(transparent)]
     Names(#[from] swarm_state::store::Error),
+    /// The [`Upstream`](crate::Upstream) has not sent a blob. Try again later.
+    #[error("{why}")]
+    Upstream {
+        /// The reason that it gave.
+        why: String,
+    },
 }
 
 /// The resource that a full disk lacks.

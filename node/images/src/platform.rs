@@ -71,6 +71,13 @@ fn amd64_level() -> u32 {
 }
 
 impl Platform {
+    /// The usual platform of a machine that `uname -m` calls `machine`.
+    pub(crate) fn of_machine(machine: &str) -> Self {
+        let known = MACHINES.iter().find(|it| it.0 == machine).and_then(|it| it.1[0].parse().ok());
+        let (os, architecture) = ("linux".to_owned(), machine.to_owned());
+        known.unwrap_or(Self { os, architecture, variant: None })
+    }
+
     /// The platform of this machine.
     pub fn here() -> Self {
         let (architecture, variant) = match std::env::consts::ARCH {

@@ -1,7 +1,9 @@
 //! What the crate `swarm-federation` gets of a node. Nothing here knows sites or fleets.
 
 mod host;
+mod images;
 pub(crate) mod streams;
+mod tasks;
 pub(crate) mod topics;
 
 pub use self::host::{Host, SEALED_BYTES_MAX, is_conflict};

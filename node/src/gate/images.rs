@@ -37,6 +37,6 @@ impl Pass {
 
     /// Those of `images` that services need, including hidden services.
     pub fn needed_images(&self, images: &NodeImages) -> BTreeSet<Digest> {
-        needed(&self.gate.backend.view(), images.tenant())
+        needed(&self.gate.backend.view(), images)
     }
 }

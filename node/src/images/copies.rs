@@ -174,7 +174,7 @@ async fn copy(core: &Core, images: &NodeImages, image: &LoadedImage<'_>) -> Resu
     let name = format!("{name}@{digest}").parse::<Reference>().map_err(|it| it.to_string())?;
     let how = images.pull_as(&name, Login::Nobody);
     let _leased = Box::pin(images.here().pull(&name, &how)).await.map_err(|it| it.to_string())?;
-    let (store, needed) = (images.here().clone(), needed(&core.consensus.view(), tenant));
+    let (store, needed) = (images.here().clone(), needed(&core.consensus.view(), &images));
     core.work.run(move || store.pin(&needed).map_err(|it| it.to_string())).await?;
     tracing::info!(image = %name, "this node keeps a copy of an image that is in no registry");
     Ok(())

@@ -30,7 +30,7 @@ pub(super) async fn run(core: Arc<Core>, images: NodeImages) {
         }
         let view = core.consensus.view();
         images.delete_retired(&view).await;
-        let mut needed = (round == 0).then(|| needed_by_all(&view));
+        let mut needed = (round == 0).then(|| needed_by_all(&view, &images));
         for store in images.all() {
             if let Some(tenancy) = store.0.tenancy.as_ref().filter(|it| scrubbed.insert(it.tenant))
             {
@@ -67,12 +67,12 @@ async fn collect(core: &Core, needed: BTreeSet<Digest>, images: NodeImages) {
     }
 }
 
-/// The images in one store that services use, or that a rollback could restore.
-pub(crate) fn needed(view: &View, tenant: Option<Tenant>) -> BTreeSet<Digest> {
-    needed_by_all(view).remove(&tenant).unwrap_or_default()
+/// The images in one store that services or fleets use, or that a rollback could restore.
+pub(crate) fn needed(view: &View, images: &NodeImages) -> BTreeSet<Digest> {
+    needed_by_all(view, images).remove(&images.tenant()).unwrap_or_default()
 }
 
-fn needed_by_all(view: &View) -> BTreeMap<Option<Tenant>, BTreeSet<Digest>> {
+fn needed_by_all(view: &View, images: &NodeImages) -> BTreeMap<Option<Tenant>, BTreeSet<Digest>> {
     let now = view.services.values().flat_map(|service| {
         [&service.spec].into_iter().chain(&service.previous_spec).map(AsRef::as_ref)
     });
@@ -82,6 +82,9 @@ fn needed_by_all(view: &View) -> BTreeMap<Option<Tenant>, BTreeSet<Digest>> {
         let names = spec.task_template.runtime.images();
         let digests = names.filter_map(|name| name.parse::<Reference>().ok()?.digest());
         all.entry(view.namespaces.tenant(&spec.namespace)).or_default().extend(digests);
+    }
+    for hold in images.holds(view) {
+        all.entry(hold.tenant).or_default().insert(hold.digest);
     }
     all
 }

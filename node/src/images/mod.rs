@@ -15,6 +15,7 @@ mod copies;
 mod copy_order;
 mod declared_volumes;
 mod garbage_collection;
+mod holds;
 pub(crate) mod login;
 mod lookup;
 mod messages;
@@ -34,7 +35,7 @@ mod workers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 
 use futures::future::join_all;
 use swarm_build::Builder;
@@ -53,6 +54,7 @@ use swarm_net::late::Late;
 use tokio::sync::Notify;
 
 pub(crate) use garbage_collection::needed;
+pub use holds::{Hold, Holds, nowhere};
 pub(crate) use tenants::build_dirs;
 
 use self::connection::{Cluster, Connection};
@@ -102,6 +104,7 @@ struct Site {
     read_only: Option<String>,
     cluster: Connection,
     added: Arc<Notify>,
+    holds: Arc<OnceLock<Holds>>,
 }
 
 fn settings(site: &Site, tenancy: Option<&Arc<Tenancy>>) -> Settings {
@@ -149,6 +152,7 @@ impl NodeImages {
             read_only,
             cluster: Late::new(),
             added: Arc::default(),
+            holds: Arc::default(),
         };
         let images = Self::open_at(site, None)?;
         for tenant in tenants::stored(data_dir) {
@@ -188,6 +192,23 @@ impl NodeImages {
         self.0.site.cluster.set(cluster)
     }
 
+    /// Makes all stores of this node keep what `holds` finds. Only the first call has an effect.
+    pub fn hold(&self, holds: Holds) {
+        self.0.site.holds.get_or_init(|| holds);
+    }
+
+    fn holds(&self, view: &View) -> Vec<Hold> {
+        self.0.site.holds.get().map(|read| read(view)).unwrap_or_default()
+    }
+
+    /// Protects all that `view` needs in this store now, rather than at the next collection. Blocks on the disk.
+    ///
+    /// # Errors
+    /// When the disk fails.
+    pub fn protect(&self, view: &View) -> Result<(), String> {
+        self.here().pin(&needed(view, self)).map_err(|error| error.to_string())
+    }
+
     /// The images on this node.
     pub fn here(&self) -> &Images {
         &self.0.images
@@ -225,7 +246,11 @@ impl NodeImages {
             let is_pulling = is_starting(&view, node, self.tenant(), image);
             Arc::new(peer::Peer::new(cluster.transport().clone(), node, self.tenant(), is_pulling))
         };
+        let is_it = |it: &Hold| it.tenant == self.tenant() && image.digest() == Some(it.digest);
+        let is_from_hub = self.holds(&view).iter().any(|it| it.is_from_hub && is_it(it));
+        let why = "the image comes from the hub, and no reachable node of this site has it yet";
         Pull {
+            upstream: is_from_hub.then(|| nowhere(why)),
             sources: cluster.heard().into_iter().map(source).collect(),
             own_name: cluster.id().to_string(),
             login,

@@ -124,9 +124,10 @@ async fn is_offered(sources: &[Arc<dyn Source>], name: &Reference) -> bool {
 /// Whether a task waits after `error`, or is rejected. `why` is the text for users.
 fn hindrance(error: &Error, why: String) -> Hindrance {
     match error {
-        Error::Unreachable { .. } | Error::Busy { .. } | Error::Cut { .. } => {
-            Hindrance::Waits(Awaited::Image, why)
-        }
+        Error::Unreachable { .. }
+        | Error::Busy { .. }
+        | Error::Cut { .. }
+        | Error::Upstream { .. } => Hindrance::Waits(Awaited::Image, why),
         // A client that waits for the service has to learn of a full disk, too.
         _ if error.is_unwritable() => Hindrance::Waits(Awaited::Image, why),
         _ => Hindrance::Rejects(why),

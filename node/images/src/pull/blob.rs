@@ -81,6 +81,9 @@ impl Job<'_> {
                 Some(found) if may_ask_others => {
                     tracing::warn!(%digest, %found, "a layer does not match its digest: downloading it again");
                 }
+                Some(found) if self.how.upstream.is_some() => {
+                    return Err(Error::Mismatch { what, expected: digest, found });
+                }
                 Some(found) => {
                     let registry = self.name.registry().to_owned();
                     return Err(Error::WrongContent { registry, what, expected: digest, found });
@@ -148,6 +151,17 @@ impl Job<'_> {
             }
         }
         let mut order = self.all_places();
+        if let Some(upstream) = &self.how.upstream {
+            order.retain(|place| may_ask_others && !self.is_registry(*place));
+            let _logged = Box::pin(self.fetch_from_places(at, order)).await;
+            if at.is_over() {
+                return Ok(());
+            }
+            let chunks = upstream.read(at.digest, at.done).await;
+            let chunks = chunks.map_err(|why| Error::Upstream { why: why.to_string() })?;
+            let fed = self.feed(chunks, at.done, at, patience).await;
+            return fed.map_err(|why| Error::Upstream { why });
+        }
         if !may_ask_others {
             // The wrong content may have come from a mirror.
             order.reverse();

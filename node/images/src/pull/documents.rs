@@ -23,6 +23,20 @@ async fn manifest(place: &Session, reference: &str) -> Result<(Digest, Vec<u8>),
     super::read(digest, &bytes).map(|_document| (digest, bytes))
 }
 
+async fn from_upstream(upstream: &dyn super::Upstream, expected: Digest) -> Result<Vec<u8>, Error> {
+    let failed = |why: std::io::Error| Error::Upstream { why: why.to_string() };
+    let (mut chunks, mut bytes) = (upstream.read(expected, 0).await.map_err(failed)?, Vec::new());
+    while bytes.len() as u64 <= DOCUMENT_MAX
+        && let Some(part) = chunks.next().await
+    {
+        bytes.extend_from_slice(&part.map_err(failed)?);
+    }
+    match Digest::of(&bytes) {
+        found if found == expected => Ok(bytes),
+        found => Err(Error::Mismatch { what: "document", expected, found }),
+    }
+}
+
 impl Job<'_> {
     /// The digest in the name, or else the digest that a mirror or the registry has for its tag.
     pub(super) async fn digest(&self) -> Result<Digest, Error> {
@@ -179,6 +193,9 @@ impl Job<'_> {
                     tracing::debug!(?kind, %digest, source = source.name(), "no valid document received")
                 }
             }
+        }
+        if let Some(upstream) = &self.how.upstream {
+            return Box::pin(from_upstream(upstream.as_ref(), digest)).await;
         }
         if kind == Kind::Manifest {
             let reference = digest.to_string();

@@ -8,6 +8,7 @@ mod follow;
 mod in_flight;
 mod partial_file;
 mod places;
+mod relay;
 mod renew;
 mod serve;
 mod source;
@@ -29,7 +30,8 @@ use documents::Kind;
 pub(crate) use follow::Follow;
 pub(crate) use in_flight::Arrivals;
 use in_flight::Unfinished;
-pub use source::{Chunks, Held, Source};
+pub use relay::BlobSizes;
+pub use source::{Chunks, Held, Source, Upstream};
 
 use crate::capabilities::capable_in_history;
 use crate::manifest::{Descriptor, Document};
@@ -54,6 +56,8 @@ pub struct Pull {
     /// Whether the image is pulled to start a task. Such a pull succeeds without the blobs of layers that are
     /// already unpacked. Any other pull stores all blobs, so that the image can be saved and served.
     pub is_for_task: bool,
+    /// Replaces the registry for all manifests and blobs. Mirrors are still asked for layers.
+    pub upstream: Option<Arc<dyn Upstream>>,
 }
 
 impl fmt::Debug for Pull {

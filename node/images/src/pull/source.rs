@@ -56,6 +56,12 @@ pub trait Source: Debug + Send + Sync {
     fn read(&self, digest: Digest, offset: u64) -> BoxFuture<'_, io::Result<Chunks>>;
 }
 
+/// The last resort for blobs where the registry must not be asked. Its data is verified.
+pub trait Upstream: Debug + Send + Sync {
+    /// Reads the blob starting at byte `offset`. The implementation limits the time until the first part.
+    fn read(&self, digest: Digest, offset: u64) -> BoxFuture<'_, io::Result<Chunks>>;
+}
+
 /// The rank of a source for a blob, as a sort key that puts the highest-ranked source first. The order differs
 /// from blob to blob, so the nodes share the downloads.
 fn rank(digest: Digest, name: &str) -> Reverse<Digest> {
