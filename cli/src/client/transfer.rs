@@ -34,6 +34,11 @@ impl fmt::Debug for Source {
 }
 
 impl Source {
+    /// The data of `reader`. Messages call it `name`.
+    pub(crate) fn of(name: &str, reader: impl AsyncRead + Send + 'static) -> Self {
+        Self { name: name.to_owned(), reader: Box::pin(reader) }
+    }
+
     /// Opens a file; `-` means stdin.
     ///
     /// # Errors

@@ -38,15 +38,15 @@ pub(super) fn store_stdin(paths: &mut [PathBuf]) -> Result<Option<TempPath>, Fai
 
 /// A program to send.
 #[derive(Debug)]
-pub(super) struct Binary {
+pub(crate) struct Binary {
     /// The path that the user gave.
     path: PathBuf,
     /// The file is kept open, since upgrading this machine may put another program at the same path.
     open: File,
     /// The architecture of the nodes that can run the program; `None` for a script.
-    arch: Option<&'static str>,
+    pub(crate) arch: Option<&'static str>,
     /// The program's length and digest.
-    pub(super) file: ProgramFile,
+    pub(crate) file: ProgramFile,
 }
 
 impl Binary {
@@ -54,7 +54,7 @@ impl Binary {
     ///
     /// # Errors
     /// When a file cannot be read or is not a program, or when two programs have the same architecture.
-    pub(super) fn read_all(paths: &[PathBuf]) -> Result<Vec<Self>, Failure> {
+    pub(crate) fn read_all(paths: &[PathBuf]) -> Result<Vec<Self>, Failure> {
         let mut all: Vec<Self> = Vec::with_capacity(paths.len());
         for path in paths {
             let binary = Self::read(path)?;
@@ -87,12 +87,14 @@ impl Binary {
     }
 
     /// A path to the program that works even if its file was replaced.
-    pub(super) fn content(&self) -> PathBuf {
+    pub(crate) fn content(&self) -> PathBuf {
         path_of(&self.open)
     }
 
     /// The program for a node with this architecture.
     pub(super) fn choose<'a>(all: &'a [Self], arch: &str) -> Option<&'a Self> {
+        // `uname` says armv7l.
+        let arch = if arch.starts_with("armv") { "arm" } else { arch };
         let exact = all.iter().find(|binary| binary.arch == Some(arch));
         exact.or_else(|| all.iter().find(|binary| binary.arch.is_none()))
     }

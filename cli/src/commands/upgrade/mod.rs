@@ -1,7 +1,7 @@
 //! `swarm upgrade`: replaces the program of this machine's node, or of all nodes.
 
 mod all;
-mod binary;
+pub(crate) mod binary;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

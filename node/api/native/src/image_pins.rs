@@ -27,7 +27,7 @@ use swarm_node::images::{NodeImages, Running, not_provided};
 
 /// Time limit for resolving a name. The limit must stay below 20 s, because the CLI reports after 20 s that the
 /// node does not respond.
-const PATIENCE: Duration = Duration::from_secs(12);
+pub(super) const PATIENCE: Duration = Duration::from_secs(12);
 
 /// Replaces the image names of a service by their current digests, so that all nodes run the same images. The
 /// registries are asked with the logins the caller may use. `before` is the service that is being updated. Also
@@ -133,7 +133,7 @@ pub(super) async fn look_up(
 }
 
 /// The response to a failed lookup of `name`. `at_hand` is an image that could run without the registry.
-async fn refusal(
+pub(super) async fn refusal(
     images: &NodeImages,
     access: Access,
     name: &Reference,
@@ -178,7 +178,7 @@ fn pinned_in(spec: &ServiceSpec, name: &Reference) -> Option<Digest> {
 }
 
 /// The error for a registry that has not responded in time.
-fn silent(name: &Reference) -> Error {
+pub(super) fn silent(name: &Reference) -> Error {
     let why = format!("no answer within {} s", PATIENCE.as_secs());
     Error::Unreachable { registry: name.registry().to_owned(), why }
 }

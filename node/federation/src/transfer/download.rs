@@ -1,0 +1,243 @@
+//! The site's end of transfers. The leader downloads for all nodes, one blob at a time, and they copy from it.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use futures::future::BoxFuture;
+use futures::{FutureExt as _, StreamExt as _, stream};
+use swarm_fleet::FleetId;
+use swarm_fleet::agent::{AgentState, Fault};
+use swarm_fleet::render::Content;
+use swarm_images::{Chunks, Digest, Upstream};
+use swarm_link::{Kind, Stream};
+use swarm_model::access::hub::HubTerms;
+use swarm_model::meta::Version;
+use swarm_model::view::View;
+use tokio::io::AsyncReadExt as _;
+use tokio::sync::{Mutex, OwnedMutexGuard};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::holds::is_hub;
+use super::ledger::{Entry, Ledger};
+use super::payload::{Item, Machines, Origin, Payload, machines, program_for};
+use super::request::{MESSAGE_BYTES_MAX, Reply, Request, SILENCE};
+use super::stock::{DEBOUNCE, RETRY};
+use crate::federation::{Federation, lock};
+use crate::link::Links;
+use crate::site::{clock, records};
+
+/// Bytes per read.
+const PART: usize = 64 << 10;
+/// A running transfer looks at the window this often.
+const WINDOW_PAUSE: Duration = Duration::from_secs(1);
+
+/// A blocked download returns to the agent after this many looks.
+const BLOCKED_LOOKS: u32 = 60;
+
+/// What the downloads of all fleets share.
+#[derive(Debug, Default)]
+struct Downloads {
+    /// The hub limits the rate of each stream, so only one may be open.
+    turn: Arc<Mutex<()>>,
+    /// Received bytes that the ledger does not count yet.
+    uncounted: AtomicU64,
+    /// The contents whose last download has found no link, or a closed window.
+    blocked: std::sync::Mutex<BTreeSet<String>>,
+}
+
+/// Stores and verifies all images and programs of a release on this node. Causes no traffic if they are here.
+///
+/// # Cancel safety
+/// The next call continues at the same byte.
+pub(crate) async fn download(
+    fed: &Federation,
+    fleet: &FleetId,
+    digest: &str,
+    content: &Content,
+) -> Result<(), Fault> {
+    let view = fed.host().view();
+    let lacks =
+        |it: &String| !content.programs.is_empty() && program_for(&content.programs, it).is_none();
+    if let Some(machine) = machines(&view).into_iter().find(lacks) {
+        return Err(Fault::Permanent(format!(
+            "the upgrade has no program for {machine}: name the files for all architectures"
+        )));
+    }
+    let terms =
+        HubTerms::of(&view).ok_or(Fault::Transient("this cluster has no hub".to_owned()))?;
+    let payload = Payload::of_content(&terms.namespace(&fleet.namespace), content);
+    let entry = Entry { fleet: fleet.clone(), digest: digest.to_owned(), payload };
+    Ledger::change(fed, &|it| it.add(&entry))
+        .await
+        .map_err(|it| Fault::Transient(it.to_string()))?;
+    let fetched = fetch(fed, &entry).boxed().await;
+    let downloads = fed.part::<Downloads>();
+    let was_blocked = lock(&downloads.blocked).remove(digest);
+    if !matches!(fetched, Err(Fault::Transient(_))) || !is_blocked(fed) {
+        return fetched;
+    }
+    // The agent already shows the reason, and would check the whole release again every few seconds.
+    for _look in (0..BLOCKED_LOOKS).filter(|_| was_blocked) {
+        sleep(WINDOW_PAUSE).await;
+        if !is_blocked(fed) {
+            return Err(Fault::Transient("the download continues".to_owned()));
+        }
+        if agent_version(&fed.host().view()) != agent_version(&view) {
+            break;
+        }
+    }
+    lock(&downloads.blocked).insert(digest.to_owned());
+    fetched
+}
+
+fn is_blocked(fed: &Federation) -> bool {
+    check_window(fed).is_err() || !Links::of(fed).state().borrow().is_up()
+}
+
+fn agent_version(view: &View) -> Option<Version> {
+    view.records.get(AgentState::KEY).map(|it| it.version)
+}
+
+async fn fetch(fed: &Federation, entry: &Entry) -> Result<(), Fault> {
+    let view = fed.host().view();
+    let (machines, is_local) = (machines(&view), is_hub(&view));
+    drop(view);
+    let origin = |item: &Item| {
+        let (fed, entry, machines) = (fed.clone(), entry.clone(), machines.clone());
+        let link = FromHub { fed, entry, machines, item: item.name.digest() };
+        if is_local { Origin::Registry } else { Origin::Hub(Arc::new(link)) }
+    };
+    let fetched = entry.payload.fetch(fed.host(), &machines, &origin).await;
+    let downloads = fed.part::<Downloads>();
+    let bytes = downloads.uncounted.swap(0, Ordering::Relaxed);
+    if Ledger::change(fed, &|it| it.bytes += bytes).await.is_err() {
+        downloads.uncounted.fetch_add(bytes, Ordering::Relaxed);
+    }
+    fetched.map(drop)
+}
+
+/// Runs on a site's leader. Forgets old releases. Fetches the others again for a new leader or a new architecture,
+/// since the node that had them may be gone.
+pub(crate) async fn keep(fed: Federation) {
+    let pruning = async {
+        let (mut views, mut seen) = (fed.host().views(), None);
+        while views.wait_for(|it| agent_version(it) != seen).await.is_ok() {
+            seen = agent_version(&fed.host().view());
+            // After a failure, the next change of the agent's state prunes.
+            Ledger::change(&fed, &|it| it.prune(&records::load(&fed.host().view()))).await.ok();
+            sleep(DEBOUNCE).await;
+        }
+    };
+    let fetching = async {
+        let (mut views, mut served, mut retry) = (fed.host().views(), Machines::new(), RETRY.0);
+        let is_site = |view: &View| view.records.contains_key(HubTerms::KEY);
+        while views.wait_for(|it| is_site(it) && machines(it) != served).await.is_ok() {
+            // A new leader first has to hear the nodes that it can copy from.
+            sleep(retry).await;
+            let (wanted, mut is_complete) = (machines(&fed.host().view()), true);
+            let needed = Ledger::current(&fed.host().view());
+            for entry in needed {
+                is_complete &=
+                    !matches!(fetch(&fed, &entry).boxed().await, Err(Fault::Transient(_)));
+            }
+            retry = RETRY.1.min(retry * 2);
+            if is_complete {
+                (served, retry) = (wanted, RETRY.0);
+            }
+        }
+    };
+    futures::future::join(pruning, fetching).await;
+}
+
+/// The hub as the source of one image or program.
+#[derive(Debug)]
+struct FromHub {
+    fed: Federation,
+    entry: Entry,
+    machines: Machines,
+    item: Option<Digest>,
+}
+
+impl Upstream for FromHub {
+    fn read(&self, blob: Digest, offset: u64) -> BoxFuture<'_, io::Result<Chunks>> {
+        Box::pin(async move {
+            let fed = self.fed.clone();
+            let turn = fed.part::<Downloads>().turn.clone().lock_owned().await;
+            check_window(&fed)?;
+            let (fleet, content) = (self.entry.fleet.clone(), self.entry.digest.clone());
+            let request = Request {
+                fleet,
+                content,
+                item: self.item,
+                machines: self.machines.clone(),
+                blob,
+                offset,
+            };
+            let mut stream = Links::of(&fed).open_hub(Kind::Transfer).await?;
+            patiently(stream.send(&request)).await?;
+            let left = loop {
+                match patiently(stream.receive(MESSAGE_BYTES_MAX)).await? {
+                    Reply::Wait => {}
+                    Reply::Bytes(left) => break left,
+                    Reply::Refused(why) => {
+                        return Err(io::Error::other(format!("on the hub: {why}")));
+                    }
+                }
+            };
+            let transfer = Transfer { fed, stream, left, checked: Instant::now(), _turn: turn };
+            Ok(stream::try_unfold(transfer, Transfer::next).boxed())
+        })
+    }
+}
+
+/// A blob that is arriving.
+struct Transfer {
+    fed: Federation,
+    stream: Stream,
+    left: u64,
+    /// When the window was last found open.
+    checked: Instant,
+    _turn: OwnedMutexGuard<()>,
+}
+
+impl Transfer {
+    async fn next(mut self) -> io::Result<Option<(Bytes, Self)>> {
+        if self.left == 0 {
+            return Ok(None);
+        }
+        if self.checked.elapsed() >= WINDOW_PAUSE {
+            check_window(&self.fed)?;
+            self.checked = Instant::now();
+        }
+        let mut part = BytesMut::with_capacity(PART);
+        let count = patiently((&mut self.stream).take(self.left).read_buf(&mut part)).await? as u64;
+        if count == 0 {
+            return Err(cut("the hub has ended it"));
+        }
+        self.left -= count;
+        self.fed.part::<Downloads>().uncounted.fetch_add(count, Ordering::Relaxed);
+        Ok(Some((part.freeze(), self)))
+    }
+}
+
+async fn patiently<T>(step: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    let done = timeout(SILENCE, step).await.map_err(|_late| cut("the hub does not answer"))?;
+    done.map_err(|error| cut(&error.to_string()))
+}
+
+fn cut(why: &str) -> io::Error {
+    io::Error::other(format!("the download was interrupted ({why}), and continues later"))
+}
+
+fn check_window(fed: &Federation) -> io::Result<()> {
+    match records::load(&fed.host().view()).target.transfer.window {
+        Some(window) if !window.contains(clock::minute(fed.host().now())) => {
+            Err(io::Error::other(format!("the download waits for the transfer window {window}")))
+        }
+        Some(_) | None => Ok(()),
+    }
+}

@@ -1,0 +1,88 @@
+//! The hub's end of a transfer: sends a blob that belongs to the site's target, at the site's rate.
+
+use std::io;
+use std::time::Duration;
+
+use futures::{FutureExt as _, StreamExt as _};
+use swarm_file::blocking::Blocking;
+use swarm_fleet::render::Content;
+use swarm_images::{Hasher, Images};
+use swarm_link::Stream;
+use swarm_model::name::Name;
+use tokio::io::AsyncWriteExt as _;
+use tokio::time::{sleep, timeout};
+
+use super::payload::{Origin, Payload, reason};
+use super::request::{MESSAGE_BYTES_MAX, Reply, Request, SILENCE};
+use crate::federation::Federation;
+
+/// A refusal takes this long, which limits the work that a site can cause.
+const REFUSAL_PAUSE: Duration = Duration::from_secs(1);
+/// At a limited rate, a second's bytes are sent in this many parts.
+const PARTS_PER_SECOND: u64 = 8;
+/// Time limit for the site to take one part of a blob.
+const WRITE_LIMIT: Duration = Duration::from_secs(600);
+
+/// Answers one request of `site`.
+pub(crate) async fn serve(fed: Federation, site: Name, mut stream: Stream) {
+    if let Err(error) = answer(&fed, &site, &mut stream).boxed().await {
+        tracing::debug!(%site, %error, "a transfer has ended early");
+    }
+}
+
+async fn answer(fed: &Federation, site: &Name, stream: &mut Stream) -> io::Result<()> {
+    let request: Request = timeout(SILENCE, stream.receive(MESSAGE_BYTES_MAX)).await??;
+    let mut opening = open(fed, site, &request).boxed();
+    let (size, images) = loop {
+        match timeout(SILENCE / 4, &mut opening).await {
+            Err(_slow) => timeout(SILENCE, stream.send(&Reply::Wait)).await??,
+            Ok(Ok(blob)) => break blob,
+            Ok(Err(why)) => {
+                sleep(REFUSAL_PAUSE).await;
+                let why = why.chars().take(MESSAGE_BYTES_MAX / 8).collect();
+                return timeout(SILENCE, stream.send(&Reply::Refused(why))).await?;
+            }
+        }
+    };
+    timeout(SILENCE, stream.send(&Reply::Bytes(size.saturating_sub(request.offset)))).await??;
+    let (mut chunks, mut hasher) =
+        (images.serve(request.blob, size.min(request.offset)), Hasher::new());
+    while let Some(mut chunk) = chunks.next().await.transpose()? {
+        hasher.update(&chunk);
+        while !chunk.is_empty() {
+            let rate = fed.hub().site(site).and_then(|it| it.transfer.rate).filter(|it| *it > 0);
+            let most = rate.and_then(|it| usize::try_from(it.div_ceil(PARTS_PER_SECOND)).ok());
+            let part = chunk.split_to(most.unwrap_or(usize::MAX).min(chunk.len()));
+            if let Some(rate) = rate {
+                sleep(Duration::from_micros(part.len() as u64 * 1_000_000 / rate)).await;
+            }
+            timeout(WRITE_LIMIT, stream.write_all(&part)).await??;
+        }
+    }
+    // Sites would otherwise download a damaged blob again and again.
+    let blob = request.blob;
+    if request.offset == 0 && hasher.finish() != blob {
+        Blocking::Threads.run(move || images.discard_if_damaged(blob)).await;
+    }
+    stream.shutdown().await
+}
+
+/// Checks the request, and gets the blob to this node. Returns its size, and its store.
+async fn open(fed: &Federation, site: &Name, request: &Request) -> Result<(u64, Images), String> {
+    let Request { fleet, content, item, machines, blob, .. } = request;
+    let content =
+        crate::hub::content(fed, site, fleet, content).await.map_err(|it| it.to_string())?;
+    let payload = Payload::of_content(&fleet.namespace, &Content::decode(content.as_slice())?);
+    let foreign = || format!("{blob} is not part of this site's target");
+    let mut items = payload.items(machines).into_iter();
+    let item = items.find(|it| it.name.digest() == *item).ok_or_else(foreign)?;
+    let store = payload.store(fed.host()).map_err(reason)?;
+    let how = item.pull(&store, Origin::Registry).await;
+    // A site also gets an index that has nothing for its machines, so that it can refuse the release.
+    let none = Default::default();
+    let machines = if request.item == Some(*blob) { &none } else { machines };
+    let size =
+        *item.blobs(&store, machines, &how).await.map_err(reason)?.get(blob).ok_or_else(foreign)?;
+    item.fetch(&store, &[(*blob, size)].into(), &how).await.map_err(reason)?;
+    Ok((size, store.here().clone()))
+}
