@@ -103,7 +103,8 @@ pub fn why_unknown(kind: &str, version: &str) -> Option<String> {
 
 /// Whether objects of this kind are in namespaces.
 pub fn has_namespace(kind: &str) -> bool {
-    let is_global = matches!(kind, "Namespace" | "PersistentVolume" | "Node" | "CSIDriver");
+    let is_global =
+        matches!(kind, "Namespace" | "PersistentVolume" | "Node" | "CSIDriver" | "Site");
     let is_extension = matches!(kind, "CustomResourceDefinition" | "APIService")
         || kind.ends_with("WebhookConfiguration");
     !is_global && !is_extension && !kind.starts_with("Cluster") && !kind.ends_with("Class")

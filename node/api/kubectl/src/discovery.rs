@@ -6,7 +6,7 @@ use http::StatusCode;
 use serde_json::{Map, Value, json};
 use swarm_kube::{add_schemas, has_namespace, why_unknown};
 
-use crate::reply::{self, Error, Reply};
+use crate::reply::Error;
 use crate::resource::Resource;
 
 /// The minor version of Kubernetes that the server reports. The tests use kubectl of this version.
@@ -83,15 +83,6 @@ pub(crate) fn document(path: &[&str]) -> Option<Value> {
         ["openapi", "v3", _, version @ ..] => openapi(known(version.join("/"))?),
         _ => return None,
     })
-}
-
-/// An OpenAPI 2 document without schemas, in protobuf. kubectl 1.27 requires this document, although it uses
-/// OpenAPI 3.
-pub(crate) fn openapi_v2() -> Reply {
-    const MEDIA: &str = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf";
-    // The fields are `swagger: "2.0"` and `info: {title: "swarm", version: "1"}`.
-    const DOCUMENT: &str = "\n\x032.0\x12\x0a\n\x05swarm\x12\x011";
-    reply::stream(MEDIA, futures::stream::iter([DOCUMENT.to_owned()]))
 }
 
 /// The error for a path that is not served. For a removed API version or a custom resource, the error gives the

@@ -3,6 +3,7 @@
 use http::StatusCode;
 use swarm_kube::{has_namespace, recorded_kinds, refused_kinds};
 use swarm_model::resource::ResourceKey;
+use swarm_native::HubKind;
 
 use crate::reply::Error;
 
@@ -14,6 +15,8 @@ const DERIVED: [(&str, &str); 5] = [
     ("Endpoints", "v1"),
     ("EndpointSlice", "discovery.k8s.io/v1"),
 ];
+/// The kinds that are views of a hub's records.
+const OF_HUB: [(&str, &str); 2] = [("Fleet", "swarm/v1"), ("Site", "swarm/v1")];
 
 /// A kind in one API version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,7 +33,7 @@ impl Resource {
     pub(crate) fn all() -> Vec<Self> {
         static ALL: std::sync::LazyLock<Vec<Resource>> = std::sync::LazyLock::new(|| {
             let refused = refused_kinds().filter(|it| !DERIVED.contains(it));
-            let all = recorded_kinds().chain(DERIVED).chain(refused);
+            let all = recorded_kinds().chain(DERIVED).chain(refused).chain(OF_HUB);
             all.map(|(kind, version)| Resource { kind, version }).collect()
         });
         ALL.clone()
@@ -59,7 +62,15 @@ impl Resource {
     /// Whether one request can delete many objects of this resource. As in Kubernetes, namespaces cannot be
     /// deleted this way.
     pub(crate) fn has_collection_delete(self) -> bool {
-        !self.is_derived() && self.kind != "Namespace"
+        !self.is_derived() && self.kind != "Namespace" && self.of_hub().is_none()
+    }
+
+    pub(crate) fn of_hub(self) -> Option<HubKind> {
+        match self.kind {
+            "Fleet" => Some(HubKind::Fleet),
+            "Site" => Some(HubKind::Site),
+            _ => None,
+        }
     }
 
     /// Whether the resource's objects can also be read at `NAME/status`.

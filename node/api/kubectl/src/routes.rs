@@ -82,7 +82,9 @@ async fn route(call: Call, write_lock: &Semaphore) -> Result<Reply, Error> {
         return answer;
     }
     let target = match &path[..] {
-        ["openapi", "v2"] if call.method == Method::GET => return Ok(discovery::openapi_v2()),
+        ["openapi", "v2"] if call.method == Method::GET => {
+            return Ok(crate::openapi_v2::answer(&call));
+        }
         ["healthz" | "livez"] if call.method == Method::GET => return Ok(healthy()),
         ["readyz"] if call.method == Method::GET => {
             return ready(&call.node).await;
@@ -93,6 +95,9 @@ async fn route(call: Call, write_lock: &Semaphore) -> Result<Reply, Error> {
     };
     let unknown = || discovery::not_found(&path);
     let target = target.ok_or_else(unknown)?;
+    if let Some(kind) = target.resource.of_hub().filter(|_| target.part.is_empty()) {
+        return crate::hub_kinds::answer(&call, kind, target).boxed().await;
+    }
     let is_read = call.method == Method::GET;
     match (target.resource.kind, target.part.as_str()) {
         ("Pod", "log") if is_read => return logs::of_pod(&call, &target).boxed().await,

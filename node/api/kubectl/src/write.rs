@@ -91,7 +91,7 @@ pub(crate) async fn answer(call: &Call, mut target: Target) -> Result<Reply, Err
     Err(target.error(StatusCode::CONFLICT, what))
 }
 
-fn edit(call: &Call) -> Result<Edit, Error> {
+pub(crate) fn edit(call: &Call) -> Result<Edit, Error> {
     let verb = Verb::of(&call.method, &call.media, call.is("force"))?;
     let manager = match call.get("fieldManager") {
         "" if !matches!(verb, Verb::Apply { .. }) => &call.program,

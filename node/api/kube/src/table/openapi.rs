@@ -12,6 +12,7 @@ use crate::names::hash;
 
 const STATUS: &str =
     "Ignored in requests. The cluster sets the parts of the status that it has information for.";
+const OWN: &str = "See docs/fleet-kinds.md.";
 
 /// The source of the descriptions for the fields of a message.
 #[derive(Clone, Copy)]
@@ -25,7 +26,14 @@ enum Source<'a> {
 
 /// Adds the schema of a kind, and the schemas that it refers to.
 pub fn add_schemas(schemas: &mut Map<String, Value>, kind: &str, version: &str) {
-    let Some(known) = KINDS.iter().find(|it| it.name == kind) else { return };
+    let Some(known) = KINDS.iter().find(|it| it.name == kind) else {
+        if let Some(message) = schema::message(kind, version).filter(|it| it.starts_with("swarm."))
+        {
+            let name = add_message(schemas, message, Source::Enclosing(OWN));
+            name_kind(&mut schemas[&name], kind, version, OWN);
+        }
+        return;
+    };
     // The fields of most refused kinds are not in the schema.
     let message = schema::message(kind, version).unwrap_or(known.name);
     let about = match known.effect {
@@ -39,8 +47,11 @@ pub fn add_schemas(schemas: &mut Map<String, Value>, kind: &str, version: &str) 
         false => Source::Enclosing(&about),
     };
     let name = add_message(schemas, message, source);
-    let (root, (group, short)) =
-        (&mut schemas[&name], version.split_once('/').unwrap_or(("", version)));
+    name_kind(&mut schemas[&name], kind, version, &about);
+}
+
+fn name_kind(root: &mut Value, kind: &str, version: &str, about: &str) {
+    let (group, short) = version.split_once('/').unwrap_or(("", version));
     for (field, value) in [("apiVersion", version), ("kind", kind)] {
         root["properties"][field] =
             json!({"type": "string", "description": format!("Must be {value}.")});

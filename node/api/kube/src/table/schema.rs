@@ -66,7 +66,8 @@ static MESSAGES: LazyLock<BTreeMap<&str, Vec<Member>>> = LazyLock::new(|| {
         let mut lines = text.lines();
         (lines.next().unwrap_or_default(), lines.map(row).collect())
     };
-    include_str!("schema.txt").split("\n== ").skip(1).map(message).collect()
+    let files = [include_str!("schema.txt"), include_str!("own_schema.txt")];
+    files.into_iter().flat_map(|it| it.split("\n== ").skip(1)).map(message).collect()
 });
 
 /// The name of the message for a kind in an API version like `apps/v1`.

@@ -29,6 +29,8 @@ fn columns(kind: &str) -> &'static str {
         "Secret" => "Name Type Data Age",
         "Namespace" | "PersistentVolumeClaim" => "Name Status Age",
         "Node" => "Name Status Roles Version Age IP",
+        "Site" => "Name Status Version Age",
+        "Fleet" => "Name Status Release Sites Age",
         _ => "Name Age",
     }
 }
@@ -85,6 +87,9 @@ fn cell(kind: &str, column: &str, object: &Value) -> String {
     let shown = match (column, kind) {
         ("Name", _) => text(field("/metadata/name")),
         ("Age", _) => age(field("/metadata/creationTimestamp")),
+        ("Status", "Site" | "Fleet") => text(field("/status/phase")),
+        ("Version" | "Release", "Site" | "Fleet") => text(field("/status/version /status/release")),
+        ("Sites", _) => text(field("/spec/sites")),
         ("Ready", "Pod") => {
             let ready = items("/status/containerStatuses").filter(|it| it["ready"] == true);
             format!("{}/{}", ready.count(), items("/spec/containers").count())

@@ -1,0 +1,120 @@
+//! The kinds Site and Fleet with kubectl, OpenTofu and Ansible: create, no change, update, drift and destroy.
+
+use anyhow::{Context as _, Result, ensure};
+
+use super::lab::{Lab, NEEDS, Place};
+use crate::support::skip;
+
+const PAGE: &str = include_str!("../../../../docs/fleet-kinds.md");
+const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/fleet");
+const FLEET: &str = "kubectl get fleet pos -o jsonpath='{.status.release} {.spec.soak}'";
+const DRIFT: &str = "swarm fleet deploy pos -f compose.yaml --sites kind==store --soak 1s";
+
+/// A hub with one site that has no labels yet.
+struct Hub {
+    site: Place,
+    lab: Lab,
+}
+
+impl Hub {
+    async fn start() -> Result<Self> {
+        let lab = Lab::start(1, 0).await?;
+        let site = lab.site("berlin-7", "floor=1").await?;
+        lab.hub.image("till:1", "trap 'exit 0' TERM; while :; do sleep 0.2; done", 0).await?;
+        lab.hub.run(&format!("cp {EXAMPLES}/* . && swarm kubeconfig >kubeconfig")).await?;
+        Ok(Self { site, lab })
+    }
+
+    /// Runs a line, which must print `expected`. A line that starts with `!` must fail.
+    async fn says(&self, line: &str, expected: &str) -> Result<String> {
+        let settings =
+            "HOME=$PWD LC_ALL=C.UTF-8 KUBECONFIG=$PWD/kubeconfig KUBE_CONFIG_PATH=$PWD/kubeconfig";
+        let said = self.lab.hub.run(&format!("export {settings}; exec 2>&1; {line}")).await?;
+        ensure!(said.contains(expected), "{line}: the output lacks {expected:?}: {said}");
+        Ok(said)
+    }
+
+    async fn has_services(&self, count: usize) -> Result<()> {
+        self.site
+            .shows("echo =$(swarm service ls -q | wc -l)", &format!("={count}"))
+            .await
+            .map(drop)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn kubectl_manages_sites_and_fleets() -> Result<()> {
+    if !Lab::is_possible() {
+        return skip(NEEDS);
+    }
+    let hub = Hub::start().await?;
+    let example =
+        PAGE.split("```").nth(1).and_then(|it| it.strip_prefix("yaml")).context("no example")?;
+    hub.lab.file("fleet.yaml", example.replace("10m", "100ms"))?;
+    hub.says("! kubectl apply -f fleet.yaml", "no approved site").await?;
+    hub.says("kubectl label site berlin-7 kind=store region=de", "labeled").await?;
+    hub.says("kubectl get sites -l region=de", "berlin-7").await?;
+    hub.says("! sed s/soak/sook/ fleet.yaml | kubectl apply -f -", "spec.sook").await?;
+    hub.says("kubectl apply --dry-run=server -f fleet.yaml && ! kubectl get fleet pos", "NotFound")
+        .await?;
+    hub.says("kubectl apply -f fleet.yaml", "created").await?;
+    hub.says("kubectl wait --for=condition=Ready --timeout=60s fleet/pos", "condition met").await?;
+    hub.site.shows("swarm service inspect pos_till", "REGION=de").await?;
+    hub.says("kubectl apply -f fleet.yaml", "unchanged").await?;
+    hub.says(&format!("kubectl annotate fleet pos note=a && {FLEET}"), "1 100ms").await?;
+
+    let as_viewer = "token=$(swarm access-token create --for account:default/reader) && \
+        swarm grant add viewer --to account:default/reader && \
+        kubectl config set-credentials reader --token $token && kubectl --user reader get fleets -A -o yaml";
+    let shown = hub.says(as_viewer, "kind==store").await?;
+    ensure!(!shown.contains("REGION"), "a viewer sees the files: {shown}");
+    hub.says("! kubectl --user reader label site berlin-7 ring=canary", "Forbidden").await?;
+
+    hub.says("! kubectl label site berlin-7 kind-", "would remove default/pos").await?;
+    hub.says("kubectl label site local kind=hub region=eu", "labeled").await?;
+    hub.says("! sed s/==store/==hub/ fleet.yaml | kubectl apply -f -", "from berlin-7: to confirm")
+        .await?;
+    hub.says(&format!("{DRIFT} && {FLEET}"), "2 1s").await?;
+    hub.has_services(1).await?;
+    hub.says("kubectl delete -f fleet.yaml && ! kubectl get fleet pos", "NotFound").await?;
+    hub.has_services(0).await?;
+    hub.says("kubectl delete site berlin-7 && ! swarm site inspect berlin-7", "deleted")
+        .await
+        .map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs OpenTofu: run `.ci/run fleet`"]
+async fn opentofu_converges() -> Result<()> {
+    let (tools, hub) = (std::env::var("SWARM_OPENTOFU")?, Hub::start().await?);
+    let tofu =
+        |soak: &str, verb: &str| format!("TF_VAR_soak={soak} {tools}/bin/tofu {verb} -no-color");
+    hub.says(&tofu("", &format!("init -plugin-dir={tools}/mirror")), "initialized").await?;
+    for (before, soak, summary) in
+        [(":", "100ms", "2 added"), (":", "200ms", "1 changed"), (DRIFT, "200ms", "1 changed")]
+    {
+        hub.says(&format!("{before} && {}", tofu(soak, "apply -auto-approve")), summary).await?;
+        hub.says(&tofu(soak, "plan -detailed-exitcode"), "No changes").await?;
+        hub.says(FLEET, soak).await?;
+        hub.has_services(1).await?;
+    }
+    hub.says(&tofu("200ms", "destroy -auto-approve"), "2 destroyed").await?;
+    hub.has_services(0).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Ansible: run `.ci/run fleet`"]
+async fn ansible_converges() -> Result<()> {
+    let (tools, hub) = (std::env::var("SWARM_ANSIBLE")?, Hub::start().await?);
+    let play = |value: &str| format!("{tools}/ansible-playbook playbook.yml -e {value}");
+    for (before, soak, summary) in
+        [(":", "100ms", "changed=2"), (":", "200ms", "changed=1"), (DRIFT, "200ms", "changed=1")]
+    {
+        hub.says(&format!("{before} && {}", play(&format!("soak={soak}"))), summary).await?;
+        hub.says(&play(&format!("soak={soak}")), "changed=0").await?;
+        hub.says(FLEET, soak).await?;
+        hub.has_services(1).await?;
+    }
+    hub.says(&play("state=absent"), "changed=1").await?;
+    hub.has_services(0).await
+}

@@ -1,0 +1,5 @@
+services:
+  till:
+    image: till:1
+    environment:
+      REGION: ${site.labels.region}
