@@ -26,6 +26,7 @@ static RETURNED: Condvar = Condvar::new();
 #[derive(Debug)]
 pub struct Block {
     number: u32,
+    is_reserved: bool,
 }
 
 impl Block {
@@ -40,7 +41,12 @@ impl Block {
         let number = (after + blocks.taken.rotate_right(after).trailing_ones()) % u16::BITS;
         blocks.taken |= 1 << number;
         blocks.last = number;
-        Self { number }
+        Self { number, is_reserved: true }
+    }
+
+    /// A block for programs in other network namespaces, where its addresses cannot collide.
+    pub(super) fn unreserved() -> Self {
+        Self { number: 0, is_reserved: false }
     }
 
     /// The base address of this block. The usable addresses follow it.
@@ -73,6 +79,9 @@ impl Block {
 
 impl Drop for Block {
     fn drop(&mut self) {
+        if !self.is_reserved {
+            return;
+        }
         BLOCKS.lock().unwrap_or_else(PoisonError::into_inner).taken &= !(1 << self.number);
         RETURNED.notify_one();
     }

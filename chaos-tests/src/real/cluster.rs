@@ -44,17 +44,22 @@ impl Cluster {
     /// # Errors
     /// When the temporary directory cannot be created.
     pub fn empty() -> Result<Self> {
+        Self::with_block(Block::take())
+    }
+
+    /// Like [`Self::empty`], for nodes that each get a network namespace. Any number of these can exist at once.
+    ///
+    /// # Errors
+    /// When the directory cannot be created.
+    pub fn isolated() -> Result<Self> {
+        Self::with_block(Block::unreserved())
+    }
+
+    fn with_block(block: Block) -> Result<Self> {
         let mut scratch = tempfile::Builder::new().prefix("swarm-").tempdir()?;
         scratch.disable_cleanup(std::env::var_os(KEEP).is_some());
         let (nodes, disks) = (Vec::new(), Vec::new());
-        Ok(Self {
-            nodes,
-            block: Block::take(),
-            wrapper: Vec::new(),
-            tasks: TaskGroup::new(),
-            disks,
-            scratch,
-        })
+        Ok(Self { nodes, block, wrapper: Vec::new(), tasks: TaskGroup::new(), disks, scratch })
     }
 
     /// Starts a cluster and waits until it has settled.

@@ -5,10 +5,12 @@
 
 use std::collections::VecDeque;
 use std::net::{Ipv4Addr, UdpSocket};
+use std::os::fd::AsFd as _;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use rustix::net::{AddressFamily, Protocol, SocketType, eth, ipproto, socket, sockopt};
+use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use swarm_net::task::TaskGroup;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep_until};
@@ -40,10 +42,8 @@ impl Delay {
             network::is_own(),
             "only the packets of a separate network namespace may be delayed"
         );
-        let copies = open(AddressFamily::PACKET, SocketType::DGRAM, eth::IP)?;
-        sockopt::set_socket_recv_buffer_size(&copies, BUFFER)?;
+        let (copies, out) = sockets()?;
         let copies = tokio::net::UdpSocket::from_std(copies)?;
-        let out = open(AddressFamily::INET, SocketType::RAW, ipproto::RAW)?;
         let originals = Partition::everywhere(&format!("ip protocol udp ip ttl != {DELAYED}"))?;
         let relay = tasks.spawn("delay", relay(copies, out, one_way, loss, chance));
         Ok(Self { originals, relay })
@@ -62,6 +62,29 @@ impl Drop for Delay {
     fn drop(&mut self) {
         self.relay.abort();
     }
+}
+
+/// Sends a delayed copy of each UDP packet that arrives in the network namespace `router`, until the returned task
+/// is aborted. The caller makes the router drop the originals.
+///
+/// # Errors
+/// When this program may not enter the namespace or open raw sockets.
+pub fn delay_in(router: &str, one_way: Duration, tasks: &TaskGroup) -> Result<AbortHandle> {
+    let namespace = std::fs::File::open(format!("/run/netns/{router}"))?;
+    let opened = std::thread::spawn(move || {
+        move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))?;
+        sockets()
+    });
+    let (copies, out) = opened.join().ok().context("the thread panicked")??;
+    let copies = tokio::net::UdpSocket::from_std(copies)?;
+    Ok(tasks.spawn("delay", relay(copies, out, one_way, 0, Chance::new(0, "delay"))))
+}
+
+/// The socket that receives the copies, and the socket that sends them.
+fn sockets() -> Result<(UdpSocket, UdpSocket)> {
+    let copies = open(AddressFamily::PACKET, SocketType::DGRAM, eth::IP)?;
+    sockopt::set_socket_recv_buffer_size(&copies, BUFFER)?;
+    Ok((copies, open(AddressFamily::INET, SocketType::RAW, ipproto::RAW)?))
 }
 
 /// A raw socket. Its calls for sending and receiving are the same as those of a UDP socket.

@@ -38,6 +38,7 @@ mod documents;
 mod drained_updates;
 mod duplicate_nodes;
 mod exec;
+mod federation;
 mod first_steps;
 mod folders;
 mod foreign_text;
