@@ -19,6 +19,7 @@ mod plane;
 pub mod relay;
 pub mod requirements;
 mod shared;
+pub mod sites;
 mod start;
 mod time;
 pub mod topology;

@@ -5,12 +5,13 @@
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use super::answer::{Answer, Record};
-use super::message::{Question, Transport, code, refused};
+use super::message::{Question, Transport, Wanted, code, refused};
 use super::quota::{Permit, Quota};
 use super::resolve::Source;
 use super::upstream::Upstream;
@@ -18,6 +19,7 @@ use super::{DNS_SERVER, search, stream, upstream};
 use crate::device::open_namespace;
 use crate::kernel::Links;
 use crate::shared::{Resolvers, Shared};
+use crate::sites;
 use crate::time::now;
 
 const PORT: u16 = 53;
@@ -41,6 +43,8 @@ pub(crate) struct Server {
     links: Mutex<Links>,
     shared: Arc<Shared>,
     quota: Arc<Quota>,
+    /// The directory of the data plane.
+    dir: PathBuf,
 }
 
 /// What to do with a message.
@@ -54,11 +58,32 @@ enum Next {
 
 impl Server {
     /// Opens the sockets in the network namespace of the calling thread.
-    pub(crate) fn bind(shared: Arc<Shared>) -> io::Result<Self> {
+    pub(crate) fn bind(shared: Arc<Shared>, dir: &Path) -> io::Result<Self> {
         let datagrams = UdpSocket::bind((DNS_SERVER, PORT))?;
         let connections = TcpListener::bind((DNS_SERVER, PORT))?;
         let links = Mutex::new(Links::here()?);
-        Ok(Self { datagrams, connections, links, shared, quota: Quota::new(PERMITS) })
+        Ok(Self {
+            datagrams,
+            connections,
+            links,
+            shared,
+            quota: Quota::new(PERMITS),
+            dir: dir.to_owned(),
+        })
+    }
+
+    /// The daemon's answer for a service of other sites; `None` for other names, or if nothing is imported.
+    fn of_sites(&self, asker: Ipv4Addr, question: &Question) -> Option<Answer> {
+        let name = question.name.strip_suffix(sites::SUFFIX)?;
+        match sites::resolve(&self.dir, asker, name) {
+            Ok(Ipv4Addr::UNSPECIFIED) => Some(Answer::Missing),
+            Ok(address) => {
+                let record =
+                    (question.wanted == Wanted::Addresses).then_some(Record::Address(address));
+                Some(Answer::Found(record.into_iter().collect()))
+            }
+            Err(error) => (error.kind() != io::ErrorKind::NotFound).then_some(Answer::Failed),
+        }
     }
 
     /// Starts the threads that answer queries. The threads run in the network namespace of the calling thread,
@@ -163,6 +188,9 @@ impl Server {
             Source::Own(answer) => self.write(question, answer),
             Source::Unknown => question.answer(&Answer::Failed),
             Source::Upstream => {
+                if let Some(answer) = self.of_sites(asker, question) {
+                    return question.answer(&answer);
+                }
                 let answer = match self.shared.resolvers(asker) {
                     Some(named) => self.ask_named(asker, named, |servers| {
                         upstream::ask(servers, question, message, transport, until)

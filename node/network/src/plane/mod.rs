@@ -124,7 +124,7 @@ fn start_and_serve(dir: &Path, node: &str, listen: SocketAddr) -> io::Result<()>
         Sockets::open(devices, listen).map_err(about("open the UDP port for container traffic"))?;
     let forwarder = Arc::new(Forwarder::new(sockets, peers.clone(), paths.clone()));
     let shared = Arc::new(Shared::default());
-    let names = network.within(|| Server::bind(shared.clone()));
+    let names = network.within(|| Server::bind(shared.clone(), dir));
     names.map_err(about("open the port of the DNS server"))?.start()?;
     forwarder.start(Listener::bind(dir).map_err(about("open the socket for relayed frames"))?)?;
     // Until now, only a signal could end this process. From now on, a request does.
