@@ -46,18 +46,18 @@ struct DevNode {
 }
 
 impl DevCluster {
-    /// Chooses a directory and addresses. Starts nothing.
+    /// Chooses a directory and addresses. Starts nothing. Each cluster of one command has its own `number`.
     ///
     /// # Errors
     /// When no temporary directory can be created or no port is free.
-    pub(super) fn new(nodes: u16) -> Result<Self, Failure> {
+    pub(super) fn new(number: u8, nodes: u16) -> Result<Self, Failure> {
         let dir = tempfile::Builder::new()
             .prefix("swarm-dev-")
             // Tasks that run as other users need to reach their own directories, which are inside this directory.
             .permissions(Permissions::from_mode(0o711))
             .tempdir()
             .map_err(|error| Failure::failed(format!("cannot make a directory: {error}")))?;
-        Ok(Self { dir, addresses: free_addresses(nodes)?, nodes: Vec::new() })
+        Ok(Self { dir, addresses: free_addresses(number, nodes)?, nodes: Vec::new() })
     }
 
     /// Starts all nodes.
@@ -235,10 +235,10 @@ impl DevCluster {
 }
 
 /// A loopback address for each node. All addresses use the same port, which must be free on every address.
-fn free_addresses(nodes: u16) -> Result<Vec<SocketAddr>, Failure> {
+fn free_addresses(cluster: u8, nodes: u16) -> Result<Vec<SocketAddr>, Failure> {
     let address = |number: u16, port: u16| {
         let [high, low] = number.to_be_bytes();
-        SocketAddr::new(IpAddr::V4(Ipv4Addr::new(127, 0, high, low)), port)
+        SocketAddr::new(IpAddr::V4(Ipv4Addr::new(127, cluster, high, low)), port)
     };
     for step in 0..PORT_TRIES {
         let port = DEFAULT_PORT + step;
@@ -261,9 +261,9 @@ mod tests {
 
     #[test]
     fn used_ports_are_skipped() {
-        let first = free_addresses(3).expect("a port is free");
+        let first = free_addresses(0, 3).expect("a port is free");
         let _taken = UdpSocket::bind(first[1]).expect("is free");
-        let second = free_addresses(3).expect("a port is free");
+        let second = free_addresses(0, 3).expect("a port is free");
         assert!(second[0].port() > first[0].port());
         assert_eq!(second.iter().filter(|a| a.port() == second[0].port()).count(), 3);
     }

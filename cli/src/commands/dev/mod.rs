@@ -2,9 +2,10 @@
 
 mod cluster;
 mod container;
+mod sites;
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
@@ -36,16 +37,22 @@ const NODES_MAX: u16 = 50;
 /// Starts real nodes on loopback addresses in a temporary directory (the first three are managers),
 /// runs the services of FILE or an example, and shows what to try. Ctrl-C removes everything.
 ///
-/// FILE has services and configs, as for `swarm apply`.
+/// FILE has services and configs, as for `swarm apply`. With --sites, the cluster is a hub, and FILE
+/// is deployed to the sites as the fleet `pos`.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm dev\n  \
+    swarm dev --sites 3\n  \
     swarm dev --nodes 5 services.yaml")]
 pub(crate) struct Dev {
     /// Number of nodes
     #[arg(long, value_name = "N", default_value_t = 3)]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=i64::from(NODES_MAX)))]
     nodes: u16,
+    /// Number of sites, each a cluster of one node
+    #[arg(long, value_name = "N")]
+    #[arg(value_parser = clap::value_parser!(u8).range(1..=i64::from(NODES_MAX)))]
+    sites: Option<u8>,
     /// Services to run [default: an example]
     #[arg(value_name = "FILE")]
     file: Option<PathBuf>,
@@ -65,21 +72,46 @@ impl Dev {
             return container::hello(end).await;
         }
         let declared = match &self.file {
-            Some(file) => manifest::read(file)?,
-            None => manifest::example(EXAMPLE)?,
+            _ if self.sites.is_some() => None,
+            Some(file) => Some(manifest::read(file)?),
+            None => Some(manifest::example(EXAMPLE)?),
         };
-        let mut cluster = DevCluster::new(self.nodes)?;
+        let mut cluster = DevCluster::new(0, self.nodes)?;
+        let sites = (1..=self.sites.unwrap_or(0)).map(|number| DevCluster::new(number, 1));
+        let mut sites = sites.collect::<Result<Vec<_>, _>>()?;
+        let running = async {
+            match declared {
+                Some(declared) => live(&mut cluster, declared, self.file.is_none()).await,
+                None => live_as_hub(&mut cluster, &mut sites, self.file.as_deref()).await,
+            }
+        };
         let result = tokio::select! {
-            result = Box::pin(live(&mut cluster, declared, self.file.is_none())) => result,
+            // A wait for a rollout also ends at Ctrl-C, but with an error.
+            biased;
             () = end => Ok(()),
+            result = Box::pin(running) => result,
         };
         output::note("Removing the cluster and its tasks ...");
-        cluster.remove().await?;
+        sites.push(cluster);
+        let removed = futures::future::join_all(sites.into_iter().map(DevCluster::remove)).await;
+        removed.into_iter().collect::<Result<(), _>>()?;
         if result.is_ok() {
             output::note("Everything was removed.");
         }
         result
     }
+}
+
+/// Starts a hub and its sites, and runs until it is dropped.
+async fn live_as_hub(
+    hub: &mut DevCluster,
+    sites: &mut [DevCluster],
+    file: Option<&Path>,
+) -> Result<(), Failure> {
+    hub.start(&Progress::new(false)).await?;
+    let hints = sites::start(hub, sites, file).await?;
+    invite(hub, hints).await?;
+    std::future::pending().await
 }
 
 /// Waits for a signal that ends the command: Ctrl-C, a closed terminal, `kill`.
@@ -156,8 +188,6 @@ async fn show(
     let name = services.first().map_or("NAME", |spec| spec.name.as_str());
     let info: Value = client.get("/v1/info", &[]).await?;
     let mut hints = vec![
-        // The shell reads the value of an alias a second time when the alias is used.
-        format!("alias swarm={}", quote(&quote(&program()))),
         // Use the last node. The first node is the leader, which the user may kill with the command below.
         format!("export SWARM_HOST={}", quote(&cluster.last_endpoint()?.to_string())),
         "swarm status".to_owned(),
@@ -172,6 +202,13 @@ async fn show(
             "kill -9 {pid}    # the leader's daemon: its tasks continue, another node leads"
         ));
     }
+    invite(cluster, hints).await
+}
+
+/// Prints the dashboard's link and the commands to try.
+async fn invite(cluster: &DevCluster, mut hints: Vec<String>) -> Result<(), Failure> {
+    // The shell reads the value of an alias a second time when the alias is used.
+    hints.insert(0, format!("alias swarm={}", quote(&quote(&program()))));
     let link = super::dashboard::on_node(&cluster.last_manager()?, None, None).await?;
     line(&format!("\nDashboard (the link works once; `swarm dashboard` prints more):\n  {link}"))?;
     line(&format!(
