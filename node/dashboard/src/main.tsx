@@ -8,6 +8,7 @@ import "./styles/overlays.css";
 import "./styles/shell.css";
 import "./styles/charts.css";
 import "./styles/overview.css";
+import "./styles/fleet.css";
 import "./styles/logs.css";
 import "./styles/plan.css";
 import { render } from "preact";

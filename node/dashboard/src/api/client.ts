@@ -3,6 +3,7 @@ import { signal } from "@preact/signals";
 import { noteClock } from "../lib/timing";
 import { isRecord } from "../lib/patch";
 import type { components } from "./schema";
+import { routeUrl, site } from "./site";
 
 export type Api = components["schemas"];
 
@@ -40,6 +41,8 @@ export interface Call {
   query?: Record<string, string | number | boolean | string[] | undefined>;
   body?: unknown;
   anonymous?: boolean;
+  /** Asks the node that serves the page, even while the page shows a site. */
+  direct?: boolean;
   signal?: AbortSignal;
 }
 
@@ -69,13 +72,17 @@ export async function send(method: string, path: string, call: Call = {}): Promi
     body: JSON.stringify(call.body),
     signal: call.signal,
     cache: "no-store",
+    redirect: "error",
   };
-  const response = await fetch(`/v1/${path}${queryString(call.query)}`, request).catch(() => {
+  const at = call.direct ? "" : site;
+  const response = await fetch(routeUrl(path + queryString(call.query), at), request).catch(() => {
     throw new ApiError("The node does not answer.", "unreachable");
   });
-  noteClock(response.headers.get("Date"));
+  if (at === site) noteClock(response.headers.get("Date"));
   if (response.ok) return response;
-  if (response.status === 401 && bearer && bearer === token.peek()) setToken(null, "Your session has ended.");
+  // A site cannot end the session at its hub.
+  if (response.status === 401 && !at && bearer && bearer === token.peek())
+    setToken(null, "Your session has ended.");
   const body: unknown = await response.json().catch(() => null);
   throw errorIn(body) ?? new ApiError(`The node answered with status ${response.status}.`, "internal");
 }

@@ -38,11 +38,12 @@ export interface components {
             Namespace?: components["schemas"]["Namespace"] | null;
             NextStep: string;
             Rule: components["schemas"]["AlertRule"];
+            Sites?: number;
             Summary: string;
             Target: components["schemas"]["AlertTarget"];
             Task?: components["schemas"]["TaskId"] | null;
         };
-        AlertRule: "no-quorum" | "node-down" | "out-of-memory" | "restarts" | "service-down" | "update-failed" | "job-failed" | "service-degraded" | "disk-usage" | "disk-filling" | "memory-usage" | "certificate" | "doctor" | "logs-lost" | "backup-failed" | "backup-overdue";
+        AlertRule: "no-quorum" | "node-down" | "out-of-memory" | "restarts" | "service-down" | "update-failed" | "job-failed" | "service-degraded" | "disk-usage" | "disk-filling" | "memory-usage" | "certificate" | "doctor" | "logs-lost" | "backup-failed" | "backup-overdue" | "rollout-halted" | "site-offline" | "site-cloned" | "hub-restored" | "release-failed";
         AlertSeverity: "warning" | "critical";
         AlertSilence: {
             By: string;
@@ -56,6 +57,8 @@ export interface components {
             Node: components["schemas"]["NodeId"];
         } | {
             Service: components["schemas"]["ServiceId"];
+        } | {
+            Fleet: components["schemas"]["ObjectId"];
         };
         Amounts: {
             CPUMilli?: number;
@@ -121,6 +124,7 @@ export interface components {
             Admin: boolean;
             Cluster: string[];
             ExpiresAt?: components["schemas"]["Timestamp"] | null;
+            Hub: boolean;
             Namespaces: {
                 [key: string]: string[];
             };
@@ -324,6 +328,7 @@ export interface components {
             Deadline?: components["schemas"]["Timestamp"] | null;
             Since: components["schemas"]["Timestamp"];
         };
+        DriftMode: "revert" | "report";
         EndpointMode: "vip" | "dnsrr";
         EndpointSpec: {
             Balance?: components["schemas"]["Balance"];
@@ -389,6 +394,53 @@ export interface components {
             Found: string;
             Verdict: components["schemas"]["Severity"];
         };
+        FleetEntry: {
+            Created: components["schemas"]["Timestamp"];
+            Failures: components["schemas"]["FleetFailure"][];
+            Kind: components["schemas"]["ReleaseKind"];
+            Name: components["schemas"]["Name"];
+            Namespace: components["schemas"]["Namespace"];
+            Previous?: number | null;
+            Releases: components["schemas"]["ReleaseEntry"][];
+            Spec: components["schemas"]["FleetSpec"];
+            Status: components["schemas"]["RolloutStatus"];
+            Unwell: {
+                [key: string]: number;
+            };
+            Version: components["schemas"]["Version"];
+        };
+        FleetExport: {
+            Service: string;
+            To: components["schemas"]["Selector"];
+        };
+        FleetFailure: {
+            Count: number;
+            Message: string;
+            Sites: components["schemas"]["Name"][];
+        };
+        FleetId: string;
+        FleetPhase: "rolling" | "paused" | "halted" | "restored" | "complete";
+        FleetReport: {
+            Drifted: boolean;
+            Fleet: components["schemas"]["FleetId"];
+            Healthy: boolean;
+            IsRemoval: boolean;
+            Mark: number;
+            Message: string;
+            Number: number;
+            Room: {
+                [key: string]: number;
+            };
+            Running?: number | null;
+            Stage: components["schemas"]["ReleaseStage"];
+        };
+        FleetSpec: {
+            Exports?: components["schemas"]["FleetExport"][];
+            Rules?: components["schemas"]["SiteRules"];
+            Sites: components["schemas"]["Selector"];
+            Split?: components["schemas"]["Split"];
+            Waves?: components["schemas"]["Wave"][];
+        };
         Forecast: {
             Finished: boolean;
             LastsMs: number;
@@ -411,7 +463,9 @@ export interface components {
         GrantEntry: {
             ID: components["schemas"]["GrantId"];
             Namespace?: components["schemas"]["Namespace"] | null;
+            OfflineUntil?: components["schemas"]["Timestamp"] | null;
             Role: string;
+            Sites?: string | null;
             Source?: string | null;
             Subject: string;
         };
@@ -443,6 +497,10 @@ export interface components {
         HostEntry: {
             Address: string;
             Name: string;
+        };
+        HubMark: {
+            Hub: string;
+            Tenant?: components["schemas"]["Tenant"] | null;
         };
         Identity: {
             Credential?: components["schemas"]["CredentialEntry"] | null;
@@ -604,9 +662,11 @@ export interface components {
         NamespaceSpec: {
             Allow?: string[];
             DefaultLimits?: components["schemas"]["Limits"];
+            Hub?: components["schemas"]["HubMark"] | null;
             Level?: components["schemas"]["Level"];
             Name?: components["schemas"]["Namespace"];
             Quota?: components["schemas"]["Quota"];
+            Sites?: string | null;
         };
         Network: {
             Addresses?: components["schemas"]["NetworkAddresses"];
@@ -877,6 +937,16 @@ export interface components {
             Tasks?: number | null;
         };
         Reachability: "unknown" | "ready" | "down";
+        ReleaseEntry: {
+            Author: string;
+            Created: components["schemas"]["Timestamp"];
+            Images: string[];
+            Kind: components["schemas"]["ReleaseKind"];
+            Note: string;
+            Number: number;
+        };
+        ReleaseKind: "files" | "programs" | "removal";
+        ReleaseStage: "downloading" | "waiting" | "ready" | "applying" | "soaking" | "done" | "restoring" | "failed" | "refused" | "skipped";
         ReplicaStatus: {
             Hostname: string;
             Lag?: number | null;
@@ -931,6 +1001,19 @@ export interface components {
             Name: string;
             Namespace?: components["schemas"]["Namespace"] | null;
             Rules: components["schemas"]["Rule"][];
+        };
+        RolloutState: "done" | "soaking" | "applying" | "downloading" | "waiting" | "queued" | "failed" | "silent" | "refused" | "skipped" | "ahead" | "held" | "offline" | "never-reported";
+        RolloutStatus: {
+            Completed?: number | null;
+            Counts: {
+                [key: string]: number;
+            };
+            Phase: components["schemas"]["FleetPhase"];
+            Reason: string;
+            Release: number;
+            Sites: components["schemas"]["SiteRollout"][];
+            Wave: number;
+            Waves: components["schemas"]["WaveStatus"][];
         };
         Rule: {
             Groups: string[];
@@ -1006,6 +1089,7 @@ export interface components {
             Uid?: number | null;
             Version?: components["schemas"]["Version"] | null;
         };
+        Selector: string;
         Service: {
             CreatedBy?: components["schemas"]["Actor"] | null;
             ID: components["schemas"]["ServiceId"];
@@ -1130,7 +1214,7 @@ export interface components {
                 ID: components["schemas"]["AccountId"];
                 Until: components["schemas"]["Timestamp"];
             };
-        };
+        } | "Hub" | "Release";
         SignedIn: {
             Reason: string;
             Token?: string | null;
@@ -1149,6 +1233,58 @@ export interface components {
             PendingBytes?: number;
             ShippedLines?: number;
         };
+        SiteCondition: "pending" | "cloned" | "never-reported" | "offline" | "held" | "failed" | "updating" | "degraded" | "healthy";
+        SiteEntry: {
+            Address?: string | null;
+            ByFiles: boolean;
+            Facts?: components["schemas"]["SiteFacts"] | null;
+            Fleets: components["schemas"]["FleetReport"][];
+            Joined: components["schemas"]["Timestamp"];
+            Labels: {
+                [key: string]: string;
+            };
+            Name: components["schemas"]["Name"];
+            Online: boolean;
+            Reason: string;
+            RttMs?: number | null;
+            Seen?: components["schemas"]["Timestamp"] | null;
+            State: components["schemas"]["SiteCondition"];
+            Transfer: components["schemas"]["TransferLimits"];
+            Version: components["schemas"]["Version"];
+        };
+        SiteFacts: {
+            Alerts?: number;
+            Architectures?: string[];
+            DownloadedBytes?: number;
+            MemoryBytes?: number;
+            MilliCpus?: number;
+            Nodes?: number;
+            NodesReady?: number;
+            Tasks?: number;
+            TasksRunning?: number;
+            Version?: string;
+        };
+        SiteRollout: {
+            Drifted: boolean;
+            Healthy: boolean;
+            Message: string;
+            Online: boolean;
+            Removing: boolean;
+            Running?: number | null;
+            Seen?: components["schemas"]["Timestamp"] | null;
+            Shares: {
+                [key: string]: number;
+            };
+            Site: components["schemas"]["Name"];
+            State: components["schemas"]["RolloutState"];
+            Wave?: number | null;
+        };
+        SiteRules: {
+            Drift?: components["schemas"]["DriftMode"];
+            SoakMs?: number;
+            TimeoutMs?: number;
+            Window?: components["schemas"]["Window"] | null;
+        };
         Slot: {
             Replica: number;
         } | {
@@ -1163,6 +1299,13 @@ export interface components {
                 Node: components["schemas"]["NodeId"];
                 Run: number;
             };
+        };
+        Split: {
+            FailoverMs?: number | null;
+            Replicas?: {
+                [key: string]: number;
+            };
+            WeightLabel?: string | null;
         };
         StandaloneSpec: {
             Annotations?: {
@@ -1291,6 +1434,10 @@ export interface components {
             Manager: number;
             Worker: number;
         };
+        TransferLimits: {
+            Rate?: number | null;
+            Window?: components["schemas"]["Window"] | null;
+        };
         Ulimit: {
             Hard?: number | null;
             Soft?: number | null;
@@ -1402,6 +1549,14 @@ export interface components {
             Slot: components["schemas"]["Slot"];
             Until?: components["schemas"]["Timestamp"] | null;
         };
+        Wave: string;
+        WaveStatus: {
+            Counts: {
+                [key: string]: number;
+            };
+            Wave: components["schemas"]["Wave"];
+        };
+        Window: string;
         WorkerChanges: "allow" | "refuse";
         Written: {
             ID: string;

@@ -2,7 +2,7 @@
 import { ArrowRightFromLine, Pause, Play, Plus, Tag, Trash2 } from "lucide-preact";
 import { type Api, post, remove } from "../api/client";
 import type { Node } from "../api/types";
-import { swarm } from "../lib/command";
+import { localSwarm, swarm } from "../lib/command";
 import { HOUR } from "../lib/format";
 import { nodeReference } from "../model/links";
 import { nodeName, nodes } from "../state/cluster";
@@ -142,7 +142,7 @@ export const addNode = () =>
           const { Token, Addresses } = await post<Api["TokenAnswer"]>("tokens", {
             body: { Role: role, TtlMs: HOUR, Uses: 1 },
           });
-          join = swarm("join", "--token", Token, ...Addresses.slice(0, 1));
+          join = localSwarm("join", "--token", Token, ...Addresses.slice(0, 1));
         },
         result: () => <Command text={join} />,
       };

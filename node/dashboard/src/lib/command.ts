@@ -1,4 +1,5 @@
 // Command lines that are safe to paste into a shell.
+import { site } from "../api/site";
 
 export function quote(word: string): string {
   if (/^[\w@%+:,./-][\w@%+=:,./-]*$/.test(word)) return word;
@@ -8,7 +9,20 @@ export function quote(word: string): string {
   return `$'${word.replace(/[\p{Cc}'\\]/gu, escape)}'`;
 }
 
-export const swarm = (...words: string[]) => ["swarm", ...words].map(quote).join(" ");
+/** A command for the machine on which it is typed. */
+export const localSwarm = (...words: string[]) => ["swarm", ...words].map(quote).join(" ");
+
+/** A command for the cluster that the page shows. */
+export const swarm = (...words: string[]) => localSwarm(...option("--site", site), ...words);
+
+/** Directs a literal command to the cluster that the page shows. */
+export const directed = (command: string) => command.replace(/^swarm(?! --site)/, () => swarm());
+
+const READING =
+  /^swarm (status|top|system df|log-sink ls|hub status|(node ps|service (ps|logs)) \w[\w.-]*( -n \w[\w-]*)?)$/;
+
+/** The command of an alert. Users paste it into a shell on the hub, so a site may suggest only one that reads. */
+export const suggested = (command: string) => (!site || READING.test(command) ? directed(command) : "");
 
 export function swarmIn(namespace: string | undefined, ...words: string[]): string {
   return namespace && namespace !== "default" ? swarm("-n", namespace, ...words) : swarm(...words);

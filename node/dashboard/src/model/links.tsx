@@ -1,11 +1,11 @@
 // Links to objects, to their logs and to their shells.
 import { ScrollText, SquareTerminal } from "lucide-preact";
 import { queryString } from "../api/client";
-import type { Node, Service, Task } from "../api/types";
+import type { Alert, Node, Service, Task } from "../api/types";
 import { clip, some, sum } from "../lib/format";
-import { nodeName, nameOfNode, nodesById, servicesById, tasksByService } from "../state/cluster";
+import { nodeName, nameOfNode, nodesById, servicesById, targetId, tasksByService } from "../state/cluster";
 import { link } from "../state/route";
-import { can } from "../state/session";
+import { can, isHub } from "../state/session";
 import { Name, None } from "../ui/text";
 import { taskState } from "./states";
 
@@ -24,6 +24,19 @@ export const nodeLink = (node: Node) => link(["nodes", nodeReference(node)]);
 export function objectLink(id: string): string | undefined {
   const [service, node] = [servicesById.value.get(id), nodesById.value.get(id)];
   return service ? serviceLink(service) : node && nodeLink(node);
+}
+
+export const fleetLink = (namespace: string, name: string) => link(["fleet", namespace, name]);
+
+/** The page that shows more about a problem. */
+export function problemLink({ Rule, Target, Namespace, Name }: Alert["Problem"]): string | undefined {
+  const ofHub: Partial<Record<typeof Rule, string>> = {
+    "rollout-halted": fleetLink(Namespace ?? "default", Name),
+    "site-offline": link(["fleet"], { show: "offline" }),
+    "site-cloned": link(["fleet"], { show: "cloned" }),
+    "hub-restored": link(["fleet"]),
+  };
+  return objectLink(targetId(Target)) ?? (isHub.value ? ofHub[Rule] : undefined);
 }
 
 export function NodeName({ id }: { id?: string | null }) {
@@ -96,7 +109,7 @@ export function ShellLink(props: Props) {
     (!task || task.ID === it.ID) && it.State === "Running" && taskState(it).tone !== "idle";
   const running = tasksByService.value.get(service.ID)?.find(fits);
   if (!running || !can("create pods/exec", service.Namespace)) return null;
-  const href = `terminal.html#${queryString({ task: running.ID, ns: service.Namespace }).slice(1)}`;
+  const href = `terminal.html${location.search}#${queryString({ task: running.ID, ns: service.Namespace }).slice(1)}`;
   return (
     <a {...look("Shell", props)} href={href} target="_blank" data-key="s">
       <SquareTerminal />

@@ -2,6 +2,7 @@
 import { Compass } from "lucide-preact";
 import { useEffect, useErrorBoundary, useLayoutEffect, useRef } from "preact/hooks";
 import { messageOf, token } from "../api/client";
+import { site } from "../api/site";
 import { failure, snapshot } from "../state/cluster";
 import { connection } from "../state/connection";
 import { refresh } from "../state/live";
@@ -13,6 +14,7 @@ import { onKeyDown } from "./keys";
 import { Navigation } from "./navigation";
 import { currentScreen, isAllowed } from "./screens";
 import { SignIn } from "./sign-in";
+import { SiteBar } from "./site-bar";
 import { TopBar } from "./top-bar";
 
 function Content() {
@@ -77,6 +79,25 @@ function Frame() {
   );
 }
 
+/** A site may answer with anything. Its name and the way back stay, even if the frame cannot be rendered. */
+function SiteFrame() {
+  const [crash] = useErrorBoundary() as [unknown, unknown];
+  return (
+    <div class="in-site">
+      <SiteBar />
+      {crash ? (
+        <main>
+          <Header title="The site's answers cannot be shown" />
+          <Failure message={messageOf(crash)} retry={() => location.reload()} />
+        </main>
+      ) : (
+        <Frame />
+      )}
+    </div>
+  );
+}
+
 export function App() {
-  return token.value ? <Frame key={token.value} /> : <SignIn />;
+  if (!token.value) return <SignIn />;
+  return site ? <SiteFrame key={token.value} /> : <Frame key={token.value} />;
 }

@@ -7,6 +7,7 @@ import {
   Layers,
   LayoutGrid,
   type LucideIcon,
+  MapPinned,
   Rocket,
   ScrollText,
   Server,
@@ -15,6 +16,8 @@ import type { FunctionComponent } from "preact";
 import { AccessScreen } from "../screens/access/screen";
 import { ActivityScreen } from "../screens/activity/screen";
 import { DeployScreen } from "../screens/deploy/screen";
+import { RolloutScreen } from "../screens/fleet/rollout";
+import { FleetScreen } from "../screens/fleet/screen";
 import { LogsScreen } from "../screens/logs";
 import { NodeScreen } from "../screens/nodes/node";
 import { NodesScreen } from "../screens/nodes/list";
@@ -24,7 +27,7 @@ import { ServicesScreen } from "../screens/services/list";
 import { ServiceScreen } from "../screens/services/service";
 import { VolumesScreen } from "../screens/volumes";
 import { route } from "../state/route";
-import { can } from "../state/session";
+import { can, isHub } from "../state/session";
 
 export interface Screen {
   id: string;
@@ -32,6 +35,7 @@ export interface Screen {
   icon: LucideIcon;
   group?: string;
   right?: string;
+  onlyOnHub?: boolean;
   view: FunctionComponent;
   /** The view of one object, and the place of the object's name in the path. */
   detail?: { view: FunctionComponent; nameAt: number };
@@ -39,6 +43,14 @@ export interface Screen {
 
 const SCREENS: Screen[] = [
   { id: "", title: "Overview", icon: LayoutGrid, view: OverviewScreen },
+  {
+    id: "fleet",
+    title: "Fleet",
+    icon: MapPinned,
+    onlyOnHub: true,
+    view: FleetScreen,
+    detail: { view: RolloutScreen, nameAt: 2 },
+  },
   {
     id: "services",
     title: "Services",
@@ -93,7 +105,7 @@ const SCREENS: Screen[] = [
 ];
 
 export const isAllowed = ({ right }: Screen) => !right || can(right, "*");
-export const allowedScreens = () => SCREENS.filter(isAllowed);
+export const allowedScreens = () => SCREENS.filter((it) => isAllowed(it) && (isHub.value || !it.onlyOnHub));
 
 export function currentScreen() {
   const { path } = route.value;

@@ -1,6 +1,7 @@
 // The breadcrumb, the search, and the state of the connection.
 import { ChevronRight, Radio, Search, Unplug } from "lucide-preact";
 import { useEffect } from "preact/hooks";
+import { site } from "../api/site";
 import { clip } from "../lib/format";
 import { events, failure, nameOfNode, urgentProblems, snapshot, thisNode } from "../state/cluster";
 import { connection, currentAt } from "../state/connection";
@@ -47,7 +48,7 @@ function StaleBar() {
 export function TopBar() {
   const { screen, object } = currentScreen();
   const name = clip(nameOfNode(object) ?? object ?? screen?.title ?? "Not found", 200);
-  const title = `${urgentProblems.value.length > 0 ? `(${urgentProblems.value.length}) ` : ""}${name} · Swarm`;
+  const title = `${urgentProblems.value.length > 0 ? `(${urgentProblems.value.length}) ` : ""}${site && `${site} · `}${name} · Swarm`;
   useEffect(() => {
     document.title = title;
   }, [title]);

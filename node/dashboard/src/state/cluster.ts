@@ -50,6 +50,7 @@ export const reservedOn = (node: Node) =>
 
 export function targetId(target: Target): string {
   if (target === "Cluster") return target;
+  if ("Fleet" in target) return target.Fleet;
   return "Service" in target ? target.Service : target.Node;
 }
 

@@ -61,7 +61,7 @@ export function useQuery<T>(key: string | false, load: () => Promise<T>, refresh
       listeners.delete(listener);
       clearInterval(timer);
     };
-  }, [key, isActive, attempt]);
+  }, [key, isActive, attempt, refresh.everyMs]);
 
   const reload = () => setAttempt(attempt + 1);
   const { data, error } = state.key === key ? state : {};

@@ -2,10 +2,16 @@
 import { computed, signal } from "@preact/signals";
 import { get, messageOf, post, remove, setToken, signInReason, token } from "../api/client";
 import { isInvitation, newSecret, secretIn } from "../api/credentials";
+import { site } from "../api/site";
 import type { Rights, Session } from "../api/types";
 
 export const rights = signal<Rights | undefined>(undefined);
 export const isSigningIn = signal(false);
+
+/** Whether the page shows a hub, and the caller may see its sites or fleets. */
+export const isHub = computed(
+  () => !site && !!rights.value?.Hub && (can("list sites") || can("list fleets", "*")),
+);
 
 export const namespaces = computed(() => Object.keys(rights.value?.Namespaces ?? {}).sort());
 
@@ -23,6 +29,7 @@ const exchange = (Secret: string) =>
   post<Session>("dashboard/sessions", {
     body: { Secret },
     anonymous: true,
+    direct: true,
     signal: AbortSignal.timeout(10_000),
   });
 
@@ -46,6 +53,7 @@ async function redeem(Secret: string): Promise<string> {
   await post("invitations/redeem", {
     body: { Secret, Kind: "token", Digest: digest, Description: "dashboard" },
     anonymous: true,
+    direct: true,
   });
   return secret;
 }
@@ -75,6 +83,6 @@ export function signInFromLink() {
 
 export function signOut() {
   // The browser forgets the token even if the node does not answer.
-  remove("dashboard/sessions").catch(() => undefined);
+  remove("dashboard/sessions", { direct: true }).catch(() => undefined);
   setToken(null);
 }

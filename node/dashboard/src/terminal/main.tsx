@@ -4,10 +4,11 @@ import "../styles/base.css";
 import "../styles/controls.css";
 import "../styles/surfaces.css";
 import "../styles/terminal.css";
-import { RotateCw } from "lucide-preact";
+import { MapPin, RotateCw } from "lucide-preact";
 import { render } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { type Api, messageOf, read, token } from "../api/client";
+import { site } from "../api/site";
 import { can, checkSession } from "../state/session";
 import { type Choices, Select } from "../ui/controls";
 import { Notice, Status } from "../ui/status";
@@ -57,9 +58,18 @@ function Shell({ task }: { task: Task }) {
   return (
     <>
       <header>
-        <a class="row" href={`./#/services/${encodeURIComponent(namespace)}/${task.ServiceName}`}>
+        <a
+          class="row"
+          href={`./${location.search}#/services/${encodeURIComponent(namespace)}/${task.ServiceName}`}
+        >
           <img src="icon.svg" alt="Back to the service" width={24} height={24} />
         </a>
+        {site && (
+          <strong class="row toned busy">
+            <MapPin />
+            <Name text={`Site ${site}`} />
+          </strong>
+        )}
         <h1 class="row">
           <Name text={task.Name} />
         </h1>
@@ -105,7 +115,7 @@ function Refusal({ reason }: { reason: string }) {
       <Notice
         tone="bad"
         action={
-          <a class="button" href="./">
+          <a class="button" href={`./${location.search}`}>
             Open the dashboard
           </a>
         }
@@ -126,7 +136,7 @@ async function page() {
     ? await read<Task[]>("tasks", { namespace, query: { filters: JSON.stringify({ id: [id] }) } })
     : [];
   if (!task) return <Refusal reason="This task does not exist any more." />;
-  document.title = `${task.Name} · Shell`;
+  document.title = `${site && `${site} · `}${task.Name} · Shell`;
   return <Shell task={task} />;
 }
 

@@ -2,6 +2,7 @@
 import { FitAddon } from "@xterm/addon-fit";
 import { Terminal } from "@xterm/xterm";
 import { queryString, token } from "../api/client";
+import { routeUrl } from "../api/site";
 import { isDark } from "../state/browser";
 
 const KIND = { input: 0, size: 2, output: 16, errors: 17, end: 19 };
@@ -61,7 +62,7 @@ export function connect(
   const { terminal, observer } = openTerminal(host);
   const stopTheming = isDark.subscribe(() => (terminal.options.theme = themeOf(host)));
   const query = queryString({ namespace, container, rows: terminal.rows, columns: terminal.cols });
-  const url = `${location.origin.replace("http", "ws")}/v1/tasks/${task}/terminal${query}`;
+  const url = routeUrl(`tasks/${encodeURIComponent(task)}/terminal${query}`).replace("http", "ws");
   const socket = new WebSocket(url, ["swarm-chunks", `bearer.${token.peek() ?? ""}`]);
   let end: End = { Message: "The connection was lost.", hadOutput: false };
 

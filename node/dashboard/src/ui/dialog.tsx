@@ -1,10 +1,11 @@
 // The one open dialog, and the short confirmation that follows a change.
 import { signal } from "@preact/signals";
-import { X } from "lucide-preact";
+import { MapPin, X } from "lucide-preact";
 import { type ComponentChildren, Fragment } from "preact";
 import { useLayoutEffect, useRef } from "preact/hooks";
+import { site } from "../api/site";
 import { clip } from "../lib/format";
-import { ToneIcon } from "./status";
+import { Status, ToneIcon } from "./status";
 
 const TOAST_MS = 4000;
 
@@ -76,6 +77,11 @@ export function Dialog({
             <X />
           </button>
         </div>
+      )}
+      {site && kind !== "palette" && (
+        <p class="dialog-site">
+          <Status tone="busy" icon={MapPin} word={`On site ${site}`} />
+        </p>
       )}
       {children}
     </dialog>

@@ -1,6 +1,7 @@
 // The states of a view without data: loading, empty, no match, error and no access.
 import { Lock, type LucideIcon, SearchX } from "lucide-preact";
 import type { ComponentChildren } from "preact";
+import { directed } from "../lib/command";
 import type { Query } from "../state/query";
 import { setParams } from "../state/route";
 import { Notice } from "./status";
@@ -34,7 +35,7 @@ export function Empty({ icon: Icon, text, command, children }: EmptyProps) {
         <Icon />
       </span>
       <p>{text}</p>
-      {command && <Command text={command} />}
+      {command && <Command text={directed(command)} />}
       {children}
     </div>
   );

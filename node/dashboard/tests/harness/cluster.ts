@@ -56,10 +56,11 @@ export class Machine {
   }
 
   /** Kills the daemon. Its tasks continue. */
-  async kill(): Promise<void> {
+  async kill(signal: NodeJS.Signals = "SIGKILL"): Promise<void> {
     const { daemon } = this;
     this.daemon = undefined;
-    if (daemon?.kill("SIGKILL")) await until(`${this.name} has ended`, () => daemon.signalCode);
+    if (daemon?.kill(signal))
+      await until(`${this.name} has ended`, () => daemon.signalCode ?? daemon.exitCode !== null);
   }
 }
 
@@ -69,36 +70,33 @@ const founder = new Machine("rack-2", "10.0.0.2");
 export const managers = [founder, local, new Machine("rack-3", "10.0.0.3")];
 export const worker = new Machine("warehouse-gate-north", "10.0.0.4");
 
-async function connect(machines: Machine[]): Promise<void> {
-  await shell("ip netns add switch; ip -n switch link add name ports up type bridge");
-  for (const [index, machine] of machines.entries()) {
-    await shell(
-      `${machine === local ? "ip netns attach $1 $$" : "ip netns add $1"}
-      ip link add eth0 netns $1 type veth peer name port$3 netns switch
-      ip -n switch link set dev port$3 master ports up
-      ip -n $1 address add $2/24 dev eth0
-      ip -n $1 link set dev eth0 up
-      ip -n $1 link set dev lo up`,
-      machine.name,
-      machine.address,
-      String(index),
-    );
-  }
+async function connect(machine: Machine): Promise<void> {
+  await shell(
+    `${machine === local ? "ip netns attach $1 $$" : "ip netns add $1"}
+    ip link add eth0 netns $1 type veth peer name to$2 netns switch
+    ip -n switch link set dev to$2 master ports up
+    ip -n $1 address add $2/24 dev eth0
+    ip -n $1 link set dev eth0 up
+    ip -n $1 link set dev lo up`,
+    machine.name,
+    machine.address,
+  );
+}
+
+const options = ({ name, address }: Machine) => ["--foreground", "--name", name, "--advertise-addr", address];
+
+/** Connects a machine to the switch, and starts a cluster on it. */
+export async function found(machine: Machine): Promise<void> {
+  await connect(machine);
+  await machine.start(["init", ...options(machine), "--default-network", "isolated"]);
 }
 
 /** Starts the three managers and the worker. They run until the sandbox ends. */
 export async function startCluster(): Promise<void> {
-  const machines = [...managers, worker];
-  const options = ({ name, address }: Machine) => [
-    "--foreground",
-    "--name",
-    name,
-    "--advertise-addr",
-    address,
-  ];
-  await connect(machines);
-  await founder.start(["init", ...options(founder), "--default-network", "isolated"]);
-  for (const machine of machines.slice(1)) {
+  await shell("ip netns add switch; ip -n switch link add name ports up type bridge");
+  await found(founder);
+  for (const machine of [...managers.slice(1), worker]) {
+    await connect(machine);
     const token = await founder.run("swarm join-token -q $1", machine === worker ? "worker" : "manager");
     await machine.start(["join", ...options(machine), "--token", token, founder.address]);
   }

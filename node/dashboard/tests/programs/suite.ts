@@ -8,6 +8,8 @@ import { badInput } from "../scenarios/bad-input";
 import { changes } from "../scenarios/changes";
 import { deploys } from "../scenarios/deploy";
 import { edits } from "../scenarios/edits";
+import { fleet } from "../scenarios/fleet";
+import { insideSites } from "../scenarios/inside-sites";
 import { keyboard } from "../scenarios/keyboard";
 import { logs } from "../scenarios/logs";
 import { outages } from "../scenarios/outages";
@@ -44,6 +46,8 @@ try {
     changes,
     badInput,
     outages,
+    fleet,
+    insideSites,
   );
 } catch (cause) {
   await test("the site starts", () => Promise.reject(new Error("it has not", { cause })));

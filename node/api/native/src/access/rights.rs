@@ -27,6 +27,8 @@ pub(crate) struct CallerRights {
     admin: bool,
     /// Whether this node is a worker.
     worker: bool,
+    /// Whether this node is a manager of a hub.
+    hub: bool,
     /// When the session or the credential ends.
     expires_at: Option<Timestamp>,
     /// The actions that are allowed everywhere, like `update nodes`. `get values` means that no value is hidden.
@@ -51,6 +53,7 @@ pub(crate) async fn rights(State(api): State<Api>, params: Params) -> Result<Res
         subject: own.caller().to_string(),
         admin: own.is_admin(),
         worker: own.is_on_worker(),
+        hub: !own.is_on_worker() && api.federation.hub().settings().is_some(),
         expires_at: ends.into_iter().flatten().min(),
         cluster: actions(own, None),
         namespaces: names.iter().map(|it| (it.to_string(), actions(own, Some(it)))).collect(),

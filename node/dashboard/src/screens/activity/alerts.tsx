@@ -5,7 +5,7 @@ import type { Alert, Silence } from "../../api/types";
 import { endSilence, silence } from "../../changes/alerts";
 import { capital, clip } from "../../lib/format";
 import { actorName } from "../../model/events";
-import { objectLink } from "../../model/links";
+import { objectLink, problemLink } from "../../model/links";
 import { toneOf } from "../../model/states";
 import { isOpen, isShown, targetId } from "../../state/cluster";
 import { onTypes, useQuery } from "../../state/query";
@@ -53,7 +53,7 @@ export function Alerts() {
     () => get<Alert[]>("alerts", { namespace: "*", query: { resolved: true } }).then(nested),
     { on: () => true, everyMs: 5000 },
   );
-  const open = (it: Alert) => objectLink(targetId(it.Problem.Target));
+  const open = (it: Alert) => problemLink(it.Problem);
   return (
     <List
       label="Alerts"

@@ -3,9 +3,10 @@ import { BellOff, CornerDownRight } from "lucide-preact";
 import { useState } from "preact/hooks";
 import type { Alert } from "../../api/types";
 import { silence } from "../../changes/alerts";
+import { suggested } from "../../lib/command";
 import { capital, clip, count, exactTime } from "../../lib/format";
 import { plainText } from "../../logs/ansi";
-import { LogsLink, NamespaceTag, objectLink } from "../../model/links";
+import { LogsLink, NamespaceTag, objectLink, problemLink } from "../../model/links";
 import { toneOf } from "../../model/states";
 import { isPhone } from "../../state/browser";
 import { consequences, servicesById, targetId } from "../../state/cluster";
@@ -17,7 +18,8 @@ import { Command, Message, Time } from "../../ui/text";
 const SHOWN = 5;
 
 function Diagnosis({ alert, brief }: { alert: Alert; brief: boolean }) {
-  const { Cause, LastLine, NextStep, Command: command } = alert.Problem;
+  const { Cause, LastLine, NextStep } = alert.Problem;
+  const command = suggested(alert.Problem.Command);
   const caused = consequences.value.get(alert.ID) ?? [];
   return (
     <div class="diagnosis">
@@ -53,7 +55,7 @@ function Diagnosis({ alert, brief }: { alert: Alert; brief: boolean }) {
 function Problem({ alert, linked, isGone }: { alert: Alert; linked?: boolean; isGone?: boolean }) {
   const { Target, Summary, Name, Namespace, LastLine } = alert.Problem;
   const service = servicesById.value.get(targetId(Target));
-  const href = linked ? objectLink(targetId(Target)) : undefined;
+  const href = linked ? problemLink(alert.Problem) : undefined;
   if (href && alert.SilencedUntil) {
     return (
       <div class="problem silenced muted" data-row tabIndex={-1}>
@@ -115,7 +117,7 @@ export function Problems({ alerts = [], linked }: { alerts?: Alert[]; linked?: b
   const [shown, setShown] = useState(SHOWN);
   const { rows, waiting, point, release } = useSteadyRows(
     alerts.map((alert) => ({
-      key: alert.Problem.Namespace ? targetId(alert.Problem.Target) : alert.ID,
+      key: servicesById.value.get(targetId(alert.Problem.Target))?.ID ?? alert.ID,
       alert,
     })),
   );
