@@ -82,6 +82,8 @@ pub struct Core {
     pub identity: watch::Sender<Identity>,
     /// Task output on this node.
     pub logs: LogStore,
+    /// Finds the problems of sites and fleets.
+    pub problem_source: crate::alerts::source::ProblemSource,
     /// Sends logs to the log sinks.
     pub shipping: swarm_shipping::Shipper,
     /// The runtimes for tasks on this node.

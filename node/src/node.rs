@@ -382,6 +382,10 @@ impl Backend for Node {
         running_node::order(&self.core, lost).boxed()
     }
 
+    fn problem_source(&self) -> Option<&crate::alerts::source::ProblemSource> {
+        Some(&self.core.problem_source)
+    }
+
     fn test_channel(&self, channel: AlertChannel) -> BoxFuture<'_, Result<(), String>> {
         crate::alerts::requests::test(&self.core, channel).boxed()
     }

@@ -294,6 +294,11 @@ pub trait Backend: Debug + Send + Sync + 'static {
         async { Err(ProposeError::Unavailable { reason: NO_DISK.to_owned() }) }.boxed()
     }
 
+    /// Where alerting asks for the problems of sites and fleets.
+    fn problem_source(&self) -> Option<&crate::alerts::source::ProblemSource> {
+        None
+    }
+
     /// Sends a test message from this node, or says why that fails.
     fn test_channel(&self, _channel: AlertChannel) -> BoxFuture<'_, Result<(), String>> {
         async { Err("this node sends no alerts".to_owned()) }.boxed()
