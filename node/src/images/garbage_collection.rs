@@ -67,6 +67,16 @@ async fn collect(core: &Core, needed: BTreeSet<Digest>, images: NodeImages) {
     }
 }
 
+impl NodeImages {
+    /// Protects all that `view` needs in this store now, rather than at the next collection. Blocks on the disk.
+    ///
+    /// # Errors
+    /// When the disk fails.
+    pub fn protect(&self, view: &View) -> Result<(), String> {
+        self.here().pin(&needed(view, self)).map_err(|error| error.to_string())
+    }
+}
+
 /// The images in one store that services or fleets use, or that a rollback could restore.
 pub(crate) fn needed(view: &View, images: &NodeImages) -> BTreeSet<Digest> {
     needed_by_all(view, images).remove(&images.tenant()).unwrap_or_default()

@@ -201,14 +201,6 @@ impl NodeImages {
         self.0.site.holds.get().map(|read| read(view)).unwrap_or_default()
     }
 
-    /// Protects all that `view` needs in this store now, rather than at the next collection. Blocks on the disk.
-    ///
-    /// # Errors
-    /// When the disk fails.
-    pub fn protect(&self, view: &View) -> Result<(), String> {
-        self.here().pin(&needed(view, self)).map_err(|error| error.to_string())
-    }
-
     /// The images on this node.
     pub fn here(&self) -> &Images {
         &self.0.images

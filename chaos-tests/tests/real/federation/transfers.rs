@@ -1,6 +1,7 @@
 //! Images and programs on their way from a hub to its sites.
 
 use std::process::Stdio;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use swarm_chaos::real::{Cluster, MockSite};
@@ -12,7 +13,7 @@ use tokio::time::{Instant, timeout};
 use super::lab::{Lab, NEEDS, Place};
 use super::layered::{MIB, release};
 use crate::pages::{commands, page};
-use crate::support::{LONG, skip};
+use crate::support::{LONG, fails, skip};
 use crate::upgrades::BROKEN;
 
 const DEPLOY: &str = "swarm fleet deploy pos -f compose.yaml --sites kind==store";
@@ -87,8 +88,10 @@ async fn from_a_registry(lab: &Lab, site: &Place) -> Result<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes a minute"]
 async fn a_full_disk_delays_a_release_and_says_so() -> Result<()> {
+    if !super::lab::is_long_run() {
+        return Ok(());
+    }
     if !Lab::is_possible() {
         return skip(NEEDS);
     }
@@ -139,8 +142,10 @@ async fn detach(site: &mut Place) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "sends the program to four nodes, and restarts them"]
 async fn sites_upgrade_node_by_node_and_only_within_their_rights() -> Result<()> {
+    if !super::lab::is_long_run() {
+        return Ok(());
+    }
     if !Lab::is_possible() {
         return skip(NEEDS);
     }
@@ -169,6 +174,10 @@ async fn sites_upgrade_node_by_node_and_only_within_their_rights() -> Result<()>
     ensure!(site.run("swarm service ps -q web").await? == tasks, "a task was replaced");
 
     lab.join(&shop, "kind=shop", "--rights tenants").await?;
+    let status = "swarm fleet status swarm-upgrade --format json";
+    ensure!(!hub.run(status).await?.contains("shop"), "a later site may be downgraded");
+    hub.run("swarm site upgrade swarm-new --waves 100% --detach").await?;
+    ensure!(hub.run(status).await?.contains("shop"));
     shop.shows("swarm hub status", "only signed programs").await?;
     shop.run("openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out key").await?;
     shop.run("openssl pkey -in key -pubout -out key.pub; swarm hub update --require-key key.pub")
@@ -236,4 +245,56 @@ async fn a_site_gets_no_blob_outside_its_target() -> Result<()> {
         ensure!(answer.contains("site's target") && !answer.contains("schemaVersion"), "{answer}");
     }
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tenants_image_arrives_after_a_cut_on_a_stick_and_on_the_hub_itself() -> Result<()> {
+    if !super::lab::is_long_run() {
+        return Ok(());
+    }
+    if !Lab::is_possible() {
+        return skip(NEEDS);
+    }
+    let lab = Lab::start(1, 0).await?;
+    let (hub, site) = (&lab.hub, lab.site("berlin-7", "kind=store").await?);
+    let ship = lab.cluster("ship", 2, 0).await?;
+    lab.join(&ship, "kind=store", "--rights tenants").await?;
+    ship.cut()?;
+    lab.delay(Duration::from_millis(600))?;
+    hub.run("swarm site update local --label-add kind=store").await?;
+    hub.run(&format!(
+        "{UPDATE} --transfer-rate 512K; swarm namespace create acme --sites kind==store"
+    ))
+    .await?;
+    let base = release(&lab, hub, "pos:1", 3 * MIB).await?;
+    let deploy = format!("{DEPLOY} -n acme --waves 100% --detach");
+    fails(&hub.output(&deploy).await?, 5, "no node provides the image")?;
+    hub.run(&format!("swarm -n acme image load -i image.tar; {deploy}")).await?;
+    site.shows("find $SWARM_DATA_DIR/tenants/*/images/partial -size +500k -printf begun", "begun")
+        .await?;
+    site.cut()?;
+
+    // The stick goes into a manager that does not lead.
+    hub.run("mkdir usb; swarm bundle create --sites name==ship -o usb").await?;
+    ship.output_on(1 - ship.cluster.leader().await?, "swarm bundle apply usb").await?.ok()?;
+    site.shows("swarm hub status", "image pos:1: ").await?;
+    site.heal()?;
+    for place in [hub, &ship, &site] {
+        place.shows("swarm -n acme service logs pos_app", "runs pos:1").await?;
+    }
+    for place in [&ship, &site] {
+        ensure!(place.run("ls $SWARM_DATA_DIR/images/blobs/*").await?.is_empty());
+    }
+    has_downloaded(&lab, base + 3 * MIB).await?;
+
+    // The hub notices a damaged layer, instead of sending it forever.
+    release(&lab, hub, "pos:2", 100_000).await?;
+    hub.run(
+        "echo bad | dd conv=notrunc of=$(find $SWARM_DATA_DIR/images/blobs -size +90k -size -200k)",
+    )
+    .await?;
+    hub.run("swarm fleet deploy pos -f compose.yaml --sites name==berlin-7 --detach").await?;
+    site.shows("swarm hub status", "on the hub: ").await?;
+    hub.run("swarm image load -i image.tar").await?;
+    site.shows(LOGS, "runs pos:2").await.map(drop)
 }

@@ -21,6 +21,8 @@ use crate::output::{line, warning};
 const ROUTE: &str = "/v1/bundles/apply";
 /// Bytes per read.
 const CHUNK: usize = 256 << 10;
+/// Time limit for all releases to appear in the status, which may be too small for them.
+const NOTICE_LIMIT: Duration = Duration::from_secs(15);
 const LOOK_PAUSE: Duration = Duration::from_millis(500);
 
 /// Apply this site's bundle from a USB stick, and write the receipt
@@ -95,7 +97,7 @@ impl Apply {
     }
 
     async fn wait(&self, client: &Client, check: &BundleCheck) -> Result<(), Failure> {
-        let (end, progress) = (Instant::now() + self.timeout, Progress::new(false));
+        let (start, progress) = (Instant::now(), Progress::new(false));
         let is_busy = |it: &&FleetReport| match it.stage {
             Stage::Downloading
             | Stage::Ready
@@ -104,9 +106,9 @@ impl Apply {
             | Stage::Restoring => true,
             Stage::Waiting | Stage::Done | Stage::Failed | Stage::Refused | Stage::Skipped => false,
         };
-        let mut state = "the node does not answer".to_owned();
+        let mut state = "the site has not reported yet".to_owned();
         let reports = loop {
-            if Instant::now() >= end {
+            if start.elapsed() >= self.timeout {
                 return Err(Failure::new(
                     Exit::TimedOut,
                     format!("{state}; the site continues by itself"),
@@ -116,6 +118,11 @@ impl Apply {
             // An upgrade restarts the daemon.
             let Ok(Receipt { mut fleets, .. }) = receipt(client).await else { continue };
             fleets.retain(|it| check.releases.contains_key(&it.fleet.to_string()));
+            let noticed =
+                fleets.iter().filter(|it| it.number >= check.releases[&it.fleet.to_string()]);
+            if noticed.count() < check.releases.len() && start.elapsed() < NOTICE_LIMIT {
+                continue;
+            }
             match fleets.iter().find(is_busy) {
                 Some(report) => state = describe(report),
                 None => break fleets,

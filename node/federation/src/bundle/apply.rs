@@ -39,8 +39,8 @@ pub struct BundleCheck {
 #[derive(Default)]
 struct Turn(Mutex<()>);
 
-/// Applies the bundle in `body`: the length of the index in four bytes, the index, and the wanted blobs, each after
-/// its digest in hexadecimal. A dry run needs only the index.
+/// Applies the bundle in `body`: the length of the index in four bytes, the index, and the wanted blobs, each
+/// after its digest in hexadecimal. A dry run needs only the index.
 ///
 /// # Errors
 /// When the bundle is damaged, incomplete, foreign or old, or the disk is full. The target then stays as it is.
@@ -87,10 +87,12 @@ fn read_index(body: &mut dyn Read) -> Result<Vec<u8>, Error> {
 /// Verifies and decrypts an index. Also returns the blobs that come with it.
 async fn open(fed: &Federation, file: &[u8]) -> Result<(BlobSizes, Delivery), Error> {
     let (member, envelope) = (membership(fed)?, Envelope::read(KIND, file)?);
-    if !envelope.is_signed_by(&member.hub) {
+    let Index { site, lineage, blobs, sealed } = envelope.body()?;
+    let hub = swarm_link::lineage::follow(lineage.as_slice(), member.hub);
+    if !envelope.is_signed_by(&hub) {
         return Err(Error::Invalid("the bundle is not signed by this site's hub".to_owned()));
     }
-    let Index { site, blobs, sealed } = envelope.body()?;
+    member.pin(fed, hub).await?;
     if site != member.name {
         return Err(Error::Invalid(format!(
             "the bundle is for site {site}, and this is {}",
@@ -113,7 +115,8 @@ async fn open(fed: &Federation, file: &[u8]) -> Result<(BlobSizes, Delivery), Er
         |own: &String| has_blobs && delivery.machines.iter().all(|it| family(it) != family(own));
     if let Some(machine) = machines(&view).into_iter().find(lacks) {
         return Err(Error::Conflict(format!(
-            "the bundle was not made for {machine} nodes: run `swarm bundle receipts` on the hub, and create it again"
+            "the bundle was not made for {machine} nodes: run `swarm bundle receipts` on the hub, \
+             and create it again"
         )));
     }
     Ok((blobs, delivery))

@@ -100,10 +100,11 @@ pub async fn create(fed: &Federation, site: &Name, is_full: bool) -> Result<NewB
     let links = Links::of(fed);
     let sealed = links.site_secret(site).await?.seal(KIND, &plain);
     let sealed = sealed.map_err(|it| Error::Unavailable(it.to_string()))?.into();
+    let lineage = fed.hub().settings().map(|it| it.lineage.clone()).unwrap_or_default();
     let index = envelope::write(
         KIND,
         &links.hub_key().await?,
-        &Index { site: site.clone(), blobs: carried, sealed },
+        &Index { site: site.clone(), lineage, blobs: carried, sealed },
     );
     if index.len() > FILE_BYTES_MAX {
         let why = format!(
@@ -127,7 +128,9 @@ fn withheld(fed: &Federation, site: &Name, target: &Target) -> Vec<String> {
     for (id, fleet) in hub.fleets().filter(|it| hub.selects(it.0, site)) {
         if target.fleets.get(id).is_none_or(|it| it.number != fleet.release || !it.cleared) {
             let (number, name) = (fleet.release, &id.name);
-            all.push(format!("release {number} of {name} is not due on {site} yet: see `swarm fleet status {name}`"));
+            all.push(format!(
+                "release {number} of {name} is not due on {site} yet: see `swarm fleet status {name}`"
+            ));
         }
     }
     all

@@ -17,6 +17,9 @@ pub(super) const KIND: &str = "bundle";
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Index {
     pub(super) site: Name,
+    /// Leads from the key that the site has pinned to the key that has signed the index.
+    #[serde(default)]
+    pub(super) lineage: Data,
     /// The blobs that come with the index.
     pub(super) blobs: BlobSizes,
     /// The [`Delivery`] as JSON, encrypted with the site's symmetric key.

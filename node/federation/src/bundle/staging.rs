@@ -39,8 +39,8 @@ pub(super) fn incomplete(_cause: io::Error) -> Error {
 }
 
 impl Staging {
-    /// Reads blobs, each after its digest in hexadecimal, until all of `wanted` are here. Only those in `offered` are accepted.
-    /// Blocks.
+    /// Reads blobs, each after its digest in hexadecimal, until all of `wanted` are here. Only those in `offered`
+    /// are accepted. Blocks.
     pub(super) fn read(
         path: &Path,
         from: &mut dyn Read,

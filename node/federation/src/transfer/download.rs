@@ -21,7 +21,6 @@ use tokio::io::AsyncReadExt as _;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::holds::is_hub;
 use super::ledger::{Entry, Ledger};
 use super::payload::{Item, Machines, Origin, Payload, machines, program_for};
 use super::request::{MESSAGE_BYTES_MAX, Reply, Request, SILENCE};
@@ -29,6 +28,7 @@ use super::stock::{DEBOUNCE, RETRY};
 use crate::federation::{Federation, lock};
 use crate::link::Links;
 use crate::site::{clock, records};
+use crate::tenants::is_hub;
 
 /// Bytes per read.
 const PART: usize = 64 << 10;

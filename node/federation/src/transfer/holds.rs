@@ -1,6 +1,6 @@
 //! Tells the image stores of this node what the releases need, on a hub and on a site.
 
-use swarm_fleet::{HubSettings, store};
+use swarm_fleet::store;
 use swarm_model::access::hub::HubTerms;
 use swarm_model::view::View;
 use swarm_node::federation::Host;
@@ -8,17 +8,13 @@ use swarm_node::images::Hold;
 
 use super::ledger::Ledger;
 use super::payload::Payload;
+use crate::tenants::is_hub;
 
 /// Protects the images and programs of releases from pruning, from now on.
 pub(crate) fn protect(host: &Host) {
     if let Some(images) = host.backend().images() {
         images.hold(holds);
     }
-}
-
-/// Whether this cluster is a hub, and therefore needs no link for its own releases.
-pub(super) fn is_hub(view: &View) -> bool {
-    view.records.contains_key(HubSettings::KEY)
 }
 
 fn holds(view: &View) -> Vec<Hold> {

@@ -100,7 +100,8 @@ async fn upgrade(host: &Host, node: NodeId, number: u64, program: &Program) -> R
     }
 }
 
-/// Fails while the cluster would lose its majority without `node`. With two voters or fewer, waiting does not help.
+/// Fails while the cluster would lose its majority without `node`. With two voters or fewer, waiting does not
+/// help.
 fn check_spare(host: &Host, node: NodeId) -> Result<(), Fault> {
     let (voters, heard) = (host.backend().consensus().voters, host.backend().heard());
     let reachable = voters.iter().filter(|it| **it == host.node_id() || heard.contains(it)).count();

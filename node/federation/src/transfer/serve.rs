@@ -16,8 +16,8 @@ use super::payload::{Origin, Payload, reason};
 use super::request::{MESSAGE_BYTES_MAX, Reply, Request, SILENCE};
 use crate::federation::Federation;
 
-/// A refusal takes this long, which limits the work that a site can cause.
-const REFUSAL_PAUSE: Duration = Duration::from_secs(1);
+/// A refusal takes this long, so that a site does not make the hub ask a failing registry all the time.
+const REFUSAL_PAUSE: Duration = Duration::from_secs(3);
 /// At a limited rate, a second's bytes are sent in this many parts.
 const PARTS_PER_SECOND: u64 = 8;
 /// Time limit for the site to take one part of a blob.
@@ -70,6 +70,7 @@ async fn answer(fed: &Federation, site: &Name, stream: &mut Stream) -> io::Resul
 /// Checks the request, and gets the blob to this node. Returns its size, and its store.
 async fn open(fed: &Federation, site: &Name, request: &Request) -> Result<(u64, Images), String> {
     let Request { fleet, content, item, machines, blob, .. } = request;
+    crate::hub::pace_blobs(fed, site).await;
     let content =
         crate::hub::content(fed, site, fleet, content).await.map_err(|it| it.to_string())?;
     let payload = Payload::of_content(&fleet.namespace, &Content::decode(content.as_slice())?);

@@ -15,8 +15,8 @@ use crate::{Digest, Error, Images, Platform, Reference};
 pub type BlobSizes = BTreeMap<Digest, u64>;
 
 impl Images {
-    /// All blobs that `machines`, named as by `uname -m`, need of the pinned image `name`. Stores the index and the
-    /// manifests. A machine for which the image has no variant is skipped.
+    /// All blobs that `machines`, named as by `uname -m`, need of the pinned image `name`. Stores the index and
+    /// the manifests. A machine for which the image has no variant is skipped.
     ///
     /// # Errors
     /// When a manifest cannot be fetched, or the index has a variant for none of the machines.
