@@ -9,7 +9,6 @@ use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use quinn::{Endpoint, EndpointConfig, IdleTimeout, TokioRuntime, TransportConfig, VarInt};
 use quinn_proto::HashedConnectionIdGenerator;
 use ring::hmac;
-use rustls::pki_types::CertificateDer;
 use swarm_model::public_key::PublicKey;
 use tokio::time::{Instant, timeout};
 
@@ -18,7 +17,7 @@ use crate::greeting::{BYTES_MAX, Greeting};
 use crate::key::ClusterKey;
 use crate::link::{Link, SPARE_STREAMS, explain};
 use crate::stream::Stream;
-use crate::tls;
+use crate::{lineage, tls};
 
 const PROTOCOL: &[u8] = b"swarm/site/1";
 /// Below the 30 s after which many NATs forget a UDP flow.
@@ -71,6 +70,7 @@ pub struct Listener {
     endpoint: Endpoint,
     admission: Admission,
     started: Instant,
+    lineage: Arc<[u8]>,
 }
 
 impl Listener {
@@ -78,7 +78,12 @@ impl Listener {
     ///
     /// # Errors
     /// When the address cannot be bound.
-    pub fn bind(address: SocketAddr, key: &ClusterKey, manager: &[u8]) -> io::Result<Self> {
+    pub fn bind(
+        address: SocketAddr,
+        key: &ClusterKey,
+        lineage: &[u8],
+        manager: &[u8],
+    ) -> io::Result<Self> {
         let crypto =
             QuicServerConfig::try_from(tls::server(key, PROTOCOL)).map_err(io::Error::other)?;
         let mut limits = transport(HUB_WINDOW, 1);
@@ -95,7 +100,12 @@ impl Listener {
         let mut config = EndpointConfig::new(Arc::new(resets));
         config.cid_generator(move || Box::new(HashedConnectionIdGenerator::from_key(ids)));
         let endpoint = bind(address, config, Some(server))?;
-        Ok(Self { endpoint, admission: Admission::default(), started: Instant::now() })
+        Ok(Self {
+            endpoint,
+            admission: Admission::default(),
+            started: Instant::now(),
+            lineage: lineage.into(),
+        })
     }
 
     /// The bound address.
@@ -118,7 +128,7 @@ impl Listener {
             ) {
                 Verdict::Accept => {
                     if let Ok(connecting) = first.accept() {
-                        return Some(Arrival(connecting));
+                        return Some(Arrival(connecting, self.lineage.clone()));
                     }
                 }
                 Verdict::Prove => drop(first.retry()),
@@ -137,7 +147,7 @@ impl Drop for Listener {
 
 /// A caller whose handshake has begun.
 #[derive(Debug)]
-pub struct Arrival(quinn::Connecting);
+pub struct Arrival(quinn::Connecting, Arc<[u8]>);
 
 impl Arrival {
     /// The link, the key that the caller has proven, its greeting, and the stream of the greeting.
@@ -147,15 +157,16 @@ impl Arrival {
     pub async fn greeting(self) -> io::Result<(Link, PublicKey, Greeting, Stream)> {
         let greet = async {
             let connection = self.0.await?;
-            let shown = connection
-                .peer_identity()
-                .and_then(|it| it.downcast::<Vec<CertificateDer<'static>>>().ok());
-            let key = shown
-                .and_then(|all| tls::key_of(all.first()?))
-                .ok_or(io::ErrorKind::PermissionDenied)?;
             let (writer, reader) = connection.accept_bi().await?;
             let mut stream = Stream::of_halves(Box::new(reader), Box::new(writer));
-            Ok((Link::new(connection), key, stream.receive(BYTES_MAX).await?, stream))
+            let (link, mut greeting) =
+                (Link::new(connection), stream.receive::<Greeting>(BYTES_MAX).await?);
+            if greeting == Greeting::Lineage {
+                stream.send_bytes(&self.1).await?;
+                greeting = stream.receive(BYTES_MAX).await?;
+            }
+            let key = link.key().ok_or(io::ErrorKind::PermissionDenied)?;
+            Ok((link, key, greeting, stream))
         };
         timeout(HANDSHAKE, greet).await?
     }
@@ -174,7 +185,7 @@ impl Dialer {
         bind(address, EndpointConfig::default(), None).map(Self)
     }
 
-    /// Connects to the hub with the key `hub`. The returned stream is for the greeting.
+    /// Connects to the hub with the key `hub`, or a successor of it. The returned stream is for the greeting.
     ///
     /// # Errors
     /// `ConnectionRefused` if the hub is busy; another kind if that hub does not answer at `address`.
@@ -184,7 +195,7 @@ impl Dialer {
         own: &ClusterKey,
         hub: PublicKey,
     ) -> io::Result<(Link, Stream)> {
-        let crypto = QuicClientConfig::try_from(tls::client(own, hub, PROTOCOL))
+        let crypto = QuicClientConfig::try_from(tls::client(own, None, PROTOCOL))
             .map_err(io::Error::other)?;
         let mut limits = transport(SITE_WINDOW, SPARE_STREAMS);
         limits.keep_alive_interval(Some(KEEP_ALIVE));
@@ -195,13 +206,21 @@ impl Dialer {
             .connect_with(config, address, &address.ip().to_string())
             .map_err(io::Error::other)?;
         let connect = async {
-            let connection = connecting.await?;
-            let (writer, reader) = connection.open_bi().await?;
-            Ok((Link::new(connection), Stream::of_halves(Box::new(reader), Box::new(writer))))
+            let connection = connecting.await.map_err(explain)?;
+            let (writer, reader) = connection.open_bi().await.map_err(explain)?;
+            let (link, mut stream) =
+                (Link::new(connection), Stream::of_halves(Box::new(reader), Box::new(writer)));
+            if link.key() != Some(hub) {
+                stream.send(&Greeting::Lineage).await?;
+                let newest = lineage::follow(&stream.receive_bytes(lineage::BYTES_MAX).await?, hub);
+                if link.key() != Some(newest) {
+                    return Err(io::Error::other("another cluster answers there"));
+                }
+            }
+            Ok((link, stream))
         };
         timeout(HANDSHAKE, connect)
             .await
-            .unwrap_or(Err(quinn::ConnectionError::TimedOut))
-            .map_err(explain)
+            .unwrap_or_else(|_| Err(explain(quinn::ConnectionError::TimedOut)))
     }
 }

@@ -1,6 +1,6 @@
 //! The messages of a link's first stream, which lasts as long as the link.
 //!
-//! A site may return after years, so these types only grow at their ends. A site skips notices that it cannot read.
+//! A site may return after years, so these types only grow at their ends. A site skips unknown notices.
 
 use std::fmt;
 
@@ -26,7 +26,11 @@ pub enum Greeting {
         hostname: String,
         /// The version of the leader's program.
         version: String,
+        /// Whether the site asks for [`Notice::Rekey`].
+        wants_key: bool,
     },
+    /// The hub has shown another key than the pinned one. It answers with its lineage, and the site greets again.
+    Lineage,
 }
 
 /// A message of the hub.
@@ -45,7 +49,7 @@ pub enum Notice {
     Unavailable(String),
     /// Another link has the site's key. Asks for [`Reply::Leading`].
     Probe,
-    /// An operator has picked this copy of a cloned site. Asks for [`Reply::Rekeyed`].
+    /// The site wants a new key, or is the picked copy of a clone. Asks for [`Reply::Rekeyed`].
     Rekey,
 }
 

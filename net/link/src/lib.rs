@@ -1,12 +1,13 @@
 //! The link between a site and its hub: one QUIC connection with pinned keys, on which either end opens streams.
 //!
-//! This crate stores nothing, and does not decide which sites are admitted. It exposes no types of quinn or rustls.
+//! This crate stores nothing, and does not decide which sites are admitted. It exposes no library's types.
 
 pub mod admission;
 mod codec;
 mod endpoint;
 pub mod greeting;
 mod key;
+pub mod lineage;
 mod link;
 mod stream;
 pub mod tls;

@@ -6,13 +6,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quinn::{Connection, ConnectionError, RecvStream, SendStream, Side, VarInt};
+use rustls::pki_types::CertificateDer;
 use serde::{Deserialize, Serialize};
+use swarm_model::public_key::PublicKey;
 use tokio::io::AsyncReadExt;
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
 use crate::codec::invalid;
 use crate::stream::Stream;
+use crate::tls;
 
 /// The time to get a free stream, or to name the kind of a new one.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -129,6 +132,13 @@ impl Link {
     /// Ends the link and all of its streams at once.
     pub fn close(&self) {
         self.connection.close(VarInt::from_u32(0), &[]);
+    }
+
+    /// The key that the peer has proven.
+    pub fn key(&self) -> Option<PublicKey> {
+        let shown =
+            self.connection.peer_identity()?.downcast::<Vec<CertificateDer<'static>>>().ok()?;
+        tls::key_of(shown.first()?)
     }
 
     /// The peer's current address.

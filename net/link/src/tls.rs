@@ -32,7 +32,7 @@ const BETWEEN_SITES: &[u8] = b"swarm/peer/1";
 /// # Errors
 /// When the other end has another key, or the stream breaks.
 pub async fn connect(stream: Stream, own: &ClusterKey, peer: PublicKey) -> io::Result<Stream> {
-    let connector = TlsConnector::from(Arc::new(client(own, peer, BETWEEN_SITES)));
+    let connector = TlsConnector::from(Arc::new(client(own, Some(peer), BETWEEN_SITES)));
     let unnamed = ServerName::from(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
     Ok(Stream::new(Box::pin(connector.connect(unnamed, stream)).await?))
 }
@@ -48,7 +48,8 @@ pub async fn accept(stream: Stream, own: &ClusterKey) -> io::Result<(Stream, Pub
     Ok((Stream::new(stream), key.ok_or(io::ErrorKind::PermissionDenied)?))
 }
 
-pub(crate) fn client(own: &ClusterKey, peer: PublicKey, protocol: &[u8]) -> ClientConfig {
+/// Without `peer`, the caller must check the key after the handshake.
+pub(crate) fn client(own: &ClusterKey, peer: Option<PublicKey>, protocol: &[u8]) -> ClientConfig {
     let mut config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
         .with_protocol_versions(&[&TLS13])
         .expect("ring has TLS 1.3")
@@ -123,7 +124,7 @@ macro_rules! raw_ed25519 {
 }
 
 #[derive(Debug)]
-struct Pinned(PublicKey);
+struct Pinned(Option<PublicKey>);
 
 impl ServerCertVerifier for Pinned {
     raw_ed25519!();
@@ -136,7 +137,7 @@ impl ServerCertVerifier for Pinned {
         _: &[u8],
         _: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        if key_of(raw) == Some(self.0) {
+        if self.0.is_none() || key_of(raw) == self.0 {
             Ok(ServerCertVerified::assertion())
         } else {
             Err(Error::General("another cluster answers there".to_owned()))

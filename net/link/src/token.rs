@@ -28,6 +28,8 @@ pub struct SiteToken {
     secret: [u8; 16],
     /// The hub's addresses, as `HOST:PORT`.
     pub addresses: Vec<String>,
+    /// The [lineage](crate::lineage) of the hub's key.
+    pub lineage: Vec<u8>,
 }
 
 impl SiteToken {
@@ -35,7 +37,7 @@ impl SiteToken {
     pub fn new(hub: &ClusterKey, id: u64, addresses: Vec<String>) -> Self {
         let secret =
             *hub.derive("token", &id.to_be_bytes()).first_chunk().expect("it has 32 bytes");
-        Self { hub: hub.public(), id, secret, addresses }
+        Self { hub: hub.public(), id, secret, addresses, lineage: Vec::new() }
     }
 
     /// The request of the site with this name and key.

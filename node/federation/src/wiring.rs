@@ -42,7 +42,7 @@ fn on_hub(fed: &Federation) -> Loops {
 }
 
 fn on_hub_leader(fed: &Federation) -> Loops {
-    vec![crate::hub::lead(fed.clone()).boxed()]
+    vec![crate::hub::lead(fed.clone()).boxed(), crate::link::rotation::run(fed.clone()).boxed()]
 }
 
 /// Runs the loops that this node's role and the cluster's records call for. Never returns.

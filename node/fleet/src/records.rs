@@ -18,6 +18,10 @@ use crate::spec::{FleetId, FleetSpec, TransferLimits};
 pub struct HubSettings {
     /// The public key that sites pin.
     pub key: Data,
+    /// The earlier keys, each of which has signed its successor.
+    pub lineage: Data,
+    /// The number that the cluster's CA had when the key was made.
+    pub authority: u64,
     /// The UDP port on which the managers listen. With 0, it follows from each manager's port in the cluster.
     pub port: u16,
     /// The address on which the managers listen, unless it is the one that each uses in the cluster.
@@ -170,6 +174,11 @@ pub struct Release {
 }
 
 impl Release {
+    /// Whether this is an upgrade from before the site joined. The site's own program may be newer.
+    pub(crate) fn may_downgrade(&self, site: &Site) -> bool {
+        self.kind == ReleaseKind::Programs && site.joined > self.created
+    }
+
     /// The record's key.
     pub fn key(id: &FleetId, number: u64) -> String {
         format!("release/{id}/{number}")
@@ -264,6 +273,8 @@ pub struct Division {
     pub own: BySite,
     /// What they run for silent sites.
     pub extra: BySite,
+    /// What they still run of earlier shares, until their wave has passed and the other sites have taken over.
+    pub surplus: BySite,
     /// The limits of the sites that have run out of room.
     pub room: BySite,
 }
@@ -272,7 +283,7 @@ impl Division {
     /// The replicas that a site runs.
     pub fn of(&self, site: &Name) -> u32 {
         let part = |shares: &BySite| shares.get(site).copied().unwrap_or(0);
-        part(&self.own).saturating_add(part(&self.extra))
+        part(&self.own).saturating_add(part(&self.extra).max(part(&self.surplus)))
     }
 }
 

@@ -7,6 +7,7 @@ use clap::{Args, Subcommand};
 use swarm_federation::link::tokens::{NewSiteToken, SiteTokenEntry, SiteTokenRequest};
 use swarm_link::SiteToken;
 use swarm_manifest::duration;
+use swarm_model::name::Name;
 use swarm_model::units::millis;
 use swarm_options::key_value;
 
@@ -32,6 +33,9 @@ pub(crate) struct Token {
     /// Set a label of the sites that join; may be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = key_value::label)]
     label: Vec<(String, String)>,
+    /// The only name that the site can take [default: any free name]
+    #[arg(long, conflicts_with = "uses")]
+    name: Option<Name>,
     /// How many sites can join; with more than one, each needs `swarm site approve`
     #[arg(long, value_name = "N", default_value_t = 1)]
     uses: u32,
@@ -72,8 +76,9 @@ enum Verb {
     },
 }
 
-const COLUMNS: [Column; 4] = [
+const COLUMNS: [Column; 5] = [
     ("ID", "ID", Cut::No),
+    ("Name", "NAME", Cut::No),
     ("UsesLeft", "USES LEFT", Cut::No),
     ("ExpiresAt", "EXPIRES", Cut::No),
     ("Labels", "LABELS", Cut::No),
@@ -108,6 +113,7 @@ impl Token {
             None => {
                 let request = SiteTokenRequest {
                     labels: self.label.into_iter().collect(),
+                    name: self.name,
                     uses: Some(self.uses),
                     ttl_ms: Some(millis(self.ttl)),
                     addresses: self

@@ -31,13 +31,22 @@ pub(crate) struct Update {
     /// Confirm with 1 that the site loses the fleets that no longer select it
     #[arg(long, value_name = "N")]
     confirm: Option<usize>,
+    /// Sign the removal of this fleet from the site; may be repeated
+    #[arg(long, value_name = "[NAMESPACE/]FLEET")]
+    sign_removal: Vec<String>,
     #[command(flatten)]
     signing: Signing,
 }
 
 impl Update {
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
-        let Self { name, labels, transfer_rate, transfer_window, confirm, signing } = self;
+        let Self { name, labels, transfer_rate, transfer_window, confirm, sign_removal, signing } =
+            self;
+        if signing.is_given() == sign_removal.is_empty() {
+            return Err(Failure::usage(
+                "give --sign-removal FLEET together with --key or --signer",
+            ));
+        }
         if labels.is_empty()
             && transfer_rate.is_none()
             && transfer_window.is_none()
@@ -54,16 +63,24 @@ impl Update {
             confirm,
             removals: Vec::new(),
         };
-        let SiteChanged { mut removals, warnings } = client.post(&path, &[], &change).await?;
+        let SiteChanged { removals: pending, warnings } = client.post(&path, &[], &change).await?;
         warnings.iter().for_each(|it| output::warning(it));
-        for SiteRemoval { fleet, release, signature } in &mut removals {
-            output::note(&format!("removing fleet {} from {name}", fleet.name));
-            *signature = signing.removal(
-                fleet.namespace.as_str(),
-                fleet.name.as_str(),
-                *release,
-                Some(name.as_str()),
-            )?;
+        for removal in &pending {
+            output::note(&format!("removing fleet {} from {name}", removal.fleet));
+        }
+        // The hub's list does not decide what is signed.
+        let mut removals = Vec::new();
+        for named in &sign_removal {
+            let (namespace, fleet) = named.split_once('/').unwrap_or(("default", named));
+            let found = pending.iter().find(|it| {
+                it.fleet.namespace.as_str() == namespace && it.fleet.name.as_str() == fleet
+            });
+            let found = found.ok_or_else(|| {
+                Failure::failed(format!("no removal of {named} from {name} is pending"))
+            })?;
+            let signature =
+                signing.removal(namespace, fleet, found.release, Some(name.as_str()))?;
+            removals.push(SiteRemoval { signature, ..found.clone() });
         }
         if signing.is_given() {
             let _signed: SiteChanged =

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use swarm_link::greeting::Greeting;
-use swarm_link::{ClusterKey, Dialer, Kind, Link, Listener, Stream, tls};
+use swarm_link::{ClusterKey, Dialer, Kind, Link, Listener, Stream, lineage, tls};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
 use tokio::time::timeout;
 
@@ -22,17 +22,24 @@ fn key(seed: u8) -> ClusterKey {
     ClusterKey::from_seed([seed; 32])
 }
 
-/// The hub has key 1, and the site key 2.
+/// The hub has had the keys 5 and 4, and now has key 1. The site has key 2.
 async fn connect(pinned: u8) -> Result<Pair> {
     let loopback = ([127, 0, 0, 1], 0).into();
-    let mut listener = Listener::bind(loopback, &key(1), &[])?;
+    let history = lineage::extend(&[], &key(5), key(4).public()).expect("short");
+    let history = lineage::extend(&history, &key(4), key(1).public()).expect("short");
+    let mut listener = Listener::bind(loopback, &key(1), &history, &[])?;
     let address = listener.address()?;
     let dial = async {
         let (link, mut stream) =
             Dialer::bind(loopback)?.dial(address, &key(2), key(pinned).public()).await?;
         let name = "a".parse().expect("valid");
         stream
-            .send(&Greeting::Link { name, hostname: String::new(), version: String::new() })
+            .send(&Greeting::Link {
+                name,
+                hostname: String::new(),
+                version: String::new(),
+                wants_key: false,
+            })
             .await?;
         Result::Ok((link, stream))
     };
@@ -56,8 +63,10 @@ fn in_memory() -> (Stream, Stream) {
 }
 
 #[tokio::test]
-async fn a_site_talks_only_to_the_pinned_hub() {
-    assert!(connect(1).await.is_ok());
+async fn a_site_talks_only_to_the_pinned_hub_and_its_successors() {
+    for pinned in [1, 4, 5] {
+        assert!(connect(pinned).await.is_ok());
+    }
     assert_eq!(connect(3).await.err().unwrap().to_string(), "another cluster answers there");
 }
 

@@ -8,7 +8,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use swarm_link::admission::{Admission, RATE, RATE_PER_ADDRESS, RATE_UNPROVEN, Verdict};
 use swarm_link::greeting::{Greeting, Notice, Reply};
-use swarm_link::{ClusterKey, JoinRequest, SiteToken, decode, encode, redial_pause, verify};
+use swarm_link::{
+    ClusterKey, JoinRequest, SiteToken, decode, encode, lineage, redial_pause, verify,
+};
 use swarm_model::name::Name;
 use swarm_model::public_key::PublicKey;
 
@@ -34,13 +36,19 @@ fn check<T: Serialize + DeserializeOwned + PartialEq + Debug>(message: &T, golde
 #[test]
 fn the_first_greeting_stays_readable() {
     check(
-        &Greeting::Link { name: name(), hostname: "till".into(), version: "0.9.0".into() },
-        b"\x01\x01\x02b7\x04till\x050.9.0",
+        &Greeting::Link {
+            name: name(),
+            hostname: "till".into(),
+            version: "0.9.0".into(),
+            wants_key: true,
+        },
+        b"\x01\x01\x02b7\x04till\x050.9.0\x01",
     );
     check(&Notice::Admitted { addresses: vec!["h:1".into()] }, b"\x01\x00\x01\x03h:1");
     check(&Notice::Waiting("x".into()), b"\x01\x01\x01x");
     check(&Notice::Refused("x".into()), b"\x01\x02\x01x");
     check(&Notice::Unavailable("x".into()), b"\x01\x03\x01x");
+    check(&Greeting::Lineage, b"\x01\x02");
     check(&Notice::Probe, b"\x01\x04");
     check(&Notice::Rekey, b"\x01\x05");
     check(&Reply::Leading, b"\x01\x00");
@@ -113,4 +121,14 @@ fn redials_are_spread_and_at_most_five_minutes_apart() {
     assert!((150..180).contains(&pauses().min().unwrap()));
     assert!((270..=300).contains(&pauses().max().unwrap()));
     assert!(redial_pause(Duration::ZERO) <= Duration::from_secs(1));
+}
+
+#[test]
+fn a_replaced_key_cannot_win_a_site_back() {
+    let [old, new, stolen] = [1, 2, 3].map(|it| key(it).public());
+    let history = lineage::extend(&[], &key(1), new).unwrap();
+    assert_eq!((lineage::follow(&history, old), lineage::origin(&history, new)), (new, old));
+    let forged = lineage::extend(&history, &key(1), stolen).unwrap();
+    assert_eq!(lineage::follow(&forged, new), new);
+    assert_eq!(lineage::origin(&history, stolen), stolen);
 }

@@ -18,8 +18,17 @@ use crate::types::{DASHBOARD_PATH, KUBECONFIG_PATH};
 const SENSITIVE: [Resource; 9] =
     [SECRETS, EXEC, ATTACH, FORWARD, VOLUME_DATA, IMAGE_DATA, JOIN_TOKENS, BACKUPS, AUDIT];
 /// In the paths of the native API and Docker's, a reference follows these words.
-const NOUNS: [&str; 7] =
-    ["containers", "nodes", "secrets", "services", "tasks", "tokens", "volumes"];
+const NOUNS: [&str; 9] = [
+    "containers",
+    "nodes",
+    "secrets",
+    "services",
+    "site-tokens",
+    "sites",
+    "tasks",
+    "tokens",
+    "volumes",
+];
 /// Maximum number of characters that are recorded of a segment of the path.
 const SEGMENT_MAX: usize = 80;
 

@@ -2,6 +2,7 @@
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use std::{fmt, io};
 
@@ -17,7 +18,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::addresses::{self, Dialed};
-use super::records::{Keys, Membership, printable};
+use super::records::{Keys, Membership, authority, printable};
 use super::streams::{self, BYTES_MAX, OnDrop, PATIENCE};
 use crate::error::Error;
 use crate::federation::{Federation, lock};
@@ -135,9 +136,14 @@ async fn answer(fed: Federation, mut stream: Stream) -> io::Result<()> {
 pub(crate) async fn run(fed: Federation, handler: Handler) {
     let (mut views, mut managers) =
         (fed.host().views(), fed.host().listen(TOPIC, Callers::Managers));
-    // Announced addresses matter only for the next link.
-    let wanted =
-        || Membership::of(&fed.host().view()).map(|it| Membership { addresses: Vec::new(), ..it });
+    // Announced addresses matter only for the next link. A new CA needs a new greeting.
+    let wanted = || {
+        Membership::of(&fed.host().view()).map(|it| Membership {
+            addresses: Vec::new(),
+            authority: Some(authority(&fed.host().view())),
+            ..it
+        })
+    };
     loop {
         let membership = wanted();
         let mut dialing = match &membership {
@@ -156,6 +162,19 @@ pub(crate) async fn run(fed: Federation, handler: Handler) {
     }
 }
 
+/// Whether the hub has refused the last attempt.
+#[derive(Default)]
+struct Refusal(AtomicBool);
+
+/// Whether the site reaches its hub, but the hub does not admit it.
+pub(crate) fn is_turned_away(fed: &Federation) -> bool {
+    match *fed.part::<Uplink>().state.borrow() {
+        LinkState::Waiting { .. } => true,
+        LinkState::Down { .. } => fed.part::<Refusal>().0.load(Relaxed),
+        LinkState::Off | LinkState::Up { .. } => false,
+    }
+}
+
 async fn redial(fed: &Federation, handler: Handler) {
     let uplink = fed.part::<Uplink>();
     let _off = OnDrop(|| uplink.set(LinkState::Off, None));
@@ -164,6 +183,7 @@ async fn redial(fed: &Federation, handler: Handler) {
     loop {
         let began = Instant::now();
         let ended = connect(fed, handler, with_next).await;
+        fed.part::<Refusal>().0.store(matches!(ended, Ok(End::Refused(_))), Relaxed);
         let was_connected = !matches!(*uplink.state.borrow(), LinkState::Down { .. });
         if was_connected && began.elapsed() > LASTING {
             lost = Instant::now();
@@ -172,7 +192,7 @@ async fn redial(fed: &Federation, handler: Handler) {
             && matches!(ended, Ok(End::Refused(_)))
             && Keys::load(fed, Membership::KEY).await.is_ok_and(|it| it.next.is_some());
         let reason = match ended {
-            _ if with_next => "changing the site's key".to_owned(),
+            _ if with_next => "dialing".to_owned(),
             Ok(End::Refused(reason) | End::Other(reason)) => reason,
             Err(error) => error.to_string(),
         };
@@ -200,8 +220,15 @@ async fn connect(fed: &Federation, handler: Handler, with_next: bool) -> io::Res
     let dialed = addresses::dial(&membership, &key).await?;
     let link = dialed.link.clone();
     let _close = OnDrop(|| link.close());
+    if let Some(successor) = link.key().filter(|it| *it != membership.hub) {
+        membership.pin(fed, successor).await.map_err(io::Error::other)?;
+        return Ok(End::Other("the hub has a new key".to_owned()));
+    }
     let handle = |kind, stream| handler(fed.clone(), kind, stream);
     let greeting = Greeting::Link {
+        wants_key: !with_next
+            && fed.hub().settings().is_none()
+            && membership.authority != Some(authority(&fed.host().view())),
         name: membership.name,
         hostname: fed.host().backend().facts().hostname,
         version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -240,7 +267,7 @@ async fn converse(
         match decode(&message) {
             Ok(Notice::Admitted { addresses }) => {
                 if std::mem::take(&mut is_next) {
-                    store_keys(fed, Keys::new(key.clone())).await.map_err(io::Error::other)?;
+                    promote(fed, key).await.map_err(io::Error::other)?;
                 }
                 uplink.set(LinkState::Up { address: address.clone(), since }, Some(link.clone()));
                 if let Err(error) = store_addresses(fed, &addresses, &address).await {
@@ -261,7 +288,7 @@ async fn converse(
                 stream.send(&Reply::Leading).await?;
             }
             Ok(Notice::Rekey) => {
-                store_keys(fed, Keys { current: key.clone(), next: Some(next.clone()) })
+                store_keys(fed, Keys { current: key.clone(), next: Some(next.clone()) }, None)
                     .await
                     .map_err(io::Error::other)?;
                 stream
@@ -275,13 +302,19 @@ async fn converse(
     }
 }
 
-async fn store_keys(fed: &Federation, keys: Keys) -> Result<(), Error> {
+async fn promote(fed: &Federation, key: &ClusterKey) -> Result<(), Error> {
+    tracing::info!(key = %key.public(), "the hub has accepted another key of this site");
+    let next = Some(Keys::load(fed, Membership::KEY).await?.current);
+    store_keys(fed, Keys { current: key.clone(), next }, Some(authority(&fed.host().view()))).await
+}
+
+async fn store_keys(fed: &Federation, keys: Keys, authority: Option<u64>) -> Result<(), Error> {
     let view = fed.host().view();
     let sealed = keys.seal(fed, Membership::KEY).await?;
     fed.edit(vec![store::put_sealed(
         &view.records,
         Membership::KEY,
-        &Membership::required(&view)?,
+        &Membership { authority, ..Membership::required(&view)? },
         sealed,
     )])
     .await

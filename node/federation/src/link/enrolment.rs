@@ -12,12 +12,12 @@ use super::tokens::{self, SiteTokenEntry};
 use crate::error::Error;
 use crate::federation::Federation;
 
-/// Joins take turns, because those with one token all change its record.
-struct Turn(Semaphore);
+/// Joins with one token take turns, because they all change its record. The first byte of its id picks the queue.
+struct Turn([Semaphore; 256]);
 
 impl Default for Turn {
     fn default() -> Self {
-        Self(Semaphore::new(1))
+        Self(std::array::from_fn(|_| Semaphore::new(1)))
     }
 }
 
@@ -41,7 +41,7 @@ pub(super) async fn enrol(
     check_name(&request.name)?;
     let forged = || {
         Error::Invalid(
-            "the request to join is altered, or its token is from another hub".to_owned(),
+            "the request to join is altered, or its token is not for this hub's key".to_owned(),
         )
     };
     let secret = request.open(&records::hub_key(fed).await?).ok_or_else(forged)?;
@@ -56,7 +56,8 @@ async fn attempt(
 ) -> Result<(), Error> {
     let (name, record, key) = (&request.name, Site::key(&request.name), stored(request.key));
     let turn = fed.part::<Turn>();
-    let waited = tokio::time::timeout(PATIENCE, turn.0.acquire()).await;
+    let queue = &turn.0[usize::from(request.token.to_be_bytes()[0])];
+    let waited = tokio::time::timeout(PATIENCE, queue.acquire()).await;
     let _turn =
         waited.ok().ok_or_else(|| Error::Unavailable("too many sites are joining".to_owned()))?;
     let (hub, now) = (fed.hub(), fed.host().now());
@@ -69,9 +70,13 @@ async fn attempt(
         store::get::<SiteTokenEntry>(hub.records(), &token_record).filter(|it| it.expires_at > now);
     let Some(mut token) = token else {
         return Err(Error::Forbidden(
-            "the token is used up, expired or revoked: get a new one with `swarm site token` on the hub".to_owned(),
+            "the token is used up, expired or revoked: run `swarm site token` on the hub"
+                .to_owned(),
         ));
     };
+    if let Some(only) = token.name.as_ref().filter(|it| *it != name) {
+        return Err(Error::Forbidden(format!("the token is only for the name {only}")));
+    }
     if hub.site(name).is_some() {
         return Err(Error::Conflict(format!(
             "the hub already has a site {name}: choose another name, or run `swarm site rm {name}` on the hub"

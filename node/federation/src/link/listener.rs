@@ -37,7 +37,7 @@ async fn listen(reception: &Arc<Reception>) {
         addresses: Vec::new(),
         ..fed.hub().settings().cloned().unwrap_or_default()
     };
-    let (mut views, mut reported) = (fed.host().views(), String::new());
+    let (mut views, mut failures) = (fed.host().views(), 0_u64);
     loop {
         let settings = wanted();
         let moved = async {
@@ -45,9 +45,11 @@ async fn listen(reception: &Arc<Reception>) {
             sleep(ANNOUNCEMENT).await;
         };
         tokio::select! {
-            () = moved => {}
+            () = moved => failures = 0,
             Err(error) = accept(reception, &settings) => {
-                if std::mem::replace(&mut reported, error.to_string()) != reported {
+                // The previous listener keeps the port until its links have closed.
+                failures += 1;
+                if failures % 600 == 5 {
                     tracing::warn!(%error, "cannot listen for sites");
                 }
                 sleep(RETRY).await;
@@ -60,7 +62,12 @@ async fn accept(reception: &Arc<Reception>, settings: &HubSettings) -> io::Resul
     let fed = &reception.fed;
     let key = records::hub_key(fed).await.map_err(io::Error::other)?;
     let address = addresses::listening(fed, settings).await?;
-    let bound = Listener::bind(address, &key, &fed.host().node_id().raw().to_be_bytes());
+    let bound = Listener::bind(
+        address,
+        &key,
+        settings.lineage.as_slice(),
+        &fed.host().node_id().raw().to_be_bytes(),
+    );
     let mut listener =
         bound.map_err(|error| io::Error::other(format!("UDP {address}: {error}")))?;
     tracing::info!(%address, "listening for sites");

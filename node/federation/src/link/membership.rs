@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use swarm_fleet::{HubSettings, ops, render, store};
 use swarm_link::greeting::{BYTES_MAX, Greeting, Notice};
-use swarm_link::{ClusterKey, SiteToken, encode, redial_pause};
+use swarm_link::{ClusterKey, SiteToken, encode, lineage, redial_pause};
 use swarm_model::access::hub::{HubRights, HubTerms};
 use swarm_model::config::Data;
 use swarm_model::name::Name;
@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 use utoipa::ToSchema;
 
 use super::dialer::REASON_MAX;
-use super::records::{Keys, Membership, change, printable};
+use super::records::{Keys, Membership, authority, change, printable};
 use super::{addresses, enrolment, tokens};
 use crate::error::Error;
 use crate::federation::Federation;
@@ -77,15 +77,19 @@ fn check_key(pem: Option<&str>) -> Result<(), Error> {
     }
 }
 
+fn is_same(site: &Membership, name: &Name, token: &SiteToken) -> bool {
+    site.name == *name && lineage::follow(&token.lineage, site.hub) == token.hub
+}
+
 /// Checks that the cluster is free to become this site, or is that site already.
-fn check_free(view: &View, wanted: &Membership) -> Result<(), Error> {
+fn check_free(view: &View, name: &Name, token: &SiteToken) -> Result<(), Error> {
     match Membership::of(view) {
         _ if view.records.contains_key(HubSettings::KEY) => Err(Error::Conflict(
             "this cluster is a hub, and hubs do not nest: run the command on the site. `swarm hub leave` ends a \
              hub that has no sites"
                 .to_owned(),
         )),
-        Some(old) if (&old.name, old.hub) != (&wanted.name, wanted.hub) => Err(Error::Conflict(format!(
+        Some(old) if !is_same(&old, name, token) => Err(Error::Conflict(format!(
             "this cluster is already the site {}, and a site has one hub: run `swarm hub leave` first",
             old.name
         ))),
@@ -110,13 +114,17 @@ pub async fn join(fed: &Federation, joining: &Joining) -> Result<HubJoined, Erro
         own_addresses: addresses::parse(&joining.addresses, &token.addresses)?,
         by_files: joining.by_files,
         joined: fed.host().now(),
+        authority: match Membership::of(&fed.host().view()) {
+            Some(old) => old.authority.filter(|_| old.hub == token.hub),
+            None => Some(authority(&fed.host().view())),
+        },
     };
     fed.host().backend().read_barrier().await.ok();
     let view = fed.host().view();
-    check_free(&view, &membership)?;
+    check_free(&view, &joining.name, &token)?;
     let earlier = [Membership::KEY, ATTEMPT].into_iter().find(|record| {
         store::get::<Membership>(&view.records, record)
-            .is_some_and(|it| it.name == joining.name && it.hub == token.hub)
+            .is_some_and(|it| is_same(&it, &joining.name, &token))
     });
     let keys = match earlier {
         Some(record) => Keys::load(fed, record).await?,
@@ -130,10 +138,11 @@ pub async fn join(fed: &Federation, joining: &Joining) -> Result<HubJoined, Erro
     }
     change(fed, || async {
         let (sealed, view) = (keys.seal(fed, Membership::KEY).await?, fed.host().view());
-        check_free(&view, &membership)?;
+        check_free(&view, &joining.name, &token)?;
         let required_key =
             joining.require_key.clone().or_else(|| HubTerms::of(&view)?.required_key);
-        let terms = HubTerms { hub: token.hub.to_string(), rights: joining.rights, required_key };
+        let hub = lineage::origin(&token.lineage, token.hub).to_string();
+        let terms = HubTerms { hub, rights: joining.rights, required_key };
         fed.edit(vec![
             store::put_sealed(&view.records, Membership::KEY, &membership, sealed),
             store::put(&view.records, HubTerms::KEY, &terms),
@@ -208,20 +217,27 @@ pub async fn update(fed: &Federation, wanted: &HubChange) -> Result<Name, Error>
         if let Some(given) = &wanted.addresses {
             if membership.by_files || view.records.contains_key(HubSettings::KEY) {
                 return Err(Error::Conflict(
-                    "this cluster dials no other: give --address to `swarm site token` on a hub, or to \
-                     `swarm hub join` on a site that gets bundles"
+                    "this cluster dials no hub: see `swarm site token` or `swarm hub join`"
                         .to_owned(),
                 ));
             }
             membership.own_addresses = addresses::parse(given, &membership.addresses)?;
         }
         let terms = HubTerms {
-            hub: membership.hub.to_string(),
+            hub: old.as_ref().map(|it| it.hub.clone()).unwrap_or_default(),
             rights: wanted.rights.or(old.as_ref().map(|it| it.rights)).unwrap_or_default(),
-            required_key: wanted.require_key.clone().or_else(|| old?.required_key).filter(|it| !it.is_empty()),
+            required_key: wanted
+                .require_key
+                .clone()
+                .or_else(|| old?.required_key)
+                .filter(|it| !it.is_empty()),
         };
-        fed.edit(vec![store::put(&view.records, Membership::KEY, &membership), store::put(&view.records, HubTerms::KEY, &terms)]).await?;
-Ok(membership.name)
+        fed.edit(vec![
+            store::put(&view.records, Membership::KEY, &membership),
+            store::put(&view.records, HubTerms::KEY, &terms),
+        ])
+        .await?;
+        Ok(membership.name)
     })
     .await
 }
@@ -234,16 +250,17 @@ pub async fn leave(fed: &Federation) -> Result<Name, Error> {
     change(fed, || async {
         let (hub, name) = (fed.hub(), Membership::required(&fed.host().view())?.name);
         let remove = |key: &str| store::remove(hub.records(), key);
-        let mut edits = Vec::from([Membership::KEY, HubTerms::KEY, HubSettings::KEY, ATTEMPT].map(remove));
-edits.extend(crate::tenants::forget_keys(&fed.host().view()));
+        let mut edits =
+            Vec::from([Membership::KEY, HubTerms::KEY, HubSettings::KEY, ATTEMPT].map(remove));
+        edits.extend(crate::tenants::forget_keys(&fed.host().view()));
         if hub.settings().is_some() {
             if hub.sites().nth(1).is_some() || hub.fleets().next().is_some() {
                 return Err(Error::Conflict(
-                    "this cluster is a hub with sites or fleets: run the command on a site, or remove them first".to_owned(),
+                    "this cluster is a hub with sites or fleets: remove them first".to_owned(),
                 ));
             }
             edits.extend(ops::remove_site(&hub, &name)?.confirmed(None)?);
-            edits.extend(store::under(hub.records(), tokens::PREFIX).map(|it| remove(&tokens::key(it.0))));
+            edits.extend(tokens::revoke_all(&hub));
         }
         fed.edit(edits).await?;
         Ok(name)

@@ -9,6 +9,7 @@ pub mod membership;
 mod peers;
 mod presence;
 mod records;
+pub(crate) mod rotation;
 mod session;
 pub mod sites;
 mod streams;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use swarm_link::greeting::{Notice, Reply};
-use swarm_link::{Kind, Stream};
+use swarm_link::{Kind, Stream, decode, encode};
 use swarm_model::id::NodeId;
 use swarm_model::name::Name;
 use swarm_node::federation::Callers;
@@ -72,8 +72,10 @@ pub(super) async fn follow(fed: Federation, node: NodeId) {
                     table.set_remote(&site, node, Vec::new());
                 }
             });
-            while let Ok((site, links)) = stream.receive::<(Name, _)>(UPDATE_BYTES_MAX).await {
-                table.set_remote(&site, node, links);
+            while let Ok((site, links)) =
+                stream.receive::<(Name, Vec<Vec<u8>>)>(UPDATE_BYTES_MAX).await
+            {
+                table.set_remote(&site, node, links.iter().flat_map(|it| decode(it)).collect());
             }
         }
         sleep(RETRY).await;
@@ -118,8 +120,9 @@ async fn publish(table: &Table, node: NodeId, mut stream: Stream) -> io::Result<
     loop {
         let changed = std::mem::take(&mut *lock(&follower.changed));
         for site in changed {
-            let mut links = table.all(&site);
-            links.retain(|it| it.node == node);
+            // Each link is a message of its own, so that later versions can append fields.
+            let links: Vec<_> =
+                table.all(&site).iter().filter(|it| it.node == node).map(encode).collect();
             stream.send(&(site, links)).await?;
         }
         tokio::select! {

@@ -30,6 +30,8 @@ pub struct Membership {
     pub by_files: bool,
     /// When `hub join` last ran.
     pub joined: Timestamp,
+    /// The number that the cluster's CA had when the site's key was made; `None` if the hub has a newer key.
+    pub authority: Option<u64>,
 }
 
 impl Membership {
@@ -39,6 +41,17 @@ impl Membership {
     /// The record of a cluster that is a site.
     pub fn of(view: &View) -> Option<Self> {
         store::get(&view.records, Self::KEY)
+    }
+
+    /// Pins a successor of the hub's key. A former manager of the hub has only earlier keys.
+    pub(crate) async fn pin(&self, fed: &Federation, hub: PublicKey) -> Result<(), Error> {
+        let view = fed.host().view();
+        let outdated = Self::of(&view).filter(|it| it.hub == self.hub && it.hub != hub);
+        let outdated =
+            outdated.inspect(|_| tracing::info!(key = %hub, "pinning a new key of the hub"));
+        let edit = outdated
+            .map(|it| store::put(&view.records, Self::KEY, &Self { hub, authority: None, ..it }));
+        fed.edit(Vec::from_iter(edit)).await
     }
 
     pub(super) fn required(view: &View) -> Result<Self, Error> {
@@ -51,7 +64,7 @@ impl Membership {
 /// The sealed part of the hub's record and of a membership.
 pub(super) struct Keys {
     pub(super) current: ClusterKey,
-    /// The key that a picked clone has offered to its hub.
+    /// What a site tries if the hub refuses `current`: the key that it has offered, or else its previous one.
     pub(super) next: Option<ClusterKey>,
 }
 
@@ -84,6 +97,11 @@ pub(super) async fn hub_key(fed: &Federation) -> Result<ClusterKey, Error> {
         return Err(Error::NotFound("this cluster is no hub: see `swarm site token`".to_owned()));
     }
     Ok(Keys::load(fed, HubSettings::KEY).await?.current)
+}
+
+/// The number of the cluster's CA.
+pub(super) fn authority(view: &View) -> u64 {
+    view.cluster.as_ref().map_or(0, |it| it.authority.number)
 }
 
 /// A public key as the hub's records have it.

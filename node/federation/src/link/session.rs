@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use futures::future::{BoxFuture, join_all, ready};
+use futures::future::{BoxFuture, join_all, pending, ready};
 use swarm_fleet::{Site, SiteAdmission, store};
 use swarm_link::greeting::{Greeting, Notice, Reply};
 use swarm_link::{Arrival, Kind, Stream};
@@ -19,7 +19,7 @@ use tokio::time::timeout;
 use super::presence::{Held, Presence, Table};
 use super::records::printable;
 use super::streams::{self, OnDrop};
-use super::{enrolment, peers};
+use super::{enrolment, peers, rotation};
 use crate::error::Error;
 use crate::federation::{Federation, lock};
 
@@ -50,6 +50,7 @@ impl Reception {
         let held = Arc::new(Held { link, notices: stream.into(), wake: Notify::new() });
         let _close = OnDrop(|| held.link.close());
         let last = match greeting {
+            Greeting::Lineage => return Ok(()),
             Greeting::Join(request) if request.key != key => return Ok(()),
             Greeting::Join(request) => {
                 match enrolment::enrol(&self.fed, &request, false).boxed().await {
@@ -60,7 +61,7 @@ impl Reception {
                     Err(error) => Notice::Refused(error.to_string()),
                 }
             }
-            Greeting::Link { name, hostname, version } => {
+            Greeting::Link { name, hostname, version, wants_key } => {
                 let presence = Presence {
                     node: self.fed.host().node_id(),
                     id: rand::random::<u64>() >> 16,
@@ -72,7 +73,14 @@ impl Reception {
                     rtt_ms: millis(held.link.round_trip()),
                     admitted: false,
                 };
-                self.hold(&name, presence, &held).await?
+                let rekeying = match wants_key {
+                    true => rotation::rekey_site(&self.fed, &name, presence.id).boxed(),
+                    false => pending().boxed(),
+                };
+                tokio::select! {
+                    last = self.hold(&name, presence, &held) => last?,
+                    () = rekeying => return Ok(()),
+                }
             }
         };
         // Closing discards what is on its way, so the site gets time to close first.

@@ -2,14 +2,13 @@
 
 use serde::{Deserialize, Serialize};
 use swarm_fleet::{FleetId, Hub, LOCAL, Site, SiteAdmission, ops, store};
-use swarm_link::greeting::{Notice, Reply};
 use swarm_model::labels::Labels;
 use swarm_model::name::Name;
 use utoipa::ToSchema;
 
-use super::peers;
 use super::presence::{Presence, Table};
-use super::records::{change, stored};
+use super::records::change;
+use super::rotation::with_new_key;
 use crate::error::Error;
 use crate::federation::Federation;
 
@@ -86,21 +85,7 @@ pub async fn approve(fed: &Federation, name: &Name, copy: Option<&str>) -> Resul
             }
             (SiteAdmission::Cloned, _) => {
                 let link = pick(name, fed.part::<Table>().all(name), copy)?;
-                let Some(Reply::Rekeyed { key, secret }) =
-                    peers::ask(fed, name, &link, Notice::Rekey).await
-                else {
-                    return Err(Error::Unavailable(format!(
-                        "this copy of {name} does not answer: pick again"
-                    )));
-                };
-                if hub.site_by_key(key.as_bytes()).is_some() {
-                    return Err(Error::Conflict(format!(
-                        "this copy of {name} has offered a key that is in use"
-                    )));
-                }
-                site.key = stored(key);
-                let sealed = fed.host().seal(&record, secret.to_vec()).await?;
-                store::put_sealed(hub.records(), &record, &site, Some(sealed))
+                with_new_key(fed, &hub, name, site, &link).await?
             }
         };
         fed.edit(vec![edit]).await

@@ -4,10 +4,11 @@ use std::net::{IpAddr, UdpSocket};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use swarm_fleet::{HubSettings, LOCAL, Site, SiteAdmission, check_labels, store};
+use swarm_fleet::{Hub, HubSettings, LOCAL, Site, SiteAdmission, check_labels, store};
 use swarm_link::{ClusterKey, SiteToken};
 use swarm_model::access::hub::{HubRights, HubTerms};
 use swarm_model::labels::Labels;
+use swarm_model::name::Name;
 use swarm_model::record::RecordEdit;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
@@ -18,7 +19,7 @@ use super::records::{self, Keys, Membership, change, stored};
 use crate::error::Error;
 use crate::federation::Federation;
 
-pub(super) const PREFIX: &str = "link/token/";
+const PREFIX: &str = "link/token/";
 const DAY: Duration = Duration::from_secs(24 * 3600);
 /// Expired tokens that one new token removes.
 const PURGED_MAX: usize = 100;
@@ -30,6 +31,8 @@ pub struct SiteTokenRequest {
     /// The labels of the sites that join with it.
     #[schema(value_type = std::collections::BTreeMap<String, String>)]
     pub labels: Labels,
+    /// The only name that a site can take with it.
+    pub name: Option<Name>,
     /// How many sites can join; 1 by default. With more, each site needs approval.
     pub uses: Option<u32>,
     /// Its lifetime; a day by default.
@@ -67,6 +70,8 @@ pub struct SiteTokenEntry {
     /// The labels of the sites that join with it.
     #[schema(value_type = std::collections::BTreeMap<String, String>)]
     pub labels: Labels,
+    /// The only name that a site can take with it.
+    pub name: Option<Name>,
     /// How many more sites can join.
     pub uses_left: u32,
     /// Whether these sites wait for `site approve`.
@@ -85,6 +90,10 @@ pub(super) fn key(id: &str) -> String {
 
 fn all(view: &View) -> impl Iterator<Item = SiteTokenEntry> {
     store::under(&view.records, PREFIX).filter_map(|it| store::decode(it.1))
+}
+
+pub(super) fn revoke_all(hub: &Hub) -> Vec<RecordEdit> {
+    store::under(hub.records(), PREFIX).map(|it| store::remove(hub.records(), &key(it.0))).collect()
 }
 
 /// The tokens that are still valid.
@@ -136,6 +145,7 @@ pub async fn create(
         }
         let settings = settings(fed, old.as_ref(), request).await?;
         let addresses = addresses::announced(&view, &settings);
+        let lineage = settings.lineage.as_slice().to_vec();
         let (hub, mut edits) = match old {
             None => found(fed, &view, settings).await?,
             Some(old) if old == settings => {
@@ -149,6 +159,7 @@ pub async fn create(
         let entry = SiteTokenEntry {
             id: id_text(id),
             labels: request.labels.clone(),
+            name: request.name.clone(),
             uses_left: uses,
             needs_approval: uses > 1,
             expires_at: now.after(ttl),
@@ -161,11 +172,9 @@ pub async fn create(
                 .filter(|it| it.expected.is_none()),
         );
         fed.edit(edits).await?;
-        Ok(NewSiteToken {
-            id: entry.id,
-            token: SiteToken::new(&hub, id, addresses.clone()).to_string(),
-            addresses,
-        })
+        let mut token = SiteToken::new(&hub, id, addresses.clone());
+        token.lineage = lineage;
+        Ok(NewSiteToken { id: entry.id, token: token.to_string(), addresses })
     })
     .await
 }
@@ -223,6 +232,7 @@ async fn found(
         addresses: addresses::announced(view, &settings),
         own_addresses: Vec::new(),
         by_files: false,
+        authority: None,
         joined,
     };
     let terms = HubTerms { hub: public.to_string(), rights: HubRights::Admin, required_key: None };
@@ -232,8 +242,10 @@ async fn found(
         joined,
         ..Site::default()
     };
-    let (settings, local) =
-        (HubSettings { key: stored(public), ..settings }, Site::key(&membership.name));
+    let (settings, local) = (
+        HubSettings { key: stored(public), authority: records::authority(view), ..settings },
+        Site::key(&membership.name),
+    );
     let secret = fed.host().seal(&local, own.current.secret().expose().to_vec()).await?;
     let sealed = (hub.seal(fed, HubSettings::KEY).await?, own.seal(fed, Membership::KEY).await?);
     let edits = vec![
