@@ -24,6 +24,7 @@ mod runc;
 mod samples;
 mod scheduler;
 mod sharing;
+pub mod sites;
 mod size;
 mod start;
 mod view;
@@ -35,7 +36,7 @@ pub use samples::Samples;
 use anyhow::{Result, bail};
 
 /// All benchmarks, in the order in which they run.
-pub const NAMES: [&str; 21] = [
+pub const NAMES: [&str; 22] = [
     "size",
     "view",
     "scheduler",
@@ -57,6 +58,7 @@ pub const NAMES: [&str; 21] = [
     "rolling",
     "metrics",
     "idle",
+    "sites",
 ];
 
 /// Runs one benchmark and adds its rows. `runs` is the number of repetitions.
@@ -87,6 +89,7 @@ pub async fn run(name: &str, runs: usize, report: &mut Report) -> Result<()> {
         "rolling" => Box::pin(rolling::run(runs, report)).await,
         "metrics" => Box::pin(metrics::run(report)).await,
         "idle" => Box::pin(idle::run(report)).await,
+        "sites" => Box::pin(sites::run(sites::SITES, report)).await,
         _ => bail!("no benchmark is called {name}: choose one of {}", NAMES.join(", ")),
     }
 }

@@ -1,5 +1,5 @@
 //! `bench [NAMES…] [--runs N] [--markdown]`: benchmarks the `swarm` binary, and prints each result next to its
-//! target value.
+//! target value. A number after `sites` is the number of sites.
 
 use std::io::{self, Write as _};
 use std::process::ExitCode;
@@ -17,10 +17,12 @@ struct Options {
     names: Vec<&'static str>,
     runs: usize,
     markdown: bool,
+    sites: u32,
 }
 
 fn options() -> Result<Options> {
-    let mut options = Options { names: Vec::new(), runs: RUNS, markdown: false };
+    let mut options =
+        Options { names: Vec::new(), runs: RUNS, markdown: false, sites: bench::sites::SITES };
     let mut chosen = Vec::new();
     let mut arguments = std::env::args().skip(1);
     while let Some(argument) = arguments.next() {
@@ -30,6 +32,9 @@ fn options() -> Result<Options> {
             }
             "--markdown" => options.markdown = true,
             name if NAMES.contains(&name) => chosen.push(argument),
+            count if chosen.last().is_some_and(|it| it == "sites") => {
+                options.sites = count.parse().context("the number of sites")?;
+            }
             other => bail!("\"{other}\": choose from {}, --runs N, --markdown", NAMES.join(", ")),
         }
     }
@@ -57,7 +62,11 @@ async fn measure() -> Result<()> {
     let mut failed = Vec::new();
     for name in &options.names {
         report.note(&format!("— {name}"));
-        if let Err(error) = bench::run(name, options.runs.max(1), &mut report).await {
+        let result = match *name {
+            "sites" => Box::pin(bench::sites::run(options.sites, &mut report)).await,
+            _ => bench::run(name, options.runs.max(1), &mut report).await,
+        };
+        if let Err(error) = result {
             report.note(&format!("{name} failed: {error:#}"));
             failed.push(*name);
         }
