@@ -21,13 +21,14 @@ pub(crate) enum Server {
 pub(crate) struct Destination {
     pub(super) server: Server,
     pub(super) namespace: Option<HeaderValue>,
-    pub(super) site: Option<Name>,
+    pub(crate) site: Option<Name>,
 }
 
 impl Destination {
     /// The text that goes before each path.
     pub(crate) fn prefix(&self) -> String {
-        self.site.as_ref().map(|it| format!("/sites/{it}")).unwrap_or_default()
+        let site = self.site.clone().or_else(|| self.remote()?.settings().site);
+        site.map(|it| format!("/sites/{it}")).unwrap_or_default()
     }
 
     pub(crate) fn remote(&self) -> Option<&Remote> {

@@ -70,7 +70,7 @@ impl Dashboard {
         if let Some(remote) = client.destination().remote() {
             let code = code(&client, self.ttl).await?;
             // Only the manager that has answered knows the code.
-            let manager = client.destination().to_string();
+            let manager = remote.settings().preferred.unwrap_or_default();
             if self.tls {
                 return output::line(&format!("https://{manager}/#code={code}"));
             }

@@ -165,7 +165,10 @@ fn settled(global: Global, command: &Command) -> Result<Global, Failure> {
         ));
     }
     let global = match command {
-        Command::Context(_) | Command::Login(_) | Command::Dashboard(_)
+        Command::Dashboard(_) if global.site.is_some() || global.sites.is_some() => {
+            return Err(Failure::usage("open the hub's dashboard, and choose the site there"));
+        }
+        Command::Context(_) | Command::Login(_)
             if global.site.is_some() || global.sites.is_some() =>
         {
             global

@@ -10,6 +10,7 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
+use swarm_model::name::Name;
 use swarm_native::types::PortInfo;
 use swarm_net::port::{Connector, KeyAndCertificate};
 
@@ -42,6 +43,9 @@ pub(crate) struct Settings {
     /// Whether `swarm login` has made the context. Each login replaces its key.
     #[serde(default)]
     pub(crate) is_login: bool,
+    /// The site whose addresses these are. Each request names it, since the key is valid on other clusters too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) site: Option<Name>,
 }
 
 impl std::fmt::Debug for Settings {

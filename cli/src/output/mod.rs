@@ -22,13 +22,16 @@ pub(crate) fn line(text: &str) -> Result<(), Failure> {
     exact(&escape::lines(text))
 }
 
-/// Writes text for programs to stdout, without escaping.
+/// Writes text for programs to stdout. It is escaped only for a terminal, which still gets colours.
 ///
 /// # Errors
 /// When stdout is closed, or the disk behind a redirection is full.
 pub(crate) fn exact(text: &str) -> Result<(), Failure> {
     let mut out = io::stdout().lock();
-    out.write_all(text.as_bytes())?;
+    let shown = out
+        .is_terminal()
+        .then(|| text.split('\n').map(escape::log_line).collect::<Vec<_>>().join("\n"));
+    out.write_all(shown.as_deref().unwrap_or(text).as_bytes())?;
     out.write_all(b"\n")?;
     Ok(out.flush()?)
 }

@@ -138,7 +138,7 @@ impl Namespace {
                 let entry: NamespaceEntry = client.get(&format!("{PATH}/{name}"), &[]).await?;
                 match format.filter(|it| *it != Format::Table) {
                     Some(format) => inspect::one(&serde_json::json!(entry), &format),
-                    None => output::exact(&describe(&entry)),
+                    None => output::line(&describe(&entry)),
                 }
             }
             Self::Rm { names, force } => {

@@ -144,7 +144,8 @@ async fn of_site(
     let (port, subject) =
         (client.get("/v1/port", &[]).await?, format!("hub:{}", hub.settings().subject));
     context.store_key(&hub.context.key()?)?;
-    context.save(&Settings { subject, addresses, port, ..Settings::default() })?;
+    let site = client.destination().site.clone();
+    context.save(&Settings { subject, addresses, port, site, ..Settings::default() })?;
     output::line(&context.name)
 }
 

@@ -17,7 +17,7 @@ use serde_json::json;
 use swarm_access::Action;
 use swarm_access::resources::{GET, SITE_PROXY, SITES};
 use swarm_federation::commands;
-use swarm_federation::link::Links;
+use swarm_federation::link::{Links, Membership};
 use swarm_fleet::LOCAL;
 use swarm_link::Stream;
 use swarm_model::access::hub::HubUser;
@@ -64,7 +64,9 @@ pub(crate) async fn answer(
     let matters =
         is_change || percent::decode(uri.path()).split('/').any(|it| SENSITIVE.contains(&it));
     *request.uri_mut() = uri;
-    if site.as_str() == LOCAL {
+    // A site also answers under its own name, so that a client can insist on reaching it and no other cluster.
+    let own = Membership::of(&native.api().federation.host().view());
+    if site.as_str() == LOCAL || own.is_some_and(|it| it.name == site) {
         return served.route(native, dialect, request).await;
     }
     let passed = pass(&native.selecting(None), &site, request).await;
