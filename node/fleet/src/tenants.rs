@@ -14,6 +14,11 @@ use swarm_model::view::View;
 
 use crate::selector::{LOCAL, Selector};
 
+/// Only this many of a user's newest keys are copied, so that no user displaces the others.
+const KEYS_MAX: usize = 4;
+/// The most that the namespaces, and the keys, add to a target.
+const BYTES_MAX: usize = 64 << 10;
+
 /// What one site gets. Each entry is JSON, so that an older site refuses only the entries that it cannot read.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -22,6 +27,8 @@ pub struct Tenancy {
     pub namespaces: BTreeMap<Namespace, String>,
     /// A [`HubUser`] for the digest of each public key. All other keys are revoked.
     pub keys: BTreeMap<String, String>,
+    /// The number of entries that did not fit.
+    pub omitted: u32,
 }
 
 /// A namespace of the hub.
@@ -85,13 +92,23 @@ impl Tenants {
             }
         }
         let offered = self.namespaces.iter().filter(|(_, it)| it.0.matches(site, labels));
-        Tenancy {
+        let mut all = Tenancy {
+            omitted: 0,
             namespaces: offered.map(|(name, it)| (name.clone(), it.1.clone())).collect(),
             keys: users
                 .into_iter()
                 .filter_map(|(key, it)| Some((key.clone(), serde_json::to_string(&it).ok()?)))
                 .collect(),
-        }
+        };
+        let mut sizes = [0; 2];
+        let mut fits = |part: usize, text: &str| {
+            sizes[part] += text.len() + 64;
+            all.omitted += u32::from(sizes[part] > BYTES_MAX);
+            sizes[part] <= BYTES_MAX
+        };
+        all.namespaces.retain(|_, it| fits(0, it));
+        all.keys.retain(|_, it| fits(1, it));
+        all
     }
 }
 
@@ -102,14 +119,12 @@ fn keys(view: &View, grant: &Grant) -> Option<Vec<(Selector, String, HubUser)>> 
         return None;
     };
     let selector: Selector = sites.selector.parse().ok()?;
-    let role = match access.roles().get(&grant.role) {
-        Some(rules) => HubRole::Rules(rules.to_vec()),
-        None if grant.role.namespace.is_none() => HubRole::BuiltIn(grant.role.name.clone()),
-        None => return None,
-    };
+    let role = grant.role.namespace.is_none().then(|| HubRole::BuiltIn(grant.role.name.clone()))?;
     let own = access.credentials_of(*account);
     let keys = own.filter(|it| it.kind == CredentialKind::Key && access.login_of(it).is_none());
-    let entries = keys.map(|key| {
+    let mut keys: Vec<_> = keys.collect();
+    keys.sort_by_key(|it| it.created_at);
+    let entries = keys.into_iter().rev().take(KEYS_MAX).map(|key| {
         let grants = vec![HubGrant {
             place: grant.namespace.as_ref().map(|it| HubGrant::place_of(view, it)),
             role: role.clone(),

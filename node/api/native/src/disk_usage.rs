@@ -10,6 +10,7 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::response::Response;
 use http::StatusCode;
+use swarm_access::{Action, Caller, resources};
 use swarm_control::task_name;
 use swarm_images::{ImageUsage, Reference, Usage};
 use swarm_model::id::{ObjectId, ServiceId, TaskId};
@@ -48,7 +49,11 @@ pub(super) async fn show(State(api): State<Api>, params: Params) -> Result<Respo
     let mut kinds = DiskUse::ALL.to_vec();
     kinds.retain(|kind| wanted.is_empty() || wanted.contains(&kind.word()));
     let has_layers = kinds.contains(&DiskUse::Images) || kinds.contains(&DiskUse::BuildCache);
-    let images = api.backend.images(&Default::default()).ok().filter(|_images| has_layers);
+    // A hub that has only tenants does not learn the names of the site's own images.
+    let is_hidden = matches!(api.backend.caller(), Caller::Hub(_))
+        && !api.backend.rights().allows(&Action::new(resources::LIST, resources::IMAGES, None));
+    let images =
+        api.backend.images(&Default::default()).ok().filter(|_images| has_layers && !is_hidden);
     let (dir, view) = (api.backend.facts().data_dir, api.backend.view());
     let measure = move || {
         let images = images.and_then(|it| it.here().usage().ok()).unwrap_or_default();

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use swarm_access::{Caller, FromHub};
+use swarm_fleet::agent::AgentState;
 use swarm_fleet::tenants::{Offer, Tenancy};
 use swarm_fleet::{HubSettings, store};
 use swarm_model::access::hub::{HubRights, HubTerms, HubUser};
@@ -77,10 +78,20 @@ pub fn place(view: &View, of_hub: &Namespace) -> Result<(Caller, Namespace), Str
     let terms = terms(view)?;
     let name = terms.namespace(of_hub);
     let is_own = is_hub(view) && view.namespaces.get(&name).is_some();
+    if !of_hub.is_default() && is_superseded(view, &terms, &name) == Some(true) {
+        return Err(settings::conflict(view, &name));
+    }
     if name.is_default() || is_own || terms.mark(view, &name).is_some() {
         return Ok((Caller::Hub(FromHub::Release(name.clone()).into()), name));
     }
     Err(refusal(view, &name))
+}
+
+/// Whether the hub now means a later tenant by `name` than the one that this site has.
+fn is_superseded(view: &View, terms: &HubTerms, name: &Namespace) -> Option<bool> {
+    let number = terms.mark(view, name)?.tenant?;
+    let tenancy = store::get::<AgentState>(&view.records, AgentState::KEY)?.target.tenancy?;
+    Some(serde_json::from_str::<Offer>(tenancy.namespaces.get(name)?).ok()?.number != number)
 }
 
 /// The caller for a release whose author may not create roles, and so must not use stronger service accounts.
@@ -109,6 +120,7 @@ pub async fn prepare(host: &Host, of_hub: &Namespace) -> Result<(Caller, Namespa
         commit(host, settings::edit(&view, &terms, &settings::for_default(&view, name), None)?)
             .await?;
     } else if !of_hub.is_default() && !taken(&view).get(&name).is_some_and(|it| it.is_current) {
+        place(&view, of_hub)?;
         return Err(refusal(&view, &name));
     }
     place(&host.view(), of_hub)
@@ -127,8 +139,10 @@ pub(crate) async fn follow(host: &Host, tenancy: &Tenancy, is_held: bool) -> Vec
     if terms.required_key.is_some() && !tenancy.keys.is_empty() {
         notes.push("a site with --require-key takes no offline grants".to_owned());
     }
-    if tenancy.keys.len().max(tenancy.namespaces.len()) > ENTRIES_MAX {
-        notes.push(format!("a site takes at most {ENTRIES_MAX} namespaces and offline keys"));
+    if tenancy.omitted > 0 || tenancy.keys.len().max(tenancy.namespaces.len()) > ENTRIES_MAX {
+        notes.push(
+            "too many namespaces or offline keys select this site, so some are missing".to_owned(),
+        );
     }
     if terms.rights != HubRights::View && !is_held {
         notes.extend(Box::pin(prepare(host, &Namespace::default())).await.err());

@@ -40,8 +40,9 @@ pub(super) fn limit(view: &View, terms: &HubTerms, spec: &mut NamespaceSpec) -> 
         Vec::from_iter((spec.level < Level::Baseline).then(|| "the level privileged".to_owned()));
     spec.level = spec.level.max(Level::Baseline);
     let own = view.namespaces.get(&spec.name);
+    let are_free = |first, last| PORTS.iter().any(|it| it.0 <= first && last <= it.1);
     spec.allow.retain(|it| {
-        let is_free = matches!(*it, Allowance::Ports(first, last) if PORTS.iter().any(|it| it.0 <= first && last <= it.1));
+        let is_free = matches!(*it, Allowance::Ports(first, last) if are_free(first, last));
         if !is_free && own.is_none_or(|own| !own.spec.allow.contains(it)) {
             lacking.push(it.to_string());
         }

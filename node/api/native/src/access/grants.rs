@@ -109,6 +109,14 @@ pub(crate) async fn create(
     api.backend.rights().check(&Action::on_grants(CREATE, namespace.as_ref()))?;
     let access = current(&api).await;
     namespace.iter().try_for_each(|it| super::namespaces::check_exists(&api, it))?;
+    // The entries of all tenants share one message to each site.
+    if offline_ms.is_some()
+        && !(api.backend.rights().is_admin() && roles::built_in(&name).is_some())
+    {
+        return Err(ApiError::forbidden(
+            "only administrators give offline grants, and only of built-in roles",
+        ));
+    }
     let sites = on_sites(&api, &subject, sites, offline_ms)?;
     let own = namespace.clone().filter(|_| roles::built_in(&name).is_none());
     let candidates = [own, None].map(|namespace| RoleName { namespace, name: name.clone() });

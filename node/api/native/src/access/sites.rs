@@ -61,6 +61,9 @@ pub(super) fn settle(
         tenants::check_name(&new.name).map_err(ApiError::invalid)?;
         new.sites = Some(selector(api, text)?.to_string());
     }
+    if new.sites != old.spec.sites {
+        check_fleets_stay(api, new)?;
+    }
     new.hub = old.spec.hub.clone().filter(|_| to_hub.is_none());
     if to_hub == Some(true) {
         let view = api.federation.host().view();
@@ -68,6 +71,25 @@ pub(super) fn settle(
         let terms = terms
             .ok_or_else(|| ApiError::conflict("only a tenant of a site can be handed to a hub"))?;
         new.hub = Some(HubMark { hub: terms.hub, tenant: None });
+    }
+    Ok(())
+}
+
+/// Refuses a selector that would cut a site off from a fleet. The site would get no removal.
+fn check_fleets_stay(api: &Api, new: &NamespaceSpec) -> Result<(), ApiError> {
+    let (hub, name) = (api.federation.hub(), &new.name);
+    let selector: Option<Selector> = new.sites.as_deref().map(parse).transpose()?;
+    for (id, fleet) in hub.fleets().filter(|it| it.0.namespace == *name) {
+        let lost = hub.selected(&fleet.spec.sites).find(|(site, it)| {
+            hub.tenants().reaches(name, site.as_str(), &it.labels)
+                && selector.as_ref().is_none_or(|new| !new.matches(site.as_str(), &it.labels))
+        });
+        if let Some((site, _)) = lost {
+            return Err(ApiError::conflict(format!(
+                "the fleet {} still selects the site {site}: first change its --sites, or remove it",
+                id.name
+            )));
+        }
     }
     Ok(())
 }
