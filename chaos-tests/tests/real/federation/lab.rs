@@ -7,11 +7,13 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::pin::pin;
 use std::process::Stdio;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
+use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::Value;
 use swarm_chaos::real::site::{Site as Lan, can_build, ip};
 use swarm_chaos::real::{Cluster, Output, busybox, can_partition, delay_in, swarm, wait_until};
@@ -23,7 +25,7 @@ use tokio::time::timeout;
 
 use crate::images::can_run;
 use crate::reboots::booted;
-use crate::support::LONG;
+use crate::support::{LONG, SOON};
 
 /// The reason for skipping a test if [`Lab::is_possible`] is false.
 pub(crate) const NEEDS: &str =
@@ -178,8 +180,15 @@ impl Place {
 
     /// Runs a line of bash on a machine. The line may fail.
     pub(crate) async fn output_on(&self, node: usize, line: &str) -> Result<Output> {
-        let done = timeout(LONG, self.command(node, line)?.output()).await;
-        let done = done.with_context(|| format!("{}: {line}", self.name))??;
+        let mut shell = self.command(node, line)?;
+        let shell = shell.process_group(0).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
+        let group = shell.id().and_then(|it| Pid::from_raw(it.try_into().ok()?));
+        let mut ending = pin!(shell.wait_with_output());
+        let Ok(done) = timeout(LONG, &mut ending).await else {
+            kill_process_group(group.context("no process")?, Signal::KILL).ok();
+            bail!("{}: `{line}` did not end: {:?}", self.name, timeout(SOON, ending).await);
+        };
+        let done = done?;
         let [stdout, stderr] =
             [done.stdout, done.stderr].map(|it| String::from_utf8_lossy(&it).into_owned());
         Ok(Output { code: done.status.code().unwrap_or(-1), stdout, stderr })
@@ -267,4 +276,9 @@ impl Place {
         }
         self.restart().await
     }
+}
+
+/// Whether the slow tests and those with outside programs run. `.ci/run fleet` sets the variable.
+pub(crate) fn is_long_run() -> bool {
+    std::env::var_os("SWARM_LONG_FLEET").is_some()
 }
