@@ -46,17 +46,7 @@ fn askers(op: &Op) -> Askers {
         {
             Askers::Managers
         }
-        Op::Alerts(edit) => match **edit {
-            AlertEdit::Settings(_)
-            | AlertEdit::Rule(..)
-            | AlertEdit::Silence(_)
-            | AlertEdit::Backup(_)
-            | AlertEdit::AddChannel(_)
-            | AlertEdit::RemoveChannel(_) => Askers::Managers,
-            AlertEdit::Report(..) | AlertEdit::Step(_) | AlertEdit::Delivery { .. } => {
-                Askers::Nobody
-            }
-        },
+        Op::Alerts(edit) => askers_of_alerts(edit),
         Op::CreateService { .. }
         | Op::UpdateService { .. }
         | Op::RemoveService { .. }
@@ -100,6 +90,18 @@ fn askers(op: &Op) -> Askers {
         | Op::RetireCa { .. }
         | Op::SetPortAuthority(_)
         | Op::MarkLineage { .. } => Askers::Nobody,
+    }
+}
+
+fn askers_of_alerts(edit: &AlertEdit) -> Askers {
+    match edit {
+        AlertEdit::Settings(_)
+        | AlertEdit::Rule(..)
+        | AlertEdit::Silence(_)
+        | AlertEdit::Backup(_)
+        | AlertEdit::AddChannel(_)
+        | AlertEdit::RemoveChannel(_) => Askers::Managers,
+        AlertEdit::Report(..) | AlertEdit::Step(_) | AlertEdit::Delivery { .. } => Askers::Nobody,
     }
 }
 
