@@ -1,5 +1,6 @@
 services:
   till:
     image: till:1
+    command: [/bin/app]
     environment:
       REGION: ${site.labels.region}
