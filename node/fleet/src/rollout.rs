@@ -54,7 +54,7 @@ impl<'a> Rollout<'a> {
     }
 
     pub(crate) fn selects(&self, name: &Name, site: &Site) -> bool {
-        self.reaches(&self.fleet.spec.sites, name, site)
+        (self.reaches(&self.fleet.spec.sites, name, site) && !self.release.may_downgrade(site))
             || (self.release.kind == ReleaseKind::Removal
                 && self.records.progress.contains_key(name)
                 && !self.records.removals.contains_key(name))
@@ -133,13 +133,14 @@ impl<'a> Rollout<'a> {
             });
         }
         let number = if is_due { self.fleet.release } else { self.fleet.completed? };
-        let release = self.records.releases.get(&number)?;
+        let release = self.records.releases.get(&number).filter(|it| !it.may_downgrade(site))?;
         let mut order = Order {
             number,
             kind: release.kind,
             digest: release.digest.clone(),
             signature: release.signature.clone(),
             cleared: cleared || !is_due,
+            proven: self.fleet.completed == Some(number) && !has_started,
             rules: release.spec.rules,
             ..Order::default()
         };

@@ -66,6 +66,8 @@ pub struct Order {
     pub ticket: u64,
     /// Whether the site may start: the answer to [`crate::Stage::Ready`].
     pub cleared: bool,
+    /// Whether the release has passed all waves without this site.
+    pub proven: bool,
     /// How to apply the release.
     pub rules: SiteRules,
     /// The facts that the site must have.

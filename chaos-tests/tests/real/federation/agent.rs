@@ -39,14 +39,10 @@ const SLEEP: &str = "exec sleep 9999";
 /// Longer than the agent's pause between two looks.
 const LOOK: Duration = Duration::from_secs(7);
 
-fn documented(heading: &str) -> Result<Vec<String>> {
-    commands(&page("docs/fleet-files.md")?, heading)
-}
-
 /// An item of `Services` in a native file.
 fn process(name: &str, script: &str) -> String {
     format!(
-        "- Name: {name}\n  UpdateConfig: {{MonitorMs: 100}}\n  TaskTemplate:\n    \
+        "- Name: {name}\n  Mode: {{Replicated: {{Replicas: 1}}}}\n  TaskTemplate:\n    \
          Runtime: {{Process: {{Command: [sh, -c, '{script}']}}}}\n"
     )
 }
@@ -97,7 +93,8 @@ async fn sites_check_apply_and_undo_releases() -> Result<()> {
         only_signed_releases_run_and_go(&lab).boxed_local(),
     ])
     .await?;
-    let said = store.run(&documented("Local work")?.join("\n")).await?;
+    let said =
+        store.run(&commands(&page("docs/fleet-files.md")?, "Local work")?.join("\n")).await?;
     ensure!(said.contains("Hold:") && said.contains("continue"), "{said}");
     plant.run("swarm hub leave").await?;
     fails(&plant.output("swarm hub status").await?, 3, "has no hub")?;
@@ -107,14 +104,21 @@ async fn sites_check_apply_and_undo_releases() -> Result<()> {
 
 async fn the_example_runs_and_follows_labels(lab: &Lab, site: &Place) -> Result<()> {
     lab.file("de.yaml", "services: {web: {environment: {WORD: '${site.labels.word:-hallo}'}}}")?;
-    let said = lab.hub.run(&documented("Overrides and values")?.join("\n")).await?;
+    let said = lab
+        .hub
+        .run(&commands(&page("docs/fleet-files.md")?, "Overrides and values")?.join("\n"))
+        .await?;
     ensure!(said.contains("says hallo"), "{said}");
     lab.hub.run("swarm site update berlin-7 --label-add word=moin").await?;
     site.shows("swarm -n hub service logs pos", "says moin").await?;
     site.shows("swarm audit | grep pos_web", "create").await?;
+    ensure!(
+        !site.run("swarm audit | grep pos_default").await?.contains("update"),
+        "drift without a cause"
+    );
     lab.file("root.yaml", format!("{COMPOSE}    volumes: ['/srv:/srv:ro']"))?;
     lab.hub.run("swarm fleet deploy root -d -f root.yaml --sites kind==store").await?;
-    ensure!(reaches(site, "root", "refused").await?.contains("/srv"));
+    lab.hub.shows("swarm fleet status root", "/srv").await?;
     Ok(())
 }
 
@@ -122,7 +126,7 @@ async fn manifests_keep_their_claims(lab: &Lab, site: &Place) -> Result<()> {
     lab.file("shop.yaml", MANIFESTS)?;
     lab.hub.run("swarm fleet deploy shop -f shop.yaml --sites kind==store").await?;
     site.shows("swarm -n hub service logs shop", "says berlin-7").await?;
-    site.run("swarm -n hub service scale -d shop=0").await?;
+    fails(&site.output("swarm -n hub service scale -d shop=0").await?, 0, "swarm hub hold")?;
     has_replicas(site, "-n hub shop", 1).await?;
     reaches(site, "shop", "1 healthy 1 done").await?;
     lab.hub.run("swarm fleet rm shop").await?;
@@ -150,18 +154,22 @@ async fn local_objects_and_small_sites_refuse(lab: &Lab, site: &Place) -> Result
     lab.file("single.yaml", format!("Services:\n{}", process("single", SLEEP)))?;
     site.run("swarm apply -d --set twin local.yaml; swarm apply -d single.yaml").await?;
     deploy(lab, "twin", &process("other", SLEEP), "").await?;
-    reaches(site, "twin", "refused the site has its own set twin").await?;
+    lab.hub.shows("swarm fleet status twin", "the site has its own set twin").await?;
     deploy(lab, "clash", &process("single", SLEEP), "").await?;
-    reaches(site, "clash", "refused the site has its own service single").await?;
+    lab.hub.shows("swarm fleet status clash", "the site has its own service single").await?;
     lab.hub.run("swarm fleet rm twin; swarm fleet rm clash").await?;
     ensure!(has(site, "member").await? && has(site, "single").await?);
+
+    site.run("swarm hub adopt twin").await?;
+    deploy(lab, "twin", &process("member", SLEEP), "").await?;
+    reaches(site, "twin", " healthy").await?;
 
     lab.file(
         "big.yaml",
         format!("{COMPOSE}    deploy: {{resources: {{reservations: {{cpus: 900}}}}}}"),
     )?;
     lab.hub.run("swarm fleet deploy big -d -f big.yaml --sites name==plant").await?;
-    reaches(site, "big", "refused the site has no room for service big_web").await?;
+    lab.hub.shows("swarm fleet status big", "the site has no room for service big_web").await?;
     ensure!(!has(site, "big_web").await?);
 
     let window = |from, to| format!("--window $(date -d {from}hour +%R)-$(date -d {to}hour +%R)");
@@ -173,21 +181,30 @@ async fn local_objects_and_small_sites_refuse(lab: &Lab, site: &Place) -> Result
 }
 
 async fn only_signed_releases_run_and_go(lab: &Lab) -> Result<()> {
-    let (site, lines) = (lab.cluster("bank", 1, 0).await?, documented("Signed releases")?);
+    let (site, lines) = (
+        lab.cluster("bank", 1, 0).await?,
+        commands(&page("docs/fleet-files.md")?, "Signed releases")?,
+    );
     lab.hub.run(&lines[..2].join("\n")).await?;
     lab.hub.run("openssl ecparam -genkey -name prime256v1 -out other.key").await?;
     lab.join(&site, "kind=bank", "--rights admin --require-key release.pub").await?;
     let deploy = "swarm fleet deploy vault -f compose.yaml --sites kind==bank";
-    fails(&lab.hub.output(deploy).await?, 1, "requires a signature")?;
     fails(&lab.hub.output(&format!("{deploy} --key other.key")).await?, 1, "another key")?;
+    fails(&lab.hub.output(&format!("{deploy} --force")).await?, 1, "requires a signature")?;
     fails(&lab.hub.output(&format!("{deploy} --key release.pub")).await?, 2, "not a private key")?;
+    lab.file("leak.yaml", "services: {web: {volumes: ['./release.key:/key:ro']}}")?;
+    fails(
+        &lab.hub.output(&format!("{} -f leak.yaml", lines[2])).await?,
+        2,
+        "contain the signing key",
+    )?;
     ensure!(!has(&site, "vault_web").await?);
     lab.hub.run(&lines[2]).await?;
     lab.hub
         .run(&format!("{deploy} --force --signer 'openssl dgst -sha256 -sign release.key'"))
         .await?;
-    lab.hub.run("swarm fleet rollback -d vault").await?;
-    reaches(&site, "vault", "refused the signature is for release 3, not 5").await?;
+    lab.hub.run("swarm fleet rollback -d --to 3 vault").await?;
+    lab.hub.shows("swarm fleet status vault", "the signature is for release 3, not 5").await?;
     fails(&lab.hub.output("swarm fleet rm vault").await?, 1, "requires a signature")?;
     ensure!(has(&site, "vault_web").await?);
     lab.hub.run(&lines[3]).await?;
@@ -196,8 +213,10 @@ async fn only_signed_releases_run_and_go(lab: &Lab) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes a minute"]
 async fn a_site_rolls_back_and_corrects_drift_without_its_hub() -> Result<()> {
+    if !super::lab::is_long_run() {
+        return Ok(());
+    }
     if !Lab::is_possible() {
         return skip(NEEDS);
     }
@@ -217,6 +236,10 @@ async fn a_site_rolls_back_and_corrects_drift_without_its_hub() -> Result<()> {
     site.run("swarm hub hold --end").await?;
     reaches(&site, "till", "2 soaking").await?;
 
+    site.run("swarm service scale -d new=2").await?;
+    has_replicas(&site, "new", 1).await?;
+    reaches(&site, "till", "healthy 2 soaking").await?;
+
     site.cut()?;
     let leader = site.cluster.leader().await?;
     site.cluster.node(leader).kill()?;
@@ -235,8 +258,10 @@ async fn a_site_rolls_back_and_corrects_drift_without_its_hub() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes half a minute"]
 async fn a_restored_site_keeps_its_release_and_then_catches_up() -> Result<()> {
+    if !super::lab::is_long_run() {
+        return Ok(());
+    }
     if !Lab::is_possible() {
         return skip(NEEDS);
     }
@@ -254,8 +279,14 @@ async fn a_restored_site_keeps_its_release_and_then_catches_up() -> Result<()> {
     std::fs::remove_dir_all(&node.dir)?;
     node.spawn(&["backup", "restore", "--foreground", backup.trim()])?;
     node.serving().await?;
-    site.run("swarm service rm old").await?;
+    fails(&site.output("swarm service rm old").await?, 0, "swarm hub hold")?;
     has_replicas(&site, "old", 1).await?;
     site.heal()?;
-    reaches(&site, "till", "2 healthy 2 done").await.map(drop)
+    reaches(&site, "till", "2 healthy 2 done").await?;
+
+    // A hub that refuses the site is no cut link.
+    deploy(&lab, "first", &process("first", SLEEP), "--soak 20s --health-timeout 15s").await?;
+    reaches(&site, "first", "soaking").await?;
+    lab.hub.run("swarm site rm plant").await?;
+    reaches(&site, "first", "1 healthy 1 done").await.map(drop)
 }

@@ -1,5 +1,6 @@
 //! `swarm hub`: a site's commands about its hub.
 
+mod adopt;
 mod hold;
 mod join;
 mod leave;
@@ -18,6 +19,7 @@ pub(crate) enum Hub {
     Join(join::Join),
     Status(status::Status),
     Hold(hold::Hold),
+    Adopt(adopt::Adopt),
     Update(update::Update),
     Leave(leave::Leave),
 }
@@ -28,6 +30,7 @@ impl Hub {
             Self::Join(command) => command.run(global).await,
             Self::Status(command) => command.run(global).await,
             Self::Hold(command) => command.run(global).await,
+            Self::Adopt(command) => command.run(global).await,
             Self::Update(command) => command.run(global).await,
             Self::Leave(command) => command.run(global).await,
         }

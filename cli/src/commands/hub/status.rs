@@ -4,6 +4,7 @@ use clap::Args;
 use serde_json::json;
 use swarm_federation::site::HubStatus;
 use swarm_fleet::{FleetReport, Stage};
+use swarm_model::access::hub::HubRights;
 
 use crate::exit::Failure;
 use crate::global::Global;
@@ -48,6 +49,13 @@ impl Status {
         if !rows.is_empty() {
             let headers = ["FLEET", "RUNNING", "HEALTH", "RELEASE", "STAGE", "MESSAGE"];
             output::line(&format!("\n{}", table::render(&headers, &rows).trim_end()))?;
+        }
+        if rights == HubRights::Tenants
+            && summary.fleets.iter().any(|it| it.fleet.namespace.is_default())
+        {
+            output::line(
+                "\nFleets without a namespace run in `hub` here: see `swarm -n hub service ls`.",
+            )?;
         }
         if summary.omitted > 0 {
             output::line(&format!("and {} more", summary.omitted))?;

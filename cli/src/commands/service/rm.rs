@@ -48,6 +48,7 @@ impl Rm {
         let asked = for_each(&self.options.services, async |service| {
             let written = client.delete(&path(&service), &guard.query(&[])).await?;
             guard.follow(&written);
+            written.warnings.iter().for_each(|it| crate::output::warning(it));
             removed.push((written.id, service.clone()));
             line(&service)
         })

@@ -18,7 +18,7 @@ const STDIN: &str = "-";
 // The files of a release.
 #[derive(Debug, Args)]
 pub(crate) struct FleetFiles {
-    /// Compose file, Kubernetes manifests or their directory, or a file for `swarm apply`; later files are merged in
+    /// Compose file, Kubernetes manifests or their directory, or a file for `swarm apply`; may be repeated
     #[arg(short = 'f', long = "file", value_name = "PATH", required = true)]
     files: Vec<PathBuf>,
     /// Also merge this file on the selected sites, such as region==de:de.yaml
@@ -91,8 +91,12 @@ impl FleetFiles {
         let entries = entries.filter(|name| overrides.iter().all(|it| it.file != *name)).collect();
         let sources =
             Sources { entries, overrides, profiles: self.profiles.iter().cloned().collect() };
-        let (content, warnings) = render::collect(&sources, &folder, fleet, sites)
-            .map_err(|mistakes| kube::refused(&Vec::from_iter(mistakes.lines())))?;
+        let (content, warnings) =
+            render::collect(&sources, &folder, fleet, sites).map_err(|mistakes| {
+                kube::refused(&Vec::from_iter(
+                    mistakes.replace("| swarm apply", "| swarm fleet deploy NAME").lines(),
+                ))
+            })?;
         warnings.iter().for_each(|it| output::warning(it));
         Ok(content)
     }
@@ -134,6 +138,14 @@ impl Signing {
         fleet: &str,
         number: u64,
     ) -> Result<(), Failure> {
+        let key =
+            self.key.as_deref().filter(|it| it.is_file()).map(text_file::bytes).transpose()?;
+        let mut files = content.inputs.files.iter();
+        if let Some((file, _)) = files.find(|(_, it)| Some(it.as_slice()) == key.as_deref()) {
+            return Err(Failure::usage(format!(
+                "the release would contain the signing key, as {file}"
+            )));
+        }
         let sign: &dyn Fn(&str) -> Result<String, String> = match (&self.key, &self.signer) {
             (Some(file), _) => &move |payload| {
                 let pem = text_file::read(file).map_err(|it| it.message)?;

@@ -49,6 +49,12 @@ pub(super) enum Content {
     Manifests(ManifestRequest),
 }
 
+/// The request as a client would send it. Only reading its JSON turns released labels into their fields.
+pub(crate) fn as_sent(declared: native::Declared) -> Result<ApplyRequest, String> {
+    let json = serde_json::to_vec(&ApplyRequest::from(declared));
+    json.and_then(|it| crate::json::from_slice(&it)).map_err(|error| error.to_string())
+}
+
 fn absent(file: &Path) -> String {
     let name = file.file_name().unwrap_or_default().display();
     format!(
@@ -130,7 +136,8 @@ impl PastedFile {
             }
         }
         let Stack { configs, secrets, volumes, networks, services, .. } = stack;
-        let request = native::Declared { configs, secrets, volumes, networks, services }.into();
+        let request = as_sent(native::Declared { configs, secrets, volumes, networks, services })
+            .map_err(|it| vec![it])?;
         if mistakes.is_empty() {
             Ok(Content::Objects(Box::new(request), warnings))
         } else {

@@ -2,7 +2,6 @@
 //! `extends` let a small Compose file take gigabytes or hours. The parsers are pure, so the second run costs what
 //! the first has.
 
-use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::io::{self, Write as _};
 use std::process::{Command, ExitCode, Stdio};
@@ -20,8 +19,6 @@ const ENTRY: &str = "file-trial";
 const INLINE: &str = "inline ";
 const MEMORY_MIB: u64 = 96;
 const SECONDS: u64 = 2;
-/// How many kinds of sites a release is tried for.
-const VARIANTS_MAX: usize = 16;
 
 /// Whether this program has the entry point. The programs of tests do not.
 static HAS_ENTRY: AtomicBool = AtomicBool::new(false);
@@ -41,8 +38,10 @@ fn run() -> io::Result<()> {
     if let Some(files) = input.strip_prefix(INLINE) {
         drop(serde_json::from_slice::<InlineFiles>(files.as_bytes())?.collect());
     } else if let Some((content, values)) = input.split_once('\n') {
-        let values: Values = serde_json::from_slice(values.as_bytes())?;
-        drop(Content::decode(content.as_bytes()).and_then(|it| it.render(&values)));
+        let content = Content::decode(content.as_bytes()).map_err(io::Error::other)?;
+        for site in serde_json::from_slice::<Vec<Values>>(values.as_bytes())? {
+            drop(content.render(&site));
+        }
     } else {
         drop(crate::json::from_slice::<PastedFile>(input.as_bytes())?.read(&View::default()));
     }
@@ -54,18 +53,12 @@ pub(super) fn check(file: &PastedFile) -> Result<(), String> {
     trial(&|| serde_json::to_vec(file), "deploy it with `swarm`")
 }
 
-/// Refuses a release that is too costly for one of `sites`, or with all of its overrides. Blocks.
+/// Refuses a release that is too costly for `sites` together. Blocks.
 pub(crate) fn check_release(content: &Content, sites: &[Values]) -> Result<(), String> {
-    let (mut whole, mut seen) = (content.clone(), BTreeSet::new());
-    whole.overrides.values_mut().for_each(|it| "all".clone_into(&mut it.sites));
-    let kinds = sites.iter().filter(|it| seen.insert(content.variant(it))).take(VARIANTS_MAX);
-    let with_all = sites.first().filter(|_| whole != *content).map(|it| (&whole, it));
-    kinds.map(|it| (content, it)).chain(with_all).try_for_each(|(content, values)| {
-        trial(
-            &|| Ok([content.encode(), serde_json::to_vec(values)?].join(&b'\n')),
-            "split it into several fleets",
-        )
-    })
+    trial(
+        &|| Ok([content.encode(), serde_json::to_vec(sites)?].join(&b'\n')),
+        "split it into several fleets",
+    )
 }
 
 fn trial(input: &dyn Fn() -> serde_json::Result<Vec<u8>>, advice: &str) -> Result<(), String> {

@@ -271,8 +271,15 @@ pub(super) async fn update(
         IfRevision),
     responses((status = 200, description = "being removed", body = Written),
         (status = "default", description = "failed", body = ErrorBody)))]
-pub(super) async fn remove(change: Change, params: Params) -> Result<Response, ApiError> {
+pub(super) async fn remove(
+    State(api): State<Api>,
+    change: Change,
+    params: Params,
+) -> Result<Response, ApiError> {
     params.allow(&[GUARD])?;
-    let done = change.service(|id| Op::RemoveService { id }).await?;
+    let before = api.backend.view();
+    let mut done = change.service(|id| Op::RemoveService { id }).await?;
+    done.warnings
+        .extend(done.id.parse().ok().and_then(|id| warnings::of_removal(&api, &before, id)));
     Ok(answer::json(StatusCode::OK, &done))
 }

@@ -54,8 +54,8 @@ pub enum Drift {
     /// Not at all.
     #[default]
     None,
-    /// An object differs.
-    Changed,
+    /// An object differs, as this message says.
+    Changed(String),
     /// A removal must be repeated when the tasks have stopped.
     Ending,
     /// This service does not exist.

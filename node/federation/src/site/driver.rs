@@ -19,7 +19,7 @@ use super::applier::{Applier, Drift, Step};
 use super::control::Control;
 use super::health::Monitor;
 use super::jobs::Jobs;
-use super::{clock, facts, records, status};
+use super::{admission, clock, facts, records, status};
 use crate::error::Error;
 use crate::federation::Federation;
 use crate::link::Membership;
@@ -28,8 +28,6 @@ const PAUSE_APPLYING: Duration = Duration::from_millis(250);
 const PAUSE_BUSY: Duration = Duration::from_secs(1);
 const PAUSE_IDLE: Duration = Duration::from_secs(5);
 const TENANTS_PERIOD: Duration = Duration::from_secs(30);
-/// A larger target could not be stored, and the agent would then be unable to record a rollback.
-const TARGET_BYTES_MAX: usize = 512 << 10;
 
 /// Runs the agent while the cluster is a site. New terms start it anew, so that it checks waiting releases again.
 pub(crate) async fn run(fed: Federation, applier: Arc<dyn Applier>) {
@@ -41,8 +39,8 @@ pub(crate) async fn run(fed: Federation, applier: Arc<dyn Applier>) {
         drop(view);
         let work = async {
             let Some((terms, membership)) = site else { return pending().await };
-            let (site, required_key) = (membership.name.to_string(), terms.required_key);
-            let jobs = Jobs { fed, applier, control: Control::default(), site, required_key };
+            let (site, fetching) = (membership.name.to_string(), Default::default());
+            let jobs = Jobs { fed, applier, control: Control::default(), site, terms, fetching };
             tokio::join!(
                 drive(&jobs).boxed(),
                 jobs.control.run(fed).boxed(),
@@ -61,6 +59,12 @@ enum Work {
     /// With the revision at its start.
     Job(Box<Job>, u64),
     Comparison(FleetId),
+}
+
+impl Work {
+    fn job(&self) -> Option<&Job> {
+        if let Self::Job(job, _) = self { Some(job) } else { None }
+    }
 }
 
 struct Driver<'a> {
@@ -89,7 +93,8 @@ async fn drive(jobs: &Jobs<'_>) {
     let (mut views, mut targets) = (host.views(), jobs.control.target.subscribe());
     targets.mark_changed();
     let (stored, began) = (records::load(&host.view()), Instant::now());
-    let (agent, tenants_due) = (Agent::new(stored.clone()), began);
+    let (agent, tenants_due) =
+        (Agent::new(stored.clone()).requiring_key(jobs.terms.required_key.is_some()), began);
     let (version, monitors, work, conflicts, refusal) = Default::default();
     let mut driver = Driver {
         jobs,
@@ -131,11 +136,17 @@ async fn drive(jobs: &Jobs<'_>) {
 impl Driver<'_> {
     fn accept(&mut self, target: &Target, source: Source) {
         self.tenants_due = self.began;
-        self.refusal = if serde_json::to_vec(target).unwrap_or_default().len() > TARGET_BYTES_MAX {
-            Some(format!("the hub's target for this site has over {TARGET_BYTES_MAX} bytes"))
-        } else {
-            self.agent.accept(target.clone(), source).err().map(|it| it.to_string())
-        };
+        self.refusal = admission::target(self.agent.state(), target).err();
+        let mut target = target.clone();
+        if self.refusal.is_some() {
+            // Fleets that a target omits stay as they are, and revoked keys must still go.
+            (target.fleets, target.exports, target.imports) = Default::default();
+        }
+        if admission::target(self.agent.state(), &target).is_ok()
+            && let Err(error) = self.agent.accept(target, source)
+        {
+            self.refusal = Some(error.to_string());
+        }
     }
 
     /// Takes over what others have written into the record.
@@ -161,6 +172,9 @@ impl Driver<'_> {
         let now = Now { uptime: self.began.elapsed(), wall, minute: clock::minute(wall) };
         let facts = facts::of(&view);
         self.follow(&view);
+        if crate::link::dialer::is_turned_away(jobs.fed) {
+            self.agent.turned_away();
+        }
         self.observe(&view, &facts, &now);
         for job in self.agent.step(&now, &facts) {
             let is_new = self
@@ -178,7 +192,9 @@ impl Driver<'_> {
         self.work.retain(|(work, _)| !matches!(work, Work::Job(job, _) if !self.agent.wants(job)));
         let state = self.agent.state().clone();
         if state != self.stored {
-            jobs.fed.edit(records::save(&view, &state)).await?;
+            let running: Vec<&Job> = self.work.iter().filter_map(|(it, _)| it.job()).collect();
+            let edits = [records::save(&view, &state), records::prune(&view, &state, &running)];
+            jobs.fed.edit(edits.concat()).await?;
             for (fleet, it) in &state.fleets {
                 if self.stored.fleets.get(fleet).map(|it| it.stage) != Some(it.stage) {
                     let (release, error) = (it.attempt.order.number, it.failure.as_deref());
@@ -196,9 +212,14 @@ impl Driver<'_> {
             self.tenants_due = Instant::now() + TENANTS_PERIOD;
         }
         let notes = self.refusal.iter().chain(&self.conflicts).cloned().collect();
-        jobs.control
-            .summary
-            .send_replace(Some(Summary { notes, ..self.agent.summary(facts) }.bounded()));
+        let mut summary = Summary { notes, ..self.agent.summary(facts) };
+        for report in summary.fleets.iter_mut().filter(|it| it.drifted && it.message.is_empty()) {
+            if let Some(Drift::Changed(what)) = self.monitors.get(&report.fleet).map(|it| &it.drift)
+            {
+                report.message.clone_from(what);
+            }
+        }
+        jobs.control.summary.send_replace(Some(summary.bounded()));
         Ok(())
     }
 
@@ -211,7 +232,12 @@ impl Driver<'_> {
                 continue;
             }
             if release.order.kind == ReleaseKind::Programs {
-                let health = match facts.nodes - facts.nodes_ready {
+                // A node that was down has been skipped, and still has its old version.
+                let lost = view.nodes.values().filter(|it| {
+                    it.status.reachability != swarm_model::node::Reachability::Ready
+                        && it.description.version == env!("CARGO_PKG_VERSION")
+                });
+                let health = match lost.count() {
                     0 => Health::Healthy,
                     count => {
                         Health::Pending(format!("{count} of {} nodes are not ready", facts.nodes))
@@ -222,9 +248,22 @@ impl Driver<'_> {
             }
             let Some(home) = records::home(view, &id) else { continue };
             let (jobs, monitor) = (self.jobs, self.monitors.entry(id.clone()).or_default());
-            monitor.trial.take_if(|_| !matches!(fleet.stage, Stage::Applying | Stage::Soaking));
-            self.agent.observe(&id, monitor.observe(view, &home, &release.order.shares, now));
-            let members = Some(home.members(view));
+            monitor.trial.take_if(|_| {
+                fleet.fallback.is_none() && !matches!(fleet.stage, Stage::Applying | Stage::Soaking)
+            });
+            let (seen, members) = (
+                monitor.observe(view, &home, &release.order.shares, now),
+                Some(home.members(view)),
+            );
+            // Tasks that start after a local change must not fail the soak. The comparison tells the cause.
+            let is_known = monitor.compared == members
+                && !self.work.iter().any(|(it, _)| matches!(it, Work::Comparison(it) if *it == id));
+            if is_known
+                || fleet.stage != Stage::Soaking
+                || !matches!(seen.health, Health::Pending(_))
+            {
+                self.agent.observe(&id, seen);
+            }
             // One comparison at a time leaves the planner to the site's users.
             let is_free = !self.work.iter().any(|(it, _)| matches!(it, Work::Comparison(_)));
             if is_free && fleet.stage != Stage::Applying && monitor.compared != members {
@@ -258,7 +297,7 @@ impl Driver<'_> {
                 let monitor = self.monitors.entry(id).or_default();
                 match result {
                     Ok(drift) => monitor.drift = drift,
-                    Err(Fault::Permanent(_)) => monitor.drift = Drift::Changed,
+                    Err(Fault::Permanent(why)) => monitor.drift = Drift::Changed(why),
                     Err(Fault::Transient(_)) => monitor.compared = None,
                 }
             }
@@ -267,7 +306,15 @@ impl Driver<'_> {
                     self.work
                         .retain(|(it, _)| !matches!(it, Work::Comparison(id) if *id == job.fleet));
                     self.monitors.remove(&job.fleet);
-                    self.monitors.entry(job.fleet.clone()).or_default().trial = Some(start);
+                    let (view, monitor) = (
+                        self.jobs.fed.host().view(),
+                        self.monitors.entry(job.fleet.clone()).or_default(),
+                    );
+                    monitor.trial = Some(start);
+                    // A difference that an apply leaves as it is would otherwise be corrected for ever.
+                    let members = records::home(&view, &job.fleet).map(|it| it.members(&view));
+                    monitor.compared = members
+                        .filter(|all| !all.is_empty() && all.values().all(|it| it.0 <= start));
                 }
                 self.agent.finished(&job, result.map(drop));
             }

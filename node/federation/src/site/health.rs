@@ -7,6 +7,7 @@ use swarm_control::progress::{Ending, Expect, Phase, Seen, progress};
 use swarm_fleet::agent::{Health, Now, Observation};
 use swarm_model::id::ServiceId;
 use swarm_model::meta::Version;
+use swarm_model::node::{Availability, Reachability};
 use swarm_model::service::Service;
 use swarm_model::task_state::ObservedState;
 use swarm_model::update::UpdateKind;
@@ -47,9 +48,9 @@ impl Monitor {
     ) -> Observation {
         let mut health = match &self.drift {
             Drift::Missing(name) => {
-                Health::Failed(format!("service {name} was removed on the site"))
+                Health::Pending(format!("service {name} was removed on the site"))
             }
-            Drift::None | Drift::Changed | Drift::Ending => Health::Healthy,
+            Drift::None | Drift::Changed(_) | Drift::Ending => Health::Healthy,
         };
         let (mut room, mut before) = (BTreeMap::new(), std::mem::take(&mut self.services));
         for service in home.services(view) {
@@ -61,9 +62,11 @@ impl Monitor {
             let unplaced = count(active.filter(|it| {
                 it.status.state == ObservedState::Pending && !it.status.error.is_empty()
             }));
-            let fit =
-                shares.get(name).filter(|_| unplaced > 0).map(|it| it.saturating_sub(unplaced));
-            room.extend(fit.map(|fit| (name.to_owned(), fit)));
+            // A replica with a volume would start empty on another site.
+            let may_move = unplaced > 0
+                && service.template.runtime.program().volumes().all(|it| it.name.is_empty());
+            let fit = shares.get(name).filter(|_| may_move).map(|it| it.saturating_sub(unplaced));
+            room.extend(fit.filter(|_| is_whole(view)).map(|fit| (name.to_owned(), fit)));
             let own = watched.judge(view, service, self.trial, fit, now);
             if matches!(
                 (&health, &own),
@@ -74,6 +77,14 @@ impl Monitor {
         }
         Observation { health, drifted: self.drift != Drift::None, room }
     }
+}
+
+/// Whether all nodes take tasks. The hub remembers a lack of room, so a reboot or drain must not count as one.
+fn is_whole(view: &View) -> bool {
+    view.nodes.values().all(|it| {
+        it.status.reachability == Reachability::Ready
+            && it.spec.availability == Availability::Active
+    })
 }
 
 impl Watched {
@@ -102,8 +113,13 @@ impl Watched {
         if self.restarts.replace(restarts).is_some_and(|before| before < restarts) {
             self.unsteady_until = now.uptime + expect.monitor;
         }
-        // The advice after the semicolon is for a service that is managed by hand.
-        let short = |text: &str| text.split("; ").next().unwrap_or_default().to_owned();
+        // The advice in these texts is for a service that is managed by hand.
+        let short = |text: &str| {
+            ["; ", " (its output"]
+                .iter()
+                .fold(text, |text, end| text.split(end).next().unwrap_or(text))
+                .to_owned()
+        };
         let (message, reason) =
             (short(&found.message), found.reasons.first().map(|it| short(&it.text)));
         let why = reason
@@ -123,6 +139,18 @@ impl Watched {
             }
             Phase::Starting if is_scaling || fit.is_some_and(|fit| found.ready >= fit) => {
                 Health::Healthy
+            }
+            Phase::Starting if found.ready == found.desired && found.reasons.is_empty() => {
+                let own = view
+                    .tasks_of(service.id)
+                    .filter(|it| it.template_version == service.template_version);
+                let failed =
+                    own.filter(|it| it.status.failed_by_program()).max_by_key(|it| it.status.since);
+                Health::Pending(
+                    failed.map_or(why, |it| {
+                        format!("a task of {name} has failed: {}", it.status.error)
+                    }),
+                )
             }
             Phase::Ended(_)
                 if !is_job && active().any(|it| it.status.runs() && !it.status.is_ready()) =>

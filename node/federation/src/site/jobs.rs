@@ -6,11 +6,14 @@ use futures::FutureExt as _;
 use swarm_fleet::agent::Fault::{Permanent, Transient};
 use swarm_fleet::agent::{Action, Applied, Fault, Job};
 use swarm_fleet::exchange::{DOWN_BYTES_MAX, Fetch, Fetched};
-use swarm_fleet::render::{Content, Format, PublicKey, Values};
-use swarm_fleet::{FleetId, Order, ReleaseKind, store};
+use swarm_fleet::render::{Content, Values};
+use swarm_fleet::{FleetId, ReleaseKind, store};
 use swarm_link::Kind;
+use swarm_model::access::hub::HubTerms;
+use swarm_model::config::Data;
 use tokio::time::timeout;
 
+use super::admission;
 use super::applier::{Applier, Change, Drift, Home, Step};
 use super::control::Control;
 use super::records::{self, ReleaseCopy};
@@ -27,7 +30,9 @@ pub(super) struct Jobs<'a> {
     pub(super) applier: &'a dyn Applier,
     pub(super) control: Control,
     pub(super) site: String,
-    pub(super) required_key: Option<String>,
+    pub(super) terms: HubTerms,
+    /// One content at a time, so that the limit on their total size holds.
+    pub(super) fetching: tokio::sync::Mutex<()>,
 }
 
 fn later(error: impl ToString) -> Fault {
@@ -43,13 +48,22 @@ impl Jobs<'_> {
                 self.control.probe().await.then_some(()).ok_or(later("the hub does not answer"))
             }
             (Action::Prepare, ReleaseKind::Removal) => {
-                self.permit_removal(id, &release.order).map_err(Permanent)
+                self.removal(id)?;
+                let state = records::load(&self.fed.host().view());
+                admission::removal(&self.terms, &self.site, &state, id, &release.order)
+                    .map_err(Permanent)
             }
             (Action::Prepare, _) => self.prepare(id, release).boxed().await,
+            // What ran before an adoption cannot be restored, and must not be removed by a rollback.
+            (Action::Remove, ReleaseKind::Files)
+                if records::is_adopted(&self.fed.host().view(), id) =>
+            {
+                Ok(())
+            }
             (Action::Remove, _) => self.remove(id).boxed().await,
             (Action::Apply | Action::Restore, ReleaseKind::Programs) => {
                 let (programs, is_signed) =
-                    (self.open(id, release).await?.0.programs, self.required_key.is_some());
+                    (self.open(id, release).await?.0.programs, self.terms.required_key.is_some());
                 transfer::install(self.fed, release.order.number, &programs, is_signed)
                     .boxed()
                     .await
@@ -62,96 +76,47 @@ impl Jobs<'_> {
         }
     }
 
-    /// The number that the required key has signed, if the site requires one.
-    fn signed(&self, id: &FleetId, content: &Content) -> Result<Option<u64>, String> {
-        let Some(pem) = &self.required_key else { return Ok(None) };
-        content.verify(&PublicKey::parse(pem)?, id.namespace.as_str(), id.name.as_str()).map(Some)
-    }
-
-    fn permit_removal(&self, id: &FleetId, order: &Order) -> Result<(), String> {
-        let view = self.fed.host().view();
-        let permit = order
-            .signature
-            .as_ref()
-            .and_then(|it| Content::decode(it.as_bytes()).ok())
-            .unwrap_or_default();
-        let Some(number) = self.signed(id, &permit)? else { return Ok(()) };
-        let newest = records::load(&view)
-            .fleets
-            .get(id)
-            .and_then(|it| it.current())
-            .map(|it| it.order.number);
-        let is_meant =
-            permit.format == Format::Removal && permit.only_site.is_none_or(|it| it == self.site);
-        match is_meant && Some(number) >= newest {
-            true => Ok(()),
-            false => {
-                Err("the signature is not for this removal: repeat the command with --key"
-                    .to_owned())
-            }
-        }
-    }
-
     async fn prepare(&self, id: &FleetId, release: &Applied) -> Result<(), Fault> {
-        let Order { number, kind, digest, .. } = &release.order;
-        let key = records::copy_key(id, digest, &release.labels);
-        if !self.fed.host().view().records.contains_key(key.as_str()) {
-            let fetch = async {
-                let mut stream = Links::of(self.fed).open_hub(Kind::Release).await?;
-                stream
-                    .send(&Fetch {
-                        fleet: id.clone(),
-                        digest: digest.clone(),
-                        labels: release.labels.clone(),
-                    })
-                    .await?;
-                stream.receive(DOWN_BYTES_MAX).await
-            };
-            match timeout(FETCH_PATIENCE, fetch).await.unwrap_or_else(|late| Err(late.into())) {
-                Ok(Fetched::Content(content)) => {
-                    records::keep(self.fed, &key, &content).await.map_err(later)?
-                }
-                Ok(Fetched::Refused(why)) => return Err(Permanent(why)),
-                Ok(Fetched::Unavailable(why)) => return Err(Transient(why)),
-                Err(error) => {
-                    return Err(Transient(format!("waiting for the release's files: {error}")));
-                }
-            }
+        let (Applied { order, labels }, host) = (release, self.fed.host());
+        if !records::has_copy(&host.view(), &records::copy_key(id, order, labels)) {
+            let _turn = self.fetching.lock().await;
+            records::check_room(&host.view()).map_err(|it| Permanent(it.to_string()))?;
+            let content = self.fetch(id, release).await?;
+            records::keep(self.fed, id, order, labels, &content).await.map_err(later)?;
         }
         let (content, _) = self.open(id, release).await?;
-        // The state machine starts no lower number, so this also prevents the replay of an older release.
-        if let Some(signed) =
-            self.signed(id, &content).map_err(Permanent)?.filter(|it| it != number)
-        {
-            return Err(Permanent(format!(
-                "the signature is for release {signed}, not {number}: repeat the command with --key"
-            )));
+        // The terms may have changed since the content was stored.
+        admission::content(&self.terms, id, order, &content).map_err(Permanent)?;
+        if order.kind == ReleaseKind::Programs {
+            transfer::may_install(&host.view(), self.terms.required_key.is_some())?;
+        } else {
+            self.perform(id, release, Step::Check).boxed().await?;
         }
-        let is_pinned = content.images.values().all(|it| it.contains('@'));
-        match (kind, content.format) {
-            (ReleaseKind::Programs, Format::Programs) if *id == FleetId::upgrade() => {
-                transfer::may_install(&self.fed.host().view(), self.required_key.is_some())?;
-            }
-            (ReleaseKind::Files, Format::Compose | Format::Kubernetes | Format::Native)
-                if is_pinned =>
-            {
-                self.perform(id, release, Step::Check).boxed().await?;
-            }
-            _ => {
-                return Err(Permanent(
-                    "the hub has sent a content that does not match its order".to_owned(),
-                ));
-            }
+        transfer::download(self.fed, id, &order.digest, &content).boxed().await
+    }
+
+    async fn fetch(&self, id: &FleetId, release: &Applied) -> Result<Data, Fault> {
+        let (digest, labels) = (release.order.digest.clone(), release.labels.clone());
+        let fetch = async {
+            let mut stream = Links::of(self.fed).open_hub(Kind::Release).await?;
+            stream.send(&Fetch { fleet: id.clone(), digest, labels }).await?;
+            stream.receive(DOWN_BYTES_MAX).await
+        };
+        match timeout(FETCH_PATIENCE, fetch).await.unwrap_or_else(|late| Err(late.into())) {
+            Ok(Fetched::Content(content)) => Ok(content),
+            Ok(Fetched::Refused(why)) => Err(Permanent(records::short(&why))),
+            Ok(Fetched::Unavailable(why)) => Err(Transient(records::short(&why))),
+            Err(error) => Err(Transient(format!("waiting for the release's files: {error}"))),
         }
-        transfer::download(self.fed, id, digest, &content).boxed().await
     }
 
     async fn open(&self, id: &FleetId, release: &Applied) -> Result<(Content, ReleaseCopy), Fault> {
         let (key, view) =
-            (records::copy_key(id, &release.order.digest, &release.labels), self.fed.host().view());
-        let stored =
-            view.records.get(key.as_str()).and_then(|it| it.sealed.as_ref().zip(store::decode(it)));
-        let (sealed, copy) = stored.ok_or(later("the site does not have the release's files"))?;
+            (records::copy_key(id, &release.order, &release.labels), self.fed.host().view());
+        let record =
+            view.records.get(key.as_str()).ok_or(later("the site lacks the release's files"))?;
+        let copy: ReleaseCopy = store::decode(record).unwrap_or_default();
+        let Some(sealed) = &record.sealed else { return Err(Permanent(copy.refusal)) };
         let bytes = self.fed.host().open(&key, sealed).await.map_err(later)?;
         Ok((Content::decode(bytes.as_slice()).map_err(Permanent)?, copy))
     }
@@ -178,9 +143,9 @@ impl Jobs<'_> {
             if let Some(own) = own.filter(|it| !it.members(&view).is_empty()) {
                 return Err(elsewhere(&own));
             }
-            if !home.members(&view).is_empty() {
+            if !home.members(&view).is_empty() && !records::is_adopted(&view, id) {
                 return Err(Permanent(format!(
-                    "the site has its own {home}: remove it there, or rename the fleet"
+                    "the site has its own {home}: see `swarm hub adopt`, or rename the fleet"
                 )));
             }
             if matches!(step, Step::Start | Step::Enforce) {
@@ -201,34 +166,38 @@ impl Jobs<'_> {
         self.applier.perform(Change { caller, home, step, release: Some((content, values)) }).await
     }
 
-    /// Removes only a stack or set that the agent has created.
-    async fn remove(&self, id: &FleetId) -> Result<(), Fault> {
+    /// The change that removes a fleet, if it has objects. Only the agent's own stack or set counts.
+    fn removal(&self, id: &FleetId) -> Result<Option<Change>, Fault> {
         let view = self.fed.host().view();
-        let Some(home) = records::home(&view, id) else { return Ok(()) };
-        if !home.members(&view).is_empty() {
-            let (caller, namespace) = tenants::place(&view, &id.namespace).map_err(Permanent)?;
-            if namespace != home.namespace {
-                return Err(elsewhere(&home));
-            }
-            let change = Change { caller, home: home.clone(), step: Step::Enforce, release: None };
-            if self.applier.perform(change).await? == Drift::Ending {
-                return Err(later("the tasks are stopping"));
-            }
+        let Some(home) = records::home(&view, id).filter(|it| !it.members(&view).is_empty()) else {
+            return Ok(None);
+        };
+        let (caller, namespace) = tenants::place(&view, &id.namespace).map_err(Permanent)?;
+        if namespace != home.namespace {
+            return Err(elsewhere(&home));
+        }
+        Ok(Some(Change { caller, home, step: Step::Enforce, release: None }))
+    }
+
+    async fn remove(&self, id: &FleetId) -> Result<(), Fault> {
+        if let Some(change) = self.removal(id)?
+            && self.applier.perform(change).await? == Drift::Ending
+        {
+            return Err(later("the tasks are stopping"));
         }
         // A member stays while a local service uses it, and a later release may use it again.
-        if home.members(&self.fed.host().view()).is_empty() {
-            self.fed
-                .edit(vec![store::remove(&view.records, &records::home_key(id))])
-                .await
-                .map_err(later)?;
+        if self.removal(id)?.is_some() {
+            return Ok(());
         }
-        Ok(())
+        let (view, keys) =
+            (self.fed.host().view(), [records::home_key(id), records::adoption_key(id)]);
+        self.fed.edit(keys.map(|it| store::remove(&view.records, &it)).into()).await.map_err(later)
     }
 }
 
 fn elsewhere(own: &Home) -> Fault {
     Permanent(format!(
-        "the fleet runs as the {own}, from another kind of files or with other --rights: change that back, or \
-         remove it first"
+        "the fleet runs as the {own}, from another kind of files or with other --rights: change that back; its \
+         volumes cannot move to another namespace"
     ))
 }

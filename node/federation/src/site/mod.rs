@@ -2,6 +2,7 @@
 //!
 //! All that the agent needs is in the site's own records, so a new leader continues without the hub.
 
+mod admission;
 mod applier;
 pub(crate) mod clock;
 mod control;
@@ -11,8 +12,10 @@ mod health;
 mod jobs;
 pub(crate) mod records;
 mod status;
+mod stranded;
 
 pub use applier::{Applier, Change, Drift, Home, Step};
 pub(crate) use driver::run;
-pub use records::{accept, check, hold};
+pub use records::{accept, adopt, check, hold, revert_warning};
 pub use status::{HubStatus, status, summary};
+pub use stranded::stranded;

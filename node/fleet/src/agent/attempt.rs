@@ -42,6 +42,9 @@ impl Attempt {
                 self.fail(fleet, &reason);
             }
         }
+        if fleet.fallback.is_some() {
+            return self.prove_labels(fleet, turn);
+        }
         match (fleet.stage, &fleet.running) {
             (Stage::Restoring, Some(running)) => self.lane.start(turn, Action::Restore, running),
             (Stage::Restoring, None) => self.lane.start(turn, Action::Remove, &fleet.attempt),
@@ -65,7 +68,19 @@ impl Attempt {
             // An upgrade restarts one node after the other, and has its own deadline for each.
             self.since = self.since.filter(|_| self.is_applied || !self.lane.message.is_empty());
         } else if fleet.restarts > RESTARTS_MAX {
-            return Err(format!("the site restarted {} times during the release", fleet.restarts));
+            return Err(format!(
+                "restarts or local changes interrupted the release {} times",
+                fleet.restarts
+            ));
+        }
+        let is_changed = |it: &Observation| it.drifted && !matches!(it.health, Health::Failed(_));
+        if fleet.stage == Stage::Soaking
+            && rules.drift == DriftMode::Revert
+            && self.observed.as_ref().is_some_and(is_changed)
+        {
+            // Changed objects say nothing about the release, so it is applied and soaked again.
+            *self = Self { cut_since: self.cut_since, ..Self::default() };
+            fleet.restarts += 1;
         }
         let elapsed = now.saturating_sub(*self.since.get_or_insert(now));
         if !self.is_applied {
@@ -97,7 +112,8 @@ impl Attempt {
             // A cut link looks intact for a while, so only an answer proves it.
             if now.saturating_sub(self.cut_since.unwrap_or(end).min(end)) >= timeout {
                 return Err(format!(
-                    "the link to the hub was cut for {timeout:?} after the release"
+                    "the link to the hub was cut for {timeout:?} after the release; if the hub was down, \
+                     deploy with --force"
                 ));
             }
             if now >= end && turn.is_linked {
@@ -110,9 +126,33 @@ impl Attempt {
         Ok(())
     }
 
+    /// New labels get the health check of a release, without its soak.
+    fn prove_labels(&mut self, fleet: &mut Installed, turn: &mut Turn<'_>) {
+        let (Some(running), Some(fallback)) = (&fleet.running, &fleet.fallback) else { return };
+        if fleet.rejects(&running.labels) {
+            return self.lane.start(turn, Action::Apply, fallback);
+        }
+        let elapsed = turn.now.uptime.saturating_sub(*self.since.get_or_insert(turn.now.uptime));
+        let is_late = elapsed >= Duration::from_millis(running.order.rules.timeout_ms);
+        let why = match self.observed.as_ref().map(|it| &it.health) {
+            Some(Health::Healthy) if self.has_probed || !fleet.needs_link => {
+                return fleet.fallback = None;
+            }
+            Some(Health::Healthy) if is_late => "the link to the hub was cut",
+            Some(Health::Healthy) => return self.lane.start(turn, Action::Probe, running),
+            Some(Health::Failed(why)) => why,
+            Some(Health::Pending(why)) if is_late => why,
+            Some(Health::Pending(_)) | None => return,
+        };
+        let why = clipped(&format!("the site keeps its former labels: {why}"), MESSAGE_BYTES_MAX);
+        fleet.rejected = Some((running.labels.clone(), why));
+    }
+
     fn fail(&mut self, fleet: &mut Installed, reason: &str) {
         *self = Self::default();
         fleet.failure = Some(clipped(reason.trim_end_matches([':', ' ']), MESSAGE_BYTES_MAX));
+        let number = fleet.attempt.order.number;
+        fleet.first_failure = Some(fleet.first_failure.map_or(number, |it| it.min(number)));
         // An older program may be unable to read what a newer one has written.
         let is_upgrade = fleet.attempt.order.kind == ReleaseKind::Programs;
         fleet.stage = if is_upgrade { Stage::Failed } else { Stage::Restoring };
@@ -132,7 +172,16 @@ impl Attempt {
             }
             (Action::Prepare, _) | (_, Err(_)) => return,
             (Action::Apply, Ok(())) if fleet.is_trying() => self.is_applied = true,
-            (Action::Apply, Ok(())) => fleet.running = Some(job.release.clone()),
+            (Action::Apply, Ok(())) => {
+                let labels = &job.release.labels;
+                if let Some(old) =
+                    fleet.running.replace(job.release.clone()).filter(|it| it.labels != *labels)
+                {
+                    fleet.fallback =
+                        fleet.fallback.take().or(Some(old)).filter(|it| it.labels != *labels);
+                    *self = Self::default();
+                }
+            }
             (Action::Remove, Ok(())) if fleet.is_trying() => {
                 (fleet.stage, fleet.running, fleet.previous) = (Stage::Done, None, None);
             }

@@ -42,6 +42,15 @@ fn is_behind(order: &Order, fleet: &Installed) -> bool {
         || (order.number == fleet.floor && order.ticket == 0 && order.mark() != fleet.floor_mark)
 }
 
+/// Whether the site's first release has failed, and the order is the last one that the fleet has completed.
+fn is_substitute(order: &Order, fleet: &Installed) -> bool {
+    let is_empty = fleet.stage == Stage::Failed && fleet.running.is_none();
+    is_empty
+        && order.proven
+        && order.kind == ReleaseKind::Files
+        && Some(order.number) < fleet.first_failure
+}
+
 fn has_failed(order: &Order, fleet: &Installed) -> bool {
     fleet.failure.is_some() && (order.number, order.mark()) == (fleet.floor, fleet.floor_mark)
 }
@@ -67,7 +76,8 @@ impl Course {
         turn: &mut Turn<'_>,
     ) {
         let order = target.fleets.get(turn.fleet);
-        self.choose(fleet, order, &target.labels);
+        fleet.rejected.take_if(|it| it.0 != target.labels && fleet.fallback.is_none());
+        self.choose(fleet, order, &target.labels, turn.requires_key);
         if let Some(order) = order {
             self.follow_shares(fleet, order, turn);
             let is_cleared = order.cleared && (turn.is_linked || source == Source::Bundle);
@@ -81,15 +91,21 @@ impl Course {
         }
     }
 
-    fn choose(&mut self, fleet: &Installed, order: Option<&Order>, labels: &Labels) {
+    fn choose(
+        &mut self,
+        fleet: &Installed,
+        order: Option<&Order>,
+        labels: &Labels,
+        requires_key: bool,
+    ) {
         let old = self.next.take();
         let Some(order) = order else { return };
         let is_adjustment = is_same(order, &fleet.attempt.order)
-            || is_behind(order, fleet)
+            || (is_behind(order, fleet) && (requires_key || !is_substitute(order, fleet)))
             || has_failed(order, fleet);
         let release = if is_adjustment {
             let is_relabelled = fleet.current().is_some_and(|current| current.labels != *labels);
-            adjusted(fleet, order, labels).filter(|_| is_relabelled)
+            adjusted(fleet, order, labels).filter(|_| is_relabelled && !fleet.rejects(labels))
         } else {
             Some(Applied {
                 order: Order { cleared: true, ..order.clone() },
@@ -100,6 +116,7 @@ impl Course {
             // Other shares need no new download.
             let old = old.map(|mut old| {
                 old.release.order.shares.clone_from(&release.order.shares);
+                old.release.order.proven = release.order.proven;
                 old
             });
             let old =
@@ -148,6 +165,7 @@ impl Course {
                 !turn.is_held && order.rules.window.is_none_or(|it| it.contains(turn.now.minute));
             next.stage = if is_open { Stage::Ready } else { Stage::Waiting };
             if is_open && next.is_adjustment && matches!(fleet.stage, Stage::Done | Stage::Failed) {
+                fleet.needs_link = turn.is_linked;
                 self.attempt.lane.start(turn, Action::Apply, &next.release);
             }
             if !is_open || next.is_adjustment || cleared.is_none() {
@@ -157,12 +175,20 @@ impl Course {
         if self.attempt.lane.job.is_some() {
             return;
         }
-        if order.ticket == 0 {
+        let counts =
+            order.kind != ReleaseKind::Removal || (order.ticket == 0 && !turn.requires_key);
+        if counts && order.number >= fleet.floor {
             (fleet.floor, fleet.floor_mark, fleet.failure) = (order.number, order.mark(), None);
         }
+        // A healthy first release is a better way back than none.
+        let soaking = (fleet.stage == Stage::Soaking).then(|| fleet.attempt.clone());
+        fleet.running = fleet.fallback.take().or(fleet.running.take()).or(soaking);
+        fleet.rejected = None;
         fleet.attempt = next.release.clone();
         fleet.stage = Stage::Applying;
-        fleet.needs_link = cleared == Some(Source::Link);
+        // An outage of the hub must not take a proven release away from a new site.
+        fleet.needs_link =
+            cleared == Some(Source::Link) && !(order.proven && fleet.running.is_none());
         fleet.restarts = 0;
         if is_void {
             (fleet.stage, fleet.running, fleet.previous) = (Stage::Done, None, None);
@@ -211,7 +237,9 @@ impl Course {
                 (release.order.number, release.order.mark(), *stage)
             }
             (None, None) if is_removed => return None,
-            (None, Some(order)) if is_removed && has_failed(order, fleet) => {
+            (None, Some(order))
+                if (is_removed || last.number < fleet.floor) && has_failed(order, fleet) =>
+            {
                 (fleet.floor, fleet.floor_mark, Stage::Failed)
             }
             (None, Some(order))
@@ -223,8 +251,9 @@ impl Course {
             (None, _) => (last.number, last.mark(), fleet.stage),
         };
         // The release still runs with the old labels.
-        let refuses_labels =
-            stage == Stage::Done && self.next.as_ref().is_some_and(|it| it.stage == Stage::Refused);
+        let refuses_labels = stage == Stage::Done
+            && (fleet.rejected.is_some()
+                || self.next.as_ref().is_some_and(|it| it.stage == Stage::Refused));
         let stage = if refuses_labels { Stage::Refused } else { stage };
         let observed = self.attempt.observed.as_ref().filter(|_| fleet.current().is_some());
         let unhealthy = observed.and_then(|observed| match &observed.health {
@@ -238,14 +267,16 @@ impl Course {
         let messages = [
             failure.or(next.map(|it| &it.lane.message)),
             Some(&self.attempt.lane.message),
+            fleet.rejected.as_ref().map(|it| &it.1),
             unhealthy,
         ];
-        let messages: Vec<_> = messages
+        let mut messages: Vec<_> = messages
             .into_iter()
             .flatten()
             .map(String::as_str)
             .filter(|it| !it.is_empty())
             .collect();
+        messages.dedup();
         Some(FleetReport {
             fleet: id.clone(),
             number,

@@ -85,6 +85,7 @@ pub(super) struct Turn<'a> {
     pub now: Now,
     pub is_held: bool,
     pub is_linked: bool,
+    pub requires_key: bool,
     pub last_id: &'a mut u64,
     pub jobs: &'a mut Vec<Job>,
 }

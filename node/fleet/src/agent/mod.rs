@@ -30,6 +30,7 @@ pub struct Agent {
     is_linked: bool,
     held_since: Option<Duration>,
     last_id: u64,
+    requires_key: bool,
 }
 
 impl Agent {
@@ -40,6 +41,12 @@ impl Agent {
         }
         let courses = state.fleets.keys().map(|id| (id.clone(), Course::default())).collect();
         Self { state, courses, ..Self::default() }
+    }
+
+    /// With a required key, only signed numbers raise the lowest number. That of a removal is the hub's choice.
+    #[must_use]
+    pub fn requiring_key(self, requires_key: bool) -> Self {
+        Self { requires_key, ..self }
     }
 
     /// The state to store.
@@ -67,6 +74,11 @@ impl Agent {
     /// Notes that the link has ended.
     pub fn disconnected(&mut self) {
         self.is_linked = false;
+    }
+
+    /// Notes that the hub answers, but does not admit the site. No release has cut the link then.
+    pub fn turned_away(&mut self) {
+        self.state.fleets.values_mut().for_each(|fleet| fleet.needs_link = false);
     }
 
     /// Begins or ends a hold.
@@ -101,6 +113,7 @@ impl Agent {
                 now: *now,
                 is_held: hold.is_some(),
                 is_linked: self.is_linked,
+                requires_key: self.requires_key,
                 last_id: &mut self.last_id,
                 jobs: &mut jobs,
             };
@@ -117,11 +130,9 @@ impl Agent {
     pub fn is_busy(&self) -> bool {
         self.state.hold.is_some()
             || self.courses.values().any(Course::is_busy)
-            || self
-                .state
-                .fleets
-                .values()
-                .any(|fleet| !matches!(fleet.stage, Stage::Done | Stage::Failed))
+            || self.state.fleets.values().any(|fleet| {
+                fleet.fallback.is_some() || !matches!(fleet.stage, Stage::Done | Stage::Failed)
+            })
     }
 
     /// Whether the agent still waits for a job. The driver drops the others before it starts new ones.

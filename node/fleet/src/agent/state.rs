@@ -80,6 +80,12 @@ pub struct Installed {
     pub floor_mark: u32,
     /// Why that release has failed.
     pub failure: Option<String>,
+    /// The lowest number that has ever failed here.
+    pub first_failure: Option<u64>,
+    /// The running release with its former labels, until it is healthy with the new ones.
+    pub fallback: Option<Applied>,
+    /// The labels with which the running release has failed, and why.
+    pub rejected: Option<(Labels, String)>,
 }
 
 impl Installed {
@@ -87,6 +93,10 @@ impl Installed {
     pub fn current(&self) -> Option<&Applied> {
         let is_tried = self.is_trying() && self.attempt.order.kind != ReleaseKind::Removal;
         if is_tried { Some(&self.attempt) } else { self.running.as_ref() }
+    }
+
+    pub(super) fn rejects(&self, labels: &Labels) -> bool {
+        self.rejected.as_ref().is_some_and(|it| it.0 == *labels)
     }
 
     pub(super) fn is_trying(&self) -> bool {
@@ -122,11 +132,6 @@ impl AgentState {
             )));
         }
         Ok(())
-    }
-
-    /// Forgets the target and the numbers, since another hub counts anew. What runs stays.
-    pub fn forget_hub(&mut self) {
-        *self = Self { hold: self.hold, ..Self::default() };
     }
 
     /// The releases whose content and images the site must keep.

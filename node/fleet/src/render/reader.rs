@@ -42,6 +42,8 @@ pub(super) struct Reader<'a> {
     pub(super) read: RefCell<Inputs>,
     /// The optional parts that were asked for in vain, like `file .env`.
     pub(super) missed: RefCell<BTreeSet<String>>,
+    /// The site's values that the files have used.
+    used: RefCell<BTreeSet<String>>,
 }
 
 impl<'a> Reader<'a> {
@@ -52,11 +54,40 @@ impl<'a> Reader<'a> {
             is_sample: false,
             read: RefCell::default(),
             missed: RefCell::default(),
+            used: RefCell::default(),
         }
     }
 
+    /// Keeps a site's values from leading to other files of the machine that deploys. Paths arrive without their
+    /// `..`, so such a value ends all reading.
+    fn confined(&self, path: &Path) -> Result<String, String> {
+        let key = key(path);
+        let escapes = |value: &&String| {
+            value.split(['/', ':']).any(|part| matches!(part, "." | ".."))
+                || key.starts_with('/')
+                    && (value.starts_with('~') || key.starts_with(&self::key(Path::new(value))))
+        };
+        match self.used.borrow().iter().find(escapes) {
+            Some(value) => {
+                Err(format!("the site's value {value:?} could lead out of the project's folders"))
+            }
+            None => Ok(key),
+        }
+    }
+
+    fn of_site(&self, field: &str) -> Option<String> {
+        let value = match field.strip_prefix("labels.") {
+            Some(key) => {
+                self.values.labels.get(key).cloned().or(self.is_sample.then(|| SAMPLE.to_owned()))
+            }
+            None => (field == "name").then(|| self.values.site.clone()),
+        };
+        self.used.borrow_mut().extend(value.clone());
+        value
+    }
+
     pub(super) fn list(&self, path: &Path) -> Result<Listing, String> {
-        let listing = self.machine.list(&key(path))?;
+        let listing = self.machine.list(&self.confined(path)?)?;
         self.read.borrow_mut().folders.insert(key(path), listing.clone());
         Ok(listing)
     }
@@ -98,7 +129,7 @@ impl Host for Reader<'_> {
     }
 
     fn bytes(&self, file: &Path) -> Result<Vec<u8>, String> {
-        let bytes = self.machine.bytes(&key(file))?;
+        let bytes = self.machine.bytes(&self.confined(file)?)?;
         self.read.borrow_mut().files.insert(key(file), bytes.clone().into());
         Ok(bytes)
     }
@@ -115,15 +146,7 @@ impl Host for Reader<'_> {
 
     fn variable(&self, name: &str) -> Option<String> {
         if let Some(field) = name.strip_prefix("site.") {
-            let Some(key) = field.strip_prefix("labels.") else {
-                return (field == "name").then(|| self.values.site.clone());
-            };
-            return self
-                .values
-                .labels
-                .get(key)
-                .cloned()
-                .or(self.is_sample.then(|| SAMPLE.to_owned()));
+            return self.of_site(field);
         }
         let Some(value) = self.machine.variable(name) else {
             self.missed.borrow_mut().insert(format!("variable {name}"));

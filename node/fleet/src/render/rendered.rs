@@ -162,11 +162,6 @@ impl Rendered {
         }
     }
 
-    /// Whether there are roles or bindings, which need the right to grant.
-    pub fn has_grants(&self) -> bool {
-        matches!(&self.objects, Objects::Kubernetes(all) if all.iter().any(|it| it.key.kind.starts_with("Role")))
-    }
-
     /// The objects as JSON, without the content of secrets.
     pub fn text(&self) -> String {
         let hidden = |object: &Object| {

@@ -11,7 +11,10 @@ use crate::selector::Selector;
 
 impl Content {
     /// The overrides of a site.
-    pub(super) fn chosen(&self, values: &Values) -> Result<BTreeMap<usize, Override>, String> {
+    ///
+    /// # Errors
+    /// When a selector is invalid.
+    pub fn chosen(&self, values: &Values) -> Result<BTreeMap<usize, Override>, String> {
         let mut chosen = BTreeMap::new();
         for (at, it) in &self.overrides {
             let selector: Selector =
@@ -68,7 +71,8 @@ impl Content {
     /// # Errors
     /// A line for each mistake. Other sites may still render the release.
     pub fn render(&self, values: &Values) -> Result<Rendered, String> {
-        let reader = Reader::new(&self.inputs, values);
+        let named = self.named(values);
+        let reader = Reader::new(&self.inputs, &named);
         let mut rendered = self.parse(&reader, &self.chosen(values)?)?;
         if let Some(key) = rendered.unknown.difference(&self.ignored).next() {
             return Err(too_old(&format!("the key {key}")));
@@ -95,7 +99,8 @@ impl Content {
     /// # Errors
     /// When the site cannot render the release.
     pub fn for_site(&self, values: &Values) -> Result<Self, String> {
-        let (reader, overrides) = (Reader::new(&self.inputs, values), self.chosen(values)?);
+        let named = self.named(values);
+        let (reader, overrides) = (Reader::new(&self.inputs, &named), self.chosen(values)?);
         let mut images = BTreeMap::new();
         self.parse(&reader, &overrides)?.visit_images(&mut |image| {
             images.extend(self.images.get(image).map(|pinned| (image.clone(), pinned.clone())));
@@ -107,12 +112,22 @@ impl Content {
 
     /// A key that two sites of a fleet share only if they get the same objects. It needs no parser.
     pub fn variant(&self, values: &Values) -> String {
+        let Values { site, labels, shares, .. } = self.named(values);
+        let overrides = self.chosen(values).unwrap_or_default().into_keys();
+        format!("{:?}", (Vec::from_iter(overrides), site, labels, shares))
+    }
+
+    /// The values whose names are spelled out in the files. The parsers get no others, so that an escape in a
+    /// name cannot make two sites of one variant differ.
+    fn named(&self, values: &Values) -> Values {
         let texts = self.inputs.files.values().map(|it| swarm_file::encoding::text(it.as_slice()));
         let texts: Vec<String> = texts.flatten().filter(|it| it.contains("site.")).collect();
         let is_used = |name: &str| texts.iter().any(|it| it.contains(name));
-        let labels = values.labels.iter().filter(|(key, _)| is_used(&format!("site.labels.{key}")));
-        let overrides = self.chosen(values).unwrap_or_default().into_keys();
-        let name = is_used("site.name").then_some(&values.site);
-        format!("{:?}", (Vec::from_iter(overrides), name, Vec::from_iter(labels), &values.shares))
+        let mut named = values.clone();
+        named.labels.retain(|key, _| is_used(&format!("site.labels.{key}")));
+        if !is_used("site.name") {
+            named.site.clear();
+        }
+        named
     }
 }

@@ -2,4 +2,5 @@
 #![cfg(test)]
 
 mod rendering;
+mod replays;
 mod rollouts;

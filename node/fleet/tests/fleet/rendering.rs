@@ -259,3 +259,15 @@ fn a_hub_cannot_withhold_an_optional_file() {
     assert!(part.verify(&key, "default", "pos").is_ok() && part.render(&b).is_ok());
     refused(part.render(&a), "file a.env is not part of the release");
 }
+
+#[test]
+fn a_label_leads_to_no_file_outside_of_its_folder() {
+    for (path, good, bad) in [("conf/", "a", "../key"), ("", "conf/a", "//etc/key")] {
+        let base = format!("{COMPOSE}    env_file: '{path}${{site.labels.x}}'");
+        let sites = [site("a", &[("x", good)]), site("b", &[("x", bad)])];
+        let content =
+            release(&base, &[("conf/a", ""), ("key", ""), ("/etc/key", "")], &sites).unwrap();
+        assert_eq!(Vec::from_iter(content.inputs.files.keys()), ["base.yaml", "conf/a"]);
+        refused(objects(&content, &sites[1]), "could lead out");
+    }
+}

@@ -21,6 +21,7 @@ const HOLD_SECONDS_MAX: usize = 365 * 24 * 3600;
 pub(super) fn routes() -> Vec<Route> {
     vec![
         get("/v1/hub", Right(GET, HUBS), hub_status),
+        post("/v1/hub/adopt", Right(UPDATE, HUBS), adopt),
         post("/v1/hub/hold", Right(UPDATE, HUBS), hold),
     ]
 }
@@ -46,5 +47,17 @@ pub(crate) async fn hold(State(api): State<Api>, params: Params) -> Result<Respo
     let seconds = params.allow(&["seconds"])?.count("seconds", 0..=HOLD_SECONDS_MAX)?;
     let seconds = seconds.ok_or_else(|| ApiError::invalid("the parameter seconds is missing"))?;
     Box::pin(site::hold(&api.federation, Duration::from_secs(seconds as u64))).await?;
+    Ok(answer::json(StatusCode::OK, &Box::pin(site::status(&api.federation)).await?))
+}
+
+/// Lets a fleet take over the site's stack or set with the same name.
+#[utoipa::path(post, path = "/v1/hub/adopt", tag = "sites",
+    params(("fleet" = String, Query, description = "NAME, or NAMESPACE/NAME with the hub's namespace")),
+    responses((status = 200, body = HubStatus, description = "the status"),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(crate) async fn adopt(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
+    let name = params.allow(&["fleet"])?.text("fleet").unwrap_or_default();
+    let id = if name.contains('/') { name.to_owned() } else { format!("default/{name}") };
+    Box::pin(site::adopt(&api.federation, &id)).await?;
     Ok(answer::json(StatusCode::OK, &Box::pin(site::status(&api.federation)).await?))
 }

@@ -59,7 +59,9 @@ impl Applier for ThroughGate {
 
 fn fault(error: ApiError) -> Fault {
     let is_final = error.status.is_client_error() && error.status != StatusCode::TOO_MANY_REQUESTS;
-    if is_final { Permanent(error.message) } else { Transient(error.message) }
+    // A fleet would undo the local command that this advice names.
+    let end = error.message.find(", or first remove it there").unwrap_or(error.message.len());
+    if is_final { Permanent(error.message[..end].to_owned()) } else { Transient(error.message) }
 }
 
 async fn perform(daemon: &Api, change: Change) -> Result<Drift, Fault> {
@@ -79,7 +81,7 @@ async fn perform(daemon: &Api, change: Change) -> Result<Drift, Fault> {
         };
         let answer = declare(&api, &home, none, false).await.map_err(fault)?;
         let is_ending = answer.objects.iter().any(|it| it.change == ObjectChange::Ending);
-        return Ok(if is_ending { Drift::Ending } else { Drift::Changed });
+        return Ok(if is_ending { Drift::Ending } else { Drift::None });
     };
     let split = Vec::from_iter(values.shares.keys().cloned());
     let objects = api
@@ -130,8 +132,9 @@ async fn declare(
     };
     match objects {
         Objects::Native(declared) => {
+            let request = crate::pasted::as_sent(declared).map_err(ApiError::invalid)?;
             let read = Read::new(api, Some(false)).await?;
-            Box::pin(apply::perform(api, options, write, &read, declared.into())).await
+            Box::pin(apply::perform(api, options, write, &read, request)).await
         }
         Objects::Kubernetes(objects) => Ok(Box::pin(manifests::translate(
             api,
@@ -203,7 +206,7 @@ fn drift(planned: &ApplyAnswer) -> Drift {
     let is_missing = |it: &&AppliedObject| {
         it.change == ObjectChange::Created && it.kind == Kind::Service.to_string()
     };
-    let differs = |it: &AppliedObject| match it.change {
+    let differs = |it: &&AppliedObject| match it.change {
         ObjectChange::Created | ObjectChange::Updated => true,
         // The network of an earlier release stays until the next change, because its tasks were still stopping.
         ObjectChange::Removed => it.kind != Kind::Network.to_string(),
@@ -211,7 +214,8 @@ fn drift(planned: &ApplyAnswer) -> Drift {
     };
     match planned.objects.iter().find(is_missing) {
         Some(service) => Drift::Missing(service.name.clone()),
-        None if planned.objects.iter().any(differs) => Drift::Changed,
-        None => Drift::None,
+        None => planned.objects.iter().find(differs).map_or(Drift::None, |it| {
+            Drift::Changed(format!("{} {} differs from the release", it.kind, it.name))
+        }),
     }
 }

@@ -11,6 +11,7 @@ mod obstacles;
 mod shell_words;
 
 use futures::future::{join, join_all};
+use swarm_federation::site::revert_warning;
 use swarm_model::command::Op;
 use swarm_model::edit::Edit;
 use swarm_model::id::ServiceId;
@@ -47,7 +48,19 @@ pub(super) async fn of_op(api: &Api, views: [&View; 2], op: &Op) -> Vec<String> 
             found.iter().map(|warning| format!("{prefix}{warning}")).collect::<Vec<_>>()
         });
     }
-    join_all(asked).await.concat()
+    let mut warnings = join_all(asked).await.concat();
+    if let Op::EditAll { edits } = op {
+        warnings.extend(edits.iter().find_map(|edit| {
+            let Edit::RemoveService { id, .. } = edit else { return None };
+            of_removal(api, before, *id)
+        }));
+    }
+    warnings
+}
+
+/// The warning about the removal of a service, given the view before it.
+pub(super) fn of_removal(api: &Api, before: &View, id: ServiceId) -> Option<String> {
+    revert_warning(&api.federation, &before.services.get(&id)?.spec)
 }
 
 /// The services that `op` creates or updates.
@@ -77,6 +90,7 @@ async fn of_service(
     let template = &spec.task_template;
     let (previous, before) = (before, before.map(|it| &it.spec.task_template));
     let mut warnings = obstacles::warnings(view, service);
+    warnings.extend(revert_warning(&api.federation, spec));
     warnings.extend(name_clashes::warnings(view, service));
     warnings.extend(published::warnings(api, spec).await);
     warnings.extend(firewall::warnings(api, view, before, template).await);

@@ -136,6 +136,12 @@ impl Machine {
     fn note_results(&mut self) {
         for (id, fleet) in &self.agent.state().fleets {
             let order = &fleet.attempt.order;
+            // A first release that is replaced during its soak.
+            if let Some(running) =
+                fleet.running.as_ref().filter(|_| order.kind == ReleaseKind::Files)
+            {
+                self.disk.proven.entry(id.clone()).or_insert(running.order.number);
+            }
             if matches!(fleet.stage, Stage::Restoring | Stage::Failed) {
                 self.disk.failed.insert((id.clone(), order.number));
             } else if fleet.stage == Stage::Done && order.kind != ReleaseKind::Removal {
@@ -164,7 +170,8 @@ impl Machine {
                 assert!(self.agent.state().needed().any(|(_, it)| it.digest == order.digest));
                 if disk.proven.get(id) != Some(&order.number) {
                     let highest = disk.highest.insert(id.clone(), order.number);
-                    assert!(highest <= Some(order.number), "a number has fallen");
+                    let is_substitute = order.proven && !disk.proven.contains_key(id);
+                    assert!(highest <= Some(order.number) || is_substitute, "a number has fallen");
                     assert!(
                         !disk.failed.contains(&(id.clone(), order.number)),
                         "a failed number is tried again"
