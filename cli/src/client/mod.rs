@@ -106,6 +106,14 @@ impl Client {
         &self.destination
     }
 
+    /// Whether the user has named this namespace, or has named none and it is the default.
+    pub(crate) fn is_within(&self, namespace: &Namespace) -> bool {
+        self.destination
+            .namespace
+            .as_ref()
+            .map_or(namespace.is_default(), |it| it == namespace.as_str())
+    }
+
     /// Reads an object. Prints a warning if the response may be stale.
     ///
     /// # Errors
@@ -352,6 +360,11 @@ fn decode<T: DeserializeOwned>(body: &Bytes) -> Result<T, Failure> {
 }
 
 fn too_slow(destination: &Destination) -> Failure {
+    if let Some(site) = &destination.site {
+        let advice =
+            "see `swarm site ls`; if the command changes something, check whether it was applied";
+        return Failure::new(Exit::Unreachable, format!("site {site} does not answer: {advice}"));
+    }
     let message = format!(
         "the node at {destination} did not answer in time: see its log (daemon.log), or try again"
     );
