@@ -105,14 +105,8 @@ impl Server {
         let (audit, writer) = AuditLog::new(facts.data_dir, facts.hostname, tasks.token());
         tasks.spawn("audit log", writer);
         let translators = sockets.iter().filter_map(|it| it.translator.clone()).collect();
-        let served = Served {
-            native,
-            translators,
-            audit,
-            page,
-            closing: closing.clone(),
-            state: Default::default(),
-        };
+        let state = Default::default();
+        let served = Served { native, translators, audit, page, closing: closing.clone(), state };
         let (kubeconfig, own_port) = kubeconfig::Handle::new(served.clone());
         let of_tasks = crate::port::tasks::run(served.clone()).boxed();
         for port in [own_port.boxed(), of_tasks, managers::run(served.clone()).boxed()] {
