@@ -59,7 +59,7 @@ async fn kubectl_manages_sites_and_fleets() -> Result<()> {
         .await?;
     hub.says("kubectl apply -f fleet.yaml", "created").await?;
     hub.says("kubectl wait --for=condition=Ready --timeout=60s fleet/pos", "condition met").await?;
-    hub.site.shows("swarm service inspect pos_till", "REGION=de").await?;
+    hub.site.shows("swarm service inspect pos_till", r#""REGION": "de""#).await?;
     hub.says("kubectl apply -f fleet.yaml", "unchanged").await?;
     hub.says(&format!("kubectl annotate fleet pos note=a && {FLEET}"), "1 100ms").await?;
 
@@ -74,7 +74,10 @@ async fn kubectl_manages_sites_and_fleets() -> Result<()> {
     hub.says("kubectl label site local kind=hub region=eu", "labeled").await?;
     hub.says("! sed s/==store/==hub/ fleet.yaml | kubectl apply -f -", "from berlin-7: to confirm")
         .await?;
-    hub.says(&format!("{DRIFT} && {FLEET}"), "2 1s").await?;
+    hub.says("echo '      PIN: ${PIN:-0}' >>compose.yaml", "").await?;
+    hub.says(&format!("PIN=7 {DRIFT} && {FLEET}"), "2 1s").await?;
+    let patch = r#"! kubectl patch fleet pos --type merge -p '{"spec": {"soak": "2s"}}'"#;
+    hub.says(patch, "took PIN from its environment").await?;
     hub.has_services(1).await?;
     hub.says("kubectl delete -f fleet.yaml && ! kubectl get fleet pos", "NotFound").await?;
     hub.has_services(0).await?;
@@ -84,8 +87,10 @@ async fn kubectl_manages_sites_and_fleets() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs OpenTofu: run `.ci/run fleet`"]
 async fn opentofu_converges() -> Result<()> {
+    if !super::lab::is_long_run() {
+        return Ok(());
+    }
     let (tools, hub) = (std::env::var("SWARM_OPENTOFU")?, Hub::start().await?);
     let tofu =
         |soak: &str, verb: &str| format!("TF_VAR_soak={soak} {tools}/bin/tofu {verb} -no-color");
@@ -103,8 +108,10 @@ async fn opentofu_converges() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Ansible: run `.ci/run fleet`"]
 async fn ansible_converges() -> Result<()> {
+    if !super::lab::is_long_run() {
+        return Ok(());
+    }
     let (tools, hub) = (std::env::var("SWARM_ANSIBLE")?, Hub::start().await?);
     let play = |value: &str| format!("{tools}/ansible-playbook playbook.yml -e {value}");
     for (before, soak, summary) in

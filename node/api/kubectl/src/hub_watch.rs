@@ -77,7 +77,8 @@ pub(crate) fn start(call: &Call, source: Source, objects: Vec<Value>) -> Reply {
     }
     let mut first = watch.events(objects);
     if call.is("sendInitialEvents") {
-        let metadata = json!({"resourceVersion": now.to_string(), "annotations": {"k8s.io/initial-events-end": "true"}});
+        let end = json!({"k8s.io/initial-events-end": "true"});
+        let metadata = json!({"resourceVersion": now.to_string(), "annotations": end});
         first +=
             &event("BOOKMARK", &json!({"kind": kind, "apiVersion": version, "metadata": metadata}));
     }

@@ -121,10 +121,14 @@ async fn deploy(
     is_dry: bool,
 ) -> Result<(u64, Vec<String>), ApiError> {
     let declared: Declared = part(object, "/spec")?;
+    let hub = api.federation.hub();
+    let newest = hub.fleet(id).and_then(|it| hub.release(id, it.release));
+    if let Some(newest) = newest.filter(|it| it.kind == ReleaseKind::Files) {
+        let content = hub::open(&api.federation, id, &newest.digest).await?;
+        declared.check_follows(&content).map_err(ApiError::invalid)?;
+    }
     let spec = declared.options().map_err(ApiError::invalid)?;
-    let files = declared
-        .files(id, selected(&api.federation.hub(), id, &spec.sites))
-        .map_err(ApiError::invalid)?;
+    let files = declared.files(id, selected(&hub, id, &spec.sites)).map_err(ApiError::invalid)?;
     let collect = || pasted_trial::check_inline(&files).and_then(|()| files.collect());
     let (content, warnings) = api.reading.alone(collect).await?.map_err(ApiError::invalid)?;
     let run = |confirm, is_dry| {

@@ -85,6 +85,33 @@ impl Declared {
         })
     }
 
+    /// Refuses to follow a release of the command line that has inputs which this declaration would lose.
+    pub(super) fn check_follows(&self, newest: &Content) -> Result<(), String> {
+        let lines = self.files.get(".env").into_iter().flat_map(|it| it.lines());
+        let set: BTreeSet<_> =
+            lines.filter_map(|it| it.split_once('=')).map(|it| it.0.trim()).collect();
+        let lost: Vec<_> = newest
+            .inputs
+            .variables
+            .keys()
+            .map(String::as_str)
+            .filter(|it| !set.contains(it))
+            .collect();
+        if !lost.is_empty() {
+            return Err(format!(
+                "the newest release took {} from its environment: set each in `.env` of spec.files, or use \
+                 `swarm fleet deploy`",
+                lost.join(", ")
+            ));
+        }
+        match newest.inputs.files.iter().find(|it| str::from_utf8(it.1.as_slice()).is_err()) {
+            Some((name, _)) => {
+                Err(format!("the release's file {name} is no text: use `swarm fleet deploy`"))
+            }
+            None => Ok(()),
+        }
+    }
+
     pub(super) fn files(&self, id: &FleetId, sites: Vec<Values>) -> Result<InlineFiles, String> {
         let overrides: Vec<_> = self
             .overrides
