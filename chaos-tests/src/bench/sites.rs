@@ -98,7 +98,8 @@ pub async fn run(count: u32, report: &mut Report) -> Result<()> {
     at_most(report, "idle hub: sites offline", offline(&hub).await?, 0, "");
 
     let chosen = &sites[..sites.len().min(CHOSEN)];
-    releases(&hub, chosen.len(), report).await?;
+    let what = format!("a release to {} sites, until the hub shows all results", chosen.len());
+    report.add(Row::alone(&what, release(&hub, 0..1, chosen.len()).await?, RELEASE_TARGET));
 
     sleep(SETTLE).await;
     let (before, mut flapping) = (Usage::of(&hub, &[]).await?, links[..chosen.len()].to_vec());
@@ -111,7 +112,9 @@ pub async fn run(count: u32, report: &mut Report) -> Result<()> {
         (Usage::of(&hub, &[]).await?, format!("{} links flap three times", chosen.len()));
     at_most(report, &format!("{what}: Raft writes"), after.revision - before.revision, 0, "");
     at_most(report, &format!("{what}: sites offline afterwards"), offline(&hub).await?, 0, "");
-    at_most(report, "memory of all managers at the end", after.memory >> 20, 1024, " MiB");
+    more_fleets(&hub, chosen.len(), report).await?;
+    let last = Usage::of(&hub, &[]).await?;
+    at_most(report, "memory of all managers at the end", last.memory >> 20, 1024, " MiB");
     links.iter().chain(&flapping).for_each(Link::close);
     Ok(())
 }
@@ -172,9 +175,7 @@ async fn offline(hub: &Cluster) -> Result<u64> {
     Ok(sites.iter().map(|it| u64::from(it["Online"] != true)).sum())
 }
 
-async fn releases(hub: &Cluster, sites: usize, report: &mut Report) -> Result<()> {
-    let what = format!("a release to {sites} sites, until the hub shows all results");
-    report.add(Row::alone(&what, release(hub, 0..1, sites).await?, RELEASE_TARGET));
+async fn more_fleets(hub: &Cluster, sites: usize, report: &mut Report) -> Result<()> {
     let before = Usage::of(hub, &[]).await?;
     let took = release(hub, 1..FLEETS - 1, sites).await?;
     let grown = Usage::of(hub, &[]).await?.memory.saturating_sub(before.memory);
@@ -185,7 +186,7 @@ async fn releases(hub: &Cluster, sites: usize, report: &mut Report) -> Result<()
     ));
     let last = release(hub, FLEETS - 1..FLEETS, sites).await?;
     report.add(Row::alone(
-        &format!("the same with {FLEETS} fleets on each site"),
+        &format!("a release to sites with {FLEETS} fleets"),
         last,
         RELEASE_TARGET,
     ));

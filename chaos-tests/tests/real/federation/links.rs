@@ -99,8 +99,34 @@ async fn new_keys(lab: &Lab, ship: &Place, shop: &Place) -> Result<()> {
     shop.shows(&keys, "3").await?;
     answers(lab, "berlin-7").await?;
     answers(lab, "local").await?;
+    changed_terms(lab, shop).await?;
 
     lab.hub.run("swarm site rm ship").await.map(drop)
+}
+
+async fn changed_terms(lab: &Lab, shop: &Place) -> Result<()> {
+    let idle = r#"{"Services": [{"Name": "till", "Mode": {"Replicated": {"Replicas": 0}},
+        "TaskTemplate": {"Runtime": {"Process": {"Command": ["true"]}}}}]}"#;
+    lab.file("idle.json", idle)?;
+    lab.hub
+        .run("openssl ecparam -genkey -name prime256v1 -out key; openssl pkey -in key -pubout >pub")
+        .await?;
+    shop.run("swarm hub update --rights admin --require-key pub").await?;
+    lab.hub
+        .run("swarm fleet deploy pos -f idle.json --sites kind==store --soak 0s --key key")
+        .await?;
+    ensure!(
+        shop.run("swarm hub update --rights tenants 2>&1").await?.contains("fleet pos gets no")
+    );
+    ensure!(!shop.run("swarm hub update --rights admin 2>&1").await?.contains("fleet pos"));
+    let relabel = "swarm site update berlin-7 --label-rm kind";
+    refuses(&lab.hub, relabel, "--confirm 1").await?;
+    refuses(&lab.hub, &format!("{relabel} --confirm 1 --key key"), "--sign-removal").await?;
+    shop.run("swarm service inspect till").await?;
+    lab.hub.run(&format!("{relabel} --confirm 1 --key key --sign-removal pos")).await?;
+    shop.shows("swarm service ls -q | wc -w", "0").await?;
+    lab.hub.run("swarm fleet rm pos --key key").await?;
+    lab.hub.shows("swarm fleet ls -q | wc -w", "0").await.map(drop)
 }
 
 async fn bad_joins(lab: &Lab, site: &Place, free: &Place) -> Result<()> {

@@ -71,6 +71,7 @@ impl Join {
                 "before the token expires, run `swarm bundle receipts {shown}` on the hub"
             ));
         }
+        joined.warnings.iter().for_each(|it| output::warning(it));
         joined.waiting.inspect(|it| output::note(it));
         output::line(joining.name.as_str())
     }

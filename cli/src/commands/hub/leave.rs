@@ -19,7 +19,7 @@ impl Leave {
             "This cluster is no longer a hub.".to_owned()
         } else {
             format!(
-                "This cluster is no longer the site {name}. The hub keeps the name until `swarm site rm`."
+                "This cluster is no longer a site. Its hub shows it as offline until `swarm site rm {name}`."
             )
         })
     }

@@ -45,6 +45,7 @@ impl Update {
         };
         let written: Written =
             global.client()?.everywhere().post("/v1/hub/update", &[], &change).await?;
+        written.warnings.iter().for_each(|it| output::warning(it));
         output::line(&written.id)
     }
 }

@@ -53,6 +53,8 @@ pub struct Joining {
 pub struct HubJoined {
     /// What an operator of the hub must still do.
     pub waiting: Option<String>,
+    /// The fleets that get no releases with these rights.
+    pub warnings: Vec<String>,
     /// The request of a site without a link.
     #[schema(value_type = Option<String>)]
     pub request: Option<Data>,

@@ -110,7 +110,7 @@ impl Reception {
             }
             None => Notice::Refused(format!(
                 "the hub does not know this cluster as {name}: the site was removed, or another copy of it was \
-                 picked. Run `swarm hub leave`, and join with a new token"
+                 picked. Join with a new token; for another name, run `swarm hub leave` first"
             )),
         }
     }

@@ -9,6 +9,7 @@ use swarm_access::resources::{CREATE, DELETE, HUBS, LIST, SITE_TOKENS, SITES, UP
 use swarm_federation::link::membership::{self, HubChange, HubJoined, Joining};
 use swarm_federation::link::sites::{self, SiteApproval, SiteChange, SiteChanged};
 use swarm_federation::link::tokens::{self, NewSiteToken, SiteTokenEntry, SiteTokenRequest};
+use swarm_federation::site::stranded;
 use swarm_model::fnv;
 use swarm_model::name::Name;
 
@@ -137,7 +138,9 @@ pub(crate) async fn join_hub(
 ) -> Result<Response, ApiError> {
     params.allow(&[])?;
     may_delegate(&api)?;
-    Ok(answer::json(StatusCode::OK, &membership::join(&api.federation, &request).boxed().await?))
+    let joined = membership::join(&api.federation, &request).boxed().await?;
+    let warnings = stranded(&api.federation.host().view());
+    Ok(answer::json(StatusCode::OK, &HubJoined { warnings, ..joined }))
 }
 
 /// Changes what the hub may do on this site, or where the site dials.
@@ -152,7 +155,7 @@ pub(crate) async fn update_hub(
     params.allow(&[])?;
     may_delegate(&api)?;
     let name = membership::update(&api.federation, &request).boxed().await?;
-    Ok(written(&api, name.to_string()))
+    Ok(with_warnings(&api, name.to_string(), stranded(&api.federation.host().view())))
 }
 
 /// Leaves the hub. All services keep running.
@@ -181,9 +184,10 @@ fn name(reference: &str) -> Result<Name, ApiError> {
 }
 
 fn written(api: &Api, id: String) -> Response {
+    with_warnings(api, id, Vec::new())
+}
+
+fn with_warnings(api: &Api, id: String, warnings: Vec<String>) -> Response {
     let revision = api.federation.host().view().revision;
-    answer::json(
-        StatusCode::OK,
-        &Written { id, version: revision.into(), revision, warnings: Vec::new() },
-    )
+    answer::json(StatusCode::OK, &Written { id, version: revision.into(), revision, warnings })
 }
