@@ -3,6 +3,7 @@
 //!
 //! A running node implements the interface. Tests implement it with a state machine that has no peers.
 
+mod logs;
 mod recovery;
 mod tokens;
 
@@ -34,6 +35,7 @@ use swarm_model::view::View;
 use swarm_net::transport::MessageStream;
 use swarm_state::feed::Gone;
 
+pub use self::logs::{LogsError, TaskLine};
 pub use self::recovery::{BackupAnswer, RecoverRequest, RecoveryMember, RecoveryReport};
 pub use self::tokens::{TokenAnswer, TokenRequest};
 use crate::audit::{AuditEntry, AuditQuery};
@@ -47,7 +49,7 @@ pub use crate::network::firewalls::Traffic;
 use crate::remote::checkup_messages::{Checkup, Question};
 use crate::remote::cpu_use::TaskTop;
 use crate::remote::request::{Reach, ReachError};
-use swarm_runtime::logs::{LogLine, LogQuery};
+use swarm_runtime::logs::LogQuery;
 use swarm_shipping::SinkStatuses;
 
 /// Maximum duration of a change on a LAN, including all waiting.
@@ -483,23 +485,6 @@ pub enum ReadError {
         /// The reason.
         reason: String,
     },
-}
-
-/// A line of a task's output.
-#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub struct TaskLine {
-    /// The task.
-    pub task: TaskId,
-    /// The line.
-    pub line: LogLine,
-}
-
-/// Why log lines of a node's tasks cannot be read, or are incomplete.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{reason}")]
-pub struct LogsError {
-    /// The reason as text, for example that the node cannot be reached or its disk fails.
-    pub reason: String,
 }
 
 /// Lengthens the time limit of a write for distant voters. The write must outlast the old leader's lease, and

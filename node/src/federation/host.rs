@@ -69,7 +69,7 @@ impl Host {
         self.backend.view()
     }
 
-    /// The newest state. Wakes for changes of records, nodes, namespaces and the cluster, not of services or tasks.
+    /// The newest state. Wakes for changes of records, nodes, accounts and namespaces, not of services.
     pub fn views(&self) -> watch::Receiver<Arc<View>> {
         self.core.as_ref().map_or_else(|| self.backend.views(), |it| it.consensus.cluster_views())
     }
