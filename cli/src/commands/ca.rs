@@ -1,5 +1,6 @@
 //! `swarm ca`: shows and replaces the cluster's certificate authority (CA).
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Args;
@@ -11,7 +12,7 @@ use crate::commands::progress_watch::{Late, Watch};
 use crate::exit::{Exit, Failure};
 use crate::interrupt;
 use crate::output::progress::Progress;
-use crate::output::{line, note};
+use crate::output::{line, note, warn};
 
 /// Show or replace the cluster's certificate authority (CA)
 ///
@@ -54,7 +55,18 @@ impl Ca {
             }
             return Ok(());
         }
+        // An older node has no such route, and no sites.
+        let sites: BTreeMap<String, bool> =
+            client.get("/v1/site-access", &[]).await.unwrap_or_default();
         let begun: CaStatus = client.post("/v1/ca/rotate", &[], &()).await?;
+        let offline: Vec<_> = sites.into_iter().filter(|it| !it.1).map(|it| it.0).collect();
+        if !offline.is_empty() {
+            warn(&format!(
+                "these sites trust the hub's former key until their next link or bundle: {}. If a manager was \
+                 stolen, let them leave and join again",
+                offline.join(", ")
+            ));
+        }
         if self.detach {
             return line(&format!("The CA is being replaced: see `swarm ca`. {TOKENS}"));
         }

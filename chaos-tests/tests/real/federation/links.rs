@@ -86,7 +86,11 @@ async fn new_keys(lab: &Lab, ship: &Place, shop: &Place) -> Result<()> {
     lab.hub.run(&format!("swarm bundle receipts before; {create} before")).await?;
     ship.run("swarm bundle apply before").await?;
     ensure!(!lab.hub.run("swarm site token ls -q").await?.trim().is_empty());
-    lab.hub.run("swarm ca --rotate").await?;
+    let rotated = lab.hub.run("swarm ca --rotate 2>&1").await?;
+    ensure!(
+        rotated.lines().any(|it| it.contains("former key") && it.contains("ship")),
+        "{rotated}"
+    );
     lab.hub.shows("swarm site token ls -q | wc -w", "0").await?;
     lab.hub.run(&format!("{create} after")).await?;
     ship.run("swarm bundle apply after").await?;
