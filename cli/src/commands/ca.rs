@@ -12,7 +12,7 @@ use crate::commands::progress_watch::{Late, Watch};
 use crate::exit::{Exit, Failure};
 use crate::interrupt;
 use crate::output::progress::Progress;
-use crate::output::{line, note, warn};
+use crate::output::{line, note, warning};
 
 /// Show or replace the cluster's certificate authority (CA)
 ///
@@ -61,7 +61,7 @@ impl Ca {
         let begun: CaStatus = client.post("/v1/ca/rotate", &[], &()).await?;
         let offline: Vec<_> = sites.into_iter().filter(|it| !it.1).map(|it| it.0).collect();
         if !offline.is_empty() {
-            warn(&format!(
+            warning(&format!(
                 "these sites trust the hub's former key until their next link or bundle: {}. If a manager was \
                  stolen, let them leave and join again",
                 offline.join(", ")
@@ -105,6 +105,7 @@ mod tests {
     /// A fake node that replaces its CA. If `end` is `None`, the replacement never finishes.
     fn node(end: Option<Value>) -> FakeNode {
         FakeNode::new(move |request| match request {
+            "GET /v1/site-access" => json!({}),
             "POST /v1/ca/rotate" => {
                 json!({"Certificate": "", "Number": 3, "IsBeingReplaced": true, "Outdated": []})
             }
