@@ -172,6 +172,7 @@ impl Driver<'_> {
         let now = Now { uptime: self.began.elapsed(), wall, minute: clock::minute(wall) };
         let facts = facts::of(&view);
         self.follow(&view);
+        self.agent.note_adoptions(&|id| records::is_adopted(&view, id));
         if crate::link::dialer::is_turned_away(jobs.fed) {
             self.agent.turned_away();
         }

@@ -81,6 +81,13 @@ impl Agent {
         self.state.fleets.values_mut().for_each(|fleet| fleet.needs_link = false);
     }
 
+    /// Notes which fleets have taken over local objects.
+    pub fn note_adoptions(&mut self, is_adopted: &dyn Fn(&FleetId) -> bool) {
+        for (id, fleet) in &mut self.state.fleets {
+            fleet.adopted = is_adopted(id);
+        }
+    }
+
     /// Begins or ends a hold.
     pub fn hold(&mut self, hold: Option<Hold>) {
         if self.state.hold != hold {

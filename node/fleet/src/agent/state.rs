@@ -80,6 +80,8 @@ pub struct Installed {
     pub floor_mark: u32,
     /// Why that release has failed.
     pub failure: Option<String>,
+    /// Whether the fleet has taken over local objects, which stay after a failed first release.
+    pub adopted: bool,
     /// The lowest number that has ever failed here.
     pub first_failure: Option<u64>,
     /// The running release with its former labels, until it is healthy with the new ones.
@@ -105,7 +107,10 @@ impl Installed {
 
     /// Whether the site may have objects of the fleet.
     pub(super) fn has_objects(&self) -> bool {
-        self.running.is_some() || self.is_trying() || self.stage == Stage::Restoring
+        self.running.is_some()
+            || self.is_trying()
+            || self.stage == Stage::Restoring
+            || (self.adopted && self.stage == Stage::Failed)
     }
 }
 
