@@ -72,7 +72,9 @@ async fn a_withdrawal_ends_connections(lab: &Lab, shop: &Place) -> Result<()> {
     let mut open = shop.command(0, &format!("{TILL} sh -c '{talk}'"))?.spawn()?;
     shop.shows(&format!("{TILL} cat /heard"), "open\n").await?;
     ensure!(open.try_wait()?.is_none(), "the connection has ended by itself");
-    lab.hub.run("swarm fleet deploy api -d -f api.yaml --export api --to kind==dc").await?;
+    lab.hub
+        .run("swarm fleet deploy api -d -f api.yaml --export api --export db --to kind==dc")
+        .await?;
     tokio::time::timeout(LONG, open.wait()).await??;
     shop.shows(&get(TILL, "api.sites.internal"), "bad address").await.map(drop)
 }
@@ -120,6 +122,10 @@ async fn exported_services_are_reached_by_name_and_only_by_their_callers() -> Re
     a_withdrawal_ends_connections(&lab, &shop).await?;
     let own = get("swarm exec api_db", "api.sites.internal");
     near.shows(&own, &format!("I am {}", far.name)).await?;
+    // The hub permits both calls, but the site on hold has not applied the release that exports `db`.
+    let db = |site: &Place| format!("db.{}.sites.internal", site.name);
+    near.shows(&get("swarm exec api_db", &db(&far)), "I am").await?;
+    is_refused(&far, "swarm exec api_db", &db(&near), "").await?;
     lab.hub.kill()?;
     ensure!(far.run(&own).await?.contains(&far.name), "a call within a site needs the hub");
     Ok(())
