@@ -58,6 +58,13 @@ async fn a_stick_carries_releases_and_a_bad_one_changes_nothing() -> Result<()> 
         2,
         "altered",
     )?;
+    a_bad_release_is_undone_and_halts(hub, &ship).await?;
+    ensure!(
+        hub.run(&format!("swarm fleet rm nav --detach; {CREATE} usb"))
+            .await?
+            .contains("removal of nav")
+    );
+    ensure!(ship.run("swarm bundle apply usb").await?.contains("nav is removed"));
     let forged = forge("usb/swarm-receipts/aurora.receipt", 16);
     fails(&hub.output(&format!("{forged}; swarm bundle receipts usb")).await?, 2, "not signed")?;
     fails(&hub.output("swarm bundle create --sites kind==car -o usb").await?, 3, "no approved site")
@@ -70,6 +77,18 @@ fn forge(file: &str, head: usize) -> String {
         printf "$(sha256sum rest | cut -c-64 | sed 's/../\\x&/g')" >>{file}; cat rest >>{file}"#,
         head + 33
     )
+}
+
+async fn a_bad_release_is_undone_and_halts(hub: &Place, ship: &Place) -> Result<()> {
+    hub.run(r#"sed -i 's/"image"/"command":["absent"],&/' compose.yaml"#).await?;
+    hub.run(&format!("{DEPLOY} --health-timeout 2s; {CREATE} usb")).await?;
+    let applied = ship.output("swarm bundle apply usb").await?;
+    fails(&applied, 1, "release 3 of nav does not run")?;
+    ensure!(applied.stdout.contains("release 2 runs again"), "{}", applied.stdout);
+    hub.run("swarm bundle receipts usb").await?;
+    hub.shows("swarm fleet ls", "halted").await?;
+    hub.shows("swarm site ls", "failed").await?;
+    fails(&hub.output("swarm backup create --plain").await?, 0, "nav:2")
 }
 
 async fn a_full_stick_keeps_its_bundle(hub: &Place) -> Result<()> {

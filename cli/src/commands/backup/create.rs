@@ -122,6 +122,7 @@ impl Create {
             "save them with `swarm volume export`",
             "save",
         );
+        super::omissions::warn_of_fleets(read.machine.view(), "the backup lacks", "save");
         Ok(())
     }
 

@@ -98,6 +98,12 @@ impl Restore {
         let advice =
             "their tasks wait for `swarm volume import --replace` or `swarm service accept-loss`";
         super::omissions::warn_of(&lacks, "the restored cluster lacks", advice, "load");
+        if super::omissions::warn_of_fleets(backup.machine.view(), "the restored hub lacks", "load")
+        {
+            crate::output::warning(
+                "all fleets are paused until `swarm fleet resume`: see `swarm fleet ls`",
+            );
+        }
         if self.foreground {
             let announce = async |_: &Client| self.show(&restored, &lacks);
             return serving::in_foreground_kept(data_dir, announce).await;

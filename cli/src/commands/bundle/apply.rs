@@ -23,6 +23,8 @@ const ROUTE: &str = "/v1/bundles/apply";
 const CHUNK: usize = 256 << 10;
 /// Time limit for all releases to appear in the status, which may be too small for them.
 const NOTICE_LIMIT: Duration = Duration::from_secs(15);
+/// Time limit for a restored release to become healthy.
+const RECOVERY_LIMIT: Duration = Duration::from_secs(120);
 const LOOK_PAUSE: Duration = Duration::from_millis(500);
 
 /// Apply this site's bundle from a USB stick, and write the receipt
@@ -107,6 +109,7 @@ impl Apply {
             Stage::Waiting | Stage::Done | Stage::Failed | Stage::Refused | Stage::Skipped => false,
         };
         let mut state = "the site has not reported yet".to_owned();
+        let mut busy_at = start;
         let reports = loop {
             if start.elapsed() >= self.timeout {
                 return Err(Failure::new(
@@ -123,8 +126,12 @@ impl Apply {
             if noticed.count() < check.releases.len() && start.elapsed() < NOTICE_LIMIT {
                 continue;
             }
+            // The hub may show this status for weeks, so it should not be that of a rollback in progress.
+            let recovers =
+                |it: &FleetReport| it.stage == Stage::Failed && it.running.is_some() && !it.healthy;
             match fleets.iter().find(is_busy) {
-                Some(report) => state = describe(report),
+                Some(report) => (state, busy_at) = (describe(report), Instant::now()),
+                None if fleets.iter().any(recovers) && busy_at.elapsed() < RECOVERY_LIMIT => {}
                 None => break fleets,
             }
             progress.show(&state);

@@ -78,12 +78,16 @@ pub(super) fn describe(report: &FleetReport) -> String {
         Stage::Waiting => "waits for its window, or for the end of a hold",
         Stage::Applying => "is being applied",
         Stage::Soaking => "is in its soak",
-        Stage::Done if report.is_removal => "is removed",
+        Stage::Done if report.running.is_none() => {
+            return format!("{} is removed; its volumes stay", report.fleet.name);
+        }
         Stage::Done => "runs",
         Stage::Restoring | Stage::Failed => "has failed",
         Stage::Refused => "is refused",
         Stage::Skipped => "is not meant for this site",
     };
     let colon = if report.message.is_empty() { "" } else { ": " };
-    format!("{} {} {state}{colon}{}", report.fleet.name, report.number, report.message)
+    let back = report.running.filter(|_| report.stage == Stage::Failed && report.healthy);
+    let back = back.map(|it| format!("; release {it} runs again")).unwrap_or_default();
+    format!("{} {} {state}{colon}{}{back}", report.fleet.name, report.number, report.message)
 }

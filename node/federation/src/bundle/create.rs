@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use swarm_file::blocking::Blocking;
 use swarm_fleet::agent::Fault;
 use swarm_fleet::render::Content;
-use swarm_fleet::{FleetId, ReleaseKind, Reports as _, Target};
+use swarm_fleet::{FleetId, FleetPhase, Order, ReleaseKind, Reports as _, Target};
 use swarm_images::{BlobSizes, Digest};
 use swarm_model::config::Data;
 use swarm_model::name::Name;
@@ -93,8 +93,7 @@ pub async fn create(fed: &Federation, site: &Name, is_full: bool) -> Result<NewB
         }
         releases.push(release);
     }
-    let names =
-        target.fleets.iter().map(|(id, order)| format!("{} {}", id.name, order.number)).collect();
+    let names = target.fleets.iter().map(describe).collect();
     let plain =
         serde_json::to_vec(&Delivery { target, machines, releases }).expect("all keys are texts");
     let links = Links::of(fed);
@@ -122,14 +121,27 @@ pub async fn create(fed: &Federation, site: &Name, is_full: bool) -> Result<NewB
     })
 }
 
+fn describe((id, order): (&FleetId, &Order)) -> String {
+    match order.kind {
+        ReleaseKind::Removal => format!("removal of {}", id.name),
+        ReleaseKind::Files | ReleaseKind::Programs => format!("{} {}", id.name, order.number),
+    }
+}
+
 /// Names the releases that are meant for a site, but not in its target yet.
 fn withheld(fed: &Federation, site: &Name, target: &Target) -> Vec<String> {
     let (hub, mut all) = (fed.hub(), Vec::new());
     for (id, fleet) in hub.fleets().filter(|it| hub.selects(it.0, site)) {
         if target.fleets.get(id).is_none_or(|it| it.number != fleet.release || !it.cleared) {
             let (number, name) = (fleet.release, &id.name);
+            let why = match hub.phase(fleet) {
+                FleetPhase::Rolling | FleetPhase::Complete => "it is not due there",
+                FleetPhase::Paused => "the rollout is paused",
+                FleetPhase::Halted => "the rollout has halted",
+                FleetPhase::Restored => "the hub was restored",
+            };
             all.push(format!(
-                "release {number} of {name} is not due on {site} yet: see `swarm fleet status {name}`"
+                "{site} does not get release {number} of {name}, since {why}: see `swarm fleet status {name}`"
             ));
         }
     }

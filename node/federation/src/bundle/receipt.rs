@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures::FutureExt as _;
 use serde::{Deserialize, Serialize};
-use swarm_fleet::{FleetReport, Serial, Site, SiteAdmission, Summary, store};
+use swarm_fleet::{FleetReport, Reports as _, Serial, Site, SiteAdmission, Summary, store};
 use swarm_images::Digest;
 use swarm_model::config::Data;
 use swarm_model::epoch::Encounter;
@@ -183,6 +183,9 @@ pub async fn read_receipt(
         return result(site, true, Vec::new());
     }
     let fleets = summary.fleets.clone();
-    crate::hub::receive(fed, &site, summary);
+    // A receipt that stays on a stick must not make its site look recently seen.
+    if before != Some(new) || crate::hub::reports(fed).summary(&site) != Some(&summary) {
+        crate::hub::receive(fed, &site, summary);
+    }
     result(site, false, fleets)
 }

@@ -44,7 +44,7 @@ pub(super) fn program_for<'a>(programs: &'a [Program], machine: &str) -> Option<
 pub(crate) struct Payload {
     /// The namespace of this cluster whose image store holds them.
     pub(crate) namespace: Namespace,
-    images: BTreeSet<Reference>,
+    pub(super) images: BTreeSet<Reference>,
     programs: Vec<Program>,
 }
 
