@@ -1,17 +1,20 @@
 //! The messages between a site's agent and its hub. The site opens both kinds of stream.
 //!
-//! Later versions only append variants. Both ends skip a control message that they cannot decode.
+//! Later versions only append variants, and both ends skip a control message that they cannot decode. Targets and
+//! summaries are JSON inside, so that they can get fields, and an old site still reads the order to upgrade.
 
-use serde::{Deserialize, Serialize};
+use serde::de::{self, DeserializeOwned};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, ser};
+use serde_json::Value;
 use swarm_model::config::Data;
 use swarm_model::labels::Labels;
 
 use crate::spec::FleetId;
-use crate::summary::Summary;
-use crate::target::Target;
+use crate::summary::{FleetReport, Summary};
+use crate::target::{Order, Target};
 
 /// The largest message from a site.
-pub const UP_BYTES_MAX: usize = 16 << 10;
+pub const UP_BYTES_MAX: usize = 32 << 10;
 /// The largest message from a hub.
 pub const DOWN_BYTES_MAX: usize = 4 << 20;
 
@@ -19,7 +22,7 @@ pub const DOWN_BYTES_MAX: usize = 4 << 20;
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum Up {
     /// The site's status: the first message, and then after each change.
-    Summary(Box<Summary>),
+    Summary(#[serde(serialize_with = "to_json", deserialize_with = "from_json")] Box<Summary>),
     /// Asks for a [`Down::Pong`] with this number.
     Ping(u64),
 }
@@ -28,7 +31,7 @@ pub enum Up {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum Down {
     /// The newest target: the first message, and then after each change.
-    Target(Box<Target>),
+    Target(#[serde(serialize_with = "to_json", deserialize_with = "from_json")] Box<Target>),
     /// The answer to [`Up::Ping`].
     Pong(u64),
 }
@@ -53,4 +56,28 @@ pub enum Fetched {
     Refused(String),
     /// Why the site should ask again later.
     Unavailable(String),
+}
+
+fn to_json<S: Serializer>(value: &impl Serialize, to: S) -> Result<S::Ok, S::Error> {
+    to.serialize_str(&serde_json::to_string(value).map_err(ser::Error::custom)?)
+}
+
+fn from_json<'de, D: Deserializer<'de>, T: DeserializeOwned>(from: D) -> Result<T, D::Error> {
+    let text = String::deserialize(from)?;
+    let known = |_newer| serde_json::from_slice(&without_unknown_fleets(text.as_bytes())?);
+    serde_json::from_slice(text.as_bytes()).or_else(known).map_err(de::Error::custom)
+}
+
+/// Leaves out the orders of a target, or the reports of a summary, that only a later version can read.
+fn without_unknown_fleets(text: &[u8]) -> serde_json::Result<Vec<u8>> {
+    fn reads<T: DeserializeOwned>(value: &Value) -> bool {
+        serde_json::from_slice::<T>(value.to_string().as_bytes()).is_ok()
+    }
+    let mut all: Value = serde_json::from_slice(text)?;
+    match all.get_mut("Fleets") {
+        Some(Value::Object(orders)) => orders.retain(|_, it| reads::<Order>(it)),
+        Some(Value::Array(reports)) => reports.retain(reads::<FleetReport>),
+        _ => {}
+    }
+    serde_json::to_vec(&all)
 }

@@ -135,13 +135,42 @@ impl Hub {
             }
             _ => return None,
         }
-        changed.all |= matches!(kind, "fleet" | "shares");
+        if matches!(kind, "fleet" | "shares") {
+            match self.fleets.get(&id) {
+                Some(old) => changed.sites.extend(self.concerned(old, &of_fleet)),
+                None => changed.all = true,
+            }
+        }
         set(
             &mut self.fleets,
             id,
             (of_fleet != FleetRecords::default()).then(|| Arc::new(of_fleet)),
         );
         Some(())
+    }
+
+    /// The sites whose targets may depend on a change of a fleet's record or shares.
+    fn concerned(&self, old: &FleetRecords, new: &FleetRecords) -> Vec<Name> {
+        if let Some((old, new)) =
+            old.shares.as_ref().zip(new.shares.as_ref()).filter(|_| old.fleet == new.fleet)
+            && old.services.keys().eq(new.services.keys())
+        {
+            let pairs = old.services.values().zip(new.services.values());
+            let differs =
+                |name: &&Name| pairs.clone().any(|(old, new)| old.of(name) != new.of(name));
+            return self.sites.keys().filter(differs).cloned().collect();
+        }
+        let specs = old.fleet.iter().chain(&new.fleet).map(|it| &it.spec);
+        let selectors = specs.flat_map(|it| it.exports.iter().map(|it| &it.to).chain([&it.sites]));
+        let selected = self.sites().filter(|(name, site)| {
+            selectors.clone().any(|it| it.matches(name.as_str(), &site.labels))
+        });
+        selected
+            .map(|it| it.0)
+            .chain(new.removals.keys())
+            .chain(new.progress.keys())
+            .cloned()
+            .collect()
     }
 
     /// The records from which the index was made.

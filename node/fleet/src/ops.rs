@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 
 use swarm_model::config::Data;
+use swarm_model::epoch::Epoch;
 use swarm_model::labels::Labels;
 use swarm_model::name::Name;
-use swarm_model::record::RecordEdit;
+use swarm_model::record::{RecordChange, RecordEdit};
 use swarm_model::units::Timestamp;
 
 use crate::error::Error;
@@ -32,6 +33,18 @@ pub struct Change {
 }
 
 impl Change {
+    /// Takes the window and the soak from the new release of this change. The fleet keeps them for later ones.
+    pub fn hurry(&mut self, hub: &Hub, id: &FleetId) {
+        let key = Release::key(id, self.number);
+        if let Some(edit) = self.edits.iter_mut().find(|it| it.key == key)
+            && let RecordChange::Put { value, .. } = &edit.change
+            && let Ok(mut release) = serde_json::from_slice::<Release>(value.as_slice())
+        {
+            (release.spec.rules.window, release.spec.rules.soak_ms) = (None, 0);
+            *edit = store::put(hub.records(), &key, &release);
+        }
+    }
+
     /// The edits, if no site loses a fleet or `confirm` is their number.
     ///
     /// # Errors
@@ -68,6 +81,7 @@ pub fn deploy(
     }
     if let Some(old) = hub.rollout(id)
         && !force
+        && !hub.selected(&release.spec.sites).any(|(_, site)| old.release.may_downgrade(site))
         && old.phase != FleetPhase::Restored
         && (&old.release.digest, &old.fleet.spec) == (&release.digest, &release.spec)
     {
@@ -122,8 +136,13 @@ fn check_sites(hub: &Hub, id: &FleetId, spec: &FleetSpec) -> Result<(), Error> {
 pub fn next_number(hub: &Hub, reports: &dyn Reports, id: &FleetId) -> u64 {
     let retired = || store::get(hub.records(), &Fleet::retired_key(id));
     let newest = hub.fleet(id).map(|fleet| fleet.release).or_else(retired).unwrap_or(0);
-    let reported =
-        hub.sites().filter_map(|(name, _)| Some(reports.summary(name)?.fleet(id)?.number));
+    // Only after a restore can a site outside the fleet have one of its releases.
+    let is_restored = hub.serial().epoch != Epoch::FIRST
+        && hub.fleet(id).is_none_or(|fleet| hub.phase(fleet) == FleetPhase::Restored);
+    let counts = |name| is_restored || hub.selects(id, name) || hub.removal(id, name).is_some();
+    let reported = hub.sites().filter_map(|(name, _)| {
+        Some(reports.summary(name)?.fleet(id).filter(|_| counts(name))?.number)
+    });
     reported.filter(|number| is_credible(*number, newest)).fold(newest, u64::max) + 1
 }
 
@@ -145,6 +164,8 @@ fn issue(hub: &Hub, reports: &dyn Reports, id: &FleetId, release: &Release) -> C
         let has_passed = old.fleet.phase == FleetPhase::Complete
             || (old.fleet.phase == FleetPhase::Rolling && old.fleet.wave > 0);
         fleet.created = old.fleet.created;
+        let end = |number| (number, *old.fleet.ends.get(&number).unwrap_or(&old.fleet.phase));
+        fleet.ends = hub.releases(id).map(|it| end(it.0)).collect();
         fleet.completed = old.fleet.completed.filter(runs);
         fleet.previous =
             has_passed.then_some(old.fleet.release).filter(runs).or(old.fleet.previous);
@@ -152,7 +173,18 @@ fn issue(hub: &Hub, reports: &dyn Reports, id: &FleetId, release: &Release) -> C
             if old.selects(name, site) && !fleet.spec.sites.matches(name.as_str(), &site.labels) {
                 change.edits.push(removal(hub, id, name, true));
                 change.emptied.push(name.clone());
+                continue;
             }
+            // A removal in a backup was not confirmed for what the site has got since.
+            let is_removed = match fleet.spec.sites.matches(name.as_str(), &site.labels) {
+                true => release.kind == ReleaseKind::Removal && old.selects(name, site),
+                false => old.removal(name, site).is_some(),
+            };
+            let is_unknown = old.phase == FleetPhase::Restored && reports.summary(name).is_none();
+            let is_ahead = old
+                .report(reports, name)
+                .is_some_and(|it| old.is_ahead(it) && it.running.is_some());
+            change.emptied.extend((is_removed && (is_ahead || is_unknown)).then(|| name.clone()));
         }
         prune(hub, id, &fleet, release, &mut change.edits);
     }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarm_model::fnv;
 use swarm_model::name::Name;
 use swarm_model::record::RecordEdit;
 
@@ -28,6 +29,9 @@ pub struct Reconciler {
     seen: Hub,
     touched: BTreeSet<Name>,
     offline_since: BTreeMap<Name, Duration>,
+    stalls: BTreeMap<Name, (u64, Duration)>,
+    /// For each site and fleet, a hash of what waves and shares read of its status.
+    marks: BTreeMap<Name, Vec<u64>>,
     /// When each fleet needs a look although nothing has changed.
     wakes: BTreeMap<FleetId, Duration>,
 }
@@ -36,6 +40,47 @@ impl Reconciler {
     /// Notes that a site's summary or link has changed.
     pub fn touch(&mut self, site: &Name) {
         self.touched.insert(site.clone());
+    }
+
+    /// Takes in a site's status, and returns the fleets whose waves or shares it can change.
+    fn note<'a>(
+        &mut self,
+        hub: &'a Hub,
+        reports: &dyn Reports,
+        name: &Name,
+        now: Duration,
+    ) -> Vec<&'a FleetId> {
+        let (since, stall) = (self.offline_since.remove(name), self.stalls.remove(name));
+        let old = self.marks.remove(name).unwrap_or_default();
+        let Some(site) = hub.site(name) else { return Vec::new() };
+        let (is_online, summary) = (reports.is_online(name), reports.summary(name));
+        self.offline_since.extend((!is_online).then(|| (name.clone(), since.unwrap_or(now))));
+        let blocked = summary.filter(|it| {
+            it.fleets.iter().any(|it| it.stage == Stage::Downloading && !it.message.is_empty())
+        });
+        let stall = blocked
+            .map(|it| it.facts.downloaded_bytes)
+            .map(|bytes| stall.filter(|it| it.0 == bytes).unwrap_or((bytes, now)));
+        self.stalls.extend(stall.map(|it| (name.clone(), it)));
+        let (mut marks, mut affected) = (Vec::new(), Vec::new());
+        for rollout in hub.rollouts().filter(|it| it.includes(name, site)) {
+            let (split, is_rolling) =
+                (&rollout.fleet.spec.split, rollout.phase == FleetPhase::Rolling);
+            if !is_rolling && split.replicas.is_empty() {
+                continue;
+            }
+            let link = (is_rolling || split.failover_ms.is_some()).then_some(is_online);
+            let report = rollout.report(reports, name);
+            let report =
+                report.map(|it| (it.number, it.mark, it.stage, it.running, it.healthy, &it.room));
+            let read =
+                (rollout.id, rollout.fleet.release, link, report, stall, summary.map(|it| it.held));
+            let mark = fnv::hash64(format!("{read:?}").bytes());
+            affected.extend((!old.contains(&mark)).then_some(rollout.id));
+            marks.push(mark);
+        }
+        self.marks.insert(name.clone(), marks);
+        affected
     }
 
     /// The next batch. `now` is monotonic. If a batch fails, the next call decides again.
@@ -48,13 +93,8 @@ impl Reconciler {
         let seen = std::mem::replace(&mut self.seen, hub.clone());
         let mut touched = std::mem::take(&mut self.touched);
         touched.extend(differing(&seen.sites, &hub.sites).cloned());
-        for name in &touched {
-            if reports.is_online(name) || hub.site(name).is_none() {
-                self.offline_since.remove(name);
-            } else {
-                self.offline_since.entry(name.clone()).or_insert(now);
-            }
-        }
+        let affected: BTreeSet<_> =
+            touched.iter().flat_map(|name| self.note(hub, reports, name, now)).collect();
         self.wakes.retain(|id, _| hub.fleet(id).is_some());
         let mut edits = Vec::new();
         for rollout in hub.rollouts().filter(|rollout| rollout.phase != FleetPhase::Restored) {
@@ -64,12 +104,7 @@ impl Reconciler {
                 || !seen.sites.ptr_eq(&hub.sites)
                 || !seen.fleets.get(id).is_some_and(|old| Arc::ptr_eq(old, rollout.records))
                 || self.wakes.get(id).is_some_and(|wake| *wake <= now)
-                || touched
-                    .iter()
-                    .any(|name| hub.selects(id, name) || hub.removal(id, name).is_some());
-            if !is_due {
-                continue;
-            }
+                || affected.contains(id);
             let mut batch =
                 Batch { hub, reports, rollout, steps: Steps::new(), finished: BTreeSet::new() };
             if is_new {
@@ -80,12 +115,16 @@ impl Reconciler {
             } else {
                 touched.iter().for_each(|name| batch.examine(name));
             }
-            let mut silence = Silence { since: &self.offline_since, now, wake: None };
+            if !is_due && batch.steps.is_empty() {
+                continue;
+            }
+            let mut silence =
+                Silence { since: &self.offline_since, stalls: &self.stalls, now, wake: None };
             let before = edits.len();
             batch.write(&mut silence, &mut edits);
+            let is_open = edits.len() > before || !batch.steps.is_empty();
             self.touched.extend(batch.steps.into_keys());
-            let wake =
-                if edits.len() > before { now } else { silence.wake.unwrap_or(Duration::MAX) };
+            let wake = if is_open { now } else { silence.wake.unwrap_or(Duration::MAX) };
             self.wakes.insert(id.clone(), wake);
         }
         sweep(hub, &mut edits);
@@ -126,7 +165,11 @@ impl Batch<'_> {
         let Some(progress) = rollout.progress(name) else { return };
         let step =
             next_step(progress.step, report.stage, self.reports.is_online(name), rollout.phase);
-        if step != progress.step {
+        // A refusal that outlasts `resume` counts again.
+        let is_repeated = matches!(step, Step::Refused | Step::Skipped)
+            && matches!(report.stage, Stage::Refused | Stage::Skipped)
+            && progress.round != rollout.fleet.round;
+        if step != progress.step || is_repeated {
             let is_known_failure = (progress.step, step) == (Step::Silent, Step::Failed);
             let round = if is_known_failure { progress.round } else { rollout.fleet.round };
             self.steps.insert(name.clone(), Some(Progress { step, round, ..progress }));

@@ -93,6 +93,8 @@ pub struct Fleet {
     pub completed: Option<u64>,
     /// The last earlier release that passed a wave and did not halt. `rollback` returns to it.
     pub previous: Option<u64>,
+    /// The phase in which each earlier release was replaced.
+    pub ends: BTreeMap<u64, FleetPhase>,
     /// The index of the open wave.
     pub wave: usize,
     /// The stored phase. [`crate::Hub::phase`] also detects a restored hub.

@@ -10,13 +10,23 @@ use swarm_model::name::Name;
 pub(crate) struct Silence<'a> {
     /// When this leader first saw each offline site without a link.
     pub since: &'a BTreeMap<Name, Duration>,
+    /// The downloaded bytes of each site whose download meets an obstacle, and since when they are the same.
+    pub stalls: &'a BTreeMap<Name, (u64, Duration)>,
     pub now: Duration,
     pub wake: Option<Duration>,
 }
 
 impl Silence<'_> {
     pub(crate) fn has_lasted(&mut self, site: &Name, period: Duration) -> bool {
-        let Some(end) = self.since.get(site).map(|since| since.saturating_add(period)) else {
+        self.is_over(self.since.get(site).copied(), period)
+    }
+
+    pub(crate) fn has_stalled(&mut self, site: &Name, period: Duration) -> bool {
+        self.is_over(self.stalls.get(site).map(|it| it.1), period)
+    }
+
+    fn is_over(&mut self, since: Option<Duration>, period: Duration) -> bool {
+        let Some(end) = since.map(|since| since.saturating_add(period)) else {
             return false;
         };
         if end > self.now {

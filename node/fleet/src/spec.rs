@@ -93,6 +93,12 @@ impl FleetSpec {
             "the failover period must be at least 1s"
         } else if replicas.len() > Split::SERVICES_MAX {
             "a fleet may split 8 services"
+        } else if self.exports.len() > 16 || self.exports.iter().any(|it| it.service.len() > 63) {
+            "a fleet may export 16 services, with names of up to 63 characters"
+        } else if replicas.keys().any(|name| name.len() > 63) {
+            "the name of a split service may have 63 characters"
+        } else if self.sites.facts().to_string().len() > 128 {
+            "the terms with `facts.arch` may have 128 characters"
         } else if self.exports.iter().any(|export| export.to.has_facts()) {
             "an export selects sites by name or label, not by the facts that they report"
         } else {

@@ -1,13 +1,14 @@
 //! Divides replicas among sites by weight, and covers for sites that are full or silent.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use swarm_model::name::Name;
 
 use crate::error::Error;
 use crate::hub::Hub;
-use crate::records::{BySite, Shares, Site, Step};
+use crate::records::{BySite, Division, FleetPhase, Shares, Site, Step};
 use crate::rollout::Rollout;
 use crate::silence::Silence;
 use crate::spec::Split;
@@ -135,7 +136,39 @@ pub(crate) fn shares(
             .collect();
         division.extra =
             divide(new.failed_over.iter().map(own).sum(), &alive, &free, &division.extra);
+        division.surplus = old
+            .services
+            .get(service)
+            .map_or_else(BySite::new, |before| surplus(rollout, reports, before, &division, &new));
+        division.surplus.retain(|name, _| hub.selects(rollout.id, name) && !runs_nothing(name));
         new.services.insert(service.clone(), division);
     }
     new
+}
+
+/// A share falls only after the site has passed the release, and only as far as other sites run the fleet.
+fn surplus(
+    rollout: &Rollout<'_>,
+    reports: &dyn Reports,
+    old: &Division,
+    new: &Division,
+    shares: &Shares,
+) -> BySite {
+    let is_done = |name| rollout.progress(name).is_some_and(|it| it.step == Step::Done);
+    let runs =
+        |name| rollout.report(reports, name).map_or(is_done(name), |it| it.running.is_some());
+    let awaited = new.own.iter().filter(|it| !runs(it.0) && !shares.failed_over.contains(it.0));
+    let (mut missing, mut all) = (awaited.map(|it| it.1).sum::<u32>(), BySite::new());
+    for name in BTreeSet::from_iter(old.own.keys().chain(old.surplus.keys())) {
+        let part = |shares: &BySite| shares.get(name).copied().unwrap_or(0);
+        let had = part(&old.own).saturating_add(part(&old.surplus));
+        let mut kept =
+            new.room.get(name).map_or(had, |fit| had.min(*fit)).saturating_sub(part(&new.own));
+        if is_done(name) || rollout.phase == FleetPhase::Complete {
+            kept = if runs(name) { kept.min(missing) } else { 0 };
+            missing -= kept;
+        }
+        all.extend((kept > 0).then(|| (name.clone(), kept)));
+    }
+    all
 }

@@ -237,7 +237,10 @@ pub fn site(hub: &Hub, reports: &dyn Reports, name: &Name) -> SiteCondition {
         SiteCondition::Offline
     } else if summary.held {
         SiteCondition::Held
-    } else if summary.facts.nodes_ready < summary.facts.nodes || !summary.notes.is_empty() {
+    } else if summary.facts.nodes_ready < summary.facts.nodes
+        || !summary.notes.is_empty()
+        || summary.omitted > 0
+    {
         SiteCondition::Degraded
     } else {
         SiteCondition::Healthy

@@ -9,7 +9,7 @@ use utoipa::ToSchema;
 use crate::spec::{FleetId, Split};
 use crate::text::clipped;
 
-/// The largest summary in the link's encoding.
+/// The largest summary, without the names of its fields.
 pub const SUMMARY_BYTES_MAX: usize = 4096;
 /// The part of a summary for fleets. The rest is for the facts.
 const REPORTS_BYTES_MAX: usize = SUMMARY_BYTES_MAX - 512;

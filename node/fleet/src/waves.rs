@@ -10,7 +10,7 @@ use crate::records::{Fleet, FleetPhase, Progress, ReleaseKind, Site, SiteAdmissi
 use crate::rollout::Rollout;
 use crate::silence::Silence;
 use crate::spec::Wave;
-use crate::summary::Reports;
+use crate::summary::{Reports, Stage};
 
 /// A wave waits this long for a site that has lost its link, or that a new leader has not seen yet.
 const GRACE: Duration = Duration::from_secs(5);
@@ -27,7 +27,7 @@ struct Member<'a> {
     /// Whether the site loses the fleet. Its success says nothing about the release.
     is_leaving: bool,
     is_online: bool,
-    /// Whether the site cannot start now: it is offline, held, cloned or ahead.
+    /// Whether the site cannot start now: it is offline, held, cloned or ahead, or cannot download.
     is_absent: bool,
 }
 
@@ -78,8 +78,18 @@ pub(crate) fn advance(
             progress = Some(Progress { step: Step::Silent, round: fleet.round, ..started });
             steps.insert(name.clone(), progress);
         }
+        // A site that has room for no replica has not tried the release.
+        if let Some(done) =
+            progress.filter(|it| it.step == Step::Done && is_full(rollout, reports, name))
+        {
+            progress = Some(Progress { step: Step::Refused, round: fleet.round, ..done });
+        }
+        let is_stalled = site.transfer.window.is_none()
+            && rollout.report(reports, name).is_some_and(|it| it.stage == Stage::Downloading)
+            && silence.has_stalled(name, timeout);
         let is_online = reports.is_online(name);
         let is_absent = site.admission != SiteAdmission::Approved
+            || is_stalled
             || (!is_online && (site.by_files || silence.has_lasted(name, GRACE)))
             || reports.summary(name).is_some_and(|summary| summary.held)
             || rollout.report(reports, name).is_some_and(|report| rollout.is_ahead(report));
@@ -90,7 +100,27 @@ pub(crate) fn advance(
     gate.fleet
 }
 
+fn is_full(rollout: &Rollout<'_>, reports: &dyn Reports, name: &Name) -> bool {
+    let shares = rollout.records.shares.iter().filter(|it| it.release == rollout.fleet.release);
+    let report = rollout.report(reports, name);
+    shares.flat_map(|it| &it.services).any(|(service, division)| {
+        report.and_then(|it| it.room.get(service)) == Some(&0)
+            || division.room.get(name) == Some(&0) && division.of(name) == 0
+    })
+}
+
 impl Gate<'_> {
+    /// Whether a wave of only absent sites may be left behind. It may not while most sites are absent, because
+    /// they would then start together, and not if it waits for a receipt.
+    fn may_skip(&self) -> bool {
+        let waits = |it: &Member<'_>| {
+            it.progress.is_some_and(|it| (it.wave, it.step) == (self.fleet.wave, Step::Admitted))
+        };
+        self.members.iter().filter(|it| it.is_absent).count() * 2 <= self.members.len()
+            && !self.members.iter().any(|it| it.site.by_files && waits(it))
+            && self.fleet.wave > 0
+    }
+
     fn run(&mut self) {
         if let Some(reason) = self.reason_to_halt() {
             self.fleet.phase = FleetPhase::Halted;
@@ -100,7 +130,7 @@ impl Gate<'_> {
         loop {
             self.fill();
             let wave = self.tally(Some(self.fleet.wave));
-            let is_empty = wave.active() + wave.absent == 0;
+            let is_empty = wave.active() == 0 && (wave.absent == 0 || self.may_skip());
             if !is_empty && (wave.done == 0 || wave.done * 10 < wave.active() * 9) {
                 return;
             }
@@ -156,6 +186,11 @@ impl Gate<'_> {
                 ));
             }
         }
+        let has_failed = |it: &Member<'_>| it.progress.is_some_and(|it| it.step == Step::Failed);
+        let mut staying = self.members.iter().filter(|it| !it.is_leaving).peekable();
+        if staying.peek().is_some() && staying.all(has_failed) {
+            return Some("all sites have failed, and try only a new release".to_owned());
+        }
         let all = self.tally(None);
         let is_exhausted =
             all.absent == 0 && self.members.iter().all(|it| it.is_leaving || it.progress.is_some());
@@ -176,6 +211,9 @@ impl Gate<'_> {
                     format!("{name} went silent after it started")
                 }
                 _ if progress.step == Step::Skipped => format!("{name} has another architecture"),
+                _ if is_full(self.rollout, self.reports, name) => {
+                    format!("{name} has no room for a replica")
+                }
                 Some(report) => format!("{name}: {}", report.message),
                 None => format!("one is {name}"),
             })

@@ -80,14 +80,22 @@ impl Declaration {
                 "fleet {name} is new, and needs --sites, such as kind==store or all"
             ))
         })?;
+        if rollout.signing.is_given() && self.export.is_empty() && !base.exports.is_empty() {
+            return Err(Failure::usage(
+                "exports are signed: repeat --export, or declare the fleet with --sites",
+            ));
+        }
         let request = FleetRequest { confirm: self.confirm, ..rollout.request(self.spec(base)) };
         let fleet = Values {
             namespace: draft.namespace.to_string(),
             fleet: name.to_string(),
             ..Values::default()
         };
-        let sites =
-            draft.sites.into_iter().map(|(site, labels)| Values { site, labels, ..fleet.clone() });
+        let sites = draft.sites.into_iter().map(|(site, labels)| Values {
+            site: site.to_string(),
+            labels,
+            ..fleet.clone()
+        });
         let mut content = self.files.collect(&fleet, &Vec::from_iter(sites))?;
         content.exports = request.spec.exports.iter().map(|it| it.service.clone()).collect();
         Ok((request, content))

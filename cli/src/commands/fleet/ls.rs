@@ -46,6 +46,13 @@ impl Ls {
     pub(super) async fn run(self, client: Client) -> Result<(), Failure> {
         let client = if self.all_namespaces { client.everywhere() } else { client };
         let all: Vec<FleetEntry> = client.get("/v1/fleets", &[]).await?;
+        if all.is_empty()
+            && self.show.is_for_people()
+            && let Ok(hub) = client.get::<serde_json::Value>("/v1/hub", &[]).await
+            && hub["Name"].as_str().is_some_and(|it| it != swarm_fleet::LOCAL)
+        {
+            crate::output::note("this cluster is a site: `swarm hub status` shows its fleets");
+        }
         list::show(&all, &COLUMNS[usize::from(!self.all_namespaces)..], &self.show)
     }
 }

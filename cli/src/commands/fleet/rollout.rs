@@ -26,7 +26,7 @@ pub(crate) struct Rollout {
     /// The sites, such as kind==store,region!=de, name==berlin-7 or all
     #[arg(long, value_name = "SELECTOR")]
     pub(super) sites: Option<Selector>,
-    /// The waves, each a number of sites, a percentage or a selector, such as ring==canary,10%,100% [default: 100%]
+    /// Numbers of sites, percentages or selectors, such as ring==canary,10%,100% [default: 100%]
     #[arg(long, value_name = "WAVES", value_delimiter = ',')]
     waves: Vec<Wave>,
     /// How long the release must stay healthy on a site [default: 0s]
@@ -35,9 +35,12 @@ pub(crate) struct Rollout {
     /// How long the release may take to become healthy before a site restores the previous one [default: 5m]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     health_timeout: Option<Duration>,
-    /// When sites may start, in their own time zone, such as 02:00-05:00
-    #[arg(long, value_name = "FROM-TO")]
-    window: Option<Window>,
+    /// When sites may start, in their own time zone, such as 02:00-05:00 [default: always]
+    #[arg(long, value_name = "FROM-TO", value_parser = window)]
+    window: Option<WindowOrAlways>,
+    /// Ignore the fleet's window and soak this time; implies --force
+    #[arg(long)]
+    now: bool,
     /// A note for `swarm fleet history`, such as a commit
     #[arg(long, value_name = "TEXT")]
     note: Option<String>,
@@ -50,6 +53,12 @@ pub(crate) struct Rollout {
     pub(super) wait: Wait,
 }
 
+type WindowOrAlways = Option<Window>;
+
+fn window(text: &str) -> Result<WindowOrAlways, swarm_fleet::Error> {
+    (text != "always").then(|| text.parse()).transpose()
+}
+
 impl Rollout {
     /// A request without content. `spec` has the values of the options that are not given.
     pub(super) fn request(&self, mut spec: FleetSpec) -> FleetRequest {
@@ -59,9 +68,15 @@ impl Rollout {
         }
         spec.rules.soak_ms = self.soak.map_or(spec.rules.soak_ms, millis);
         spec.rules.timeout_ms = self.health_timeout.map_or(spec.rules.timeout_ms, millis);
-        spec.rules.window = self.window.or(spec.rules.window);
+        spec.rules.window = self.window.unwrap_or(spec.rules.window);
         let note = self.note.clone().unwrap_or_default();
-        FleetRequest { spec, note, force: self.force, ..FleetRequest::default() }
+        FleetRequest {
+            spec,
+            note,
+            force: self.force || self.now,
+            now: self.now,
+            ..FleetRequest::default()
+        }
     }
 
     /// Rolls out `content`, by default to all sites, and waits.
@@ -87,6 +102,26 @@ pub(super) async fn draft(
     client.post_within(&path, &[], &DraftRequest { sites, images }, PATIENCE).await
 }
 
+/// Like [`draft`], but the hub cannot choose the namespace of the signature.
+pub(super) async fn draft_to_sign(
+    client: &Client,
+    name: &Name,
+    images: BTreeSet<String>,
+) -> Result<FleetDraft, Failure> {
+    let draft = draft(client, name, None, images).await?;
+    let FleetDraft { namespace, release, .. } = &draft;
+    if !client.is_within(namespace) {
+        return Err(Failure::usage(format!(
+            "the hub names the namespace {namespace}: to sign for it, add -n {namespace}"
+        )));
+    }
+    if u32::try_from(*release).is_err() {
+        return Err(Failure::failed(format!("the hub names the implausible release {release}")));
+    }
+    output::note(&format!("signing release {release} of {namespace}/{name}"));
+    Ok(draft)
+}
+
 pub(super) async fn send(
     client: &Client,
     name: &Name,
@@ -109,7 +144,7 @@ pub(super) async fn submit(
     if signing.is_given() {
         let unpinned = content.images.iter().filter(|it| it.1.is_empty()).map(|it| it.0.clone());
         let FleetDraft { namespace, release, images, warnings, .. } =
-            draft(client, name, None, unpinned.collect()).await?;
+            draft_to_sign(client, name, unpinned.collect()).await?;
         warnings.iter().for_each(|it| output::warning(it));
         for (image, pinned) in content.images.iter_mut().filter(|it| it.1.is_empty()) {
             // The hub chooses the digest of a tag, but cannot replace a digest that the files name.
@@ -123,6 +158,7 @@ pub(super) async fn submit(
             let emptied = send(client, name, &request, true).await?.emptied;
             // A hub must not obtain more signatures than the user has confirmed.
             for site in emptied.iter().filter(|_| request.confirm == Some(emptied.len())) {
+                output::note(&format!("signing the removal from {site}"));
                 let signature = signing.removal(
                     namespace.as_str(),
                     name.as_str(),

@@ -102,9 +102,10 @@ pub(crate) struct History {
     show: ShowOptions,
 }
 
-const COLUMNS: [Column; 5] = [
+const COLUMNS: [Column; 6] = [
     ("Number", "RELEASE", Cut::No),
     ("Kind", "KIND", Cut::No),
+    ("Phase", "ROLLOUT", Cut::No),
     ("Created", "CREATED", Cut::No),
     ("Author", "AUTHOR", Cut::No),
     ("Note", "NOTE", Cut::Text),

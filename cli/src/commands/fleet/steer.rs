@@ -51,14 +51,19 @@ pub(crate) struct Resume {
     /// Name of the fleet
     #[arg(value_name = "FLEET")]
     name: Name,
+    /// After a restore of the hub, confirm that this many sites lose the fleet
+    #[arg(long, value_name = "SITES", default_value = "0", hide_default_value = true)]
+    confirm: usize,
     #[command(flatten)]
     wait: Wait,
 }
 
 impl Resume {
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let release =
-            rollout::report(&self.name, &steer(client, &self.name, "resume", &[]).await?)?;
+        let release = rollout::report(
+            &self.name,
+            &steer(client, &self.name, "resume", &[("confirm", &self.confirm.to_string())]).await?,
+        )?;
         self.wait.run(client, &self.name, release, false).await
     }
 }
@@ -73,6 +78,12 @@ pub(crate) struct Rollback {
     /// Number of the release [default: the last earlier one that passed a wave]
     #[arg(long, value_name = "NUMBER")]
     to: Option<u64>,
+    /// Ignore the fleet's window and soak this time
+    #[arg(long)]
+    now: bool,
+    /// After a restore of the hub, confirm that this many sites lose the fleet
+    #[arg(long, value_name = "SITES", default_value = "0", hide_default_value = true)]
+    confirm: usize,
     /// With --signer, the key that verifies the earlier release before it is signed again
     #[arg(long, value_name = "FILE", requires = "Signing")]
     public_key: Option<PathBuf>,
@@ -84,7 +95,7 @@ pub(crate) struct Rollback {
 
 impl Rollback {
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let Self { name, to, public_key, signing, wait } = &self;
+        let Self { name, to, now, confirm, public_key, signing, wait } = &self;
         let path = format!("/v1/fleets/{name}");
         let fleet: FleetEntry = client.get(&path, &[("sites", "false")]).await?;
         // The request names the release, so that a repetition after a lost connection does not go back twice.
@@ -100,20 +111,41 @@ impl Rollback {
             let content = Content::decode(old.content.as_slice()).map_err(Failure::failed)?;
             // A stolen hub could otherwise get anything signed.
             let key = signing.public_key(public_key.as_deref())?;
-            let whole = content.signature.as_ref().filter(|it| it.withheld.is_empty());
+            let whole = content.signature.as_ref().filter(|it| {
+                it.withheld.is_empty()
+                    && it.number.to_string() == to
+                    && client.is_within(&fleet.namespace)
+            });
             let (namespace, number) = (fleet.namespace.as_str(), whole.map(|it| it.number));
             if number.is_none_or(|it| content.verify(&key, namespace, name.as_str()) != Ok(it)) {
                 return Err(Failure::failed(format!(
-                    "this key has not signed release {to}: deploy its files again"
+                    "this key has not signed release {to} in this namespace: add -n, or deploy its files again"
                 )));
             }
             let spec = FleetSpec { split: old.spec.split, exports: old.spec.exports, ..fleet.spec };
             let note = format!("rollback to {to}");
-            let request = FleetRequest { spec, note, force: true, ..FleetRequest::default() };
+            let request = FleetRequest {
+                spec,
+                note,
+                force: true,
+                now: *now,
+                confirm: Some(*confirm),
+                ..FleetRequest::default()
+            };
             rollout::submit(client, name, request, content, signing).await?
         } else {
-            rollout::report(name, &steer(client, name, "rollback", &[("to", &to)]).await?)?
+            rollout::report(
+                name,
+                &steer(
+                    client,
+                    name,
+                    "rollback",
+                    &[("to", &to), ("now", &now.to_string()), ("confirm", &confirm.to_string())],
+                )
+                .await?,
+            )?
         };
+        output::note(&format!("returning to the files of release {to}"));
         wait.run(client, name, release, false).await
     }
 }
@@ -140,7 +172,7 @@ impl Rm {
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let (name, site, mut signature) = (&self.name, self.from.as_ref().map(Name::as_str), None);
         if self.signing.is_given() {
-            let draft = rollout::draft(client, name, None, BTreeSet::new()).await?;
+            let draft = rollout::draft_to_sign(client, name, BTreeSet::new()).await?;
             signature = self.signing.removal(
                 draft.namespace.as_str(),
                 name.as_str(),

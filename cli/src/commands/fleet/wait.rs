@@ -19,8 +19,12 @@ use crate::{interrupt, output};
 const POLL_MIN: Duration = Duration::from_millis(200);
 const POLL_MAX: Duration = Duration::from_secs(2);
 const SILENCE_MAX: Duration = Duration::from_secs(30);
-/// How long a rollout is followed while none of its remaining sites has a link.
+/// How long a rollout is followed while none of its sites has a link.
 const UNLINKED_MAX: Duration = Duration::from_secs(10);
+/// The same after a site is done: long enough for the others to find another manager.
+const REDIAL_MAX: Duration = Duration::from_secs(45);
+/// The time in which the hub fills a wave, so that the next bundle has the release.
+const ADMISSION: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Args)]
 #[group(skip)]
@@ -82,17 +86,17 @@ async fn follow(
                     progress.say(&state);
                     return Ok(());
                 }
-                let is_away = |it: &RolloutState| {
-                    matches!(it, RolloutState::Offline | RolloutState::NeverReported)
-                };
-                if !fleet.status.counts.keys().all(is_away) {
-                    linked = answered;
-                } else if linked.elapsed() > UNLINKED_MAX {
+                if patience(&fleet).is_some_and(|it| linked.elapsed() > it) {
                     drop(progress);
-                    output::warning(
-                        "no selected site is online: each follows when it connects, or gets a bundle",
-                    );
-                    return Ok(());
+                    output::warning(&match fleet.by_files {
+                        0 => format!("{state}; the remaining sites follow when they can"),
+                        _ => format!(
+                            "{state}; for the sites without a link, use `swarm bundle create`"
+                        ),
+                    });
+                    return failed(&fleet);
+                } else if patience(&fleet).is_none() {
+                    linked = answered;
                 }
                 announce(&fleet, &mut progress);
                 progress.show(&state);
@@ -109,6 +113,36 @@ async fn follow(
     }
 }
 
+/// How long to keep waiting, if the rollout is left with sites that may take weeks.
+fn patience(fleet: &FleetEntry) -> Option<Duration> {
+    let has =
+        |states: &[RolloutState]| states.iter().any(|it| fleet.status.counts.contains_key(it));
+    let limit = Duration::from_millis(fleet.spec.rules.timeout_ms).max(REDIAL_MAX);
+    if fleet.unanswered > 0
+        || has(&[Applying, Soaking, RolloutState::Waiting, RolloutState::Queued])
+    {
+        return None;
+    }
+    if has(&[Downloading]) {
+        return (fleet.status.phase == FleetPhase::Complete).then_some(limit);
+    }
+    let away =
+        [RolloutState::Offline, RolloutState::NeverReported].map(|it| fleet.status.counts.get(&it));
+    if fleet.by_files > 0 && away.into_iter().flatten().sum::<usize>() == fleet.by_files {
+        return Some(ADMISSION);
+    }
+    Some(if has(&[RolloutState::Done]) { REDIAL_MAX } else { UNLINKED_MAX })
+}
+
+fn failed(fleet: &FleetEntry) -> Result<(), Failure> {
+    let failures = text::failures(fleet).join("\n");
+    if failures.is_empty() {
+        Ok(())
+    } else {
+        Err(Failure::failed(format!("the release has failed on {failures}")))
+    }
+}
+
 /// Says once what a user without a terminal should know, too.
 fn announce(fleet: &FleetEntry, progress: &mut Progress) {
     let has = |state| fleet.status.counts.contains_key(&state);
@@ -116,7 +150,9 @@ fn announce(fleet: &FleetEntry, progress: &mut Progress) {
         progress.say(&text::phase(fleet));
     }
     if let Some(window) = fleet.spec.rules.window.filter(|_| has(RolloutState::Waiting)) {
-        progress.say(&format!("sites wait for their window {window}"));
+        progress.say(&format!(
+            "sites wait for their window {window}; a new release with --now ignores it"
+        ));
     }
     let wave = fleet.status.waves.get(fleet.status.wave);
     if wave.is_some_and(|it| it.counts.keys().eq([&RolloutState::Offline])) {
@@ -146,10 +182,16 @@ fn has_ended(fleet: &FleetEntry, release: u64) -> Result<bool, Failure> {
         }
         FleetPhase::Halted => {
             let why = if failures.is_empty() { &status.reason } else { &failures };
+            let undone = match fleet.kind {
+                ReleaseKind::Files => {
+                    "failed sites undo the release; for their logs, use `swarm --site SITE`\n"
+                }
+                ReleaseKind::Programs | ReleaseKind::Removal => "",
+            };
             let next = match fleet.kind {
                 ReleaseKind::Removal => format!("see `swarm fleet status {name}`"),
                 ReleaseKind::Files | ReleaseKind::Programs => format!(
-                    "deploy a correction, try again with --force, or use `swarm fleet rollback|resume {name}`"
+                    "{undone}deploy a correction, retry with --force, or use `swarm fleet rollback|resume {name}`"
                 ),
             };
             (Exit::Failed, format!("has halted in wave {}\n{why}\n{next}", status.wave + 1))

@@ -10,6 +10,7 @@ use swarm_model::config::Data;
 use swarm_model::name::Name;
 use tokio::sync::Mutex;
 
+use super::trials::{Trial, Trials};
 use crate::error::Error;
 use crate::federation::Federation;
 
@@ -18,36 +19,33 @@ const OPENED_MAX: usize = 8;
 /// How many bytes of parts it keeps for each.
 const PARTS_BYTES_MAX: usize = 1 << 20;
 
-/// Renders a release for some sites in a process with limits. Blocks.
-pub type Trial = fn(&Content, &[Values]) -> Result<(), String>;
-
 struct Opened {
     key: String,
     whole: Content,
-    /// The result of the trial for each combination of overrides. A new site may have one that no deploy has tried.
-    trials: BTreeMap<String, Result<(), String>>,
-    parts: BTreeMap<String, Data>,
+    trials: Trials,
+    parts: BTreeMap<String, Result<Data, String>>,
     parts_bytes: usize,
 }
 
 impl Opened {
-    fn part(&mut self, values: &Values, trial: Option<Trial>) -> Result<Data, String> {
-        let variant = self.whole.variant(values);
+    fn part(&mut self, fed: &Federation, id: &FleetId, site: &Values) -> Result<Data, String> {
+        let variant = self.whole.variant(site);
         if let Some(part) = self.parts.get(&variant) {
-            return Ok(part.clone());
+            return part.clone();
         }
-        if let Some(trial) = trial.filter(|_| !self.whole.overrides.is_empty()) {
-            let overrides =
-                Content { overrides: self.whole.overrides.clone(), ..Content::default() };
-            let result = self.trials.entry(overrides.variant(values));
-            result.or_insert_with(|| trial(&self.whole, std::slice::from_ref(values))).clone()?;
+        if let Some(trial) = fed.part::<OnceLock<Trial>>().get() {
+            let hub = fed.hub();
+            let mut all =
+                hub.sites().filter(|it| hub.selects(id, it.0)).map(|it| values(id, it.0, it.1));
+            self.trials.check(*trial, &self.whole, site, &mut all)?;
         }
-        let part = Data::from(self.whole.for_site(values)?.encode());
+        let part = self.whole.for_site(site).map(|it| Data::from(it.encode()));
         if self.parts_bytes < PARTS_BYTES_MAX {
-            self.parts_bytes += variant.len() + part.as_slice().len();
+            self.parts_bytes +=
+                variant.len() + part.as_ref().map_or_else(String::len, |it| it.as_slice().len());
             self.parts.insert(variant, part.clone());
         }
-        Ok(part)
+        part
     }
 }
 
@@ -104,12 +102,12 @@ pub async fn content(
         Some(opened) => opened,
         None => {
             let whole = open(fed, id, digest).await?;
-            Opened { key, whole, trials: BTreeMap::new(), parts: BTreeMap::new(), parts_bytes: 0 }
+            Opened { key, whole, trials: Trials::default(), parts: BTreeMap::new(), parts_bytes: 0 }
         }
     };
-    let trial = fed.part::<OnceLock<Trial>>().get().copied();
+    let (fed, id) = (fed.clone(), id.clone());
     let cut = move || {
-        let part = opened.part(&values, trial);
+        let part = opened.part(&fed, &id, &values);
         cache.push_front(opened);
         cache.truncate(OPENED_MAX);
         part

@@ -31,6 +31,7 @@ struct Slot {
     changed: watch::Sender<()>,
     messages: Pace,
     fetches: Pace,
+    blobs: Pace,
 }
 
 type Slots = Mutex<BTreeMap<Name, Arc<Slot>>>;
@@ -123,6 +124,11 @@ fn new_target(fed: &Federation, site: &Name, sent: &mut Vec<u8>) -> Option<Down>
     let earlier = std::mem::replace(sent, digest(&SHA256, &encode(&target)).as_ref().to_vec());
     target.serial.revision = revision;
     (earlier != *sent).then(|| Down::Target(Box::new(target)))
+}
+
+/// Delays a site that asks for blobs too often.
+pub(crate) async fn pace_blobs(fed: &Federation, site: &Name) {
+    slot(fed, site).blobs.wait(MESSAGE_PAUSE).await;
 }
 
 /// Answers one request of an approved site for the content of a release.

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use swarm_fleet::status::{self, RolloutState, RolloutStatus, SiteCondition};
+use swarm_fleet::status::{self, RolloutState, RolloutStatus, SiteCondition, SiteRollout};
 use swarm_fleet::{
-    Fleet, FleetId, FleetReport, FleetSpec, Release, ReleaseKind, Reports as _, Site, SiteFacts,
-    Summary, TransferLimits,
+    Fleet, FleetId, FleetPhase, FleetReport, FleetSpec, Release, ReleaseKind, Reports as _, Site,
+    SiteFacts, Stage, Step, Summary, TransferLimits,
 };
+use swarm_model::access::hub::HubTerms;
 use swarm_model::meta::Version;
 use swarm_model::name::Name;
 use swarm_model::namespace::Namespace;
@@ -77,6 +78,10 @@ pub struct FleetEntry {
     pub status: RolloutStatus,
     /// How many of the sites that are done are now `offline`, `held`, `unhealthy` or `drifted`.
     pub unwell: BTreeMap<String, usize>,
+    /// How many offline sites have started the release. They fail unless they return within the timeout.
+    pub unanswered: usize,
+    /// How many sites without a result get their releases in bundles.
+    pub by_files: usize,
     /// The most frequent reasons of failures.
     pub failures: Vec<FleetFailure>,
     /// The releases that the hub keeps, newest first.
@@ -103,6 +108,8 @@ pub struct ReleaseEntry {
     pub number: u64,
     /// What it does.
     pub kind: ReleaseKind,
+    /// How far its rollout has come.
+    pub phase: FleetPhase,
     /// When it was made.
     pub created: Timestamp,
     /// Who made it.
@@ -162,7 +169,16 @@ fn reason(name: &Name, state: SiteCondition, summary: Option<&Summary>) -> Strin
         (_, Some(Summary { facts, .. })) if facts.nodes_ready < facts.nodes => {
             format!("{} of {} nodes are ready", facts.nodes_ready, facts.nodes)
         }
-        (SiteCondition::Failed, _) => "a release has failed".to_owned(),
+        (_, Some(it)) if it.omitted > 0 => {
+            format!("its status omits {} fleets: see `swarm hub status`", it.omitted)
+        }
+        (_, Some(it))
+            if it.fleets.iter().any(|it| {
+                matches!(it.stage, Stage::Restoring | Stage::Failed | Stage::Refused)
+            }) =>
+        {
+            "a release has failed: see `swarm fleet ls`".to_owned()
+        }
         (SiteCondition::Degraded, _) => "a fleet is unhealthy or has drifted".to_owned(),
         _ => String::new(),
     }
@@ -182,6 +198,11 @@ pub fn fleets(fed: &Federation) -> Vec<FleetEntry> {
 /// When there is no such fleet.
 pub fn fleet(fed: &Federation, id: &FleetId) -> Result<FleetEntry, Error> {
     let known = reports(fed);
+    if known.hub.settings().is_none() && HubTerms::of(&fed.host().view()).is_some() {
+        return Err(Error::NotFound(
+            "this cluster is a site: `swarm hub status` shows its fleets".to_owned(),
+        ));
+    }
     let mut entry = fleet_entry(&known, id).ok_or_else(|| no_fleet(id))?;
     entry.status.sites.iter_mut().for_each(|it| it.seen = known.seen(&it.site));
     Ok(entry)
@@ -197,7 +218,16 @@ fn fleet_entry(known: &Snapshot, id: &FleetId) -> Option<FleetEntry> {
     let (fleet, status) = (hub.fleet(id)?, status::fleet(hub, known, id)?);
     let release = |(number, release): (u64, &Release)| {
         let Release { kind, created, author, note, images, .. } = release.clone();
-        ReleaseEntry { number, kind, created, author, note, images }
+        let phase = fleet.ends.get(&number).copied().unwrap_or(hub.phase(fleet));
+        ReleaseEntry { number, kind, phase, created, author, note, images }
+    };
+    let has_started = |site: &Name| {
+        hub.progress(id, site)
+            .is_some_and(|it| (it.number, it.step) == (fleet.release, Step::Started))
+    };
+    let needs_bundle = |it: &&SiteRollout| {
+        matches!(it.state, RolloutState::Offline | RolloutState::NeverReported)
+            && hub.site(&it.site).is_some_and(|it| it.by_files)
     };
     Some(FleetEntry {
         name: id.name.clone(),
@@ -207,6 +237,8 @@ fn fleet_entry(known: &Snapshot, id: &FleetId) -> Option<FleetEntry> {
         kind: hub.release(id, fleet.release)?.kind,
         spec: fleet.spec.clone(),
         previous: fleet.previous,
+        unanswered: status.sites.iter().filter(|it| !it.online && has_started(&it.site)).count(),
+        by_files: status.sites.iter().filter(needs_bundle).count(),
         unwell: unwell(known, &status),
         failures: failures(&status),
         status,

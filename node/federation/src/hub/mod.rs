@@ -7,14 +7,16 @@ mod leader;
 mod reports;
 mod saving;
 mod sharing;
+mod trials;
 
-pub use content::{Trial, content, limit_parsers, open, values};
-pub(crate) use control::{serve_control, serve_release};
+pub use content::{content, limit_parsers, open, values};
+pub(crate) use control::{pace_blobs, serve_control, serve_release};
 pub use entries::{
     FleetEntry, FleetFailure, ReleaseEntry, SiteEntry, fleet, fleets, no_fleet, site, sites,
 };
 pub(crate) use leader::lead;
 pub use reports::{Snapshot, receive, reports};
+pub use trials::{Trial, Trials};
 
 use crate::federation::Federation;
 

@@ -21,7 +21,8 @@ const STORED_MIB_MAX: usize = 16;
 
 /// The kinds that have an effect, besides those that every author must have the right to write.
 const KINDS: &str = "Role RoleBinding ServiceAccount ResourceQuota LimitRange Service Ingress NetworkPolicy Pod \
-    StatefulSet DaemonSet ReplicaSet ReplicationController Job CronJob HorizontalPodAutoscaler PodDisruptionBudget";
+    StatefulSet DaemonSet ReplicaSet ReplicationController Job CronJob HorizontalPodAutoscaler \
+    PodDisruptionBudget";
 
 /// The fleet of this name in the request's namespace.
 pub(super) fn fleet_id(api: &Api, name: &str) -> Result<FleetId, ApiError> {

@@ -15,7 +15,7 @@ use swarm_model::name::Name;
 use swarm_model::record::{RecordChange, RecordEdit};
 
 use super::fleet_access::{catch_up, check_author, check_reader, denied_kinds, fleet_id, selected};
-use super::fleet_plan::{Survey, differences};
+use super::fleet_plan::{Survey, differences, doubts, dropped};
 use super::release_images;
 use crate::answer;
 use crate::consistency::Read;
@@ -46,7 +46,7 @@ pub(crate) async fn draft(
     let spec = hub.fleet(&id).map(|it| it.spec.clone());
     let selector = request.sites.as_ref().or(spec.as_ref().map(|it| &it.sites));
     let sites = selector.into_iter().flat_map(|it| selected(&hub, &id, it));
-    let sites = sites.map(|it| (it.site, it.labels)).collect();
+    let sites = sites.filter_map(|it| Some((it.site.parse().ok()?, it.labels))).collect();
     let release = ops::next_number(&hub, &hub::reports(&api.federation), &id);
     Ok(read.answer(&FleetDraft { namespace: id.namespace, release, spec, sites, images, warnings }))
 }
@@ -86,7 +86,7 @@ pub(crate) async fn perform(
     // A wrong selector is reported before any registry is asked.
     deploy.decide(&api.federation.hub(), String::new(), Data::default())?;
     let mut warnings = deploy.pin_images().await?;
-    let mut groups = deploy.survey().await?;
+    let mut groups = deploy.survey(&mut warnings).await?;
     if !is_dry {
         warnings.extend(groups.drain(..).filter_map(warning).take(10));
     }
@@ -161,6 +161,8 @@ impl Deploy<'_> {
             return Err(ApiError::invalid("a signed release must have the digests of its images"));
         }
         self.content.images = images;
+        // The digests count for the limit of the size.
+        Content::decode(&self.content.encode()).map_err(ApiError::invalid)?;
         Ok(warnings)
     }
 
@@ -174,21 +176,26 @@ impl Deploy<'_> {
         Ok(Some((release.digest.clone(), content)))
     }
 
-    async fn survey(&self) -> Result<Vec<SiteGroup>, ApiError> {
+    async fn survey(&self, warnings: &mut Vec<String>) -> Result<Vec<SiteGroup>, ApiError> {
         let (hub, spec) = (self.api.federation.hub(), self.request.spec.clone());
         let sites = selected(&hub, &self.id, &spec.sites);
         let had = sites
             .iter()
             .map(|it| it.site.parse().is_ok_and(|it| hub.selects(&self.id, &it)))
             .collect();
-        let mut old = None;
+        let old = self.newest(&hub).await?.map(|it| it.1);
+        let before = hub.fleet(&self.id).map(|it| &it.spec).zip(old.as_ref());
+        warnings.extend(before.and_then(|it| dropped(it, (&spec, &self.content))));
+        let old = old.filter(|_| self.is_dry);
         if self.is_dry {
             check_reader(self.api, &self.id)?;
-            old = self.newest(&hub).await?.map(|it| it.1);
         }
         let survey =
             Survey { spec, new: self.content.clone(), old, sites, had, is_plan: self.is_dry };
-        self.api.reading.alone(|| survey.run()).await?.map_err(ApiError::invalid)
+        let work = move || (doubts(&survey.spec, &survey.new, &survey.sites), survey.run());
+        let (doubts, groups) = self.api.reading.alone(work).await?;
+        warnings.extend(doubts);
+        groups.map_err(ApiError::invalid)
     }
 
     /// Whether `old` can stand for the new content. Two signatures always differ.
@@ -205,6 +212,27 @@ impl Deploy<'_> {
             }
         }
         old == self.content
+    }
+
+    /// Until their wave opens, newly selected sites get the completed release, with the rights of its author.
+    async fn check_new_sites(&self, hub: &Hub) -> Result<(), Error> {
+        let Self { api, id, request, content, .. } = self;
+        let moved = hub.fleet(id).filter(|it| it.spec.sites != request.spec.sites);
+        let Some(completed) = moved.and_then(|it| hub.release(id, it.completed?)) else {
+            return Ok(());
+        };
+        if completed.kind == ReleaseKind::Files
+            && !content
+                .denied
+                .is_subset(&hub::open(&api.federation, id, &completed.digest).await?.denied)
+        {
+            return Err(Error::Forbidden(format!(
+                "new sites would get the release of {}, who has more rights: first deploy your files to the \
+                 present sites, with --force",
+                completed.author
+            )));
+        }
+        Ok(())
     }
 
     fn decide(&self, hub: &Hub, digest: String, sealed: Data) -> Result<ops::Change, Error> {
@@ -237,6 +265,7 @@ impl Deploy<'_> {
     async fn store(&self) -> Result<FleetChange, Error> {
         let Self { api, id, request, .. } = self;
         let (fed, hub) = (&api.federation, api.federation.hub());
+        self.check_new_sites(&hub).await?;
         let same = self
             .newest(&hub)
             .await?
@@ -244,8 +273,6 @@ impl Deploy<'_> {
         // The digest is random, because a hash would let a site guess the secrets of other sites.
         let digest = same.clone().unwrap_or_else(|| format!("{:032x}", api.backend.draw_id()));
         let (mut sealed, plain) = (Data::default(), self.content.encode());
-        // The digests of the images count for the limit of the size.
-        Content::decode(&plain).map_err(Error::Invalid)?;
         if same.is_none() && !self.is_dry {
             sealed = fed.host().seal(&Release::content_key(id, &digest), plain).await?;
         }
@@ -271,6 +298,9 @@ impl Deploy<'_> {
                     .insert(service.clone(), shares.map(|it| (it.0.to_string(), it.1)).collect());
             }
         } else {
+            if request.now {
+                change.hurry(&hub, id);
+            }
             change.edits.iter_mut().for_each(|it| _ = self.sign_removal(&hub, it));
             fed.edit(change.confirmed(request.confirm)?).await?;
         }

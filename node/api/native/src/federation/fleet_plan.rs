@@ -1,18 +1,23 @@
 //! Renders a release for its sites before it is stored: finds mistakes, and groups the sites by their result.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use swarm_fleet::FleetSpec;
+use swarm_federation::hub::Trials;
 use swarm_fleet::render::{Content, Objects, Rendered, Values, digest};
+use swarm_fleet::{FleetSpec, Wave};
 use tokio::time::Instant;
 
+use crate::pasted_trial::check_release;
 use crate::types::{Difference, SiteGroup};
 
 /// The time for rendering. A deploy leaves the remaining sites to check the release themselves.
 const DEPLOY_BUDGET: Duration = Duration::from_secs(2);
 const PLAN_BUDGET: Duration = Duration::from_secs(20);
+/// How many kinds of sites a deploy checks however long that takes.
+const VARIANTS_MIN: usize = 4;
+const PAIRS_MAX: usize = 100_000;
 
 /// A release and its sites.
 pub(super) struct Survey {
@@ -30,12 +35,12 @@ impl Survey {
     /// The groups of sites, or why no site should get the release. Blocks.
     pub(super) fn run(mut self) -> Result<Vec<SiteGroup>, String> {
         self.sites.iter_mut().for_each(|it| it.shares.clone_from(&self.spec.split.replicas));
-        crate::pasted_trial::check_release(&self.new, &self.sites)?;
+        let mut trials = <[Trials; 2]>::default();
         let end = Instant::now() + if self.is_plan { PLAN_BUDGET } else { DEPLOY_BUDGET };
         let mut groups = Vec::<SiteGroup>::new();
         let (mut variants, mut results) = (BTreeMap::new(), BTreeMap::new());
         for (values, had) in self.sites.iter().zip(&self.had) {
-            if Instant::now() > end {
+            if Instant::now() > end && (self.is_plan || variants.len() >= VARIANTS_MIN) {
                 let advice = "the plan takes too long: select fewer sites with --sites";
                 return if self.is_plan { Err(advice.to_owned()) } else { Ok(groups) };
             }
@@ -43,6 +48,14 @@ impl Survey {
             let variant =
                 self.new.variant(values) + &old.map(|it| it.variant(values)).unwrap_or_default();
             if !variants.contains_key(&variant) {
+                for (trials, content) in trials.iter_mut().zip([&self.new].into_iter().chain(old)) {
+                    trials.check(
+                        check_release,
+                        content,
+                        values,
+                        &mut self.sites.iter().cloned(),
+                    )?;
+                }
                 let (result, group) = self.group(old, values)?;
                 let at = *results.entry(result).or_insert(groups.len());
                 groups.extend((at == groups.len()).then_some(group));
@@ -76,6 +89,51 @@ impl Survey {
         let (old, new) = (old.as_ref().map(objects).unwrap_or_default(), objects(&new));
         Ok((digest(json!([old, new]).to_string().as_bytes()), compare(old, new)))
     }
+}
+
+/// Warnings about options that are valid, but probably mistakes.
+pub(super) fn doubts(spec: &FleetSpec, content: &Content, sites: &[Values]) -> Vec<String> {
+    let mut unused = Content { overrides: content.overrides.clone(), ..Content::default() };
+    // Each pair of a site and an override costs a match.
+    if sites.len() * unused.overrides.len() > PAIRS_MAX {
+        unused.overrides.clear();
+    }
+    for site in sites {
+        let chosen = unused.chosen(site).unwrap_or_default();
+        unused.overrides.retain(|at, _| !chosen.contains_key(at));
+    }
+    let falls = |pair: &&[Wave]| {
+        matches!(pair, [Wave::Count(a), Wave::Count(b)] if a > b)
+            || matches!(pair, [Wave::Percent(a), Wave::Percent(b)] if a > b)
+    };
+    let waves = spec.waves.windows(2).filter(falls).map(|it| {
+        format!("the wave {} adds only one site, because it includes the earlier waves", it[1])
+    });
+    let overrides = unused
+        .overrides
+        .values()
+        .map(|it| format!("--override {}:{} matches none of the fleet's sites", it.sites, it.file));
+    waves.chain(overrides).collect()
+}
+
+/// A warning about the options that a deploy leaves out.
+pub(super) fn dropped(old: (&FleetSpec, &Content), new: (&FleetSpec, &Content)) -> Option<String> {
+    let options = |(spec, content): (&FleetSpec, &Content)| {
+        let flags = [
+            (!spec.waves.is_empty(), "--waves"),
+            (spec.rules.soak_ms > 0, "--soak"),
+            (spec.rules.window.is_some(), "--window"),
+            (!spec.split.replicas.is_empty(), "--split"),
+            (spec.split.failover_ms.is_some(), "--failover"),
+            (!spec.exports.is_empty(), "--export"),
+        ];
+        let overrides = content.overrides.values().map(|it| format!("--override {}", it.sites));
+        BTreeSet::from_iter(
+            flags.iter().filter(|it| it.0).map(|it| it.1.to_owned()).chain(overrides),
+        )
+    };
+    let lost = Vec::from_iter(&options(old) - &options(new)).join(", ");
+    (!lost.is_empty()).then(|| format!("unlike the last release, this one has no {lost}"))
 }
 
 fn check(spec: &FleetSpec, rendered: &Rendered) -> Result<(), String> {

@@ -8,10 +8,12 @@ use swarm_access::Need::{AnyOf, Right};
 use swarm_access::resources::{DELETE, FLEET_ROLLOUT, FLEETS, GET, LIST, UPDATE};
 use swarm_federation::hub::{self, Snapshot};
 use swarm_fleet::render::Content;
-use swarm_fleet::{FleetId, Hub, Release, ops};
+use swarm_fleet::{Fleet, FleetId, Hub, Release, ops};
 use swarm_model::name::Name;
 
-use super::fleet_access::{catch_up, check_reader, check_upgrade, fleet_id};
+use super::fleet_access::{
+    catch_up, check_author, check_reader, check_upgrade, denied_kinds, fleet_id,
+};
 use super::fleet_deploy::{self, ATTEMPTS, TEXT_BYTES_MAX};
 use crate::consistency::Read;
 use crate::errors::ApiError;
@@ -171,6 +173,10 @@ async fn change(api: &Api, name: &str, decide: Decide<'_>) -> Answer {
     }
 }
 
+fn confirmed(change: ops::Change, sites: Option<usize>) -> Result<ops::Change, swarm_fleet::Error> {
+    Ok(ops::Change { edits: change.clone().confirmed(sites)?, ..change })
+}
+
 /// Lets no more sites start the newest release.
 #[utoipa::path(post, path = "/v1/fleets/{ref}/pause", tag = "fleets",
     params(("ref" = String, Path)),
@@ -187,7 +193,8 @@ pub(crate) async fn pause(
 
 /// Continues a rollout after a pause, a halt, or a restore of the hub.
 #[utoipa::path(post, path = "/v1/fleets/{ref}/resume", tag = "fleets",
-    params(("ref" = String, Path)),
+    params(("ref" = String, Path),
+        ("confirm" = Option<usize>, Query, description = "the number of sites that lose the fleet")),
     responses((status = 200, description = "done", body = FleetChange),
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(crate) async fn resume(
@@ -195,14 +202,19 @@ pub(crate) async fn resume(
     Path(name): Path<String>,
     params: Params,
 ) -> Answer {
-    params.allow(&[])?;
+    let confirm = params.allow(&["confirm"])?.count("confirm", 0..=usize::MAX)?;
     let (author, now) = (api.backend.caller().to_string(), api.backend.now());
-    change(&api, &name, &|hub, reports, id| ops::resume(hub, reports, id, &author, now)).await
+    change(&api, &name, &|hub, reports, id| {
+        confirmed(ops::resume(hub, reports, id, &author, now)?, confirm)
+    })
+    .await
 }
 
 /// Rolls out an earlier release under a new number.
 #[utoipa::path(post, path = "/v1/fleets/{ref}/rollback", tag = "fleets",
     params(("ref" = String, Path),
+        ("confirm" = Option<usize>, Query, description = "the number of sites that lose the fleet"),
+        ("now" = Option<bool>, Query, description = "ignore the window and the soak"),
         ("to" = Option<u64>, Query, description = "by default the previous release")),
     responses((status = 200, description = "done", body = FleetChange),
         (status = "default", description = "failed", body = ErrorBody)))]
@@ -211,9 +223,49 @@ pub(crate) async fn rollback(
     Path(name): Path<String>,
     params: Params,
 ) -> Answer {
-    let to = params.allow(&["to"])?.version_of("to")?.map(|it| it.0);
+    let confirm = params.allow(&["to", "confirm", "now"])?.count("confirm", 0..=usize::MAX)?;
+    let is_urgent = params.switch("now")? == Some(true);
+    let to = params.version_of("to")?.map(|it| it.0);
     let (author, now) = (api.backend.caller().to_string(), api.backend.now());
-    change(&api, &name, &|hub, reports, id| ops::rollback(hub, reports, id, to, &author, now)).await
+    let id = fleet_id(&api, &name)?;
+    catch_up(&api).await?;
+    let fleet = api.federation.hub().fleet(&id).cloned().ok_or_else(|| hub::no_fleet(&id))?;
+    Box::pin(check_rollback(&api, &id, &fleet, to)).await?;
+    change(&api, &name, &|hub, reports, id| {
+        if hub.fleet(id).is_some_and(|it| it.release != fleet.release) {
+            return Err(swarm_fleet::Error::Conflict(format!(
+                "fleet {name} has just got a new release"
+            )));
+        }
+        let mut change = ops::rollback(hub, reports, id, to, &author, now)?;
+        if is_urgent {
+            change.hurry(hub, id);
+        }
+        confirmed(change, confirm)
+    })
+    .await
+}
+
+/// A rollback with another selector brings a release to sites that its author has not chosen.
+async fn check_rollback(
+    api: &Api,
+    id: &FleetId,
+    fleet: &Fleet,
+    to: Option<u64>,
+) -> Result<(), ApiError> {
+    let hub = api.federation.hub();
+    let earlier = to.or(fleet.previous).and_then(|it| hub.release(id, it));
+    let Some(earlier) = earlier.filter(|it| it.spec.sites != fleet.spec.sites) else {
+        return Ok(());
+    };
+    let content = hub::open(&api.federation, id, &earlier.digest).await?;
+    if check_author(api, id).is_err() || !denied_kinds(api, id).is_subset(&content.denied) {
+        return Err(ApiError::forbidden(format!(
+            "that release was for other sites ({}), so a rollback needs the rights of its author",
+            earlier.spec.sites
+        )));
+    }
+    Ok(())
 }
 
 /// Removes a fleet from its sites, in its waves. Volumes stay.

@@ -28,6 +28,9 @@ pub struct FleetRequest {
     /// Whether to make a release even if nothing has changed.
     #[serde(default)]
     pub force: bool,
+    /// Whether this release has no window and no soak, although the fleet keeps them.
+    #[serde(default)]
+    pub now: bool,
     /// The signature of the removal for each site that loses the fleet and requires a key.
     #[serde(default)]
     pub removals: BTreeMap<String, String>,
@@ -97,7 +100,8 @@ pub struct FleetDraft {
     /// The current spec, if the fleet exists.
     pub spec: Option<FleetSpec>,
     /// The labels of each selected site.
-    pub sites: BTreeMap<String, BTreeMap<String, String>>,
+    #[schema(value_type = BTreeMap<String, BTreeMap<String, String>>)]
+    pub sites: BTreeMap<Name, BTreeMap<String, String>>,
     /// Each image with its digest.
     pub images: BTreeMap<String, String>,
     /// What the user should know.

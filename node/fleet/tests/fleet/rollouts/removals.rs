@@ -73,3 +73,16 @@ fn a_fleet_is_removed_in_waves_and_leaves_only_its_number() {
     assert_eq!((world.with("one"), world.hub.records().len()), (0, 6 + 1));
     assert_eq!(world.plan(&pos(), "one", spec("all", "1")).unwrap().number, 3);
 }
+
+#[test]
+fn a_removal_in_a_backup_needs_a_new_confirmation() {
+    let mut world = World::running(2);
+    world.remove(&pos());
+    let backup = world.hub.clone();
+    world.deploy("two", spec("all", "100%"));
+    world.run(10);
+    world.restore(&backup);
+    world.run(5);
+    let change = ops::resume(&world.hub, &world.heard, &pos(), "", super::world::THEN).unwrap();
+    assert!(change.clone().confirmed(None).is_err() && change.confirmed(Some(2)).is_ok());
+}

@@ -63,3 +63,30 @@ fn failover_pauses_while_most_sites_are_silent() {
     world.run(15);
     assert_eq!(world.replicas(&pos()), [4, 6, 6]);
 }
+
+#[test]
+fn a_share_falls_only_with_its_wave_and_after_new_sites_run() {
+    let mut world = split(&[1, 1], 12, None);
+    world.join("size=2", false);
+    world.site(2).is_cut = true;
+    world.run(20);
+    assert_eq!(world.replicas(&pos()), [6, 6, 0]);
+    world.site(2).is_cut = false;
+    world.run(15);
+    let mut smaller = world.hub.fleet(&pos()).unwrap().spec.clone();
+    smaller.split.replicas.insert("api".to_owned(), 4);
+    for (release, expected) in [("sick", [3, 3, 6]), ("two", [1, 1, 2])] {
+        world.deploy(release, smaller.clone());
+        world.run(30);
+        assert_eq!(world.replicas(&pos()), expected);
+    }
+}
+
+#[test]
+fn a_release_that_fits_nowhere_halts() {
+    let mut world = split(&[1, 1], 4, None);
+    (0..2).for_each(|index| world.site(index).room = Some(0));
+    world.deploy("two", world.hub.fleet(&pos()).unwrap().spec.clone());
+    world.run(40);
+    assert!(world.status().reason.contains("no room"), "{:?}", world.status());
+}

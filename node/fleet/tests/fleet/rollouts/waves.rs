@@ -204,3 +204,59 @@ fn old_releases_are_pruned_except_the_completed_one() {
     }
     assert!(world.plan(&pos(), "try29", spec("all", "1")).unwrap().edits.is_empty());
 }
+
+#[test]
+fn a_wave_of_offline_sites_is_skipped_unless_most_sites_are_offline() {
+    for (sites, phase) in [(2, FleetPhase::Complete), (3, FleetPhase::Rolling)] {
+        let mut world = World::running(sites);
+        (1..sites).for_each(|index| world.site(index).is_cut = true);
+        world.deploy("two", spec("all", "1"));
+        world.run(30);
+        assert_eq!((world.status().phase, world.with("two")), (phase, 1));
+    }
+}
+
+#[test]
+fn a_resumed_release_that_no_site_can_use_halts_again() {
+    for release in ["sick", "picky"] {
+        let mut world = World::running(2);
+        world.deploy(release, spec("all", "100%"));
+        world.run(30);
+        world.resume(&pos());
+        world.run(10);
+        assert_eq!(world.status().phase, FleetPhase::Halted, "{release}");
+    }
+}
+
+#[test]
+fn a_stuck_download_delays_a_wave_only_for_the_timeout() {
+    for stuck in 0..2 {
+        let mut world = World::running(2);
+        let mut report = world.site(stuck).summary();
+        (report.fleets[0].stage, report.fleets[0].message) =
+            (Stage::Downloading, "full disk".into());
+        world.site(stuck).lie = Some(report);
+        world.deploy("two", spec("all", "1"));
+        world.run(9);
+        assert_eq!(world.status().phase, FleetPhase::Rolling);
+        world.run(20);
+        assert_eq!(world.status().phase, FleetPhase::Complete);
+    }
+}
+
+#[test]
+fn a_fleet_neither_wakes_nor_believes_the_sites_outside_it() {
+    let mut world = World::new(3);
+    world.deploy("one", spec("name==s00000", "1"));
+    let mut before = world.hub.clone();
+    world.run(10);
+    let changed = before.follow(world.hub.records(), world.hub.serial());
+    assert!(!changed.all && changed.sites == [name(0)].into());
+    let mut lie = world.site(0).summary();
+    lie.fleets[0].number = 50;
+    for (liar, next) in [(1, 2), (0, 51)] {
+        world.site(liar).lie = Some(lie.clone());
+        world.run(2);
+        assert_eq!(ops::next_number(&world.hub, &world.heard, &pos()), next);
+    }
+}
