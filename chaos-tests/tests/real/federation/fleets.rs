@@ -125,7 +125,7 @@ async fn rollouts_pause_halt_and_survive_a_restore_of_the_hub() -> Result<()> {
     berlin.shows("swarm service ls | grep api_api", "3/3").await?;
     paris.cluster.node(0).restart()?;
     berlin.shows("swarm service ls | grep api_api", "2/2").await?;
-    lab.hub.run("swarm backup create --plain backup").await?;
+    lab.hub.run("swarm backup create --plain backup; swarm image save -o app.tar app:1").await?;
 
     lab.file("bad.yaml", "services: {web: {command: [/bin/missing]}}")?;
     let bad = "swarm fleet deploy pos -f compose.yaml -f bad.yaml --health-timeout 5s";
@@ -147,6 +147,7 @@ async fn rollouts_pause_halt_and_survive_a_restore_of_the_hub() -> Result<()> {
     ensure!(lab.hub.run("swarm fleet resume pos").await?.contains("release 6"));
     ensure!(!paris.run(SPEC).await?.contains("de_DE"));
 
+    lab.hub.run("swarm image load -i app.tar").await?;
     let night = "--window $(date -d 5hours +%H:00-%H:30) --soak 1h --timeout 3s";
     fails(
         &lab.hub.output(&format!("swarm fleet deploy pos -f compose.yaml {night}")).await?,
