@@ -37,6 +37,9 @@ async fn dev_runs_a_fleet_on_sites_and_leaves_nothing() -> Result<()> {
     let pid = i32::try_from(dev.id().context("no process")?)?;
     let tried = async {
         let hints = timeout(LONG, hints(dev.stdout.take().context("no output")?)).await??;
+        // A network starts a data plane, which outlives its daemon.
+        let hints =
+            hints.replace("swarm site ls", "swarm site ls; swarm --site lyon-2 network create n");
         run(scratch.path(), &hints.replace("--soak 5s", "")).await
     };
     let (said, running) = (tried.await, processes::of_node(scratch.path()));
@@ -46,7 +49,8 @@ async fn dev_runs_a_fleet_on_sites_and_leaves_nothing() -> Result<()> {
         ensure!(said.contains(expected), "no \"{expected}\" in {said}");
     }
     let left = processes::of_node(scratch.path())?;
-    ensure!(status.success() && running?.len() > 6 && left.is_empty(), "{status}: {left:?}");
+    ensure!(running?.iter().any(|it| it.command.contains("data-plane")), "no data plane ran");
+    ensure!(status.success() && left.is_empty(), "{status}: {left:?}");
     ensure!(fs::read_dir(scratch.path())?.next().is_none(), "files are left");
     Ok(())
 }

@@ -15,7 +15,7 @@ use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
 
 use crate::client::{Client, Endpoint};
-use crate::exit::Failure;
+use crate::exit::{Exit, Failure};
 use crate::hosting::launch::{self, Daemon};
 use crate::hosting::{backend, serving};
 use crate::output;
@@ -221,6 +221,13 @@ impl DevCluster {
             if let Err(failure) = backend::stop_tasks(&node.data_dir).await {
                 output::warning(&format!("{}: {failure}", node.data_dir.display()));
                 failed.get_or_insert(failure);
+            } else if let Err(failure) =
+                Box::pin(backend::remove_stopped(&node.data_dir, || ())).await
+                && failure.exit != Exit::NotFound
+            {
+                output::warning(&format!(
+                    "the networks and mounts of a node may be left: {failure}"
+                ));
             }
         }
         if let Some(failure) = failed {
