@@ -172,6 +172,7 @@ async fn start_parts(mut parts: Parts) -> Result<Node, AssemblyError> {
         mounts: Arc::new(VolumeMounts::new(&parts.data_dir)),
         storage: storage_quota::Ledger::default(),
         board: Late::new(),
+        problem_source: Default::default(),
         shipping: swarm_shipping::Shipper::new(parts.logs.clone(), parts.clock.clone(), parts.work),
         data_dir: parts.data_dir,
         description: parts.description,

@@ -9,7 +9,7 @@ use swarm_model::id::NodeId;
 use swarm_model::node::Role;
 use swarm_model::view::View;
 use swarm_net::rpc::Method;
-use swarm_net::stream::MessageStream;
+use swarm_net::transport::MessageStream;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 
 use crate::core::Core;

@@ -13,6 +13,7 @@ use crate::exit::Failure;
 
 /// Carry releases to sites without a link
 #[derive(Debug, Subcommand)]
+#[command(after_help = "Example:\n  swarm bundle create --sites kind==ship -o /media/usb")]
 pub(crate) enum Bundle {
     Create(create::Create),
     Apply(apply::Apply),

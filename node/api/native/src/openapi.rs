@@ -41,6 +41,7 @@ use super::{
         super::federation::bundles::write_receipt,
         super::federation::bundles::read_receipt,
         super::federation::agent::hold,
+        super::federation::agent::adopt,
         super::alerts::list,
         super::alerts::silences,
         super::alerts::silence,

@@ -395,6 +395,7 @@ export interface components {
             Verdict: components["schemas"]["Severity"];
         };
         FleetEntry: {
+            ByFiles: number;
             Created: components["schemas"]["Timestamp"];
             Failures: components["schemas"]["FleetFailure"][];
             Kind: components["schemas"]["ReleaseKind"];
@@ -404,6 +405,7 @@ export interface components {
             Releases: components["schemas"]["ReleaseEntry"][];
             Spec: components["schemas"]["FleetSpec"];
             Status: components["schemas"]["RolloutStatus"];
+            Unanswered: number;
             Unwell: {
                 [key: string]: number;
             };
@@ -944,6 +946,7 @@ export interface components {
             Kind: components["schemas"]["ReleaseKind"];
             Note: string;
             Number: number;
+            Phase: components["schemas"]["FleetPhase"];
         };
         ReleaseKind: "files" | "programs" | "removal";
         ReleaseStage: "downloading" | "waiting" | "ready" | "applying" | "soaking" | "done" | "restoring" | "failed" | "refused" | "skipped";
