@@ -74,10 +74,12 @@ async fn kubectl_manages_sites_and_fleets() -> Result<()> {
     hub.says("kubectl label site local kind=hub region=eu", "labeled").await?;
     hub.says("! sed s/==store/==hub/ fleet.yaml | kubectl apply -f -", "from berlin-7: to confirm")
         .await?;
-    hub.says("echo '      PIN: ${PIN:-0}' >>compose.yaml", "").await?;
-    hub.says(&format!("PIN=7 {DRIFT} && {FLEET}"), "2 1s").await?;
+    hub.says("echo '      PIN: ${PIN:-0}' >>compose.yaml && cp compose.yaml de.yaml", "").await?;
+    hub.says(&format!("PIN=7 {DRIFT} --override region==de:de.yaml && {FLEET}"), "2 1s").await?;
     let patch = r#"! kubectl patch fleet pos --type merge -p '{"spec": {"soak": "2s"}}'"#;
     hub.says(patch, "took PIN from its environment").await?;
+    hub.says("swarm site update berlin-7 --label-add region=fr", "de.yaml of fleet pos no longer")
+        .await?;
     hub.has_services(1).await?;
     hub.says("kubectl delete -f fleet.yaml && ! kubectl get fleet pos", "NotFound").await?;
     hub.has_services(0).await?;

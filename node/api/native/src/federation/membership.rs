@@ -108,7 +108,10 @@ pub(crate) async fn update_site(
     Json(request): Json<SiteChange>,
 ) -> Result<Response, ApiError> {
     params.allow(&[])?;
-    let changed = sites::update(&api.federation, &name(&reference)?, &request).boxed().await?;
+    let (fed, name) = (&api.federation, name(&reference)?);
+    let before = fed.hub();
+    let mut changed = sites::update(fed, &name, &request).boxed().await?;
+    changed.warnings.extend(super::lost_overrides::warnings(fed, &before, &name).await);
     Ok(answer::json(StatusCode::OK, &changed))
 }
 

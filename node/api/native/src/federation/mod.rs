@@ -9,6 +9,7 @@ pub(crate) mod fleet_deploy;
 mod fleet_plan;
 pub(crate) mod fleets;
 pub(crate) mod kinds;
+mod lost_overrides;
 pub(crate) mod membership;
 mod release_images;
 pub(crate) mod site_status;

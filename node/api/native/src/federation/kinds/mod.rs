@@ -53,7 +53,7 @@ impl HubKind {
     ) -> Result<Vec<String>, Refusal> {
         let api = native.api();
         let written = match self {
-            Self::Site => site::write(api, object, is_dry).boxed().await.map(|()| Vec::new()),
+            Self::Site => site::write(api, object, is_dry).boxed().await,
             Self::Fleet => fleet::write(api, object, is_dry).boxed().await,
         };
         written.map_err(refusal)

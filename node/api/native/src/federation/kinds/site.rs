@@ -9,6 +9,7 @@ use swarm_model::name::Name;
 
 use super::object::{compact, identify, metadata, named, part, ready, time, version};
 use crate::errors::ApiError;
+use crate::federation::lost_overrides;
 use crate::state::Api;
 
 /// The limit for annotations and field managers.
@@ -54,7 +55,7 @@ pub(super) fn read(api: &Api, name: &str) -> Result<Vec<Value>, ApiError> {
     Ok(all)
 }
 
-pub(super) async fn write(api: &Api, object: Value, is_dry: bool) -> Result<(), ApiError> {
+pub(super) async fn write(api: &Api, object: Value, is_dry: bool) -> Result<Vec<String>, ApiError> {
     let (name, hub): (Name, _) = (named(&object, "name")?, api.federation.hub());
     let mut site = hub.site(&name).cloned().ok_or_else(|| {
         ApiError::invalid(format!("site {name} has not joined: run `swarm hub join` on it first"))
@@ -97,5 +98,5 @@ pub(super) async fn write(api: &Api, object: Value, is_dry: bool) -> Result<(), 
     if !is_dry {
         api.federation.edit(edits).await?;
     }
-    Ok(())
+    Ok(lost_overrides::warnings(&api.federation, &hub, &name).await)
 }
