@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use quinn::{Endpoint, EndpointConfig, IdleTimeout, TokioRuntime, TransportConfig, VarInt};
-use quinn_proto::HashedConnectionIdGenerator;
+use quinn_proto::RandomConnectionIdGenerator;
 use ring::hmac;
 use swarm_model::public_key::PublicKey;
 use tokio::time::{Instant, timeout};
@@ -95,10 +95,9 @@ impl Listener {
             .incoming_buffer_size(STRANGER_WINDOW.into())
             .incoming_buffer_size_total(SOCKET_BUFFER as u64);
         let resets = hmac::Key::new(hmac::HMAC_SHA256, &key.derive("reset", manager));
-        let ids =
-            u64::from_be_bytes(*key.derive("ids", manager).first_chunk().expect("it has 32 bytes"));
         let mut config = EndpointConfig::new(Arc::new(resets));
-        config.cid_generator(move || Box::new(HashedConnectionIdGenerator::from_key(ids)));
+        // quinn's default has only 24 random bits. Among thousands of links, a new caller would get an id in use.
+        config.cid_generator(|| Box::new(RandomConnectionIdGenerator::new(8)));
         let endpoint = bind(address, config, Some(server))?;
         Ok(Self {
             endpoint,
