@@ -167,8 +167,9 @@ fn issue(hub: &Hub, reports: &dyn Reports, id: &FleetId, release: &Release) -> C
         let end = |number| (number, *old.fleet.ends.get(&number).unwrap_or(&old.fleet.phase));
         fleet.ends = hub.releases(id).map(|it| end(it.0)).collect();
         fleet.completed = old.fleet.completed.filter(runs);
-        fleet.previous =
-            has_passed.then_some(old.fleet.release).filter(runs).or(old.fleet.previous);
+        // A repeated rollback must not return to the release that the first one has left.
+        let good = release.returns_to.or(has_passed.then_some(old.fleet.release));
+        fleet.previous = good.filter(runs).or(old.fleet.previous);
         for (name, site) in hub.sites().filter(|_| *id != FleetId::upgrade()) {
             if old.selects(name, site) && !fleet.spec.sites.matches(name.as_str(), &site.labels) {
                 change.edits.push(removal(hub, id, name, true));
@@ -308,6 +309,7 @@ pub fn rollback(
         created: now,
         author: author.to_owned(),
         note: format!("rollback to {number}"),
+        returns_to: Some(number),
         ..earlier.clone()
     };
     Ok(issue(hub, reports, id, &release))

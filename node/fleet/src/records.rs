@@ -173,6 +173,8 @@ pub struct Release {
     pub author: String,
     /// Where it comes from, such as a commit.
     pub note: String,
+    /// For a rollback, the release whose files it has.
+    pub returns_to: Option<u64>,
 }
 
 impl Release {

@@ -128,6 +128,7 @@ impl Rollback {
                 spec,
                 note,
                 force: true,
+                returns_to: number,
                 now: *now,
                 confirm: Some(*confirm),
                 ..FleetRequest::default()

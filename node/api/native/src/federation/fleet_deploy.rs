@@ -257,6 +257,7 @@ impl Deploy<'_> {
             created: api.backend.now(),
             author: api.backend.caller().to_string(),
             note: request.note.clone(),
+            returns_to: request.returns_to,
             ..Release::default()
         };
         Ok(ops::deploy(hub, &hub::reports(&api.federation), id, release, sealed, request.force)?)

@@ -31,6 +31,8 @@ pub struct FleetRequest {
     /// Whether this release has no window and no soak, although the fleet keeps them.
     #[serde(default)]
     pub now: bool,
+    /// For a signed rollback, the release whose files these are.
+    pub returns_to: Option<u64>,
     /// The signature of the removal for each site that loses the fleet and requires a key.
     #[serde(default)]
     pub removals: BTreeMap<String, String>,

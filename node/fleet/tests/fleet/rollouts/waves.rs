@@ -260,3 +260,16 @@ fn a_fleet_neither_wakes_nor_believes_the_sites_outside_it() {
         assert_eq!(ops::next_number(&world.hub, &world.heard, &pos()), next);
     }
 }
+
+#[test]
+fn a_repeated_rollback_returns_to_the_same_files() {
+    let mut world = World::running(3);
+    world.deploy("two", spec("all", "100%"));
+    world.run(30);
+    assert_eq!(world.with("two"), 3);
+    for _ in 0..2 {
+        world.change(&[], ops::rollback(&world.hub, &world.heard, &pos(), None, "", THEN).unwrap());
+    }
+    world.run(30);
+    assert_eq!(world.with("one"), 3);
+}
