@@ -290,3 +290,24 @@ async fn a_restored_site_keeps_its_release_and_then_catches_up() -> Result<()> {
     lab.hub.run("swarm site rm plant").await?;
     reaches(&site, "first", "1 healthy 1 done").await.map(drop)
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn scaling_a_deployment_that_declares_no_replicas_is_no_drift() -> Result<()> {
+    if !super::lab::is_long_run() {
+        return Ok(());
+    }
+    let lab = Lab::start(1, 0).await?;
+    let site = lab.site("berlin-7", "kind=store").await?;
+    lab.hub.image("app:1", APP, 0).await?;
+    lab.file(
+        "shop.yaml",
+        MANIFESTS.replace("replicas: 1", "strategy: {rollingUpdate: {maxSurge: 100%}}"),
+    )?;
+    lab.hub.run("swarm fleet deploy shop -f shop.yaml --sites all --drift report").await?;
+    site.run("swarm service scale shop=3").await?;
+    tokio::time::sleep(2 * LOOK).await;
+    let status = site.run("swarm hub status").await?;
+    ensure!(!status.contains("differs"), "{status}");
+    site.run("swarm service update -d --env-add A=b shop").await?;
+    site.shows("swarm hub status", "differs").await.map(drop)
+}

@@ -105,7 +105,7 @@ async fn perform(daemon: &Api, change: Change) -> Result<Drift, Fault> {
     if matches!(step, Step::Start | Step::Enforce) {
         declare(&api, &home, objects, false).await.map_err(fault)?;
     }
-    Ok(drift(&planned))
+    Ok(drift(&planned, home.format))
 }
 
 fn render(content: &Content, values: Values, step: Step) -> Result<Objects, String> {
@@ -202,11 +202,15 @@ fn check_room(plan: &Forecast, split: &[String]) -> Result<(), Fault> {
     Err(Permanent(format!("the site has no room for service {}: {reason}", service.name)))
 }
 
-fn drift(planned: &ApplyAnswer) -> Drift {
+fn drift(planned: &ApplyAnswer, format: Format) -> Drift {
     let is_missing = |it: &&AppliedObject| {
         it.change == ObjectChange::Created && it.kind == Kind::Service.to_string()
     };
     let differs = |it: &&AppliedObject| match it.change {
+        // The translation derives this field from the current replicas, which an autoscaler may have changed.
+        ObjectChange::Updated if format == Format::Kubernetes => {
+            !matches!(&it.differences[..], [only] if only.field == "UpdateConfig.Parallelism")
+        }
         ObjectChange::Created | ObjectChange::Updated => true,
         // The network of an earlier release stays until the next change, because its tasks were still stopping.
         ObjectChange::Removed => it.kind != Kind::Network.to_string(),
