@@ -183,10 +183,10 @@ fn has_ended(fleet: &FleetEntry, release: u64) -> Result<bool, Failure> {
         FleetPhase::Halted => {
             let why = if failures.is_empty() { &status.reason } else { &failures };
             let undone = match fleet.kind {
-                ReleaseKind::Files => {
+                ReleaseKind::Files if status.counts.contains_key(&RolloutState::Failed) => {
                     "failed sites undo the release; for their logs, use `swarm --site SITE`\n"
                 }
-                ReleaseKind::Programs | ReleaseKind::Removal => "",
+                ReleaseKind::Files | ReleaseKind::Programs | ReleaseKind::Removal => "",
             };
             let next = match fleet.kind {
                 ReleaseKind::Removal => format!("see `swarm fleet status {name}`"),

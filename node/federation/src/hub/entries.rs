@@ -268,6 +268,8 @@ fn failures(status: &RolloutStatus) -> Vec<FleetFailure> {
     for row in &status.sites {
         let message = match row.state {
             RolloutState::Silent => "went silent after the start",
+            // After a halt, the site reports on its former release again.
+            RolloutState::Refused if row.message.is_empty() => &status.reason,
             RolloutState::Failed | RolloutState::Refused => &row.message,
             _ => continue,
         };
