@@ -11,9 +11,8 @@ use ring::signature::{ECDSA_P256_SHA256_ASN1_SIGNING as P256, EcdsaKeyPair};
 /// Signs with an unencrypted key in PEM: PKCS #8, or SEC 1 as `openssl ecparam -genkey` writes it.
 pub(crate) fn with_key(pem: &str, payload: &str) -> Result<String, String> {
     if pem.contains("ENCRYPTED") {
-        return Err(
-            "the key is encrypted: use --signer 'cosign sign-blob --key cosign.key -'".to_owned()
-        );
+        return Err("the key is encrypted: use --signer, as docs/fleet-files.md shows for cosign"
+            .to_owned());
     }
     let sign = || {
         let der = der(pem)?;

@@ -19,8 +19,10 @@ pub(crate) struct Adopt {
 impl Adopt {
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let client = global.client()?.everywhere();
-        let _status: HubStatus =
-            client.post("/v1/hub/adopt", &[("fleet", &self.fleet)], &()).await?;
+        let namespace = global.namespace()?.filter(|_| !self.fleet.contains('/'));
+        let fleet =
+            namespace.map_or_else(|| self.fleet.clone(), |it| format!("{it}/{}", self.fleet));
+        let _status: HubStatus = client.post("/v1/hub/adopt", &[("fleet", &fleet)], &()).await?;
         output::line(&self.fleet)
     }
 }

@@ -223,8 +223,12 @@ pub(super) fn is_adopted(view: &View, id: &FleetId) -> bool {
 /// When there is no such stack or set, or no quorum.
 pub async fn adopt(fed: &Federation, fleet: &str) -> Result<(), Error> {
     fed.manager()?;
-    let (id, view) = (fleet.parse::<FleetId>()?, fed.host().view());
+    let (mut id, view) = (fleet.parse::<FleetId>()?, fed.host().view());
     let terms = HubTerms::of(&view).ok_or_else(no_site)?;
+    // The hub's `default` may have another name here.
+    if id.namespace == terms.namespace(&Default::default()) {
+        id.namespace = Default::default();
+    }
     let (namespace, name) = (terms.namespace(&id.namespace), &id.name);
     let home = |format| Home { namespace: namespace.clone(), name: name.clone(), format };
     if [Format::Compose, Format::Native].map(home).iter().all(|it| it.members(&view).is_empty()) {
