@@ -63,12 +63,12 @@ async fn kubectl_manages_sites_and_fleets() -> Result<()> {
     hub.says("kubectl apply -f fleet.yaml", "unchanged").await?;
     hub.says(&format!("kubectl annotate fleet pos note=a && {FLEET}"), "1 100ms").await?;
 
-    let as_viewer = "token=$(swarm access-token create --for account:default/reader) && \
-        swarm grant add viewer --to account:default/reader && \
-        kubectl config set-credentials reader --token $token && kubectl --user reader get fleets -A -o yaml";
+    let as_viewer = "swarm update --api-listen on && swarm user invite reader | swarm context add reader - && \
+        swarm grant add viewer --to user:reader && swarm --context reader kubeconfig >reader && \
+        kubectl --kubeconfig reader get fleets -A -o yaml";
     let shown = hub.says(as_viewer, "kind==store").await?;
     ensure!(!shown.contains("REGION"), "a viewer sees the files: {shown}");
-    hub.says("! kubectl --user reader label site berlin-7 ring=canary", "Forbidden").await?;
+    hub.says("! kubectl --kubeconfig reader label site berlin-7 ring=canary", "Forbidden").await?;
 
     hub.says("! kubectl label site berlin-7 kind-", "would remove default/pos").await?;
     hub.says("kubectl label site local kind=hub region=eu", "labeled").await?;

@@ -59,8 +59,8 @@ async fn show(api: &Api, hub: &Hub, id: &FleetId) -> Result<Value, Error> {
     let (fleet, record) =
         hub.fleet(id).zip(hub.records().get(Fleet::key(id).as_str())).ok_or_else(missing)?;
     let release = hub.release(id, fleet.release).ok_or_else(missing)?;
-    let (status, is_removed) =
-        (hub::fleet(&api.federation, id)?.status, release.kind == ReleaseKind::Removal);
+    let hub::FleetEntry { status, unwell, .. } = hub::fleet(&api.federation, id)?;
+    let is_removed = release.kind == ReleaseKind::Removal;
     let mut object = declaration(api, hub, id).await?;
     if is_removed || check_reader(api, id).is_err() {
         // kubectl keeps a copy of the files in an annotation.
@@ -78,7 +78,7 @@ async fn show(api: &Api, hub: &Hub, id: &FleetId) -> Result<Value, Error> {
     }
     let is_ready = status.phase == FleetPhase::Complete && !is_removed;
     object["status"] = json!({
-        "phase": status.phase, "release": status.release, "sites": status.counts,
+        "phase": status.phase, "release": status.release, "sites": status.counts, "unwell": unwell,
         "conditions": ready(is_ready, &json!(status.phase), &status.reason),
     });
     Ok(object)
