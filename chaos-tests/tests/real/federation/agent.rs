@@ -305,7 +305,7 @@ async fn scaling_a_deployment_that_declares_no_replicas_is_no_drift() -> Result<
     )?;
     lab.hub.run("swarm fleet deploy shop -f shop.yaml --sites all --drift report").await?;
     site.run("swarm service scale shop=3").await?;
-    tokio::time::sleep(2 * LOOK).await;
+    sleep(2 * LOOK).await;
     let status = site.run("swarm hub status").await?;
     ensure!(!status.contains("differs"), "{status}");
     site.run("swarm service update -d --env-add A=b shop").await?;
