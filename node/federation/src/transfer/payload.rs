@@ -60,7 +60,7 @@ impl Payload {
     fn of_images(namespace: &Namespace, names: &mut dyn Iterator<Item = &String>) -> Self {
         Self {
             namespace: namespace.clone(),
-            images: names.flat_map(|it| it.parse()).collect(),
+            images: names.filter_map(|it| it.parse().ok()).collect(),
             programs: Vec::new(),
         }
     }
