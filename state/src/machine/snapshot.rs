@@ -217,10 +217,11 @@ impl Machine {
         // only after a costly failed attempt in each older format.
         let is_first = stored.histories.is_empty() && stored.runs.is_empty();
         let has_objects = !stored.objects.is_empty() || !stored.former_objects.is_empty();
-        let oldest = if !stored.namespaces.is_empty()
+        let oldest = if !stored.records.is_empty() {
+            Format::Eleventh
+        } else if !stored.namespaces.is_empty()
             || stored.alerts.is_some()
             || !stored.log_sinks.is_empty()
-            || !stored.records.is_empty()
         {
             Format::Tenth
         } else if stored.is_migrated {

@@ -25,11 +25,14 @@ pub enum Format {
     Ninth,
     /// Since 0.9.0: tenants, identities of tasks and groups.
     Tenth,
+    /// Since 0.10.0: sites and fleets.
+    Eleventh,
 }
 
 /// The formats from the third onwards, newest first. Each format is paired with the first release that can read
 /// it.
-const SINCE: [(Release, Format); 8] = [
+const SINCE: [(Release, Format); 9] = [
+    (Release(0, 10), Format::Eleventh),
     (Release(0, 9), Format::Tenth),
     (Release(0, 8), Format::Ninth),
     (Release(0, 7), Format::Eighth),
@@ -42,7 +45,7 @@ const SINCE: [(Release, Format); 8] = [
 
 impl Format {
     /// All formats, oldest first.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::First,
         Self::Second,
         Self::Third,
@@ -53,9 +56,10 @@ impl Format {
         Self::Eighth,
         Self::Ninth,
         Self::Tenth,
+        Self::Eleventh,
     ];
     /// The newest format, which can express every value.
-    pub const NEWEST: Self = Self::Tenth;
+    pub const NEWEST: Self = Self::Eleventh;
 
     /// The version byte of this format. `first` is the version byte of the first format.
     pub const fn version(self, first: u8) -> u8 {
@@ -93,7 +97,8 @@ mod tests {
         assert_eq!(Format::of_program("0.6.0"), Format::Seventh);
         assert_eq!(Format::of_program("0.7.0"), Format::Eighth);
         assert_eq!(Format::of_program("0.8.0"), Format::Ninth);
-        for new in ["0.9.0", "0.10.0-rc.1", "1.0.0", env!("CARGO_PKG_VERSION")] {
+        assert_eq!(Format::of_program("0.9.0"), Format::Tenth);
+        for new in ["0.10.0-rc.1", "1.0.0", env!("CARGO_PKG_VERSION")] {
             assert_eq!(Format::of_program(new), Format::NEWEST, "{new}");
         }
     }

@@ -99,7 +99,8 @@ impl<'de> Reader<'de> {
             | Format::Seventh
             | Format::Eighth
             | Format::Ninth
-            | Format::Tenth => {
+            | Format::Tenth
+            | Format::Eleventh => {
                 let outer = self.named;
                 self.named |= is_declaration(owner.0);
                 if self.named {

@@ -86,7 +86,8 @@ impl Writer {
             | Format::Seventh
             | Format::Eighth
             | Format::Ninth
-            | Format::Tenth => {
+            | Format::Tenth
+            | Format::Eleventh => {
                 self.named |= is_declaration(owner.0);
                 if self.named {
                     Layout::Named
