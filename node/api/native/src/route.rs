@@ -1,9 +1,12 @@
 //! A route of the API. A handler gets its state only here, after the gate has admitted the request.
 
+use std::sync::Arc;
+
 use axum::extract::Request;
 use axum::handler::Handler;
-use axum::response::IntoResponse as _;
+use axum::response::{IntoResponse as _, Response};
 use axum::routing::{MethodFilter, MethodRouter, on};
+use futures::future::BoxFuture;
 use http::Method;
 
 use swarm_access::Need;
@@ -18,17 +21,24 @@ pub(super) struct Route {
     pub(super) handler: MethodRouter,
 }
 
-fn route<T: 'static>(
-    method: Method,
-    path: &str,
-    need: Need,
-    handler: impl Handler<T, Api>,
-) -> Route {
+/// A handler without its type. Otherwise axum's layers are compiled for each route, which doubles the build time.
+type Erased = Arc<dyn Fn(Request, Api) -> BoxFuture<'static, Response> + Send + Sync>;
+
+/// A function that axum accepts as a handler.
+pub(super) trait Function<T>: Handler<T, Api, Future = BoxFuture<'static, Response>> {}
+
+impl<T, F: Handler<T, Api, Future = BoxFuture<'static, Response>>> Function<T> for F {}
+
+fn erased<T>(handler: impl Function<T>) -> Erased {
+    Arc::new(move |request, api| handler.clone().call(request, api))
+}
+
+fn route(method: Method, path: &str, need: Need, handler: Erased) -> Route {
     let guarded = move |mut request: Request| async move {
         let api: Api =
             request.extensions_mut().remove().expect("`Native::route` adds it to each request");
         match api.admit(need) {
-            Ok(api) => handler.call(request, api).await,
+            Ok(api) => handler(request, api).await,
             Err(error) => error.into_response(),
         }
     };
@@ -36,14 +46,14 @@ fn route<T: 'static>(
     Route { method, path: path.to_owned(), need, handler: on(filter, guarded) }
 }
 
-pub(super) fn get<T: 'static>(path: &str, need: Need, handler: impl Handler<T, Api>) -> Route {
-    route(Method::GET, path, need, handler)
+pub(super) fn get<T>(path: &str, need: Need, handler: impl Function<T>) -> Route {
+    route(Method::GET, path, need, erased(handler))
 }
 
-pub(super) fn post<T: 'static>(path: &str, need: Need, handler: impl Handler<T, Api>) -> Route {
-    route(Method::POST, path, need, handler)
+pub(super) fn post<T>(path: &str, need: Need, handler: impl Function<T>) -> Route {
+    route(Method::POST, path, need, erased(handler))
 }
 
-pub(super) fn delete<T: 'static>(path: &str, need: Need, handler: impl Handler<T, Api>) -> Route {
-    route(Method::DELETE, path, need, handler)
+pub(super) fn delete<T>(path: &str, need: Need, handler: impl Function<T>) -> Route {
+    route(Method::DELETE, path, need, erased(handler))
 }
