@@ -64,7 +64,7 @@ impl Office {
     }
 
     fn shell(&self, line: &str) -> Result<Command> {
-        let mut shell = Command::new("nsenter");
+        let mut shell = Command::new("/usr/bin/nsenter");
         shell.arg(format!(
             "--net=/run/netns/{}",
             self.site.network(&self.cluster.len().to_string())

@@ -371,7 +371,7 @@ async fn run_page(name: &str) -> Result<String> {
     let swarm = swarm_chaos::real::swarm()?;
     let folder = swarm.parent().context("the program is not in a folder")?;
     let path = std::env::var("PATH").unwrap_or_default();
-    let mut shell = Command::new("bash");
+    let mut shell = Command::new("/bin/bash");
     shell.args(["-euo", "pipefail", "-c", &script]);
     shell.env("PATH", format!("{}:{path}", folder.display()));
     output_of(&mut shell, scratch.path()).await

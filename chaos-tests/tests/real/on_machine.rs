@@ -15,7 +15,7 @@ const PATIENCE: Duration = Duration::from_secs(300);
 
 /// A command on the machine `number`. Of the caller's variables, it gets only `PATH`.
 pub(crate) fn command(site: &Site, number: usize, program: impl AsRef<OsStr>) -> Command {
-    let mut command = Command::new("nsenter");
+    let mut command = Command::new("/usr/bin/nsenter");
     command.arg(format!("--net=/run/netns/{}", site.network(&number.to_string()))).arg(program);
     command.env_clear().env("PATH", std::env::var_os("PATH").unwrap_or_default());
     command.stdin(Stdio::null()).kill_on_drop(true);

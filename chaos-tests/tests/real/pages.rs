@@ -34,7 +34,7 @@ pub(crate) async fn run(dir: &Path, line: &str) -> Result<String> {
     let swarm = swarm_chaos::real::swarm()?;
     let folder = swarm.parent().context("the program is not in a folder")?;
     let path = std::env::var("PATH").unwrap_or_default();
-    let run = Command::new("bash")
+    let run = Command::new("/bin/bash")
         .args(["-euo", "pipefail", "-c", line])
         .env("PATH", format!("{}:{path}", folder.display()))
         .env("SWARM_DATA_DIR", dir)

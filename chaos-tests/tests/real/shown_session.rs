@@ -34,7 +34,7 @@ async fn the_session_with_a_bad_update_matches_the_page() -> Result<()> {
     let program = swarm()?;
     let folder = program.parent().context("the program is not in a folder")?;
     let path = std::env::var("PATH").unwrap_or_default();
-    let run = Command::new("bash")
+    let run = Command::new("/bin/bash")
         .args(["-c", "exec bash -v \"$0\" 2>&1"])
         .arg(&session)
         .env("PATH", format!("{}:{path}", folder.display()))

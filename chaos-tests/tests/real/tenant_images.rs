@@ -88,7 +88,7 @@ impl Office {
     }
 
     fn shell(&self, machine: usize, line: &str) -> Result<Command> {
-        let mut shell = Command::new("nsenter");
+        let mut shell = Command::new("/usr/bin/nsenter");
         shell.arg(format!("--net=/run/netns/{}", self.site.network(&machine.to_string())));
         shell.args(["bash", "-c", &format!("{PRELUDE}{line}")]).current_dir(self.cluster.scratch());
         shell.env_clear().env("PROGRAM", swarm()?).env("PATH", std::env::var("PATH")?);

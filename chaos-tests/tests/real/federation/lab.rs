@@ -159,7 +159,7 @@ impl Place {
 
     /// Runs a script on the gateway. Its interfaces are `br0` and, on a site, `wan`.
     pub(crate) fn on_gateway(&self, script: &str) -> Result<String> {
-        let mut shell = std::process::Command::new("nsenter");
+        let mut shell = std::process::Command::new("/usr/bin/nsenter");
         let done = shell.arg(self.enter("switch")).args(["sh", "-ec", script]).output()?;
         ensure!(done.status.success(), "{script}: {}", String::from_utf8_lossy(&done.stderr));
         Ok(String::from_utf8(done.stdout)?)
@@ -169,7 +169,7 @@ impl Place {
     pub(crate) fn command(&self, node: usize, line: &str) -> Result<Command> {
         let program = swarm()?;
         let folder = program.parent().context("the program is not in a folder")?;
-        let mut shell = Command::new("nsenter");
+        let mut shell = Command::new("/usr/bin/nsenter");
         shell.arg(self.enter(node)).args(["bash", "-euo", "pipefail", "-c", line]);
         shell.env_clear().env("PATH", format!("{}:{}", folder.display(), std::env::var("PATH")?));
         shell.env("HOME", self.cluster.scratch()).env("NO_COLOR", "1").env("SWARM_SYSTEMD", "0");

@@ -74,10 +74,15 @@ impl Shell {
     }
 
     fn command(&self, line: &str) -> Command {
-        let path = std::env::var("PATH").unwrap_or_default();
-        let mut command = Command::new("nsenter");
+        let mut path = std::env::var("PATH").unwrap_or_default();
+        // With a bare name and another PATH, each start would copy this process.
+        let mut command = Command::new("/usr/bin/nsenter");
         command.args([&self.network, "bash", "-euo", "pipefail", "-c", line]);
         command.current_dir(&self.home).stdin(Stdio::null()).kill_on_drop(true).env_clear();
+        if let Ok(tools) = std::env::var("SWARM_KUBERNETES") {
+            path = format!("{tools}/bin:{path}");
+            command.env("SWARM_KUBERNETES", tools);
+        }
         command.env("PATH", format!("{}:{path}", self.path("bin").display()));
         command.env("HOME", &self.home).env("SWARM_DATA_DIR", self.path("n0"));
         command.env("SCRIPTS", Path::new(env!("CARGO_MANIFEST_DIR")).join("../.ci"));
@@ -135,6 +140,13 @@ impl Shell {
         let _runtime = self.runtime.enter();
         let file = File::create(self.path(file))?;
         Ok(self.command(&format!("exec {line}")).stdout(file.try_clone()?).stderr(file).spawn()?)
+    }
+
+    /// Runs a program that has its own time limit. Returns whether it has succeeded, and its output.
+    pub(super) fn attempt(&self, line: &str) -> Result<(bool, String)> {
+        let status = self.block_on(self.spawn(line, "attempt.log")?.wait())?;
+        let said = fs::read(self.path("attempt.log"))?;
+        Ok((status.success(), String::from_utf8_lossy(&said).into_owned()))
     }
 
     /// Waits until a file has the pattern.
