@@ -45,7 +45,7 @@ impl Action {
     /// `verb` on a Kubernetes object.
     pub fn on_key(verb: &'static str, key: &ResourceKey) -> Self {
         let (kind, group) = key.kind.split_once('.').unwrap_or((&key.kind, ""));
-        let plural = resources::plural(kind);
+        let plural = if group.is_empty() { resources::plural(kind) } else { kind.to_owned() };
         Self {
             verb: verb.into(),
             group: resources::group_of(&plural)
@@ -87,7 +87,8 @@ impl Action {
         if let Some(resource) = resources::OF_TENANTS.into_iter().find(is_meant) {
             return Ok(Self::new(verb, resource, namespace.as_ref()));
         }
-        let namespace = namespace.filter(|_| resources::is_namespaced(plural));
+        let namespace = namespace
+            .filter(|_| !resources::is_built_in(group) || resources::is_namespaced(plural));
         Ok(Self {
             verb: verb.into(),
             group: group.to_owned().into(),
@@ -145,7 +146,9 @@ impl Action {
         let is_part =
             |(_, part)| rule.resources.iter().any(|it| it.strip_prefix("*/") == Some(part));
         has(&rule.verbs, &self.verb)
-            && has(&rule.groups, &self.group)
+            && (has(&rule.groups, &self.group)
+                // Both groups have the same events.
+                || self.is_on(resources::EVENTS) && has(&rule.groups, resources::EVENTS_GROUP))
             && (has(&rule.resources, &self.resource)
                 || self.resource.split_once('/').is_some_and(is_part))
     }

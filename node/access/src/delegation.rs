@@ -140,6 +140,9 @@ impl Judge<'_> {
                 if grant.sites.is_some() {
                     self.holds(grant.namespace.as_ref(), &roles::PROXY)?;
                 }
+                for rules in roles::extensions(self.access, &grant.role) {
+                    self.holds(grant.namespace.as_ref(), rules)?;
+                }
                 match roles::rules(self.access, &grant.role) {
                     Some(rules) => self.holds(grant.namespace.as_ref(), rules),
                     None if self.rights.is_admin() => Ok(()),

@@ -22,6 +22,10 @@ impl Granted {
         for grant in access.grants_of(to).filter(|it| it.sites.is_none()) {
             let Some(rules) = roles::rules(access, &grant.role) else { continue };
             all.push((grant.namespace.clone(), rules.clone()));
+            all.extend(
+                roles::extensions(access, &grant.role)
+                    .map(|it| (grant.namespace.clone(), it.clone())),
+            );
             // A chart that binds `view` to its service account expects the content of ConfigMaps.
             if is_program && grant.binding.is_some() && roles::hide_values(rules) {
                 all.push((grant.namespace.clone(), roles::VALUES.clone()));

@@ -26,6 +26,9 @@ pub const WRITES: [&str; 5] = [CREATE, UPDATE, PATCH, DELETE, DELETE_COLLECTION]
 /// The API group of roles and bindings.
 pub const RBAC: &str = "rbac.authorization.k8s.io";
 
+/// The second API group of events.
+pub(crate) const EVENTS_GROUP: &str = "events.k8s.io";
+
 /// A kind of object, or a part of one, as rules name it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Resource {
@@ -204,12 +207,12 @@ pub fn plural(kind: &str) -> String {
 }
 
 /// The built-in kinds of Kubernetes: the API group, the plurals with namespaces, and those without.
-const KUBERNETES: [(&str, &str, &str); 17] = [
+const KUBERNETES: [(&str, &str, &str); 23] = [
     ("*", "*", ""),
     ("", "pods services configmaps secrets persistentvolumeclaims serviceaccounts", "nodes"),
     (
         "",
-        "replicationcontrollers endpoints events limitranges resourcequotas",
+        "replicationcontrollers endpoints events limitranges resourcequotas podtemplates",
         "namespaces persistentvolumes",
     ),
     ("apps", "deployments statefulsets daemonsets replicasets controllerrevisions", ""),
@@ -218,8 +221,22 @@ const KUBERNETES: [(&str, &str, &str); 17] = [
     ("policy", "poddisruptionbudgets", ""),
     ("networking.k8s.io", "ingresses networkpolicies", "ingressclasses"),
     ("discovery.k8s.io", "endpointslices", ""),
-    ("storage.k8s.io", "", "storageclasses csidrivers"),
-    ("authentication.k8s.io", "", "tokenreviews"),
+    ("storage.k8s.io", "", "storageclasses csidrivers csinodes volumeattachments"),
+    ("certificates.k8s.io", "", "certificatesigningrequests"),
+    ("authentication.k8s.io", "", "tokenreviews selfsubjectreviews"),
+    (
+        "authorization.k8s.io",
+        "localsubjectaccessreviews",
+        "subjectaccessreviews selfsubjectaccessreviews selfsubjectrulesreviews",
+    ),
+    ("coordination.k8s.io", "leases", ""),
+    (EVENTS_GROUP, "", ""),
+    ("metrics.k8s.io", "", ""),
+    (
+        "admissionregistration.k8s.io",
+        "",
+        "validatingadmissionpolicies validatingadmissionpolicybindings",
+    ),
     ("node.k8s.io", "", "runtimeclasses"),
     ("apiextensions.k8s.io", "", "customresourcedefinitions"),
     ("apiregistration.k8s.io", "", "apiservices"),
@@ -241,7 +258,12 @@ pub fn group_of(plural: &str) -> Option<&'static str> {
     KUBERNETES.iter().find(|it| has(it.1, plural) || has(it.2, plural)).map(|it| it.0)
 }
 
-/// Whether the objects of a resource have namespaces. Unknown resources do.
+/// Whether an API group is closed to custom resources.
+pub fn is_built_in(group: &str) -> bool {
+    !group.contains('.') || KUBERNETES.iter().any(|it| it.0 == group)
+}
+
+/// Whether the objects of a built-in resource have namespaces. Unknown resources do.
 pub fn is_namespaced(plural: &str) -> bool {
     !KUBERNETES.iter().any(|it| has(it.2, plural))
         && !ALL.iter().any(|it| it.name == plural && !it.is_namespaced)

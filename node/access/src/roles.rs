@@ -43,6 +43,7 @@ const LADDER: [(&str, &[Row]); 5] = [
             (READ, "swarm", "alerts"),
             (READ, "networking.k8s.io", "*"),
             (READ, "discovery.k8s.io", "endpointslices"),
+            (READ, "events.k8s.io", "events"),
             (READ, "storage.k8s.io", "storageclasses"),
             (READ, "scheduling.k8s.io", "priorityclasses"),
             (READ, "swarm", "logsinks"),
@@ -71,11 +72,15 @@ const LADDER: [(&str, &[Row]); 5] = [
             (READ, "", "secrets"),
             (WRITE, "", "secrets persistentvolumeclaims/data"),
             ("get create", "", "pods/exec pods/attach pods/portforward"),
+            ("get create update patch", "", "pods/proxy services/proxy"),
             (WRITE, "apps", APPS),
             (WRITE, "batch", "jobs cronjobs"),
             (WRITE, "autoscaling", "horizontalpodautoscalers"),
             (WRITE, "policy", "poddisruptionbudgets"),
             (WRITE, "networking.k8s.io", ROUTING),
+            (READ, "coordination.k8s.io", "leases"),
+            (WRITE, "coordination.k8s.io", "leases"),
+            (WRITE, "events.k8s.io", "events"),
             (WRITE, "swarm", "networks images"),
             (WRITE, "swarm", "fleets"),
             ("create", "swarm", "builds images/pull images/push"),
@@ -132,7 +137,38 @@ pub fn built_in(name: &str) -> Option<&'static Arc<[Rule]>> {
 
 /// The rules of a built-in or stored role.
 pub fn rules<'a>(access: &'a Access, role: &RoleName) -> Option<&'a Arc<[Rule]>> {
-    built_in(&role.name).filter(|_| role.namespace.is_none()).or_else(|| access.roles().get(role))
+    let is_global = role.namespace.is_none();
+    let found = built_in(&role.name).filter(|_| is_global).or_else(|| access.roles().get(role));
+    found.or_else(|| (is_global && role.name == "system:auth-delegator").then(|| &*REVIEWS))
+}
+
+/// Lets a program check the tokens and the rights of its own clients.
+static REVIEWS: LazyLock<Arc<[Rule]>> = LazyLock::new(|| {
+    let rows = [
+        ("create", "authentication.k8s.io", "tokenreviews"),
+        ("create", "authorization.k8s.io", "subjectaccessreviews"),
+    ];
+    rows.iter().map(rule).collect()
+});
+
+/// The stored roles that extend `viewer`, `editor` and `owner`, usually to custom resources.
+pub const EXTENSIONS: [&str; 3] =
+    ["system:aggregate-to-view", "system:aggregate-to-edit", "system:aggregate-to-admin"];
+
+/// The rules that a grant of `role` gives in addition to [`rules`].
+pub(crate) fn extensions<'a>(
+    access: &'a Access,
+    role: &RoleName,
+) -> impl Iterator<Item = &'a Arc<[Rule]>> {
+    let count = match &*role.name {
+        _ if role.namespace.is_some() => 0,
+        "view" | "viewer" | "operator" => 1,
+        "edit" | "editor" => 2,
+        "owner" => 3,
+        _ => 0,
+    };
+    let names = EXTENSIONS.into_iter().take(count);
+    names.filter_map(|it| access.roles().get(&RoleName { namespace: None, name: it.to_owned() }))
 }
 
 /// Whether `rules` allow every action.

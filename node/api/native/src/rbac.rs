@@ -2,6 +2,7 @@
 //! stores them. An object that is only stored, as by earlier versions, has no effect.
 
 use serde::Deserialize;
+use serde_json::Value;
 
 use swarm_access::roles;
 use swarm_model::access::{
@@ -39,6 +40,8 @@ struct Body {
     rules: Vec<PolicyRule>,
     subjects: Vec<Reference>,
     role_ref: Reference,
+    metadata: Value,
+    aggregation_rule: Value,
 }
 
 #[derive(Default, Deserialize)]
@@ -163,6 +166,20 @@ impl Mapping<'_> {
         }
     }
 
+    /// Whether a ClusterRole changes which roles it collects, or which collect it. That passes rights on.
+    fn regroups(&self, key: &ResourceKey, new: &Body) -> bool {
+        let old = self
+            .pass
+            .view()
+            .resources
+            .get(key)
+            .and_then(|it| serde_json::from_str(&it.spec.body).ok());
+        let old: Body = old.unwrap_or_default();
+        key.namespace.is_empty()
+            && (old.metadata["labels"] != new.metadata["labels"]
+                || old.aggregation_rule != new.aggregation_rule)
+    }
+
     fn role(&mut self, key: &ResourceKey, body: Option<Body>) {
         let rule = |it: PolicyRule| Rule {
             verbs: it.verbs,
@@ -170,9 +187,18 @@ impl Mapping<'_> {
             resources: it.resources,
             names: it.resource_names,
         };
-        let rules: Option<Vec<Rule>> = body.map(|it| it.rules.into_iter().map(rule).collect());
         let name = role_name(namespace(key), &key.name);
-        if self.access.roles().get(&name).map(|it| &**it) != rules.as_deref() {
+        let is_regrouped = body.as_ref().is_some_and(|it| self.regroups(key, it));
+        if is_regrouped && body.as_ref().is_some_and(|it| !it.aggregation_rule.is_null()) {
+            // The role can collect any rule, so its author has to hold them all. The next edit replaces this one.
+            let [verbs, groups, resources] = [(); 3].map(|()| vec!["*".to_owned()]);
+            self.push(AccessEdit::PutRole(
+                name.clone(),
+                vec![Rule { verbs, groups, resources, names: Vec::new() }],
+            ));
+        }
+        let rules: Option<Vec<Rule>> = body.map(|it| it.rules.into_iter().map(rule).collect());
+        if is_regrouped || self.access.roles().get(&name).map(|it| &**it) != rules.as_deref() {
             self.push(match rules {
                 Some(rules) => AccessEdit::PutRole(name, rules),
                 None => AccessEdit::RemoveRole(name),
