@@ -2,7 +2,7 @@
 
 use swarm_model::similar::meant;
 
-use crate::table::Effect::{self, Differs, Ignored, Refused};
+use crate::table::Effect::{self, Differs, Refused, Same};
 
 /// The error text for a kustomization.
 pub(crate) const NO_KUSTOMIZE: &str =
@@ -20,17 +20,22 @@ pub(crate) struct Kind {
 pub(crate) const RBAC: &str = "rbac.authorization.k8s.io/v1";
 const ADMISSION: &str = "admissionregistration.k8s.io/v1";
 const NETWORKING: &str = "networking.k8s.io/v1";
-const NO_ROUTER: Effect =
-    Ignored("no HTTP router runs: publish the Service with type NodePort or LoadBalancer");
-const NO_EXTENSIONS: Effect = Refused("there is no API of Kubernetes that it could extend");
-const BY_SELECTOR: Effect = Refused("a Service only routes to the pods that it selects");
+const ROUTED: Effect = Differs("served by an ingress controller that you install, such as Traefik");
+const NO_CSI: Effect = Refused(
+    "there are no CSI plug-ins: use the default StorageClass, or a PersistentVolume with nfs",
+);
+const NO_AGGREGATION: Effect = Refused(
+    "there are no aggregated APIs: use a CustomResourceDefinition; metrics.k8s.io is built in",
+);
+const NO_POLICIES: Effect =
+    Refused("use x-kubernetes-validations in the definition of the kind, or a validating webhook");
 const REPLICATED: Effect = Differs("a replicated service");
 
 const fn kind(name: &'static str, versions: &'static str, effect: Effect) -> Kind {
     Kind { name, versions, effect }
 }
 
-/// All known kinds. For each kind that is neither ignored nor refused, `table/fields.txt` lists the fields under
+/// All known kinds. For each kind that is neither [plain](is_plain) nor refused, `table/fields.txt` lists the fields under
 /// the kind's name.
 pub(crate) const KINDS: &[Kind] = &[
     kind("Deployment", "apps/v1", REPLICATED),
@@ -45,7 +50,7 @@ pub(crate) const KINDS: &[Kind] = &[
     kind("ConfigMap", "v1", Differs("variables and configs of the services that use it")),
     kind("Secret", "v1", Differs("a secret for each key")),
     kind("PersistentVolumeClaim", "v1", Differs("a volume")),
-    kind("PersistentVolume", "v1", Differs("a directory of the node for its claim")),
+    kind("PersistentVolume", "v1", Differs("a directory of a node, or an NFS share")),
     kind("Namespace", "v1", Differs("a namespace; it need not be declared")),
     kind("HorizontalPodAutoscaler", "autoscaling/v2 autoscaling/v1", Differs("autoscaling")),
     kind("PodDisruptionBudget", "policy/v1", Differs("`--min-available`")),
@@ -54,27 +59,38 @@ pub(crate) const KINDS: &[Kind] = &[
     kind("RoleBinding", RBAC, Differs("grants")),
     kind("ClusterRole", RBAC, Differs("a role")),
     kind("ClusterRoleBinding", RBAC, Differs("grants")),
-    kind("Ingress", NETWORKING, NO_ROUTER),
-    kind("IngressClass", NETWORKING, NO_ROUTER),
+    kind("Ingress", NETWORKING, ROUTED),
+    kind("IngressClass", NETWORKING, ROUTED),
     kind(
         "StorageClass",
         "storage.k8s.io/v1",
         Differs("its `reclaimPolicy`; each volume is a directory of a node"),
     ),
-    kind("PriorityClass", "scheduling.k8s.io/v1", Ignored("only the two system classes count")),
+    kind("PriorityClass", "scheduling.k8s.io/v1", Same),
     kind("ResourceQuota", "v1", Differs("the quota of its namespace")),
     kind("LimitRange", "v1", Differs("the default limits of its namespace")),
-    kind("NetworkPolicy", NETWORKING, Refused("all pods reach each other")),
-    kind("Endpoints", "v1", BY_SELECTOR),
-    kind("EndpointSlice", "discovery.k8s.io/v1", BY_SELECTOR),
+    kind("NetworkPolicy", NETWORKING, Same),
+    kind("Endpoints", "v1", Same),
+    kind("EndpointSlice", "discovery.k8s.io/v1", Differs("its IPv4 addresses are routed")),
     kind("Node", "v1", Refused("nodes join with `swarm join`")),
-    kind("Event", "v1 events.k8s.io/v1", Refused("only the cluster creates events")),
-    kind("RuntimeClass", "node.k8s.io/v1", Refused("there is one container runtime")),
-    kind("CSIDriver", "storage.k8s.io/v1", Refused("there are no CSI plugins")),
-    kind("CustomResourceDefinition", "apiextensions.k8s.io/v1", NO_EXTENSIONS),
-    kind("APIService", "apiregistration.k8s.io/v1", NO_EXTENSIONS),
-    kind("MutatingWebhookConfiguration", ADMISSION, NO_EXTENSIONS),
-    kind("ValidatingWebhookConfiguration", ADMISSION, NO_EXTENSIONS),
+    kind("Event", "v1 events.k8s.io/v1", Same),
+    kind("Lease", "coordination.k8s.io/v1", Same),
+    kind("PodTemplate", "v1", Same),
+    kind("RuntimeClass", "node.k8s.io/v1", Differs("stored; all pods use the built-in runtime")),
+    kind("CSIDriver", "storage.k8s.io/v1", NO_CSI),
+    kind("CSINode", "storage.k8s.io/v1", NO_CSI),
+    kind("VolumeAttachment", "storage.k8s.io/v1", NO_CSI),
+    kind(
+        "CertificateSigningRequest",
+        "certificates.k8s.io/v1",
+        Refused("create users with `swarm user invite`"),
+    ),
+    kind("CustomResourceDefinition", "apiextensions.k8s.io/v1", Same),
+    kind("APIService", "apiregistration.k8s.io/v1", NO_AGGREGATION),
+    kind("ValidatingAdmissionPolicy", ADMISSION, NO_POLICIES),
+    kind("ValidatingAdmissionPolicyBinding", ADMISSION, NO_POLICIES),
+    kind("MutatingWebhookConfiguration", ADMISSION, Same),
+    kind("ValidatingWebhookConfiguration", ADMISSION, Same),
 ];
 
 /// Each kind that can be applied, once for each of its API versions; the preferred version comes first.
@@ -101,11 +117,24 @@ pub fn why_unknown(kind: &str, version: &str) -> Option<String> {
     Some(format!("{field}: {reason}"))
 }
 
+/// Whether the objects of a stored kind need no translation. A custom kind is stored as `PLURAL.GROUP`.
+pub fn is_plain(kind: &str) -> bool {
+    const PLAIN: &str = "CustomResourceDefinition Endpoints EndpointSlice Event Ingress IngressClass Lease \
+        MutatingWebhookConfiguration NetworkPolicy PodTemplate PriorityClass RuntimeClass \
+        ValidatingWebhookConfiguration";
+    kind.contains('.') || PLAIN.split(' ').any(|it| it == kind)
+}
+
 /// Whether objects of this kind are in namespaces.
 pub fn has_namespace(kind: &str) -> bool {
-    let is_global =
-        matches!(kind, "Namespace" | "PersistentVolume" | "Node" | "CSIDriver" | "Site");
-    let is_extension = matches!(kind, "CustomResourceDefinition" | "APIService")
+    let is_global = matches!(
+        kind,
+        "Namespace" | "PersistentVolume" | "Node" | "Site" | "CertificateSigningRequest"
+    );
+    let is_extension = matches!(
+        kind,
+        "CustomResourceDefinition" | "APIService" | "CSIDriver" | "CSINode" | "VolumeAttachment"
+    ) || kind.starts_with("ValidatingAdmissionPolicy")
         || kind.ends_with("WebhookConfiguration");
     !is_global && !is_extension && !kind.starts_with("Cluster") && !kind.ends_with("Class")
 }
@@ -122,7 +151,7 @@ pub(crate) fn find(name: &str, version: &str) -> Result<&'static Kind, (&'static
     let reason = match (known, right) {
         (Some(kind), _) if kind.versions.split(' ').any(|it| it == version) => return Ok(kind),
         _ if name == "Kustomization" => NO_KUSTOMIZE.to_owned(),
-        _ if is_custom => format!("{version} is not supported: custom resources need an operator"),
+        _ if is_custom => format!("the kind {name} does not exist in {version}"),
         (_, Some(right)) if version.contains("beta") || version.contains("alpha") => {
             return Err((
                 "apiVersion",

@@ -8,7 +8,9 @@ use swarm_access::resources::{
 };
 
 use crate::call::Call;
+use crate::definition::Definition;
 use crate::reply::Error;
+use crate::resource::split_namespace;
 
 /// The subresources that open a session, whatever the method is.
 const SESSIONS: [&str; 3] = ["exec", "attach", "portforward"];
@@ -30,11 +32,11 @@ pub(crate) fn admit(call: &mut Call) -> Result<(), Error> {
         ["apis", group, _version, rest @ ..] => (*group, rest),
         _ => return Ok(()),
     };
-    let (namespace, plural, rest) = match rest {
-        [] => return Ok(()),
-        [plural] if ABOUT_ONESELF.contains(plural) => return Ok(()),
-        ["namespaces", namespace, plural, rest @ ..] => (*namespace, *plural, rest),
-        [plural, rest @ ..] => ("", *plural, rest),
+    let is_custom = !resources::is_built_in(group);
+    let (namespace, plural, rest) = match split_namespace(rest) {
+        (_, []) => return Ok(()),
+        ("", [plural]) if !is_custom && ABOUT_ONESELF.contains(plural) => return Ok(()),
+        (namespace, [plural, rest @ ..]) => (namespace, *plural, rest),
     };
     let [name, part] = [0, 1].map(|at| rest.get(at).copied().unwrap_or_default());
     let verb = match call.method {
@@ -48,11 +50,22 @@ pub(crate) fn admit(call: &mut Call) -> Result<(), Error> {
         Method::DELETE => DELETE,
         _ => UPDATE,
     };
-    let action = action(verb, group, [namespace, plural, name, part]);
+    // A list or watch that selects one name needs the right for that name only.
+    let is_listing = name.is_empty() && (verb == LIST || verb == WATCH) && plural != "namespaces";
+    let fields = crate::selector::fields(call.get("fieldSelector")).unwrap_or_default();
+    let named = crate::filter::only_name(&fields).filter(|_| is_listing).unwrap_or(name);
+    let action = action(verb, group, [namespace, plural, named, part]);
     let spans_namespaces = action.is_read()
         && namespace.is_empty()
         && name.is_empty()
-        && (resources::is_namespaced(plural) || plural == "namespaces");
+        && match is_custom {
+            true => Definition::named(
+                &call.node.0.translating().backend().view(),
+                &format!("{plural}.{group}"),
+            )
+            .is_some_and(|it| it.is_namespaced),
+            false => resources::is_namespaced(plural) || plural == "namespaces",
+        };
     call.node.0 = call.node.0.admit_named(&action, spans_namespaces)?;
     // The handlers would apply these verbs to the whole object.
     if !part.is_empty() && (verb == WATCH || verb == DELETE) {
@@ -71,6 +84,8 @@ pub(crate) fn action(
     [namespace, plural, name, part]: [&str; 4],
 ) -> Action {
     let namespace = match plural {
+        // A custom kind without namespaces is not served under the path of one.
+        _ if !resources::is_built_in(group) => namespace,
         // The members of a namespace may read it, but not change it.
         "namespaces" if resources::READS.contains(&verb) => name,
         _ if resources::is_namespaced(plural) => namespace,

@@ -56,10 +56,10 @@ async fn read(call: &Call, kind: HubKind, target: Target) -> Result<Reply, Error
         (source.target, json!({"resourceVersion": hub_watch::version(&items).to_string()}));
     Ok(reply::ok(&match (target.name.is_empty(), &items[..]) {
         (false, []) => return Err(target.not_found()),
-        _ if call.wants_table => show::table(target.resource.kind, items, metadata),
+        _ if call.wants_table => show::table(target.resource.kind(), items, metadata),
         (false, [object, ..]) => object.clone(),
         (true, _) => json!({
-            "kind": format!("{}List", target.resource.kind), "apiVersion": target.resource.version,
+            "kind": format!("{}List", target.resource.kind()), "apiVersion": target.resource.version(),
             "metadata": metadata, "items": items,
         }),
     }))

@@ -15,7 +15,7 @@ use crate::call::Call;
 use crate::filter::Filter;
 use crate::node::Node;
 use crate::reply::{self, Error, Reply};
-use crate::resource::{Resource, Target};
+use crate::resource::Target;
 use crate::show;
 
 /// The shortest pause between comparisons. A watch of many objects works for at most a twentieth of the time.
@@ -62,7 +62,8 @@ struct Watch {
 
 pub(crate) fn start(call: &Call, source: Source, objects: Vec<Value>) -> Reply {
     let (since, now) = (call.get("resourceVersion").parse().unwrap_or(0_u64), version(&objects));
-    let Resource { kind, version } = source.target.resource;
+    let resource = source.target.resource.clone();
+    let (kind, version) = (resource.kind(), resource.version());
     let mut watch =
         Watch { source, wants_table: call.wants_table, sent: BTreeMap::new(), pause: PAUSE };
     if since != 0 && !call.is("sendInitialEvents") {
@@ -121,7 +122,7 @@ impl Watch {
         let gone =
             before.values().map(|it| ("DELETED", serde_json::from_str(it).unwrap_or_default()));
         let shown = |object| match self.wants_table {
-            true => show::table(self.source.target.resource.kind, vec![object], json!({})),
+            true => show::table(self.source.target.resource.kind(), vec![object], json!({})),
             false => object,
         };
         gone.chain(changes).map(|(what, object)| event(what, &shown(object))).collect()

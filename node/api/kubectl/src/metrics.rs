@@ -26,9 +26,9 @@ const WINDOW: &str = "10s";
 /// # Errors
 /// When `target` names one object and that object has no metrics, or when the native API refuses a request.
 pub(crate) async fn answer(call: &Call, target: &Target) -> Result<Reply, Error> {
-    let (filter, kind) = (Filter::of(call, target)?, target.resource.kind);
+    let (filter, kind) = (Filter::of(call, target)?, target.resource.kind());
     let used: UsageReport = parse(&call.node.get("/v1/usage").await?)?;
-    let snapshot = Snapshot::read(&call.node).await?;
+    let snapshot = Snapshot::within(&call.node, &target.namespace).await?;
     let (tasks, now) = (pods::tasks(&snapshot), SystemClock.now().to_string());
     let by_task: BTreeMap<_, _> = used.tasks.iter().map(|it| (it.task, it)).collect();
     let metrics = |object: &Value| {

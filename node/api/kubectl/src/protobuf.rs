@@ -8,7 +8,10 @@ use swarm_model::units::Timestamp;
 
 const DAMAGED: &str = "the protobuf encoding is damaged";
 
-/// A value on the wire. Kubernetes uses only these two wire types.
+/// The schemas in a definition can contain each other.
+const DEPTH_MAX: usize = 60;
+
+/// A value on the wire. A floating-point number has eight bytes.
 #[derive(Clone, Copy)]
 pub(crate) enum Wire<'a> {
     Varint(u64),
@@ -43,10 +46,11 @@ fn varint(bytes: &mut &[u8]) -> Option<u64> {
 
 /// Takes the next field, and returns its number and its value.
 fn field<'a>(bytes: &mut &'a [u8]) -> Result<(u64, Wire<'a>), String> {
-    let (tag, number) = varint(bytes).zip(varint(bytes)).ok_or(DAMAGED)?;
+    let tag = varint(bytes).ok_or(DAMAGED)?;
+    let number = if tag & 7 == 1 { 8 } else { varint(bytes).ok_or(DAMAGED)? };
     let value = match tag & 7 {
         0 => Some(Wire::Varint(number)),
-        2 => usize::try_from(number).ok().and_then(|it| bytes.split_off(..it)).map(Wire::Bytes),
+        1 | 2 => usize::try_from(number).ok().and_then(|it| bytes.split_off(..it)).map(Wire::Bytes),
         other => {
             return Err(format!("field number {} has unsupported wire type {other}", tag >> 3));
         }
@@ -120,39 +124,46 @@ pub(crate) fn object(body: &[u8]) -> Result<Value, String> {
     let (version, kind) = (text(version)?, text(kind)?);
     let message = schema::message(kind, version)
         .ok_or_else(|| format!("the kind {kind:?} is not supported in protobuf"))?;
-    let mut object = value(message, content.ok_or(DAMAGED)?)?;
+    let mut object = value(message, content.ok_or(DAMAGED)?, 0)?;
     (object["apiVersion"], object["kind"]) = (version.into(), kind.into());
     Ok(object)
 }
 
-/// Decodes one value of the schema type `form`. The depth of the recursion is limited, because no message type of
-/// the schema contains itself.
-fn value(form: &str, wire: Wire<'_>) -> Result<Value, String> {
+/// Decodes one value of the schema type `form`.
+fn value(form: &str, wire: Wire<'_>, depth: usize) -> Result<Value, String> {
     let int = |wire: Option<Wire<'_>>| wire.map_or(Ok(0), Wire::int);
     Ok(match form {
         "text" => wire.text()?.into(),
         "bytes" => STANDARD.encode(wire.bytes()?).into(),
         "bool" => (wire.int()? != 0).into(),
         "int" => wire.int()?.into(),
+        "float" => {
+            let number = f64::from_le_bytes(*wire.bytes()?.first_chunk().ok_or(DAMAGED)?);
+            // A whole number has no fraction in JSON.
+            serde_json::from_str(&number.to_string()).map_err(|error| error.to_string())?
+        }
         "quantity" => text(parts::<1>(wire, "Quantity")?[0])?.into(),
         "int-or-text" => {
             let [is_text, number, name] = parts(wire, "IntOrString")?;
             if int(is_text)? == 0 { int(number)?.into() } else { text(name)?.into() }
         }
-        "time" => match parts(wire, "Time")? {
+        "time" | "microtime" => match parts(wire, "Time")? {
             [None, _] => Value::Null,
-            [seconds, _nanos] => {
+            [seconds, nanos] => {
                 let seconds = u64::try_from(int(seconds)?).unwrap_or_default();
-                time(Timestamp::from_millis(seconds.saturating_mul(1000))).into()
+                let whole = time(Timestamp::from_millis(seconds.saturating_mul(1000)));
+                let fraction = format!(".{:06}Z", int(nanos)? / 1000);
+                if form == "time" { whole } else { whole.replace('Z', &fraction) }.into()
             }
         },
-        "json" => match text(parts::<1>(wire, "FieldsV1")?[0])? {
+        "json" | "any" => match text(parts::<1>(wire, "FieldsV1")?[0])? {
             "" => Value::Null,
             text => serde_json::from_str(text).map_err(|error| error.to_string())?,
         },
+        _ if depth > DEPTH_MAX => return Err(format!("more than {DEPTH_MAX} levels are nested")),
         message => {
             let mut fields = Map::new();
-            add_fields(&mut fields, message, wire.bytes()?)?;
+            add_fields(&mut fields, message, wire.bytes()?, depth + 1)?;
             fields.into()
         }
     })
@@ -167,6 +178,7 @@ fn add_fields(
     fields: &mut Map<String, Value>,
     message: &str,
     mut bytes: &[u8],
+    depth: usize,
 ) -> Result<(), String> {
     let members = schema::members(message).unwrap_or_default();
     while !bytes.is_empty() {
@@ -174,9 +186,10 @@ fn add_fields(
         let member = members.iter().find(|it| it.number == number);
         let member = member.ok_or_else(|| unknown(number, message))?;
         if member.is_inline() {
-            add_fields(fields, member.form, wire.bytes()?)?;
+            add_fields(fields, member.form, wire.bytes()?, depth)?;
         } else {
-            add_field(fields, member, wire).map_err(|why| format!("{}: {why}", member.name))?;
+            add_field(fields, member, wire, depth)
+                .map_err(|why| format!("{}: {why}", member.name))?;
         }
     }
     Ok(())
@@ -186,14 +199,20 @@ fn add_field(
     fields: &mut Map<String, Value>,
     member: &Member,
     wire: Wire<'_>,
+    depth: usize,
 ) -> Result<(), String> {
     if member.form.starts_with("{}") {
         let [key, item] = parts(wire, "a map entry")?;
-        let item = value(member.item(), item.unwrap_or(Wire::Bytes(&[])))?;
+        let item = value(member.item(), item.unwrap_or(Wire::Bytes(&[])), depth)?;
         fields.entry(member.name).or_insert(Value::Null)[text(key)?] = item;
         return Ok(());
     }
-    let item = value(member.item(), wire)?;
+    let inner =
+        member.union().map_or(Ok(Some(wire)), |number| first_field(wire.bytes()?, number))?;
+    let item = match inner {
+        Some(wire) => value(member.item(), wire, depth)?,
+        None => matches!(first_field(wire.bytes()?, 1)?, Some(Wire::Varint(1))).into(),
+    };
     if member.form.starts_with("[]") {
         if let Value::Array(items) = fields.entry(member.name).or_insert_with(|| json!([])) {
             items.push(item);

@@ -1,4 +1,4 @@
-//! `kubectl auth can-i` and `whoami`, answered by the function that decides requests.
+//! `kubectl auth can-i`, `whoami` and the access reviews of programs, answered by the function that decides requests.
 
 use http::StatusCode;
 use serde_json::{Value, json};
@@ -6,11 +6,13 @@ use swarm_access::resources::{LIST, READS, WRITES};
 use swarm_access::{Action, Rights};
 use swarm_model::access::{Grantee, Rule, group_name};
 use swarm_model::namespace::Namespace;
+use swarm_model::resource::ResourceKey;
 
 use crate::body_fields::Sent;
 use crate::call::Call;
 use crate::reply::{self, Error, Reply};
 use crate::resource::Resource;
+use crate::structural::{items, text};
 
 pub(crate) const AUTHENTICATION: &str = "authentication.k8s.io/v1";
 pub(crate) const AUTHORIZATION: &str = "authorization.k8s.io/v1";
@@ -58,6 +60,12 @@ pub(crate) fn user_info(rights: &Rights) -> Value {
 
 /// The rights of a user with these groups.
 fn rights_of(call: &Call, user: &str, groups: &[String]) -> Rights {
+    let (name, subjects) = subjects(call, user, groups);
+    Rights::of_subjects(&call.node.0.backend().access(), name, subjects.into_iter())
+}
+
+/// The native name of a user, and the subjects whose grants the user has.
+fn subjects(call: &Call, user: &str, groups: &[String]) -> (String, Vec<Grantee>) {
     let name = match user.strip_prefix(SERVICE_ACCOUNT) {
         Some(rest) => format!("account:{}", rest.replace(':', "/")),
         None => format!("user:{user}"),
@@ -66,7 +74,7 @@ fn rights_of(call: &Call, user: &str, groups: &[String]) -> Rights {
     let account =
         name.parse().ok().and_then(|it| Some(Grantee::Account(access.account_named(&it)?.id)));
     let groups = groups.iter().take(GROUPS_MAX).filter_map(|it| Grantee::group(it));
-    Rights::of_subjects(&access, name, account.into_iter().chain(groups))
+    (name, account.into_iter().chain(groups).collect())
 }
 
 /// The rights that a question in `namespace` is about: those of `--as`, or else the client's own.
@@ -88,16 +96,7 @@ fn asked(call: &Call, namespace: Option<&Namespace>) -> Result<Rights, Error> {
 /// When the body is damaged, or the node refuses.
 pub(crate) fn access(call: &Call) -> Result<Reply, Error> {
     let spec = Sent::of(call)?.part("spec", 2)?;
-    let (attributes, url) =
-        (spec.part("resourceAttributes", 1)?, spec.part("nonResourceAttributes", 2)?);
-    let text = |name, number| attributes.text(name, number);
-    let parts =
-        [text("namespace", 1)?, text("resource", 5)?, text("name", 7)?, text("subresource", 6)?];
-    let action = crate::access::action(
-        &text("verb", 2)?,
-        &text("group", 3)?,
-        parts.each_ref().map(String::as_str),
-    );
+    let (action, url) = (action_of(&spec)?, spec.part("nonResourceAttributes", 2)?);
     // The paths without a resource are open to every known caller.
     let decision = if url.text("verb", 2)? == "get" {
         Ok(())
@@ -107,6 +106,70 @@ pub(crate) fn access(call: &Call) -> Result<Reply, Error> {
     let reason = decision.as_ref().err().map(ToString::to_string).unwrap_or_default();
     let status = json!({"allowed": decision.is_ok(), "reason": reason});
     Ok(review(AUTHORIZATION, "SelfSubjectAccessReview", &status))
+}
+
+fn action_of(spec: &Sent<'_>) -> Result<Action, Error> {
+    let attributes = spec.part("resourceAttributes", 1)?;
+    let text = |name, number| attributes.text(name, number);
+    let parts =
+        [text("namespace", 1)?, text("resource", 5)?, text("name", 7)?, text("subresource", 6)?];
+    Ok(crate::access::action(
+        &text("verb", 2)?,
+        &text("group", 3)?,
+        parts.each_ref().map(String::as_str),
+    ))
+}
+
+/// Tells a program whether one of its own clients has a right. With `place`, it may ask only about that namespace.
+///
+/// # Errors
+/// When the body is damaged, or asks about another place.
+pub(crate) fn of_subject(call: &Call, place: Option<&str>) -> Result<Reply, Error> {
+    let spec = Sent::of(call)?.part("spec", 2)?;
+    let (action, url) = (action_of(&spec)?, spec.part("nonResourceAttributes", 2)?);
+    let (user, groups, path) =
+        (spec.text("user", 3)?, spec.texts("groups", 4)?, url.text("path", 1)?);
+    if place.is_some()
+        && (action.namespace.as_ref().map(Namespace::as_str) != place || !path.is_empty())
+    {
+        return Err(Error::bad(
+            "spec.resourceAttributes.namespace must match the namespace of the request",
+        ));
+    }
+    let rights = rights_of(call, &user, &groups);
+    let is_allowed = match path.is_empty() {
+        true => rights.allows(&action),
+        false => {
+            rights.is_admin()
+                || has_url(call, subjects(call, &user, &groups).1, &url.text("verb", 2)?, &path)
+        }
+    };
+    let kind = if place.is_some() { "LocalSubjectAccessReview" } else { "SubjectAccessReview" };
+    Ok(review(AUTHORIZATION, kind, &json!({"allowed": is_allowed})))
+}
+
+/// Whether a ClusterRole of the subjects has `path` in `nonResourceURLs`. Programs protect their metrics that way.
+fn has_url(call: &Call, subjects: Vec<Grantee>, verb: &str, path: &str) -> bool {
+    let (access, view) = (call.node.0.backend().access(), call.node.0.backend().view());
+    let has = |list: &Value, word: &str| {
+        items(list)
+            .iter()
+            .map(text)
+            .any(|it| it.strip_suffix('*').map_or(it == word, |it| word.starts_with(it)))
+    };
+    let grants = subjects.into_iter().flat_map(|it| access.grants_of(it));
+    let grants = grants.filter(|it| {
+        it.namespace.is_none() && it.sites.is_none() && access.roles().contains_key(&it.role)
+    });
+    let names = grants.map(|it| it.role.name.trim_start_matches("kubernetes:"));
+    names.filter_map(|it| view.resources.get(&ResourceKey::new("ClusterRole", "", it))).any(
+        |role| {
+            let role: Value = serde_json::from_str(&role.spec.body).unwrap_or_default();
+            items(&role["rules"])
+                .iter()
+                .any(|it| has(&it["verbs"], verb) && has(&it["nonResourceURLs"], path))
+        },
+    )
 }
 
 /// Lists the rights of the client.
@@ -123,11 +186,11 @@ pub(crate) fn rules(call: &Call) -> Result<Reply, Error> {
             let has = |verb: &&str| rule.verbs.iter().any(|it| it == "*" || it == verb);
             rule.verbs = READS.into_iter().filter(has).map(str::to_owned).collect();
         }
-        for resource in Resource::all() {
+        for resource in Resource::all_built_in() {
             let (group, plural) = (resource.group().0, resource.plural());
             let is_allowed = |verb: &&str| {
                 rights
-                    .predict(&crate::access::action(verb, group, [&namespace, &plural, "", ""]))
+                    .predict(&crate::access::action(verb, group, [&namespace, plural, "", ""]))
                     .is_ok()
             };
             let verbs = if is_allowed(&"*") {
@@ -138,7 +201,7 @@ pub(crate) fn rules(call: &Call) -> Result<Reply, Error> {
             rules.push(Rule {
                 verbs,
                 groups: vec![group.to_owned()],
-                resources: vec![plural],
+                resources: vec![plural.to_owned()],
                 names: Vec::new(),
             });
         }

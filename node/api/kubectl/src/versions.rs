@@ -1,7 +1,21 @@
-//! Converts autoscalers between their two API versions. All other kinds have only one version. Pure.
+//! Converts objects between API versions. Of the built-in kinds, only autoscalers and events have two.
 
 use serde_json::{Value, json};
 
+use crate::node::Node;
+use crate::reply::Error;
+use crate::resource::Resource;
+
+/// The fields of an event that `v1` and `events.k8s.io/v1` name differently.
+pub(crate) const EVENT_FIELDS: [(&str, &str); 7] = [
+    ("involvedObject", "regarding"),
+    ("message", "note"),
+    ("reportingComponent", "reportingController"),
+    ("source", "deprecatedSource"),
+    ("firstTimestamp", "deprecatedFirstTimestamp"),
+    ("lastTimestamp", "deprecatedLastTimestamp"),
+    ("count", "deprecatedCount"),
+];
 pub(crate) const AUTOSCALER: &str = "HorizontalPodAutoscaler";
 const FIRST: &str = "autoscaling/v1";
 const SECOND: &str = "autoscaling/v2";
@@ -14,12 +28,59 @@ pub(crate) fn cpu_percent(autoscaler: &Value) -> u64 {
     convert(autoscaler.clone(), FIRST)["spec"][TARGET].as_u64().unwrap_or(DEFAULT_PERCENT)
 }
 
-/// Converts an object to another API version of its kind.
+/// Converts objects of any kind to the version of `wanted`.
+///
+/// # Errors
+/// When a conversion webhook fails.
+pub(crate) async fn convert_all(
+    node: &Node,
+    wanted: &Resource,
+    objects: &mut [Value],
+) -> Result<(), Error> {
+    if wanted.custom().is_some() {
+        return crate::conversion::convert(node, wanted, objects).await;
+    }
+    objects.iter_mut().for_each(|it| *it = convert(it.take(), wanted.version()));
+    Ok(())
+}
+
+/// Whether [`convert_all`] would leave a stored object as it is.
+pub(crate) fn is_as_stored(wanted: &Resource, record: &swarm_model::resource::Resource) -> bool {
+    let rest = record.spec.body.strip_prefix(r#"{"apiVersion":""#);
+    let has_version =
+        rest.and_then(|it| it.strip_prefix(wanted.version())).is_some_and(|it| it.starts_with('"'));
+    match (wanted.definition(), wanted.kind()) {
+        // A newer definition may have other defaults.
+        (Some(it), _) => has_version && record.meta.version > it.record.meta.version,
+        (None, AUTOSCALER) => has_version,
+        (None, kind) => kind != "Event" || wanted.version() == "v1",
+    }
+}
+
+/// The version in which an object is stored, if its kind is built in and has two.
+fn storage(object: &Value) -> Option<&'static str> {
+    match (object["kind"].as_str()?, object["apiVersion"].as_str()?) {
+        (AUTOSCALER, FIRST | SECOND) => Some(SECOND),
+        ("Event", "v1" | "events.k8s.io/v1") => Some("v1"),
+        _ => None,
+    }
+}
+
+/// Converts an object of a built-in kind to another API version.
 pub(crate) fn convert(mut object: Value, version: &str) -> Value {
-    if object["kind"] != AUTOSCALER || object["apiVersion"] == version {
+    let Some(storage) = storage(&object).filter(|_| object["apiVersion"] != version) else {
+        return object;
+    };
+    object["apiVersion"] = version.into();
+    if let ("v1", Value::Object(fields)) = (storage, &mut object) {
+        for (core, own) in EVENT_FIELDS {
+            let (from, to) = if version == "v1" { (own, core) } else { (core, own) };
+            if let Some(value) = fields.remove(from) {
+                fields.insert(to.to_owned(), value);
+            }
+        }
         return object;
     }
-    object["apiVersion"] = version.into();
     let Some(Value::Object(spec)) = object.get_mut("spec") else { return object };
     if version == FIRST {
         spec.remove("behavior");
@@ -40,7 +101,10 @@ pub(crate) fn convert(mut object: Value, version: &str) -> Value {
 
 /// Converts an object to the API version that it is stored in.
 pub(crate) fn stored(object: Value) -> Value {
-    convert(object, SECOND)
+    match storage(&object) {
+        Some(version) => convert(object, version),
+        None => object,
+    }
 }
 
 /// The stored form of `new`, which replaces the stored object `old`. If `new` is in version 1, which lacks
@@ -48,7 +112,7 @@ pub(crate) fn stored(object: Value) -> Value {
 /// unless the CPU target has changed.
 pub(crate) fn replacing(old: &Value, new: Value) -> Value {
     if new["apiVersion"] != FIRST || !new["spec"].is_object() {
-        return new;
+        return stored(new);
     }
     let has_same_target = convert(old.clone(), FIRST)["spec"][TARGET] == new["spec"][TARGET];
     let mut new = stored(new);

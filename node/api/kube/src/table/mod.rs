@@ -1,7 +1,7 @@
 //! The table of the fields of Kubernetes objects. It gives each field's type, and says whether the field is
 //! honoured, ignored with a warning, or refused.
 //!
-//! `fields.txt` has the rows. Validation, the OpenAPI schemas and the support matrix of docs/kubernetes.md are
+//! `fields.txt` has the rows. Validation, the OpenAPI schemas and docs/kubernetes-reference.md are
 //! derived from that file.
 
 mod matrix;
@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 pub use matrix::matrix;
-pub use openapi::add_schemas;
+pub use openapi::{add_plain_schemas, add_schemas};
 
 /// The effect of a field, or of a kind of object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

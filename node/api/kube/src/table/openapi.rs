@@ -10,8 +10,7 @@ use super::{Effect, Field, TYPES};
 use crate::kinds::KINDS;
 use crate::names::hash;
 
-const STATUS: &str =
-    "Ignored in requests. The cluster sets the parts of the status that it has information for.";
+const STATUS: &str = "Set by the cluster, and through the subresource `status`.";
 const OWN: &str = "See docs/fleet-kinds.md.";
 
 /// The source of the descriptions for the fields of a message.
@@ -22,6 +21,17 @@ enum Source<'a> {
     /// The table has no rows for the message's fields, so each field gets the description of the enclosing field
     /// or kind.
     Enclosing(&'a str),
+    /// No descriptions. The message has the same name as in Kubernetes.
+    Plain,
+}
+
+/// Like [`add_schemas`] for a kind and its API version, but without descriptions. `None` adds only the metadata.
+pub fn add_plain_schemas(schemas: &mut Map<String, Value>, kind: Option<(&str, &str)>) {
+    let message = kind.map_or(Some("ObjectMeta"), |it| schema::message(it.0, it.1));
+    let name = message.map(|it| add_message(schemas, it, Source::Plain));
+    if let Some((name, (kind, version))) = name.zip(kind) {
+        name_kind(&mut schemas[&name], kind, version, "");
+    }
 }
 
 /// Adds the schema of a kind, and the schemas that it refers to.
@@ -44,6 +54,7 @@ pub fn add_schemas(schemas: &mut Map<String, Value>, kind: &str, version: &str) 
     };
     let source = match TYPES.contains_key(kind) {
         true => Source::Table(known.name),
+        false if crate::is_plain(kind) => Source::Plain,
         false => Source::Enclosing(&about),
     };
     let name = add_message(schemas, message, source);
@@ -75,14 +86,18 @@ fn add_message(schemas: &mut Map<String, Value>, message: &str, source: Source<'
     let (name, rows) = match source {
         Source::Table(owner) => (format!("{owner}.{message}"), &TYPES[owner][..]),
         Source::Enclosing(about) => (format!("{:x}.{message}", hash(about)), &[][..]),
+        Source::Plain => (schema::full_name(message), &[][..]),
     };
     if schemas.contains_key(&name) {
         return name;
     }
+    // A message may contain itself.
+    schemas.insert(name.clone(), Value::Null);
     let (mut properties, mut required) = (Map::new(), Vec::new());
     for member in schema::json_members(message) {
         let row = rows.iter().find(|it| it.name == member.name);
         let about = match (row, source) {
+            (_, Source::Plain) => String::new(),
             _ if member.name == "status" && member.form != "text" => STATUS.to_owned(),
             (Some(row), _) if row.effect == Effect::Same && TYPES.contains_key(row.item()) => {
                 "Each of its fields says what it does.".to_owned()
@@ -93,7 +108,10 @@ fn add_message(schemas: &mut Map<String, Value>, message: &str, source: Source<'
         required.extend(row.filter(|it| it.is_required).map(|it| it.name));
         properties.insert(member.name.to_owned(), property(schemas, member, row, &about));
     }
-    let mut schema = json!({"type": "object", "properties": properties});
+    let mut schema = json!({"type": "object"});
+    if !properties.is_empty() {
+        schema["properties"] = properties.into();
+    }
     if !required.is_empty() {
         schema["required"] = required.into();
     }
@@ -108,9 +126,12 @@ fn property(
     about: &str,
 ) -> Value {
     let form = row.map_or("any", Field::item);
-    let source =
-        if TYPES.contains_key(form) { Source::Table(form) } else { Source::Enclosing(about) };
-    let mut item = item(schemas, member.item(), source);
+    let source = match about {
+        "" => Source::Plain,
+        _ if TYPES.contains_key(form) => Source::Table(form),
+        _ => Source::Enclosing(about),
+    };
+    let mut item = item(schemas, member.union().map_or(member.item(), |_| "any"), source);
     if let Some(words) = row.and_then(Field::words) {
         item["enum"] = words.collect();
     }
@@ -131,6 +152,9 @@ fn property(
         property["x-kubernetes-list-type"] = "map".into();
         property["x-kubernetes-list-map-keys"] = keys.into();
     }
+    if member.is_set() {
+        property["x-kubernetes-list-type"] = "set".into();
+    }
     if member.is_atomic() {
         property["x-kubernetes-map-type"] = "atomic".into();
     }
@@ -146,12 +170,14 @@ fn item(schemas: &mut Map<String, Value>, form: &str, source: Source<'_>) -> Val
     let name = match form {
         "text" => return json!({"type": "string"}),
         "bytes" => return json!({"type": "string", "format": "byte"}),
-        "time" => return json!({"type": "string", "format": "date-time"}),
+        "float" => return json!({"type": "number"}),
+        "any" => return json!({}),
+        "time" | "microtime" => return json!({"type": "string", "format": "date-time"}),
         "bool" => return json!({"type": "boolean"}),
         "int" => return json!({"type": "integer"}),
         "json" => return json!({"type": "object"}),
-        "quantity" => text_or("Quantity", "number"),
-        "int-or-text" => text_or("IntOrString", "integer"),
+        "quantity" => text_or("io.k8s.apimachinery.pkg.api.resource.Quantity", "number"),
+        "int-or-text" => text_or("io.k8s.apimachinery.pkg.util.intstr.IntOrString", "integer"),
         message => add_message(schemas, message, source),
     };
     json!({"allOf": [{"$ref": format!("#/components/schemas/{name}")}]})

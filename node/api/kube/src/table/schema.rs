@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use serde_json::Value;
 use swarm_model::similar::meant;
 
 /// A field of a message.
@@ -16,8 +15,8 @@ pub struct Member {
     pub number: u64,
     /// Its name in JSON.
     pub name: &'static str,
-    /// `text`, `bytes`, `bool`, `int`, `time`, `quantity`, `int-or-text`, `json` or the name of a message. A list
-    /// has the prefix `[]`, and a map has the prefix `{}`.
+    /// `text`, `bytes`, `bool`, `int`, `float`, `time`, `microtime`, `quantity`, `int-or-text`, `json`, `any` or
+    /// the name of a message. A list has the prefix `[]`, and a map has the prefix `{}`.
     pub form: &'static str,
     flags: &'static str,
 }
@@ -43,6 +42,21 @@ impl Member {
         self.flag("atomic").is_some()
     }
 
+    /// Whether server-side apply merges this list by the values of its items.
+    pub fn is_set(&self) -> bool {
+        self.flag("set").is_some()
+    }
+
+    /// Whether this integer has 64 bits instead of 32.
+    pub fn is_wide(&self) -> bool {
+        self.flag("wide").is_some()
+    }
+
+    /// If the value may also be a list (1) or a truth value (2): its number in the message that wraps it.
+    pub fn union(&self) -> Option<u64> {
+        self.flag("union=")?.parse().ok()
+    }
+
     /// The fields that identify an item of this list, with their defaults. A list without keys is atomic.
     pub fn keys(&self) -> impl Iterator<Item = (&'static str, Option<&'static str>)> {
         let keys = self.flag("keys=").into_iter().flat_map(|keys| keys.split(','));
@@ -56,7 +70,8 @@ impl Member {
     }
 }
 
-static MESSAGES: LazyLock<BTreeMap<&str, Vec<Member>>> = LazyLock::new(|| {
+/// The package and the fields of each message.
+static MESSAGES: LazyLock<BTreeMap<&str, (&str, Vec<Member>)>> = LazyLock::new(|| {
     let row = |line: &'static str| {
         let mut parts = line.splitn(4, ' ');
         let [number, name, form, flags] = [(); 4].map(|()| parts.next().unwrap_or_default());
@@ -64,7 +79,9 @@ static MESSAGES: LazyLock<BTreeMap<&str, Vec<Member>>> = LazyLock::new(|| {
     };
     let message = |text: &'static str| {
         let mut lines = text.lines();
-        (lines.next().unwrap_or_default(), lines.map(row).collect())
+        let head = lines.next().unwrap_or_default();
+        let (name, package) = head.split_once(' ').unwrap_or((head, ""));
+        (name, (package, lines.map(row).collect()))
     };
     let files = [include_str!("schema.txt"), include_str!("own_schema.txt")];
     files.into_iter().flat_map(|it| it.split("\n== ").skip(1)).map(message).collect()
@@ -72,14 +89,27 @@ static MESSAGES: LazyLock<BTreeMap<&str, Vec<Member>>> = LazyLock::new(|| {
 
 /// The name of the message for a kind in an API version like `apps/v1`.
 pub fn message(kind: &str, version: &str) -> Option<&'static str> {
-    let qualified = format!("{}.{kind}", version.replace('/', "."));
+    let qualified = format!("{}.{kind}", version.replace(".k8s.io", "").replace('/', "."));
     let found = MESSAGES.get_key_value(&*qualified).or_else(|| MESSAGES.get_key_value(kind));
     found.map(|(name, _)| *name)
 }
 
 /// The fields of a message in its protobuf form; `None` if `message` does not name a message.
 pub fn members(message: &str) -> Option<&'static [Member]> {
-    MESSAGES.get(message).map(Vec::as_slice)
+    MESSAGES.get(message).map(|it| &it.1[..])
+}
+
+/// The name of a message in the OpenAPI documents of Kubernetes.
+pub(super) fn full_name(message: &str) -> String {
+    let name = message.rsplit('.').next().unwrap_or(message);
+    match MESSAGES.get(message).map_or("", |it| it.0) {
+        "" => format!("swarm.v1.{name}"),
+        "meta.v1" => format!("io.k8s.apimachinery.pkg.apis.meta.v1.{name}"),
+        "apiextensions.v1" => {
+            format!("io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.{name}")
+        }
+        package => format!("io.k8s.api.{package}.{name}"),
+    }
 }
 
 /// The fields of a message in its JSON form.
@@ -96,35 +126,10 @@ pub fn member(message: &str, name: &str) -> Option<&'static Member> {
     })
 }
 
-/// An error message for each field in `object` that does not exist in Kubernetes. The status is not checked.
-pub fn unknown_fields(object: &Value) -> Vec<String> {
-    let text = |name| object[name].as_str().unwrap_or_default();
-    let mut found = Vec::new();
-    if let Some(message) = message(text("kind"), text("apiVersion")) {
-        find_unknown(object, message, "", &mut found);
-    }
-    found
-}
-
-fn find_unknown(value: &Value, message: &str, path: &str, found: &mut Vec<String>) {
-    let (Some(fields), Some(_)) = (value.as_object(), members(message)) else { return };
-    let is_resource = member(message, "metadata").is_some();
-    for (name, value) in fields {
-        match (member(message, name), value) {
-            _ if is_resource && ["apiVersion", "kind", "status"].contains(&name.as_str()) => {}
-            (Some(member), Value::Array(items)) => {
-                for (at, item) in items.iter().enumerate() {
-                    find_unknown(item, member.item(), &format!("{path}{name}[{at}]."), found);
-                }
-            }
-            (Some(member), _) => find_unknown(value, member.form, &format!("{path}{name}."), found),
-            (None, _) => {
-                let names: Vec<&str> = json_members(message).iter().map(|it| it.name).collect();
-                let hint = meant(name, &names).map(|it| format!(" (did you mean {it}?)"));
-                found.push(format!("unknown field \"{path}{name}\"{}", hint.unwrap_or_default()));
-            }
-        }
-    }
+/// The end of the message about an unknown field: the field that may be meant.
+pub fn hint(message: &str, name: &str) -> String {
+    let names: Vec<&str> = json_members(message).iter().map(|it| it.name).collect();
+    meant(name, &names).map(|it| format!(" (did you mean {it}?)")).unwrap_or_default()
 }
 
 #[cfg(test)]
