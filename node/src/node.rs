@@ -143,6 +143,10 @@ impl Backend for Node {
         self.core.consensus.view()
     }
 
+    fn past_view(&self, revision: Revision) -> Option<Arc<View>> {
+        self.core.consensus.journal().at(revision)
+    }
+
     fn views(&self) -> watch::Receiver<Arc<View>> {
         self.core.consensus.views()
     }

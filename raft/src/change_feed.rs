@@ -13,6 +13,8 @@ use swarm_model::view::View;
 use swarm_state::feed::{Feed, Gone};
 use tokio::sync::{broadcast, watch};
 
+use crate::journal::Journal;
+
 /// A listener that lags by more than this many batches must start again from a view.
 pub const NEWS_KEPT: usize = 1024;
 
@@ -58,6 +60,7 @@ pub(crate) struct Publisher {
     cluster_views: watch::Sender<Arc<View>>,
     news: broadcast::Sender<Arc<News>>,
     kept: SharedFeed,
+    pub(crate) journal: Journal,
 }
 
 /// The receiving side: creates receivers.
@@ -67,6 +70,7 @@ pub(crate) struct Published {
     cluster_views: watch::Receiver<Arc<View>>,
     news: broadcast::Sender<Arc<News>>,
     kept: SharedFeed,
+    pub(crate) journal: Journal,
 }
 
 /// Creates the sending and the receiving side, starting with the empty state.
@@ -74,9 +78,15 @@ pub(crate) fn channel() -> (Publisher, Published) {
     let (views, viewer) = watch::channel(Arc::new(View::default()));
     let (cluster_views, cluster_viewer) = watch::channel(viewer.borrow().clone());
     let (news, _) = broadcast::channel(NEWS_KEPT);
-    let kept = SharedFeed::default();
-    let publisher = Publisher { views, cluster_views, news: news.clone(), kept: kept.clone() };
-    (publisher, Published { views: viewer, cluster_views: cluster_viewer, news, kept })
+    let (kept, journal) = (SharedFeed::default(), Journal::default());
+    let publisher = Publisher {
+        views,
+        cluster_views,
+        news: news.clone(),
+        kept: kept.clone(),
+        journal: journal.clone(),
+    };
+    (publisher, Published { views: viewer, cluster_views: cluster_viewer, news, kept, journal })
 }
 
 fn is_same_cluster(old: &View, new: &View) -> bool {
@@ -95,6 +105,7 @@ impl Publisher {
     /// listener always finds the change in the view, and a reader of the view always finds the matching events.
     pub(crate) fn publish(&self, view: Arc<View>, news: News) {
         self.kept.add(&news);
+        self.journal.published(&view);
         let old = self.views.send_replace(view.clone());
         self.cluster_views.send_if_modified(|newest| {
             *newest = view;

@@ -254,6 +254,11 @@ impl Consensus {
         self.inner.published.views()
     }
 
+    /// The views of recent revisions.
+    pub fn journal(&self) -> &crate::Journal {
+        &self.inner.published.journal
+    }
+
     /// Like [`Self::views`], but notifies the receiver only if the cluster's record, the nodes, the log sinks
     /// or the records of namespaces have changed. Other writes do not wake its task.
     pub fn cluster_views(&self) -> watch::Receiver<Arc<View>> {

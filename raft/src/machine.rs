@@ -55,6 +55,7 @@ impl StateMachine {
     fn apply_one(&mut self, entry: Entry, events: &mut Vec<Arc<Event>>) -> io::Result<Answer> {
         let at = entry.log_id;
         let revision = Revision(at.index);
+        let mut bytes = 0;
         let answer = match entry.payload {
             EntryPayload::Blank => {
                 self.machine.advance(revision);
@@ -67,7 +68,8 @@ impl StateMachine {
                 if let Some(cluster) = &self.machine.view().cluster {
                     self.schedule.set_interval(cluster.spec.snapshot_interval);
                 }
-                self.schedule.applied(1, encoded.command().len() as u64);
+                bytes = encoded.command().len();
+                self.schedule.applied(1, bytes as u64);
                 events.extend(new.into_iter().map(Arc::new));
                 (self.machine.applied_at(&command).unwrap_or(revision), outcome)
             }
@@ -78,6 +80,7 @@ impl StateMachine {
             }
         };
         self.last = Some(at);
+        self.publisher.journal.applied(self.machine.view(), bytes);
         Ok(answer)
     }
 

@@ -104,6 +104,11 @@ pub trait Backend: Debug + Send + Sync + 'static {
     /// The newest state that was applied on this node.
     fn view(&self) -> Arc<View>;
 
+    /// The state at a recent revision, if this node still has it.
+    fn past_view(&self, revision: Revision) -> Option<Arc<View>> {
+        Some(self.view()).filter(|it| it.revision == revision)
+    }
+
     /// A channel with the newest state. The events of a revision are available from [`Backend::events`] before
     /// that revision's view is published on this channel.
     fn views(&self) -> watch::Receiver<Arc<View>>;

@@ -17,6 +17,7 @@ use swarm_model::id::{NodeId, ObjectId, RequestId, TaskId};
 use swarm_model::log_sink::LogSinks;
 use swarm_model::meta::Revision;
 use swarm_model::node::Role;
+use swarm_model::object::{Object, ObjectSpec};
 use swarm_model::port::HostPort;
 use swarm_model::timing::Timing;
 use swarm_model::units::Timestamp;
@@ -119,6 +120,12 @@ impl Pass {
     /// # Errors
     /// Also if the caller may not change the secret. A dry run would otherwise confirm a guess of its content.
     pub async fn seal(&self, secret: ObjectId, data: Data) -> Result<Data, ProposeError> {
+        if data.as_slice().len() > swarm_model::kind::secret::SECRET_BYTES_MAX
+            && !self.gate.backend.view().all_run("0.10.0")
+        {
+            let reason = "a secret over 500 KiB needs version 0.10.0 on all nodes".to_owned();
+            return Err(ProposeError::Unreadable { reason });
+        }
         if let Some(action) = self.on_secret(UPDATE, secret)
             && !self.rights().allows(&action.with_verb(PATCH))
         {
@@ -135,6 +142,18 @@ impl Pass {
         let action = self.on_secret(GET, secret).unwrap_or_else(|| Action::new(GET, SECRETS, None));
         self.current_rights()?.check_values(&action)?;
         self.gate.backend.unseal(secret, sealed).await
+    }
+
+    /// Like [`Self::unseal`], for a secret of any revision. It may have been removed since.
+    ///
+    /// # Errors
+    /// As for [`Self::unseal`].
+    pub async fn unseal_object(&self, secret: &Object) -> Result<Data, ProposeError> {
+        let ObjectSpec::Secret(spec) = &secret.spec else { return Ok(Vec::<u8>::new().into()) };
+        let name = spec.owner.resource.as_ref().map(|it| it.name.clone());
+        let action = Action { name, ..Action::new(GET, SECRETS, Some(secret.spec.namespace())) };
+        self.current_rights()?.check_values(&action)?;
+        self.gate.backend.unseal(secret.id, spec.data.clone()).await
     }
 
     fn has_hidden_user(&self, volume: ObjectId) -> bool {

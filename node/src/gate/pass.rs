@@ -10,13 +10,17 @@ use swarm_model::event::Event;
 use swarm_model::meta::Revision;
 use swarm_model::view::View;
 use swarm_state::feed::Gone;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::entrance::Gate;
 use super::window::Window;
 
 /// How often an open stream checks its caller's credential and grants.
 const RECHECK: Duration = Duration::from_millis(400);
+
+/// The time from which the checks of all streams count.
+#[derive(Default)]
+struct Beat(OnceLock<Instant>);
 
 /// The node, limited to what one request may see and change.
 #[derive(Debug)]
@@ -148,6 +152,12 @@ impl Pass {
         }
     }
 
+    /// [`Self::view`] at a recent revision, if this node still has it.
+    pub fn past_view(&self, revision: Revision) -> Option<Arc<View>> {
+        let whole = self.gate.backend.past_view(revision)?;
+        Some(if self.lens.hides_nothing(&whole) { whole } else { self.window().past_view(whole) })
+    }
+
     /// Everything that the caller may read, in all namespaces.
     pub fn widest_view(&self) -> Arc<View> {
         self.with(self.rights.clone(), Lens::readable(&self.rights, Selection::All), false).view()
@@ -190,13 +200,15 @@ impl Pass {
             {
                 return std::future::pending().await;
             }
-            loop {
-                let now = gate.rights(&caller).ok().filter(|it| it.include(&earlier));
-                // The pause also lets a caller who removes their own credential receive the answer.
-                sleep(RECHECK).await;
-                let Some(now) = now else { return };
+            // All streams check at the same moments, so that hundreds of them wake the node only once.
+            let origin = *gate.windows.shared.of_type::<Beat>().0.get_or_init(Instant::now);
+            while let Some(now) = gate.rights(&caller).ok().filter(|it| it.include(&earlier)) {
                 earlier = now;
+                let past = origin.elapsed().as_nanos() % RECHECK.as_nanos();
+                sleep(RECHECK - Duration::from_nanos(past.try_into().unwrap_or_default())).await;
             }
+            // A caller who removes their own credential still receives the answer.
+            sleep(RECHECK).await;
         }
     }
 }

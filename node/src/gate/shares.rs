@@ -12,6 +12,8 @@ use super::Pass;
 
 /// Open requests, streams and sessions of one party.
 const OPEN_MAX: usize = 128;
+/// Open watches of one party, in addition. A controller keeps one for each kind that it reads.
+const WATCHES_MAX: usize = 384;
 /// A party makes 50 writes a second, after a burst of 250.
 const WRITE_COST: Duration = Duration::from_millis(20);
 const BURST: Duration = Duration::from_secs(5);
@@ -21,6 +23,7 @@ struct Shares(Mutex<BTreeMap<String, Share>>);
 
 struct Share {
     open: Arc<Semaphore>,
+    watches: Arc<Semaphore>,
     /// When the writes so far would have been made at the steady rate.
     due: Instant,
 }
@@ -39,9 +42,17 @@ impl Pass {
             (name.split('/').next()?, self.shared::<Shares>(), Instant::now());
         let mut all = shares.0.lock().unwrap_or_else(PoisonError::into_inner);
         if !all.contains_key(party) {
-            all.retain(|_, it| it.due > now || it.open.available_permits() < OPEN_MAX);
+            all.retain(|_, it| {
+                it.due > now
+                    || it.open.available_permits() < OPEN_MAX
+                    || it.watches.available_permits() < WATCHES_MAX
+            });
         }
-        let new = || Share { open: Arc::new(Semaphore::new(OPEN_MAX)), due: now };
+        let new = || Share {
+            open: Arc::new(Semaphore::new(OPEN_MAX)),
+            watches: Arc::new(Semaphore::new(WATCHES_MAX)),
+            due: now,
+        };
         Some(act(all.entry(party.to_owned()).or_insert_with(new), now))
     }
 
@@ -54,6 +65,17 @@ impl Pass {
             self.share(|share, _| share.open.clone().try_acquire_owned().map(Seat)).transpose();
         seat.map_err(|_full| {
             format!("{} has {OPEN_MAX} open requests and streams: close some", self.caller())
+        })
+    }
+
+    /// Like [`Self::seat`], for a watch.
+    ///
+    /// # Errors
+    /// The reason, if the caller has too many watches.
+    pub fn watch_seat(&self) -> Result<Option<Seat>, String> {
+        let seat = self.share(|share, _| share.watches.clone().try_acquire_owned().map(Seat));
+        seat.transpose().map_err(|_full| {
+            format!("{} has {WATCHES_MAX} open watches: close some", self.caller())
         })
     }
 

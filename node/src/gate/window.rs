@@ -37,9 +37,14 @@ pub(super) struct Window {
 }
 
 impl Window {
-    /// The newest filtered view. The state is read under the lock, so the window never goes back.
+    /// The newest filtered view. The state is read under the lock, so the results never go back.
     pub(super) fn view(&self, backend: &dyn Backend) -> Arc<View> {
         lock(&self.filter).advance(backend.view())
+    }
+
+    /// The visible part of an earlier view. The filter follows differences, so it also runs backwards.
+    pub(super) fn past_view(&self, whole: Arc<View>) -> Arc<View> {
+        lock(&self.filter).advance(whole)
     }
 }
 

@@ -50,6 +50,11 @@ impl FromRequestParts<Api> for Read {
 }
 
 impl Read {
+    /// A view of the local replica.
+    pub(super) fn of(view: Arc<View>) -> Self {
+        Self { view, stale: true, lost: false, silent: None }
+    }
+
     /// The state for a read. `wanted` is the value of the request's `stale` parameter.
     pub(super) async fn new(api: &Api, wanted: Option<bool>) -> Result<Self, ApiError> {
         let asked = wanted == Some(true);

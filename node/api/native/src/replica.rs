@@ -66,6 +66,25 @@ impl Replica {
         self.reading(Some(true)).await
     }
 
+    /// The state that this node has applied, with nothing added from gossip.
+    pub fn applied(&self) -> Reading {
+        Reading { api: self.api.clone(), read: Read::of(self.api.backend.view()) }
+    }
+
+    /// The state at a recent revision, if this node still has it.
+    pub fn at(&self, revision: Revision) -> Option<Reading> {
+        let read = Read::of(self.api.backend.past_view(revision)?);
+        Some(Reading { api: self.api.clone(), read })
+    }
+
+    /// The same replica for work that outlives the request. It does not count as an open request of the caller.
+    #[must_use]
+    pub fn detached(&self) -> Self {
+        let mut api = self.api.clone();
+        api.seat = None;
+        Self { api }
+    }
+
     /// Waits until the local state is newer than `revision`; false when the daemon ends.
     ///
     /// # Cancel safety

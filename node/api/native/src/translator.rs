@@ -21,7 +21,8 @@ use tokio::net::UnixStream;
 
 use swarm_access::{Action, Caller, Need, Selection};
 use swarm_model::config::Data;
-use swarm_model::meta::Version;
+use swarm_model::edit::Edit;
+use swarm_model::meta::{Revision, Version};
 use swarm_model::name::Name;
 use swarm_model::resource::ResourceKey;
 use swarm_model::units::Timestamp;
@@ -30,6 +31,7 @@ use swarm_node::gate::{Gate, Pass};
 
 use super::answer::revocable;
 use super::dialect::Dialect;
+use super::manifest_review::Reviewer;
 use super::replica::{Reading, Refusal, Replica, refusal};
 use super::request::selection;
 use super::routes;
@@ -56,6 +58,16 @@ pub trait Translator: Debug + Send + Sync + 'static {
         request: Request<Incoming>,
     ) -> BoxFuture<'static, Response<Body>>;
 
+    /// Whether the request counts against the caller's limit of watches, instead of the limit of open requests.
+    fn is_watch(&self, _request: &Request<Incoming>) -> bool {
+        false
+    }
+
+    /// Starts the API's background work, with the rights of the daemon. Returns its admission of manifests.
+    fn start(&self, _native: &Native) -> Option<Arc<dyn Reviewer>> {
+        None
+    }
+
     /// The API, which decides the paths that it has on the port.
     fn dialect(&self) -> Dialect;
 
@@ -80,6 +92,33 @@ impl Native {
             replica: Replica::new(api),
             closing,
         }
+    }
+
+    pub(super) fn start(&mut self, translator: &dyn Translator) {
+        if let Some(reviewer) = translator.start(self) {
+            self.replica.api.reviewer = Some(reviewer);
+        }
+    }
+
+    /// The same API with another pass.
+    #[must_use]
+    pub fn with_pass(&self, pass: Pass) -> Self {
+        self.with(self.api().with(pass))
+    }
+
+    /// The certificate of the CA of the API's port as PEM, if the cluster has that CA.
+    pub fn authority(&self) -> Option<String> {
+        let view = self.backend().view();
+        let authority = view.cluster.as_ref()?.port_authority.as_ref()?;
+        Some(swarm_net::ca::certificate_pem(&authority.certificate))
+    }
+
+    /// Stores edits of resources that need no translation. Returns the revision once this node has it.
+    ///
+    /// # Errors
+    /// Like [`Self::commit`].
+    pub async fn store(&self, edits: Vec<Edit>, is_dry: bool) -> Result<Revision, Refusal> {
+        Box::pin(super::manifests::store(self.api(), edits, is_dry)).await.map_err(refusal)
     }
 
     pub(super) fn api(&self) -> &Api {
@@ -173,9 +212,16 @@ impl Native {
             Err(error) => return error.into_response(),
         };
         native.replica.api.action = Arc::default();
-        native.replica.api.seat = match native.backend().seat() {
+        let seat = match translator.is_some_and(|it| it.is_watch(&request)) {
+            true => native.backend().watch_seat(),
+            false => native.backend().seat(),
+        };
+        native.replica.api.seat = match seat {
             Ok(seat) => seat.map(Arc::new),
-            Err(reason) => return ApiError::too_many(reason).into_response(),
+            Err(reason) => {
+                let retry = [(http::header::RETRY_AFTER, "1")];
+                return (retry, ApiError::too_many(reason)).into_response();
+            }
         };
         let mut response = match translator {
             None => native.route(request.map(axum::body::Body::new)).await,
