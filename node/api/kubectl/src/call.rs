@@ -52,7 +52,7 @@ impl Call {
             |name| head.headers.get(name).and_then(|it| it.to_str().ok()).unwrap_or_default();
         let pairs =
             head.uri.query().unwrap_or_default().split('&').filter_map(|it| it.split_once('='));
-        Ok(Self {
+        let mut call = Self {
             node,
             path: head.uri.path().split('/').filter(|it| !it.is_empty()).map(decode).collect(),
             query: pairs.map(|(name, value)| (name.to_owned(), decode_query(value))).collect(),
@@ -62,7 +62,14 @@ impl Call {
             method: head.method.clone(),
             body,
             head,
-        })
+        };
+        // Older clients ask for a watch with a segment after the version.
+        let at = if call.path.first().is_some_and(|it| it == "api") { 2 } else { 3 };
+        if call.method == Method::GET && call.path.len() > at + 1 && call.path[at] == "watch" {
+            call.path.remove(at);
+            call.query.insert("watch".to_owned(), "true".to_owned());
+        }
+        Ok(call)
     }
 
     /// A parameter of the query; empty if it is missing.
@@ -75,6 +82,15 @@ impl Call {
         let pairs = self.head.uri.query().unwrap_or_default().split('&');
         let values = pairs.filter_map(|it| it.strip_prefix(name)?.strip_prefix('='));
         values.map(decode_query).collect()
+    }
+
+    /// Whether the request is a dry run.
+    pub(crate) fn is_dry(&self) -> Result<bool, Error> {
+        match self.get("dryRun") {
+            "" => Ok(false),
+            "All" => Ok(true),
+            other => Err(Error::bad_option("dryRun", other, "All")),
+        }
     }
 
     pub(crate) fn is(&self, name: &str) -> bool {

@@ -1,24 +1,25 @@
 //! Selects the objects of a request by namespace, name, label selector and field selector.
 
+use std::sync::Arc;
+
 use serde_json::Value;
-use swarm_kube::has_namespace;
 
 use crate::call::Call;
+use crate::item::Item;
 use crate::reply::Error;
-use crate::resource::Target;
+use crate::resource::{Resource, Target};
 use crate::selector::{self, Rule, Test};
 
-const NAMESPACE: &str = "/metadata/namespace";
-const NAME: &str = "/metadata/name";
-const LABELS: &str = "/metadata/labels/";
+/// A rule, the path of the value that it judges, and what stands for a missing value.
+type Condition = (Rule, Vec<String>, Option<&'static str>);
 
 /// The conditions that an object has to meet.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Filter {
-    /// The key of each rule is a JSON pointer.
-    rules: Vec<Rule>,
-    /// Whether the request is limited to one namespace, or is for a kind without namespaces.
-    is_placed: bool,
+    /// Empty for all namespaces.
+    namespace: String,
+    conditions: Vec<Condition>,
+    only_key: Option<Arc<str>>,
 }
 
 impl Filter {
@@ -27,83 +28,80 @@ impl Filter {
     /// # Errors
     /// When a selector cannot be parsed, or uses a field that is not selectable for the kind.
     pub(crate) fn of(call: &Call, target: &Target) -> Result<Self, Error> {
-        let mut rules = label_rules(call.get("labelSelector"))?;
-        rules.extend(field_rules(target.resource.kind, call.get("fieldSelector"))?);
-        for (pointer, value) in [(NAMESPACE, &target.namespace), (NAME, &target.name)] {
-            rules.extend((!value.is_empty()).then(|| Rule {
-                key: pointer.to_owned(),
-                test: Test::In(vec![value.clone()]),
+        let mut fields = selector::fields(call.get("fieldSelector"))?;
+        if !target.name.is_empty() {
+            fields.push(Rule {
+                key: NAME.to_owned(),
+                test: Test::In(vec![target.name.clone()]),
                 is_negated: false,
-            }));
+            });
         }
-        let is_placed = !target.namespace.is_empty() || !has_namespace(target.resource.kind);
-        Ok(Self { rules, is_placed })
+        let namespace = target.namespace.clone();
+        let is_placed = !namespace.is_empty() || !target.resource.is_namespaced();
+        let only_key = only_name(&fields).filter(|_| is_placed).map(|it| Item::key(&namespace, it));
+        let mut conditions = of_fields(&target.resource, fields)?;
+        conditions.extend(of_labels(call.get("labelSelector"))?);
+        Ok(Self { namespace, conditions, only_key })
     }
 
-    /// Whether the filter selects one name in one namespace, or one name of a kind without namespaces.
-    pub(crate) fn has_one_name(&self) -> bool {
-        self.is_placed
-            && self.rules.iter().any(|it| {
-                it.key == NAME
-                    && !it.is_negated
-                    && matches!(&it.test, Test::In(all) if all.len() == 1)
-            })
+    /// The key of the only object that the filter can select.
+    pub(crate) fn only_key(&self) -> Option<&str> {
+        self.only_key.as_deref()
     }
 
-    /// Whether the filter selects the object with this namespace and name. The closure `object` builds the
-    /// object's JSON. It is called only if the result depends on more than the namespace and the name.
-    pub(crate) fn allows_named(
-        &self,
-        namespace: &str,
-        name: &str,
-        object: impl FnOnce() -> Value,
-    ) -> bool {
-        let mut needs_object = false;
-        for rule in &self.rules {
-            match rule.key.as_str() {
-                NAMESPACE if !rule.allows(Some(namespace)) => return false,
-                NAME if !rule.allows(Some(name)) => return false,
-                NAMESPACE | NAME => {}
-                _ => needs_object = true,
-            }
-        }
-        !needs_object || self.allows(&object())
+    /// Whether the filter selects its whole collection.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.conditions.is_empty()
+    }
+
+    /// Whether the filter selects an item of its collection.
+    pub(crate) fn allows_item(&self, item: &Item) -> bool {
+        self.only_key.as_ref().is_none_or(|it| *it == item.key)
+            && self.holds(&|path| item.field(path))
     }
 
     pub(crate) fn allows(&self, object: &Value) -> bool {
-        self.rules.iter().all(|rule| match object.pointer(&rule.key) {
-            Some(Value::String(text)) => rule.allows(Some(text)),
-            Some(Value::Null) | None => rule.allows(omitted(&rule.key)),
+        (self.namespace.is_empty() || object["metadata"]["namespace"] == self.namespace)
+            && self.holds(&|path| path.iter().try_fold(object, |it, name| it.get(name)).cloned())
+    }
+
+    fn holds(&self, field: &dyn Fn(&[String]) -> Option<Value>) -> bool {
+        self.conditions.iter().all(|(rule, path, omitted)| match field(path) {
+            Some(Value::String(text)) => rule.allows(Some(&text)),
+            Some(Value::Null) | None => rule.allows(*omitted),
             Some(other) => rule.allows(Some(&other.to_string())),
         })
     }
 }
 
-/// The value that stands for a missing label or field. Unlike a label, a field has the zero value of its type.
-fn omitted(pointer: &str) -> Option<&'static str> {
-    match pointer {
-        "/spec/hostNetwork" => Some("false"),
-        "/status/succeeded" | "/status/replicas" => Some("0"),
-        _ if pointer.starts_with(LABELS) => None,
-        _ => Some(""),
-    }
+const NAME: &str = "metadata.name";
+
+/// The name that the rules of a field selector require.
+pub(crate) fn only_name(fields: &[Rule]) -> Option<&str> {
+    fields.iter().filter(|it| it.key == NAME && !it.is_negated).find_map(|rule| match &rule.test {
+        Test::In(names) => names.first().map(String::as_str),
+        Test::Exists | Test::Above(_) | Test::Below(_) => None,
+    })
 }
 
-/// The rules of a label selector.
-fn label_rules(text: &str) -> Result<Vec<Rule>, Error> {
+fn of_labels(text: &str) -> Result<Vec<Condition>, Error> {
     let located = |rule: Rule| {
-        let key = format!("{LABELS}{}", rule.key.replace('/', "~1"));
-        Rule { key, ..rule }
+        let path = ["metadata", "labels", &rule.key].map(String::from).to_vec();
+        (rule, path, None)
     };
     Ok(selector::labels(text)?.into_iter().map(located).collect())
 }
 
-/// The fields that a field selector may use for objects of `kind`, besides the name and the namespace.
-fn selectable(kind: &str) -> &'static str {
-    match kind {
+/// The fields that a field selector may use for a built-in kind, besides the name and the namespace.
+fn selectable(resource: &Resource) -> &'static str {
+    match resource.kind() {
         "Pod" => {
             "spec.nodeName spec.restartPolicy spec.schedulerName spec.serviceAccountName spec.hostNetwork \
              status.phase status.podIP status.nominatedNodeName"
+        }
+        "Event" if resource.version() != "v1" => {
+            "regarding.kind regarding.namespace regarding.name regarding.uid regarding.apiVersion \
+             regarding.resourceVersion regarding.fieldPath reason reportingController type"
         }
         "Event" => {
             "involvedObject.kind involvedObject.namespace involvedObject.name involvedObject.uid \
@@ -120,44 +118,51 @@ fn selectable(kind: &str) -> &'static str {
     }
 }
 
-/// The rules of a field selector. Unknown fields are refused, because a misspelt field with `!=` would select all
-/// objects, even for a deletion.
-fn field_rules(kind: &str, text: &str) -> Result<Vec<Rule>, Error> {
-    let known = ["metadata.name", "metadata.namespace"]
-        .into_iter()
-        .chain(selectable(kind).split_whitespace());
-    let known: Vec<&str> = known.collect();
+/// Unknown fields are refused, because a misspelt field with `!=` would select all objects, even for a deletion.
+fn of_fields(resource: &Resource, rules: Vec<Rule>) -> Result<Vec<Condition>, Error> {
+    let mut known = vec![NAME, "metadata.namespace"];
+    known.extend(selectable(resource).split_whitespace());
+    known.extend(resource.custom().into_iter().flat_map(|it| &it.selectable).map(String::as_str));
     let located = |rule: Rule| {
-        let key = match rule.key.as_str() {
+        // Unlike a label, a missing field has the zero value of its type.
+        let (path, omitted) = match rule.key.as_str() {
             field if !known.contains(&field) => {
                 return Err(Error::bad(format!(
                     "field label not supported: {field}: use {}",
                     known.join(", ")
                 )));
             }
-            "source" => "/source/component".to_owned(),
-            "status.successful" => "/status/succeeded".to_owned(),
-            field => format!("/{}", field.replace('.', "/")),
+            field if resource.custom().is_some() => (field.to_owned(), ""),
+            "source" => ("source.component".to_owned(), ""),
+            "reportingController" => ("reportingComponent".to_owned(), ""),
+            "status.successful" => ("status.succeeded".to_owned(), "0"),
+            field @ "status.replicas" => (field.to_owned(), "0"),
+            field @ ("spec.hostNetwork" | "spec.unschedulable") => (field.to_owned(), "false"),
+            field => (field.replace("regarding", "involvedObject"), ""),
         };
-        Ok(Rule { key, ..rule })
+        Ok((rule, path.split('.').map(String::from).collect(), Some(omitted)))
     };
-    selector::fields(text)?.into_iter().map(located).collect()
+    rules.into_iter().map(located).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn fields(kind: &str, text: &str) -> Result<Vec<Condition>, Error> {
+        of_fields(&Resource::built_in(kind).unwrap(), selector::fields(text)?)
+    }
+
     #[test]
     fn a_missing_field_has_its_zero_value_and_a_missing_label_has_none() {
         let object = serde_json::json!({"metadata": {"labels": {"example.com/a": "1"}}});
-        for (rules, expected) in [
-            (label_rules("example.com/a=1,!b"), true),
-            (label_rules("b="), false),
-            (field_rules("Pod", "spec.nodeName=,spec.hostNetwork=false"), true),
-            (field_rules("Job", "status.successful!=0"), false),
+        for (conditions, expected) in [
+            (of_labels("example.com/a=1,!b"), true),
+            (of_labels("b="), false),
+            (fields("Pod", "spec.nodeName=,spec.hostNetwork=false"), true),
+            (fields("Job", "status.successful!=0"), false),
         ] {
-            let filter = Filter { rules: rules.unwrap(), is_placed: false };
+            let filter = Filter { conditions: conditions.unwrap(), ..Filter::default() };
             assert_eq!(filter.allows(&object), expected, "{filter:?}");
         }
     }
@@ -165,10 +170,10 @@ mod tests {
     #[test]
     fn a_field_selector_only_takes_the_fields_of_its_kind() {
         let job = serde_json::json!({"metadata": {"name": "a"}, "status": {"succeeded": 1}});
-        let rules = field_rules("Job", "metadata.name=a,status.successful=1").unwrap();
-        assert!(Filter { rules, is_placed: false }.allows(&job));
+        let conditions = fields("Job", "metadata.name=a,status.successful=1").unwrap();
+        assert!(Filter { conditions, ..Filter::default() }.allows(&job));
         for (kind, text) in [("Pod", "status.phse!=Running"), ("Job", "status.phase!=Running")] {
-            let message = field_rules(kind, text).unwrap_err().message;
+            let message = fields(kind, text).unwrap_err().message;
             assert!(message.starts_with("field label not supported: status.ph"), "{message}");
         }
     }

@@ -1,7 +1,7 @@
-//! Snapshots: the state of the cluster at one revision, with parsed records. A record is the resource of an
-//! applied Kubernetes object. A snapshot is immutable, and all requests at the same revision share one snapshot.
+//! Snapshots: an excerpt of the state at one revision, with parsed records. A record is the resource of an applied
+//! Kubernetes object. A snapshot is immutable.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 
@@ -11,6 +11,7 @@ use swarm_model::id::{ObjectId, ServiceId};
 use swarm_model::kind::{Declaration, Kind};
 use swarm_model::meta::{Meta, Revision};
 use swarm_model::node::Reachability;
+use swarm_model::object::Object;
 use swarm_model::resource::Resource;
 use swarm_model::resource::ResourceKey;
 use swarm_model::service::Service;
@@ -20,7 +21,6 @@ use swarm_model::view::View;
 use swarm_native::Reading;
 use swarm_native::types::{NodeEntry, ServiceEntry, TaskEntry};
 
-use crate::cache::Shared;
 use crate::excerpt::Excerpt;
 use crate::node::Node;
 use crate::reply::Error;
@@ -67,6 +67,9 @@ pub(crate) struct Contents {
     /// The tasks, sorted by the id of their service and then by slot.
     pub(crate) tasks: Vec<TaskEntry>,
     pub(crate) nodes: Vec<NodeEntry>,
+    pub(crate) volumes: Vec<Arc<Object>>,
+    /// Whether the objects of the cluster itself belong to the snapshot.
+    pub(crate) has_cluster: bool,
 }
 
 impl Deref for Snapshot {
@@ -78,13 +81,15 @@ impl Deref for Snapshot {
 }
 
 impl Snapshot {
-    /// The state with all changes that were committed before the call. Without a quorum, it is the local state,
-    /// and the response gets a warning.
+    /// The workloads, Services, claims and budgets of a namespace, or of all if `namespace` is empty. Without a
+    /// quorum, they come from the local state, and the response gets a warning.
     ///
     /// # Errors
     /// When the node has not received the state of its cluster yet.
-    pub(crate) async fn read(node: &Node) -> Result<Self, Error> {
-        Ok(Self::shared(node, node.read_cluster().await?))
+    pub(crate) async fn within(node: &Node, namespace: &str) -> Result<Self, Error> {
+        let reading = node.read_cluster().await?.migrated();
+        let excerpt = Excerpt::within(reading.view(), Some(namespace).filter(|it| !it.is_empty()));
+        Ok(Self::new(&reading, &excerpt))
     }
 
     /// The part of the state that a request with this method needs for one object, and the reading that has it.
@@ -93,18 +98,18 @@ impl Snapshot {
         method: &http::Method,
         target: &Target,
     ) -> Result<(Self, Reading), Error> {
-        let reading = node.read_cluster().await?;
-        let migrated = reading.clone().migrated();
-        let snapshot = match Excerpt::about(migrated.view(), method, target) {
-            Some(excerpt) => Self::new(&migrated, &excerpt, None),
-            None => Self::shared(node, reading),
-        };
-        Ok((snapshot, migrated))
-    }
-
-    /// The current state of this node's replica.
-    pub(crate) async fn local(node: &Node) -> Self {
-        Self::shared(node, node.0.replica().read_local().await)
+        let reading = node.read_cluster().await?.migrated();
+        let (view, key) = (reading.view(), target.key());
+        let mut excerpt = Excerpt::about(view, &key);
+        // The deletion of data depends on the pods that use it.
+        if method == http::Method::DELETE
+            && matches!(&*key.kind, "Namespace" | "PersistentVolumeClaim")
+        {
+            let namespace = if key.namespace.is_empty() { &key.name } else { &key.namespace };
+            let own = std::mem::replace(&mut excerpt, Excerpt::within(view, Some(namespace)));
+            excerpt.resources.extend(own.resources);
+        }
+        Ok((Self::new(&reading, &excerpt), reading))
     }
 
     /// Waits until this node's state is newer than `revision`; false when the daemon shuts down.
@@ -115,34 +120,14 @@ impl Snapshot {
         node.0.replica().wait(Revision(revision)).await
     }
 
-    fn shared(node: &Node, reading: Reading) -> Self {
-        let shared = Shared::<Option<(Arc<View>, Self)>>::of(node, "snapshot");
-        let (mut last, source) = (shared.lock(), reading.view().clone());
-        if let Some((_, same)) = last.as_ref().filter(|(it, _)| Arc::ptr_eq(it, &source)) {
-            return same.clone();
-        }
-        let reading = reading.migrated();
-        let new =
-            Self::new(&reading, &Excerpt::all(reading.view()), last.as_ref().map(|(_, it)| it));
-        if last.as_ref().is_none_or(|(_, it)| it.revision <= new.revision) {
-            *last = Some((source, new.clone()));
-        }
-        new
-    }
-
-    /// Creates a snapshot. Parses only the records that have changed since the snapshot `previous`.
-    fn new(reading: &Reading, excerpt: &Excerpt, previous: Option<&Self>) -> Self {
-        let known = previous.into_iter().flat_map(|it| it.records.iter().chain(&it.natives));
-        let known: BTreeMap<_, _> =
-            known.map(|it| ((it.id, it.meta.version), &it.object)).collect();
-        let known = |id, meta: Meta| known.get(&(id, meta.version)).map(|it| Arc::clone(it));
+    pub(crate) fn new(reading: &Reading, excerpt: &Excerpt) -> Self {
         let (view, (services, tasks)) =
             (reading.view().clone(), reading.entries(&excerpt.services));
         let record = |it: &Arc<Resource>| {
-            let object =
-                known(it.id, it.meta).or_else(|| Recorded::of(&it.spec, &view).map(Arc::new))?;
-            let service =
-                view.services_owned_by(Some(&it.spec.key)).find(|it| it.spec.name == object.native);
+            let object = Arc::new(Recorded::of(&it.spec, &view)?);
+            let service = view
+                .services_owned_by(Some(&it.spec.key))
+                .min_by_key(|it| it.spec.name != object.native);
             let at = service
                 .and_then(|own| services.binary_search_by_key(&own.id, |it| it.service.id).ok());
             Some(Record::new(object, it.id, it.meta, at))
@@ -156,10 +141,8 @@ impl Snapshot {
                 return None;
             }
             let id = ObjectId::from_raw(service.id.raw());
-            let object = known(id, service.meta).unwrap_or_else(|| {
-                let (json, native) = (workload_of(&service.spec), service.spec.name.clone());
-                Arc::new(Recorded { json, native, waits: false })
-            });
+            let (json, native) = (workload_of(&service.spec), service.spec.name.clone());
+            let object = Arc::new(Recorded { json, native, waits: false });
             Some(Record {
                 origin: Origin::Native,
                 ..Record::new(object, id, service.meta, Some(at))
@@ -180,6 +163,8 @@ impl Snapshot {
             services,
             tasks,
             nodes,
+            volumes: excerpt.volumes.values().cloned().collect(),
+            has_cluster: excerpt.has_cluster,
         }))
     }
 
@@ -208,7 +193,9 @@ impl Snapshot {
     pub(crate) fn terminating(&self) -> impl Iterator<Item = (&Record, &TaskEntry)> {
         self.deleted.iter().flat_map(|(id, record)| {
             let tasks = self.tasks_of_service(*id).iter();
-            let tasks = tasks.filter(|it| it.task.holds_node() && !self.is_abandoned(&it.task));
+            let tasks = tasks.filter(|it| {
+                it.task.holds_node() && !self.is_abandoned(&it.task) || it.task.is_pinned()
+            });
             tasks.map(move |it| (record, it))
         })
     }

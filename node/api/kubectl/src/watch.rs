@@ -1,195 +1,206 @@
-//! Watches: responses that stream the changes to the objects of one kind. The changes come from a *feed*, which
-//! holds these objects and their recent changes for all watches. A watch keeps only its position in the feed and
-//! its unsent changes.
+//! Watches: responses that stream the changes of a feed. A watch is only a position in its feed, and advances when
+//! its client reads. A slow client therefore delays nobody, and gets 410 once the feed has dropped its position.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
+use std::ops::Bound::{Included, Unbounded};
 use std::time::Duration;
 
 use futures::FutureExt as _;
 use http::StatusCode;
 use serde_json::{Value, json};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
-use crate::cache::Shared;
+use crate::cache::{Entry, Subscription};
 use crate::call::Call;
-use crate::feed::{Change, Feed, Item};
+use crate::feed::Change;
 use crate::filter::Filter;
-use crate::node::Node;
+use crate::output::{Output, Versioned};
 use crate::reply::{self, Error, PIECE_BYTES, Reply};
-use crate::resource::Resource;
-use crate::show;
-use crate::snapshot::Snapshot;
+use crate::resource::Target;
 
-/// After a change, a watch waits this long for further changes, so that the feed is updated less often.
-const DEBOUNCE: Duration = Duration::from_millis(50);
 /// The time between two bookmarks.
 const BOOKMARK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The state of a running watch.
 struct Watch {
-    node: Node,
-    feed: Arc<Shared<Feed>>,
-    resource: Resource,
+    feed: Subscription,
     filter: Filter,
-    wants_table: bool,
+    output: Output,
     wants_bookmarks: bool,
     /// The changes up to this revision were sent, or are in `pending`.
     revision: u64,
     pending: VecDeque<Change>,
-    /// A line to send after `pending`.
-    last: Option<Value>,
+    /// The version of the last event.
+    sent: u64,
+    /// The metadata of a bookmark to send after `pending`.
+    bookmark: Option<Value>,
     next_bookmark: Instant,
     deadline: Instant,
     is_over: bool,
 }
 
-/// Answers a request with the parameter `watch`. `feed` must be up to date.
+/// Answers a request with the parameter `watch` and the `resourceVersion` `since`.
 ///
 /// # Errors
-/// When `resourceVersion` is not a number.
-pub(crate) fn start(
+/// When `timeoutSeconds` is not a number.
+pub(crate) async fn start(
     call: &Call,
-    resource: Resource,
+    target: &Target,
+    since: u64,
     filter: Filter,
-    feed: Arc<Shared<Feed>>,
+    output: Output,
 ) -> Result<Reply, Error> {
-    let since: u64 = match call.get("resourceVersion") {
-        "" => 0,
-        text => text
-            .parse()
-            .map_err(|_invalid| Error::bad(format!("{text:?} is not a resourceVersion")))?,
-    };
-    let (revision, items) = {
-        let feed = feed.lock();
-        (feed.revision(), feed.items())
-    };
-    let seconds: u32 =
-        call.get("timeoutSeconds").parse().ok().filter(|it| *it > 0).unwrap_or(u32::MAX);
-    let mut watch = Watch {
-        node: call.node.clone(),
+    let seconds =
+        crate::page::count("timeoutSeconds", call.get("timeoutSeconds"))?.unwrap_or(u32::MAX);
+    let since = Some(since).filter(|it| *it > 0 && !call.is("sendInitialEvents"));
+    let feed = Subscription::open(&call.node, target, since).await?;
+    let lists = call.is("sendInitialEvents") || call.get("sendInitialEvents").is_empty();
+    let keys = filter.only_key().map_or((Unbounded, Unbounded), |it| (Included(it), Included(it)));
+    let start = feed.read(|entry, view| match (since, view.revision.0) {
+        (Some(since), now) => Some((resumption(entry, &filter, since, now), Vec::new())),
+        (None, now) if lists => Some((now, entry.feed.items_at(now, keys)?)),
+        (None, now) => Some((now, Vec::new())),
+    });
+    let (revision, items) = start.unwrap_or_default();
+    let wants_bookmarks = call.is("allowWatchBookmarks");
+    let end = || json!({"annotations": {"k8s.io/initial-events-end": "true"}});
+    let watch = Watch {
         feed,
-        resource,
         filter,
-        wants_table: call.wants_table,
-        wants_bookmarks: call.is("allowWatchBookmarks"),
+        output,
+        wants_bookmarks,
         revision,
-        pending: VecDeque::new(),
-        last: None,
+        pending: items
+            .into_iter()
+            .map(|it| Change { old: None, revision: it.version, new: Some(it) })
+            .collect(),
+        sent: revision,
+        bookmark: (call.is("sendInitialEvents") && wants_bookmarks).then(end),
         next_bookmark: Instant::now() + BOOKMARK_INTERVAL,
         deadline: Instant::now() + Duration::from_secs(seconds.into()),
         is_over: false,
     };
-    // If a client watches a single object and has its current version, the client has missed nothing, however old
-    // that version is.
-    let is_known = |it: &Arc<Item>| it.version == since && watch.allows(it);
-    if call.is("sendInitialEvents") || since == 0 && call.get("sendInitialEvents").is_empty() {
-        watch.pending = items.iter().cloned().map(Change::initial).collect();
-    } else if since > 0 && !(watch.filter.has_one_name() && items.iter().any(is_known)) {
-        watch.revision = since;
-        watch.catch_up();
+    let next = |watch: Option<Box<Watch>>| async {
+        let mut watch = watch?;
+        match watch.next().await {
+            Ok(lines) => Some((lines?, Some(watch))),
+            Err(error) => Some((line("ERROR", &error.status()), None)),
+        }
+    };
+    Ok(reply::stream("application/json", futures::stream::unfold(Some(Box::new(watch)), next)))
+}
+
+/// The revision after which a client that has seen the version `since` needs the changes.
+fn resumption(entry: &Entry, filter: &Filter, since: u64, now: u64) -> u64 {
+    // A client that has the current version of its only object has missed nothing, however old that version is.
+    if filter.only_key().and_then(|it| entry.feed.get(it)).is_some_and(|it| it.version == since) {
+        return now;
     }
-    if call.is("sendInitialEvents") {
-        let mut end = watch.bookmark();
-        end["object"]["metadata"]["annotations"] = json!({"k8s.io/initial-events-end": "true"});
-        watch.last = Some(end);
-    }
-    let pieces = futures::stream::unfold(watch, |mut watch| {
-        async move { Some((watch.next().await?, watch)) }.boxed()
-    });
-    Ok(reply::stream("application/json", pieces))
+    // The events of one revision share their version, and a connection can break between them.
+    let changes =
+        entry.feed.since(since - 1).into_iter().flatten().take_while(|it| it.revision == since);
+    let may_lack_some =
+        !entry.is_border(since) && changes.filter_map(|it| event(filter, it)).nth(1).is_some();
+    since - u64::from(may_lack_some)
+}
+
+/// The event for a change. An object that enters or leaves the selection counts as added or deleted.
+fn event(filter: &Filter, change: &Change) -> Option<(&'static str, Versioned)> {
+    let (what, item) = match [&change.old, &change.new]
+        .map(|it| it.as_ref().filter(|it| filter.allows_item(it)))
+    {
+        [None, new] => ("ADDED", new?),
+        [Some(_), Some(new)] => ("MODIFIED", new),
+        [Some(old), None] => ("DELETED", old),
+    };
+    Some((what, (item.clone(), change.revision)))
+}
+
+fn line(what: &str, object: &Value) -> String {
+    format!("{{\"type\":\"{what}\",\"object\":{object}}}\n")
 }
 
 impl Watch {
     /// The next lines; `None` ends the watch.
-    async fn next(&mut self) -> Option<String> {
+    async fn next(&mut self) -> Result<Option<String>, Error> {
         loop {
-            let mut lines = String::new();
-            while lines.len() < PIECE_BYTES
-                && let Some(change) = self.pending.pop_front()
-            {
-                lines.extend(self.line(&change));
+            if !self.pending.is_empty() {
+                match self.lines().await? {
+                    lines if lines.is_empty() => tokio::task::coop::consume_budget().await,
+                    lines => return Ok(Some(lines)),
+                }
+            } else if let Some(mut metadata) = self.bookmark.take() {
+                self.mark_border(self.revision);
+                metadata["resourceVersion"] = self.revision.to_string().into();
+                return Ok(Some(line("BOOKMARK", &self.output.bookmark(metadata))));
+            } else if self.is_over {
+                self.mark_border(self.sent);
+                return Ok(None);
+            } else {
+                self.advance().await?;
             }
-            if self.pending.is_empty() {
-                self.pending = VecDeque::new();
-                lines.extend(self.last.take().map(|it| format!("{it}\n")));
-            }
-            if !lines.is_empty() {
-                return Some(lines);
-            }
-            if self.is_over {
-                return None;
-            }
-            self.wait().await?;
         }
     }
 
-    /// Waits for changes, or until a bookmark is due; `None` when the daemon shuts down.
-    async fn wait(&mut self) -> Option<()> {
-        let until = self.next_bookmark.min(self.deadline);
-        if let Ok(is_newer) = timeout_at(until, Snapshot::wait(&self.node, self.revision)).await {
-            is_newer.then_some(())?;
-            sleep(DEBOUNCE).await;
-            // Another watch may have advanced the feed meanwhile.
-            if self.feed.lock().revision() <= self.revision {
-                let snapshot = Snapshot::local(&self.node).await;
-                self.feed.lock().advance(&snapshot, self.resource.kind);
-            }
-            self.catch_up();
-        }
-        let now = Instant::now();
-        if now >= until && !self.is_over {
-            self.last = self.wants_bookmarks.then(|| self.bookmark());
-            (self.next_bookmark, self.is_over) = (now + BOOKMARK_INTERVAL, now >= self.deadline);
-        }
-        Some(())
+    fn mark_border(&self, revision: u64) {
+        self.feed.read(|entry, _| {
+            entry.mark_border(revision);
+            Some(())
+        });
     }
 
-    /// Takes the new changes from the feed. If the feed no longer has these changes, the client has to list again.
-    fn catch_up(&mut self) {
-        let (feed, since) = (self.feed.lock(), self.revision);
-        if let Some(changes) = feed.since(since) {
-            self.pending.extend(changes.cloned());
+    async fn lines(&mut self) -> Result<String, Error> {
+        let (mut types, mut items, mut bytes) = (Vec::new(), Vec::new(), 0);
+        while bytes < PIECE_BYTES
+            && let Some(change) = self.pending.pop_front()
+        {
+            let Some((what, item)) = event(&self.filter, &change) else { continue };
+            (bytes, self.sent) = (bytes + item.0.bytes() + 160, item.1);
+            types.push(what);
+            items.push(item);
+        }
+        let mut lines = String::with_capacity(bytes);
+        if self.output.is_verbatim(&items) {
+            for (what, (item, version)) in types.into_iter().zip(items) {
+                lines.extend([r#"{"type":""#, what, r#"","object":"#]);
+                item.write(version, &mut lines);
+                lines += "}\n";
+            }
         } else {
-            let message = format!("too old resource version: {since} ({})", feed.revision());
-            let status = Error::new(StatusCode::GONE, message).status();
-            (self.last, self.is_over) = (Some(json!({"type": "ERROR", "object": status})), true);
+            let objects = self.output.objects(&items).boxed().await?;
+            lines.extend(
+                types
+                    .into_iter()
+                    .zip(objects)
+                    .map(|(what, it)| line(what, &self.output.single(it))),
+            );
         }
-        self.revision = feed.revision();
+        Ok(lines)
     }
 
-    fn allows(&self, item: &Item) -> bool {
-        self.filter.allows_named(&item.namespace, &item.name, || item.value())
-    }
-
-    /// The line for a change. An object that leaves the selection counts as deleted.
-    fn line(&self, change: &Change) -> Option<String> {
-        let [old, new] =
-            [&change.old, &change.new].map(|it| it.as_ref().filter(|it| self.allows(it)));
-        let (kind, item) = match (old, new) {
-            (None, new) => ("ADDED", new?),
-            (Some(_), Some(new)) => ("MODIFIED", new),
-            (Some(old), None) => ("DELETED", old),
-        };
-        let shown = || self.node.shown(self.resource.kind, item.value_at(change.version));
-        let object = if self.wants_table {
-            let metadata = json!({"resourceVersion": change.version.to_string()});
-            show::table(self.resource.kind, vec![shown()], metadata).to_string()
-        } else if item.version == change.version && !self.node.may_hide() {
-            item.json.to_string()
-        } else {
-            shown().to_string()
-        };
-        Some(format!("{{\"type\":\"{kind}\",\"object\":{object}}}\n"))
-    }
-
-    fn bookmark(&self) -> Value {
-        let Resource { kind, version, .. } = self.resource;
-        let metadata = json!({"resourceVersion": self.revision.to_string()});
-        let object = match self.wants_table {
-            true => show::table(kind, Vec::new(), metadata),
-            false => json!({"kind": kind, "apiVersion": version, "metadata": metadata}),
-        };
-        json!({"type": "BOOKMARK", "object": object})
+    /// Takes the changes of the next revision from the feed, or waits for one.
+    async fn advance(&mut self) -> Result<(), Error> {
+        let since = self.revision;
+        let taken = self.feed.read(|entry, view| {
+            let mut changes =
+                entry.feed.since(since).filter(|_| since <= view.revision.0)?.peekable();
+            let revision = changes.peek().map_or(view.revision.0, |it| it.revision);
+            let changes: VecDeque<Change> =
+                changes.take_while(|it| it.revision == revision).cloned().collect();
+            let is_redefined = changes.is_empty() && !self.output.resource.is_current(view);
+            Some((revision, changes, is_redefined))
+        });
+        let expired = || Error::new(StatusCode::GONE, format!("too old resource version: {since}"));
+        (self.revision, self.pending, self.is_over) = taken.ok_or_else(expired)?;
+        let (now, until) = (Instant::now(), self.next_bookmark.min(self.deadline));
+        if now >= until {
+            self.bookmark = self.wants_bookmarks.then(|| json!({}));
+            self.next_bookmark = now + BOOKMARK_INTERVAL;
+            self.is_over |= now >= self.deadline;
+        } else if self.pending.is_empty() && !self.is_over {
+            // After a shutdown or a gap, the client resumes from its version, perhaps on another node.
+            self.is_over = !timeout_at(until, self.feed.changed()).await.unwrap_or(true);
+        }
+        Ok(())
     }
 }

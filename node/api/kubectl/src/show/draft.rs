@@ -39,6 +39,8 @@ impl<'a> Draft<'a> {
 
     /// Renders the object; `None` if its service or balancer was removed.
     pub(crate) fn render(self) -> Option<Value> {
-        (self.render)()
+        let mut object = (self.render)()?;
+        crate::defaults::add(&mut object);
+        Some(object)
     }
 }

@@ -73,6 +73,8 @@ pub(crate) fn with_down_node(kind: &str, mode: ServiceMode) -> Snapshot {
         services: vec![entry],
         tasks,
         nodes: Vec::new(),
+        volumes: Vec::new(),
+        has_cluster: false,
     }))
 }
 
@@ -92,6 +94,7 @@ fn task(service: &Service, node: NodeId) -> TaskEntry {
         eviction: None,
         update: None,
         ran_at: None,
+        amendment: None,
     };
     TaskEntry {
         task,
