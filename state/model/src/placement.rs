@@ -5,12 +5,16 @@ use std::borrow::Cow;
 use std::fmt;
 use std::str::FromStr;
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use serde::{Deserialize, Serialize};
 
-use crate::encoding::NEW_WORD;
+pub use self::formula::Formula;
 use crate::name::Name;
+use crate::neighbours::NeighbourSpec;
 use crate::node::Node;
 
+mod check;
+mod formula;
+mod text;
 mod value;
 
 use value::{BRACKETS, is_same, network};
@@ -37,6 +41,8 @@ pub enum NodeAttribute {
     Label(String),
     /// `engine.labels.KEY`: from the node's own configuration.
     EngineLabel(String),
+    /// `true` if the node meets the formula. Only in constraints.
+    Meets(Formula),
 }
 
 impl NodeAttribute {
@@ -55,6 +61,7 @@ impl NodeAttribute {
             Self::Os => Some(node.description.os.as_str().into()),
             Self::Arch => Some(node.description.arch.as_str().into()),
             Self::Label(key) => node.spec.label(key).map(Into::into),
+            Self::Meets(formula) => formula.holds(node).then_some("true".into()),
             Self::EngineLabel(key) => {
                 node.description.labels.get(key).map(|value| value.as_str().into())
             }
@@ -72,6 +79,7 @@ impl fmt::Display for NodeAttribute {
             Self::Os => f.write_str("node.platform.os"),
             Self::Arch => f.write_str("node.platform.arch"),
             Self::Label(key) => write!(f, "node.labels.{key}"),
+            Self::Meets(formula) => formula.fmt(f),
             Self::EngineLabel(key) => write!(f, "engine.labels.{key}"),
         }
     }
@@ -187,7 +195,7 @@ impl Comparison {
         let numbers = |holds: fn(&f64, &f64) -> bool| {
             number(actual).zip(number(value)).is_some_and(|(actual, value)| holds(&actual, &value))
         };
-        let same = |value: &str| is_same(attribute, actual, value);
+        let same = |value: &str| is_same(*attribute == NodeAttribute::Ip, actual, value);
         match self {
             Self::Equal => same(value),
             Self::NotEqual => !same(value),
@@ -218,7 +226,7 @@ impl Constraint {
     fn is_new_word(&self) -> bool {
         match self.comparison {
             Comparison::Equal | Comparison::NotEqual => {
-                network(&self.attribute, &self.value).is_some()
+                network(self.attribute == NodeAttribute::Ip, &self.value).is_some()
             }
             Comparison::In
             | Comparison::Greater
@@ -275,6 +283,10 @@ impl FromStr for Constraint {
     type Err = ParsePlacementError;
 
     fn from_str(text: &str) -> Result<Self, ParsePlacementError> {
+        if let Some(inner) = text.trim().strip_prefix('(').and_then(|it| it.strip_suffix(')')) {
+            let attribute = NodeAttribute::Meets(Formula::parse(inner)?);
+            return Ok(Self { attribute, comparison: Comparison::Equal, value: "true".to_owned() });
+        }
         let Some((at, comparison)) = operator(text) else {
             return Err(ParsePlacementError::NoOperator(text.to_owned()));
         };
@@ -309,6 +321,9 @@ impl FromStr for Constraint {
 
 impl fmt::Display for Constraint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.is_formula() {
+            return self.attribute.fmt(f);
+        }
         write!(f, "{}{}{}", self.attribute, self.comparison.sign(), self.value)
     }
 }
@@ -378,8 +393,8 @@ fn split_weight(text: &str) -> Result<(&str, i16), ParsePlacementError> {
     }
     let Some((target, weight)) = text.rsplit_once(':') else { return Ok((text, WEIGHT_DEFAULT)) };
     let like_a_weight = |c: char| c.is_ascii_digit() || c.is_whitespace() || "+-".contains(c);
-    if network(&NodeAttribute::Ip, &address).is_some() || !weight.starts_with(like_a_weight) {
-        let colon = address.contains(':') && network(&NodeAttribute::Ip, &address).is_none();
+    if network(true, &address).is_some() || !weight.starts_with(like_a_weight) {
+        let colon = address.contains(':') && network(true, &address).is_none();
         return match colon {
             true => Err(ParsePlacementError::Ambiguous(text.to_owned())),
             false => Ok((text, WEIGHT_DEFAULT)),
@@ -388,7 +403,7 @@ fn split_weight(text: &str) -> Result<(&str, i16), ParsePlacementError> {
     let weight = weight.parse::<i16>().ok().filter(|weight| (1..=WEIGHT_MAX).contains(weight));
     let weight = weight.ok_or_else(|| ParsePlacementError::Weight(text.to_owned()))?;
     let rest = last_address(target).filter(|rest| rest.contains(':'));
-    match rest.filter(|rest| network(&NodeAttribute::Ip, rest).is_none()) {
+    match rest.filter(|rest| network(true, rest).is_none()) {
         Some(_) => Err(ParsePlacementError::Ambiguous(text.to_owned())),
         None => Ok((target, weight)),
     }
@@ -447,27 +462,6 @@ impl fmt::Display for Preference {
     }
 }
 
-macro_rules! serde_as_text {
-    ($($name:ident)*) => {$(
-        impl Serialize for $name {
-            fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-                if self.is_new_word() {
-                    return to.serialize_newtype_struct(NEW_WORD, &self.to_string());
-                }
-                to.collect_str(self)
-            }
-        }
-
-        impl<'de> Deserialize<'de> for $name {
-            fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-                String::deserialize(from)?.parse().map_err(de::Error::custom)
-            }
-        }
-    )*};
-}
-
-serde_as_text! { Constraint Preference }
-
 /// The placement rules of a service.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
@@ -482,6 +476,12 @@ pub struct Placement {
     pub preferences: Vec<Preference>,
     /// Maximum number of the service's tasks on one node; 0 is no limit.
     pub max_replicas_per_node: u32,
+    /// Rules about the nodes of other tasks.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub neighbours: Vec<NeighbourSpec>,
+    /// Whether a task stays on a node that no longer meets the constraints.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub only_at_start: bool,
 }
 
 #[cfg(test)]
