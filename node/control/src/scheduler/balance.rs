@@ -119,9 +119,11 @@ impl<'n, 'a> Weighing<'n, 'a> {
         leaving: &'n BTreeMap<usize, u32>,
     ) -> Self {
         let (mut paths, mut sums, mut open) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
+        // Several moves together could break a required rule about other tasks.
+        let is_bound = class.service.template.placement.neighbours.iter().any(|it| it.weight == 0);
         // With the placement preference `binpack`, full nodes are preferred, so an uneven distribution needs no
         // correction.
-        let count = if class.preferences.packs { 0 } else { nodes.len() };
+        let count = if class.preferences.packs || is_bound { 0 } else { nodes.len() };
         for at in 0..count {
             let share = &class.shares[at];
             let room = filter::check_again(&class.candidate(nodes, at)).is_ok();

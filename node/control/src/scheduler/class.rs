@@ -17,6 +17,7 @@ use swarm_model::view::View;
 
 use super::filter::{self, Candidate, Refusal};
 use super::freed_resources::{self, Fate};
+use super::neighbours::{Neighbours, Placed};
 use super::node_info::NodeSet;
 use super::pending_reason;
 use super::preferences::{self, Preferences};
@@ -65,6 +66,7 @@ pub(super) struct Class<'a> {
     lacks_ports: Option<bool>,
     /// True if it is known that preemption cannot make room for this class on any node.
     pub(super) yields_nowhere: bool,
+    neighbours: Neighbours<'a>,
 }
 
 /// What a new task of `service` needs to find on its node.
@@ -113,11 +115,26 @@ impl<'a> Class<'a> {
             last_refusal: None,
             lacks_ports: None,
             yields_nowhere: false,
+            neighbours: Neighbours::of(facts.view, nodes, service),
         };
+        class.judge_neighbours(nodes);
         if class.is_rejected_by_all(nodes) {
             class.lacks.clear();
         }
         class
+    }
+
+    fn judge_neighbours(&mut self, nodes: &NodeSet<'_>) {
+        let scores = self.neighbours.judge(nodes, &self.rules, &mut self.shares);
+        scores.into_iter().for_each(|it| self.preferences.rescore(it));
+    }
+
+    /// Applies the rules about other tasks to the round's placements so far.
+    pub(super) fn follow(&mut self, nodes: &NodeSet<'_>, placed: &Placed<'a>) {
+        if self.neighbours.follow(nodes, placed) {
+            self.judge_neighbours(nodes);
+            self.look_anew();
+        }
     }
 
     /// Whether all suitable nodes have rejected the version. If so, nodes with an unsupported platform are tried
@@ -383,9 +400,10 @@ fn candidate<'a>(
     let template = &*service.template;
     Candidate {
         node: nodes.at(at).node,
-        open: nodes.at(at).open,
+        open: nodes.at(at).open || service.overrides_pause(nodes.at(at).node),
         barred: shares[at].is_barred(),
         barrier: shares[at].barrier,
+        broken: shares[at].broken,
         needs,
         free: nodes.free(at, needs),
         held: shares[at].held,

@@ -10,6 +10,7 @@ pub(crate) mod explain;
 mod filter;
 mod folder_colocation;
 mod freed_resources;
+mod neighbours;
 mod node_info;
 mod pending_reason;
 mod preempt;
@@ -146,6 +147,7 @@ pub(crate) struct Scheduler<'a> {
     first_uses: Option<VolumeColocation>,
     /// The same for folders.
     folder_uses: Option<FolderColocation>,
+    placed: neighbours::Placed<'a>,
 }
 
 impl<'a> Scheduler<'a> {
@@ -168,6 +170,7 @@ impl<'a> Scheduler<'a> {
             node_names,
             first_uses,
             folder_uses,
+            placed: Default::default(),
         }
     }
 
@@ -231,8 +234,9 @@ impl<'a> Scheduler<'a> {
 
     /// Records that a task of `service` was placed on the node `taken`. During an update, the service has a second
     /// class for its other template, and this function updates that class.
-    fn tell_of(&mut self, service: &Service, taken: NodeId) {
+    fn tell_of(&mut self, service: &'a Service, taken: NodeId) {
         let Some(at) = self.nodes.as_ref().and_then(|nodes| nodes.position(taken)) else { return };
+        self.placed.add(service, at);
         let (first, last) = templates_of(service);
         for (other, class) in self.classes.range_mut(first..=last) {
             if *other != key(service) {
@@ -368,6 +372,7 @@ impl<'a> Scheduler<'a> {
             self.classes.insert(key(service), class);
         }
         let class = self.classes.get_mut(&key(service)).expect("the class was added above");
+        class.follow(nodes, &self.placed);
         (nodes, class)
     }
 }

@@ -375,6 +375,11 @@ impl<'a> NodeSet<'a> {
         self.attributes[attribute].1.text(at)
     }
 
+    /// The values of the attribute with this name.
+    pub(crate) fn domains(&self, attribute: &str) -> Option<Arc<Answers>> {
+        Some(self.roster.answers(&attribute.parse().ok()?))
+    }
+
     /// The position of `node` in the order of ids.
     pub(crate) fn position(&self, node: NodeId) -> Option<usize> {
         self.roster.ids().binary_search(&node).ok()

@@ -26,9 +26,22 @@ pub(super) struct Preferences {
     pub(super) levels: Vec<Level>,
     /// Whether the fullest node is the best one, instead of the emptiest.
     pub(super) packs: bool,
+    /// The first level without the scores for other tasks, once it has such scores.
+    base: Option<Vec<i64>>,
 }
 
 impl Preferences {
+    /// Sets the scores for other tasks. They are added to the leading affinities.
+    pub(super) fn rescore(&mut self, scores: Vec<i64>) {
+        if !matches!(self.levels.first(), Some(Level::Best(_))) {
+            self.levels.insert(0, Level::Best(vec![0; scores.len()]));
+        }
+        if let Some(Level::Best(first)) = self.levels.first_mut() {
+            let base = self.base.get_or_insert_with(|| first.clone());
+            *first = base.iter().zip(scores).map(|(base, more)| base + more).collect();
+        }
+    }
+
     /// The preferences of `service`. `holds` takes an affinity's target and returns for each node whether the node
     /// matches that target.
     pub(super) fn of<'a>(
@@ -36,7 +49,7 @@ impl Preferences {
         service: &'a Service,
         holds: &mut dyn FnMut(&NodeSet<'a>, &AffinityTarget) -> Vec<bool>,
     ) -> Self {
-        let mut preferences = Self { levels: Vec::new(), packs: false };
+        let mut preferences = Self { levels: Vec::new(), packs: false, base: None };
         for preference in &service.template.placement.preferences {
             match preference {
                 Preference::Spread(attribute) => {

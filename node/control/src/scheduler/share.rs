@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use swarm_model::fence::Barrier;
 use swarm_model::meta::Version;
+use swarm_model::neighbours::Relation;
 use swarm_model::service::Service;
 use swarm_model::taint::Effect;
 use swarm_model::task::Task;
@@ -38,6 +39,8 @@ pub(super) struct Share {
     pub(super) taint: Option<Effect>,
     /// Why the service's namespace cannot use the node.
     pub(super) barrier: Option<Barrier>,
+    /// A rule about other tasks that a new task would break.
+    pub(super) broken: Option<Relation>,
 }
 
 impl Share {

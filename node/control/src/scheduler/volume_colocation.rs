@@ -54,6 +54,11 @@ impl VolumeColocation {
     /// volumes.
     pub(super) fn home(&self, view: &View, service: &Service, number: u32) -> Home {
         let used = |volume| {
+            if swarm_model::anchor::is_shared(view, volume) {
+                let (_, node) =
+                    self.0.range((volume, 0)..=(volume, u32::MAX)).find_map(|it| it.1.first())?;
+                return Some(Home::On { node: *node, volume });
+            }
             let mut users = self.0.get(&(volume, number))?.iter().copied();
             let (user, node) = users.find(|(_, node)| !is_apart(view, service, volume, *node))?;
             (user != service.id).then_some(Home::On { node, volume })

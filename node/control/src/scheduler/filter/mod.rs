@@ -5,6 +5,7 @@
 mod constraint;
 mod fence;
 mod max_per_node;
+mod neighbours;
 mod platform;
 mod ready;
 mod refusal;
@@ -20,7 +21,7 @@ type Filter = for<'a> fn(&Candidate<'a>) -> Result<(), Refusal<'a>>;
 const LASTING: [Filter; 5] =
     [ready::check, fence::check, constraint::check, taint::check, platform::check];
 /// Filters whose result may change with each placement.
-const CHANGING: [Filter; 2] = [max_per_node::check, resources::check];
+const CHANGING: [Filter; 3] = [max_per_node::check, neighbours::check, resources::check];
 
 /// Checks whether the node is suitable. If it is not, returns the first reason.
 pub(crate) fn check<'a>(candidate: &Candidate<'a>) -> Result<(), Refusal<'a>> {
@@ -39,7 +40,7 @@ pub(crate) fn check_again<'a>(candidate: &Candidate<'a>) -> Result<(), Refusal<'
 
 /// Whether the node may have one more task of the service, ignoring resources.
 pub(crate) fn check_held<'a>(candidate: &Candidate<'a>) -> Result<(), Refusal<'a>> {
-    max_per_node::check(candidate)
+    max_per_node::check(candidate).and_then(|()| neighbours::check(candidate))
 }
 
 /// All reasons why the node is not suitable.

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use swarm_model::fence::Barrier;
+use swarm_model::neighbours::Relation;
 use swarm_model::node::{Availability, Node};
 use swarm_model::placement::Constraint;
 use swarm_model::resources::{DEVICE_PREFIX, PORT_PREFIX, Resources};
@@ -33,6 +34,8 @@ pub(crate) struct Candidate<'a> {
     pub(crate) template: &'a TaskTemplate,
     /// The architectures that cannot run the task's images.
     pub(crate) lacks: &'a Lacks<&'a str>,
+    /// A rule about other tasks that the task would break.
+    pub(crate) broken: Option<Relation>,
 }
 
 impl Candidate<'_> {
@@ -92,6 +95,8 @@ pub(crate) enum Refusal<'a> {
         /// The free amount.
         free: u64,
     },
+    /// The task would break a rule about other tasks.
+    Neighbours(Relation),
 }
 
 impl Refusal<'_> {
@@ -127,6 +132,9 @@ impl fmt::Display for Refusal<'_> {
             Self::MaxPerNode(most) => {
                 write!(f, "has {most} tasks of this service, at most {most} allowed")
             }
+            Self::Neighbours(Relation::Near) => f.write_str("affinity to other tasks not met"),
+            Self::Neighbours(Relation::Apart) => f.write_str("anti-affinity of tasks not met"),
+            Self::Neighbours(Relation::Spread) => f.write_str("tasks would be spread unevenly"),
             Self::Rootless => f.write_str("cannot run containers without root"),
             Self::FullNetwork(name) => write!(f, "network {name} has no free address"),
             Self::Rejected(why) => write!(f, "rejected this version: {why}"),
