@@ -101,7 +101,7 @@ fn example<'a>(page: &'a str, heading: &str) -> Result<&'a str> {
 #[test]
 fn the_page_on_kubernetes_shows_what_happens() -> Result<()> {
     with_node(&[], |node| {
-        let page = page("docs/kubernetes.md")?;
+        let page = page("docs/kubernetes.md")? + &page("docs/kubectl.md")?;
         node.stand_in("nginx:1.27")?;
         let print = "kubectl create deployment --image nginx:1.27 --dry-run=client -o yaml";
         node.run(&format!(
@@ -113,7 +113,7 @@ fn the_page_on_kubernetes_shows_what_happens() -> Result<()> {
         node.says(&format!("helm() {{ {print} chart; }}\n{commands}"), r#""Name":"guestbook""#)?;
         node.says("swarm service ls --format {{.Name}}", "^chart.shop$")?;
         node.says("swarm secret ls --format {{.Name}}", "^db.password$")?;
-        node.says(example(&page, "kubectl")?, "^front-.* Running")?;
+        node.says(example(&page, "kubectl and helm")?, "^front-.* Running")?;
         node.refuses("kubectl get nodes", "refused")
     })
 }

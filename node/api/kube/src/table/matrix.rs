@@ -1,4 +1,4 @@
-//! The support matrix of docs/kubernetes.md.
+//! The support matrix of docs/kubernetes-reference.md.
 
 use super::{Effect, TYPES};
 use crate::kinds::KINDS;
