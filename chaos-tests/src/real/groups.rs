@@ -9,9 +9,10 @@ use swarm_node::disk::memory_dir;
 /// Number of attempts: killed processes need a moment to leave their group.
 const TRIES: u32 = 10_000;
 
-/// Removes the cgroups of all tasks of the node with the data directory `dir`. The processes of the tasks must
+/// Removes the cgroups and inputs of all tasks of the node with the data directory `dir`. Their processes must
 /// already have been killed.
 pub(super) fn remove_all(dir: &Path) {
+    swarm_node::agent::inputs::retain(dir, &[]);
     let homes = [dir.join("tasks"), memory_dir(dir).join("tasks")];
     let tasks = homes.iter().flat_map(fs::read_dir).flatten().flatten();
     for group in tasks.flat_map(|task| groups(&task.path())) {

@@ -8,6 +8,7 @@ use swarm_model::feature::Feature;
 use swarm_model::id::{ObjectId, ServiceId, TaskId};
 use swarm_model::kind::Kind;
 use swarm_model::object::ObjectSpec;
+use swarm_model::resource::ResourceKey;
 use swarm_model::runtime::RuntimeSpec;
 use swarm_model::service::ServiceSpec;
 use swarm_model::task_template::TaskTemplate;
@@ -112,6 +113,11 @@ impl Judge<'_> {
             }
             Edit::UpdateObject { id, spec, .. } => self.object(*id, spec),
             Edit::Access(edit) => self.grant(edit),
+            Edit::PutResource { spec, .. } if !spec.waits => {
+                let is_same =
+                    self.view.resources.get(&spec.key).is_some_and(|it| it.spec.body == spec.body);
+                if is_same { Ok(()) } else { self.source(&spec.key) }
+            }
             // The request that ends the wait may be an administrator's.
             Edit::PutResource { spec, .. } if spec.waits => {
                 spec.links.iter().filter_map(|it| it.strip_prefix(RUNS_AS)).try_for_each(|name| {
@@ -196,7 +202,44 @@ impl Judge<'_> {
         if !is_file || self.view.objects.get(&id).is_none_or(|it| it.spec == *new) {
             return Ok(());
         }
+        new.owner().resource.iter().try_for_each(|it| self.source(it))?;
         self.rights.check_files(self.view, id)
+    }
+
+    /// Judges a change of a resource that tasks read. A service account that has its rights from a binding is a
+    /// controller, whose job may be to fill the Secrets of others.
+    fn source(&self, key: &ResourceKey) -> Verdict {
+        let (view, feature) = (self.view, Feature::Reads(&key.kind, &key.name));
+        let is_controller = || {
+            let name = self.rights.caller().to_string().parse::<AccountName>().ok();
+            let account = name
+                .filter(|it| it.namespace.is_some())
+                .and_then(|it| Some(view.access.account_named(&it)?.id));
+            account.is_some_and(|it| {
+                view.access.grants_of(Grantee::Account(it)).all(|it| it.binding.is_some())
+            })
+        };
+        let of_services = view.services_with(feature).map(|it| (it.id, &it.spec.task_template));
+        for (service, template) in
+            of_services.chain(view.tasks_with(feature).map(|it| (it.service, &*it.template)))
+        {
+            if let Some((identity, service)) = template.identity().zip(view.services.get(&service))
+                && template
+                    .inputs()
+                    .iter()
+                    .flat_map(|it| it.sources())
+                    .any(|it| it.key(&service.spec.namespace) == *key)
+                && !is_controller()
+            {
+                let account = identity.account_in(&service.spec.namespace);
+                self.rights.check_covers(
+                    &view.access,
+                    &account,
+                    "change a file of the tasks of",
+                )?;
+            }
+        }
+        Ok(())
     }
 }
 

@@ -40,6 +40,16 @@ fn environments(template: &TaskTemplate) -> impl Iterator<Item = &BTreeMap<Strin
     companions.map(|it| &it.env).chain([&template.runtime.program().env])
 }
 
+/// The values of the variables that the node expands.
+fn expressions(template: &TaskTemplate) -> impl Iterator<Item = &String> {
+    template
+        .inputs()
+        .into_iter()
+        .flat_map(|it| it.variables())
+        .map(|it| &it.text)
+        .filter(|it| !it.is_empty())
+}
+
 fn mount_options(template: &TaskTemplate) -> impl Iterator<Item = &String> {
     template.runtime.program().volumes().flat_map(|it| &it.file_system).map(|it| &it.options)
 }
@@ -64,6 +74,11 @@ pub(crate) fn hide_template(template: &TaskTemplate, of: &ServiceSpec) -> TaskTe
         (program.mounts, program.hostname) = (own.mounts.clone(), own.hostname.clone());
     }
     if let RuntimeSpec::Container(container) = &mut shown.runtime {
+        for own in container.inputs.iter_mut().flat_map(|it| it.containers.values_mut()) {
+            let items =
+                own.defaults.iter_mut().chain(&mut own.variables).filter(|it| !it.text.is_empty());
+            items.for_each(|it| HIDDEN.clone_into(&mut it.text));
+        }
         container
             .companions
             .iter_mut()
@@ -80,13 +95,21 @@ pub(crate) fn hide_template(template: &TaskTemplate, of: &ServiceSpec) -> TaskTe
 }
 
 pub(crate) fn has_values(template: &TaskTemplate) -> bool {
-    environments(template).any(|it| !it.is_empty()) || mount_options(template).next().is_some()
+    environments(template).any(|it| !it.is_empty())
+        || mount_options(template).chain(expressions(template)).next().is_some()
 }
 
 pub(crate) fn hide_spec(spec: &mut Arc<ServiceSpec>) {
     if has_values(&spec.task_template) {
         Arc::make_mut(spec).task_template = hide_template(&spec.task_template, spec);
     }
+}
+
+/// Hides the containers that were added to a task, and their variables in the notes.
+pub(crate) fn hide_guests(amendment: &mut swarm_model::amendment::Amendment) {
+    let mut notes = serde_json::from_str(&amendment.notes).unwrap_or_default();
+    visit_values(&mut notes, &mut |value, placeholder| *value = placeholder.into());
+    (amendment.notes, amendment.guests) = (notes.to_string(), Vec::new());
 }
 
 pub(crate) fn hide_service(service: &mut Service) {
@@ -234,6 +257,7 @@ fn of_service(
         .flatten()
         .all(|(name, value)| value != HIDDEN || is_stored(name))
         && !mount_options(&spec.task_template).any(|it| it.contains(HIDDEN))
+        && expressions(&spec.task_template).all(|it| it != HIDDEN)
     {
         return Ok(None);
     }
@@ -242,12 +266,16 @@ fn of_service(
         let mut shown = hide_template(&it.task_template, it);
         environments(&shown).eq(environments(&sent))
             && texts(&mut shown).eq(texts(&mut sent))
+            && shown.inputs() == sent.inputs()
             && shown.runtime.program().mounts == sent.runtime.program().mounts
     });
     let mut stored =
         stored.ok_or_else(|| refusal(Kind::Service, "TaskTemplate"))?.task_template.clone();
     texts(&mut sent).zip(texts(&mut stored)).for_each(|(sent, stored)| sent.clone_from(stored));
     sent.runtime.program_mut().mounts.clone_from(&stored.runtime.program().mounts);
+    if let RuntimeSpec::Container(container) = &mut sent.runtime {
+        container.inputs = stored.inputs().cloned().map(Box::new);
+    }
     Ok(Some(sent))
 }
 

@@ -31,7 +31,11 @@ fn needed(view: &View, node: NodeId) -> BTreeMap<(ObjectId, Version), &Data> {
         let (version, spec) = view.used(&it)?;
         Some(((it.id, version), &SecretSpec::of(spec)?.data))
     });
-    secrets.collect()
+    let tasks = view.tasks_on(node).filter(|task| !task.status.state.is_terminal());
+    let of_inputs = tasks.flat_map(|task| view.input_secrets(task));
+    let of_inputs = of_inputs
+        .filter_map(|it| Some(((it.id, it.meta.version), &SecretSpec::of(&it.spec)?.data)));
+    secrets.chain(of_inputs).collect()
 }
 
 impl Told {

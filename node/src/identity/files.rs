@@ -109,7 +109,10 @@ impl Files {
         let mounts = &mut container.mounts;
         let companions = spec.companions.iter().map(|it| companion::directory(it.name.as_str()));
         for target in companions.chain([String::new()]).map(|start| start + ACCOUNT_TARGET) {
-            if self.account().exists() && mounts.iter().all(|it| it.target != target) {
+            if self.account().exists()
+                && mounts.iter().all(|it| it.target != target)
+                && spec.program.mounts.iter().all(|it| it.target != target)
+            {
                 mounts.push(bind(&target, self.account()));
             }
         }
@@ -125,9 +128,19 @@ impl Files {
 /// Tells all containers of a task where the APIs are. Their own settings come first.
 pub(super) fn advertise(address: SocketAddrV4, launch: &mut Launch) {
     let (host, port) = (address.ip().to_string(), address.port().to_string());
+    let (url, protocol) = (format!("tcp://{address}"), "tcp".to_owned());
     for env in launch.companions.values_mut().map(|it| &mut it.env).chain([&mut launch.env]) {
-        for (end, value) in [("HOST", &host), ("PORT", &port), ("PORT_HTTPS", &port)] {
-            let name = format!("KUBERNETES_SERVICE_{end}");
+        for (end, value) in [
+            ("SERVICE_HOST", &host),
+            ("SERVICE_PORT", &port),
+            ("SERVICE_PORT_HTTPS", &port),
+            ("PORT", &url),
+            ("PORT_443_TCP", &url),
+            ("PORT_443_TCP_PROTO", &protocol),
+            ("PORT_443_TCP_PORT", &port),
+            ("PORT_443_TCP_ADDR", &host),
+        ] {
+            let name = format!("KUBERNETES_{end}");
             if env.iter().all(|(own, _)| *own != name) {
                 env.push((name, value.clone()));
             }

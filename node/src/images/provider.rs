@@ -8,18 +8,95 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
 use swarm_file::blocking::Blocking;
-use swarm_images::{Digest, Error, Held, Images, Reference, Root, Source};
+use swarm_images::{
+    Credentials, Digest, Error, Held, Images, Login, Pull, Reference, Root, Source,
+};
+use swarm_model::inputs::PullPolicy;
 use swarm_model::lifecycle::PULLS;
 use swarm_model::tenant::Tenant;
 use tokio::time::Instant;
 
-use super::{NodeImages, not_provided};
+use super::{NodeImages, Running, not_provided, nowhere};
 use crate::agent::container::{Image, ImageProvider, Progress};
 use crate::agent::hindrance::{Awaited, Hindrance};
 use swarm_runtime::Access;
 
 /// Minimum time between two progress messages of a download.
 const PROGRESS_PAUSE: Duration = Duration::from_millis(500);
+
+impl NodeImages {
+    async fn pull_by(&self, name: &Reference, policy: PullPolicy, logins: &[String]) -> Pull {
+        let login =
+            logins.iter().find_map(|it| Credentials::in_docker(it, name.registry()).ok()?);
+        let mut how = match login {
+            Some(login) => self.pull_as(name, Login::Given(login)),
+            None => self.pull(name).await,
+        };
+        if policy == PullPolicy::Never {
+            how.upstream = Some(nowhere("no node has the image, and its pull policy is Never"));
+        }
+        how
+    }
+
+    /// The name with the digest that `policy` asks for. If the registry fails, an image at hand will do.
+    async fn current(&self, name: Reference, policy: PullPolicy, logins: &[String]) -> Reference {
+        let Some(tag) = name.tagged() else { return name };
+        if policy == PullPolicy::Always && self.pull_as(&name, Login::Nobody).upstream.is_none() {
+            let how = self.pull_by(&tag, policy, logins).await;
+            let running = name.digest().map(|digest| Running { digest, since: Default::default() });
+            if let Ok((digest, _warning)) = Box::pin(self.resolve(&tag, &how, running)).await {
+                return tag.pinned(digest);
+            }
+        }
+        if name.digest().is_some() {
+            return name;
+        }
+        self.at_hand(&tag).await.map_or(name, |it| tag.pinned(it))
+    }
+
+    /// The image that the cluster has under `name`, without a question to its registry.
+    pub async fn at_hand(&self, name: &Reference) -> Option<Digest> {
+        self.known(name).await.map(|it| it.digest).or_else(|| self.in_services(name))
+    }
+
+    async fn get(
+        &self,
+        name: Reference,
+        policy: PullPolicy,
+        logins: &[String],
+        progress: Progress,
+    ) -> Result<Image, Hindrance> {
+        if let Ok(digest) = self.here().find(&name)
+            && let Ok(image) = unpacked(self.here(), &name, digest).await
+        {
+            self.suspects().start(&image.layers);
+            return Ok(image);
+        }
+        progress(format!("{PULLS}{}", short(&name)));
+        let _permit = self.transfer_permit().await;
+        let mut how = self.pull_by(&name, policy, logins).await;
+        how.is_for_task = true;
+        let said = Downloads::new(&name, progress);
+        how.progress = Some(Arc::new(move |it| said.note(it)));
+        let mut pulled = self.here().pull(&name, &how).await;
+        if matches!(pulled, Err(Error::Unreachable { .. })) {
+            // The attempts to reach the registry take a while. A node with the image may be back by now.
+            how.sources = self.pull(&name).await.sources;
+            if is_offered(&how.sources, &name).await {
+                pulled = self.here().pull(&name, &how).await;
+            }
+        }
+        let pulled = pulled.map_err(|error| match error {
+            Error::Login { .. } if !logins.is_empty() => format!(
+                "the registry accepts no login of the task's secrets for {}",
+                name.familiar()
+            )
+            .into(),
+            _ => hindrance(&error, not_provided(&name, &error)),
+        })?;
+        unpacked(self.here(), &name, pulled.digest).await
+    }
+}
 
 impl ImageProvider for NodeImages {
     fn provide(
@@ -33,28 +110,27 @@ impl ImageProvider for NodeImages {
             // fail during unpacking.
             swarm_runtime::check_user()?;
             let name: Reference = image.parse().map_err(|error: Error| error.to_string())?;
-            if let Ok(digest) = images.here().find(&name)
-                && let Ok(image) = unpacked(images.here(), &name, digest).await
-            {
-                images.suspects().start(&image.layers);
-                return Ok(image);
-            }
-            progress(format!("{PULLS}{}", short(&name)));
-            let _permit = images.transfer_permit().await;
-            let mut how = images.pull(&name).await;
-            how.is_for_task = true;
-            let said = Downloads::new(&name, progress);
-            how.progress = Some(Arc::new(move |it| said.note(it)));
-            let mut pulled = images.here().pull(&name, &how).await;
-            if matches!(pulled, Err(Error::Unreachable { .. })) {
-                // The attempts to reach the registry take a while. A node with the image may be back by now.
-                how.sources = images.pull(&name).await.sources;
-                if is_offered(&how.sources, &name).await {
-                    pulled = images.here().pull(&name, &how).await;
-                }
-            }
-            let pulled = pulled.map_err(|error| hindrance(&error, not_provided(&name, &error)))?;
-            unpacked(images.here(), &name, pulled.digest).await
+            images.get(name, PullPolicy::Missing, &[], progress).await
+        }
+        .boxed()
+    }
+
+    fn provide_by(
+        &self,
+        image: String,
+        policy: PullPolicy,
+        logins: Vec<String>,
+        progress: Progress,
+    ) -> BoxFuture<'static, Result<Image, Hindrance>> {
+        let images = self.clone();
+        async move {
+            swarm_runtime::check_user()?;
+            let name = image
+                .parse()
+                .map_err(|error: Error| Hindrance::Waits(Awaited::Image, error.to_string()))?;
+            let name = images.current(name, policy, &logins).await;
+            let image = images.get(name, policy, &logins, progress).await;
+            image.map_err(|why| Hindrance::Waits(Awaited::Image, why.to_string()))
         }
         .boxed()
     }
@@ -83,6 +159,22 @@ impl ImageProvider for NodeImages {
 struct OfTenant(NodeImages, Tenant);
 
 impl ImageProvider for OfTenant {
+    fn provide_by(
+        &self,
+        image: String,
+        policy: PullPolicy,
+        logins: Vec<String>,
+        progress: Progress,
+    ) -> BoxFuture<'static, Result<Image, Hindrance>> {
+        let (all, tenant) = (self.0.clone(), self.1);
+        async move {
+            let images = Blocking::Threads.run(move || all.of_tenant(Some(tenant))).await;
+            let images = images.map_err(|why| Hindrance::Waits(Awaited::Image, why))?;
+            images.provide_by(image, policy, logins, progress).await
+        }
+        .boxed()
+    }
+
     fn provide(
         &self,
         image: String,

@@ -5,6 +5,7 @@
 
 mod entries;
 mod error;
+mod group;
 mod mount;
 mod pack;
 mod store;
@@ -13,6 +14,7 @@ mod subpath;
 mod tests;
 
 pub use error::Error;
+pub use group::give_to_group;
 pub use mount::{MountError, is_read_only, mount, source, unmount};
 pub use pack::SkippedFiles;
 pub use store::{Directory, Unused, Volumes};

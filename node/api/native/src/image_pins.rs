@@ -8,6 +8,7 @@ use futures::future::join_all;
 use http::StatusCode;
 use swarm_images::{Credentials, Digest, Error, Login, Reference};
 use swarm_model::history::SpecRecord;
+use swarm_model::inputs::PullPolicy;
 use swarm_model::namespace::Namespace;
 use swarm_model::secret::{ANY_REGISTRY, SecretSpec};
 use swarm_model::service::{Service, ServiceSpec};
@@ -40,7 +41,7 @@ pub(super) async fn pin(
     spec: ServiceSpec,
     before: Option<&Service>,
 ) -> Result<(ServiceSpec, Vec<String>), ApiError> {
-    pin_with(api, spec, before, &[]).await
+    pin_with(api, spec, before, &[], true).await
 }
 
 /// The namespace in which `spec` is stored, or will be.
@@ -62,14 +63,20 @@ fn declared_login(
     texts.find_map(|text| Credentials::in_docker(&text, image.registry()).ok()?)
 }
 
-/// Like [`pin`], for a request that also declares `secrets`.
+/// Like [`pin`], for a request that also declares `secrets`. Without `is_fresh`, a pod takes the images that the
+/// cluster has.
 pub(super) async fn pin_with(
     api: &Api,
     mut spec: ServiceSpec,
     before: Option<&Service>,
     secrets: &[SecretSpec],
+    is_fresh: bool,
 ) -> Result<(ServiceSpec, Vec<String>), ApiError> {
     let namespace = before.map_or_else(|| namespace_of(api, &spec), |it| it.spec.namespace.clone());
+    if spec.task_template.inputs().is_some() {
+        Box::pin(pin_at_best(api, &namespace, &mut spec, before, is_fresh)).await?;
+        return Ok((spec, Vec::new()));
+    }
     let mut warnings = Vec::new();
     let container = spec.task_template.runtime.container();
     let is_standalone = container.is_some_and(|container| container.standalone.is_some());
@@ -108,6 +115,56 @@ pub(super) async fn pin_with(
         }
     }
     Ok((spec, warnings))
+}
+
+/// Pins the images of a pod that can be found at once. Its nodes look for the others, and its tasks wait.
+async fn pin_at_best(
+    api: &Api,
+    namespace: &Namespace,
+    spec: &mut ServiceSpec,
+    before: Option<&Service>,
+    is_fresh: bool,
+) -> Result<(), ApiError> {
+    const WITHIN: Duration = Duration::from_secs(3);
+    let policies = spec.task_template.inputs().map(|it| it.pull.clone()).unwrap_or_default();
+    let mut lookups = Vec::new();
+    for image in spec.task_template.runtime.images_mut() {
+        // A later digest would replace the tasks.
+        let is_kept =
+            before.is_some_and(|it| it.spec.task_template.runtime.images().any(|it| it == image));
+        let name = image.parse::<Reference>().ok().filter(|it| it.digest().is_none() && !is_kept);
+        let (Some(name), policy) = (name, policies.get(image).copied().unwrap_or_default()) else {
+            continue;
+        };
+        let (images, access) = Access::for_lookup(api, namespace)?;
+        let running = before.and_then(|it| running_in(&api.backend.view(), it, &name));
+        lookups.push(Box::pin(async move {
+            let mut digest = images.at_hand(&name).await;
+            if policy == PullPolicy::Always
+                || policy == PullPolicy::Missing && (is_fresh || digest.is_none())
+            {
+                let how = access.pull(&images, &name).await;
+                let resolved = timeout(
+                    if is_fresh { PATIENCE } else { WITHIN },
+                    images.resolve(&name, &how, running),
+                )
+                .await;
+                digest = resolved.ok().and_then(Result::ok).map(|it| it.0).or(digest);
+            }
+            match (digest, access) {
+                (Some(digest), _) => *image = name.pinned(digest).familiar(),
+                // The node would look it up with the cluster's login.
+                (None, Access::Public) if images.login(&name).await.is_some() => {
+                    return Err(ApiError::forbidden(format!(
+                        "{image} needs a login that the caller may not use"
+                    )));
+                }
+                (None, _) => {}
+            }
+            Ok(())
+        }));
+    }
+    join_all(lookups).await.into_iter().collect()
 }
 
 /// Looks up the digest that a new service would get for an image's name. Pulls no layer.
@@ -198,7 +255,19 @@ pub(super) async fn warnings(api: &Api, spec: &ServiceSpec) -> Vec<String> {
 /// For each image of `spec` whose name has not changed, reuses the digest from `before`.
 pub(super) fn keep_pins(spec: &mut ServiceSpec, before: &ServiceSpec) {
     let name = |text: &str| text.parse::<Reference>().ok();
+    // New labels replace the tasks anyway. The digest is what they get if the registry fails later.
+    let [old, new] =
+        [before, &*spec].map(|it| it.task_template.runtime.container().map(|it| &it.labels));
+    let policies = spec
+        .task_template
+        .inputs()
+        .filter(|_| old != new)
+        .map(|it| it.pull.clone())
+        .unwrap_or_default();
     for image in spec.task_template.runtime.images_mut() {
+        if policies.get(image) == Some(&PullPolicy::Always) {
+            continue;
+        }
         let new = name(image.as_str()).filter(|new| new.digest().is_none());
         let same =
             |old: &&String| new.is_some() && name(old.as_str()).and_then(|old| old.tagged()) == new;

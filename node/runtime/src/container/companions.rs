@@ -1,9 +1,13 @@
 //! Mounts with a special meaning: mounts of companions, shared directories, and environment variables.
 
+use std::collections::BTreeMap;
+use std::ffi::{OsStr, OsString};
+use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
 use rustix::fs::ResolveFlags;
 use swarm_model::companion::{COMPANIONS, VARIABLES};
+use swarm_model::inputs::VALUES;
 
 use super::contents;
 use super::setup_error::{self, Of as _, Part};
@@ -106,6 +110,28 @@ fn replaced(text: &str, variables: &[(String, String)]) -> String {
         previous = part;
     }
     out
+}
+
+/// The arguments and variables of a program, with the bytes of the file [`VALUES`] if the container has one.
+pub(crate) fn with_values(
+    mounts: &[Mount],
+    arguments: Vec<String>,
+    env: Variables,
+) -> setup_error::Result<(Vec<OsString>, BTreeMap<OsString, OsString>)> {
+    let mut env: BTreeMap<OsString, OsString> =
+        env.into_iter().map(|it| (it.0.into(), it.1.into())).collect();
+    if let Some(index) = mounts.iter().position(|it| it.target == VALUES) {
+        let file = contents::read(VALUES, ResolveFlags::NO_SYMLINKS)
+            .of(Part::Mount(setup_error::place(index)))?;
+        let mut texts = file.split(|it| *it == 0).map(|it| OsStr::from_bytes(it).to_owned());
+        env.extend(std::iter::from_fn(|| texts.next().zip(texts.next())));
+    }
+    let replaced = |word: String| {
+        env.get(OsStr::new(&format!("={word}"))).cloned().unwrap_or_else(|| word.into())
+    };
+    let arguments = arguments.into_iter().map(replaced).collect();
+    env.retain(|name, _| !name.as_bytes().starts_with(b"="));
+    Ok((arguments, env))
 }
 
 #[cfg(test)]

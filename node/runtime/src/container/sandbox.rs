@@ -28,6 +28,9 @@ pub struct Sandbox {
     pub refuses_set_id: bool,
     /// The most bytes that one `fallocate` may take. That call fills a disk faster than any measurement.
     pub allocation_max: Option<u64>,
+    /// The directory in which the node provides files for the task. Their owners are ids of the host.
+    #[serde(with = "path_text")]
+    pub inputs: Option<PathBuf>,
 }
 
 impl Sandbox {
@@ -42,7 +45,7 @@ impl Sandbox {
     }
 
     /// Like [`Self::host_id`], for the owner and the group of a file.
-    pub(crate) fn host_owner(&self, (uid, gid): (u32, u32)) -> (u32, u32) {
+    pub fn host_owner(&self, (uid, gid): (u32, u32)) -> (u32, u32) {
         (self.host_id(uid), self.host_id(gid))
     }
 }

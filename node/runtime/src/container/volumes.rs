@@ -58,7 +58,9 @@ pub(super) fn open(
     };
     let mapped = |(index, mount): (usize, &Mount)| {
         let opened = open((index, mount))?;
-        if let Some((users, source)) = users.zip(opened.as_ref()) {
+        if let Some((users, source)) =
+            users.zip(opened.as_ref()).filter(|_| !is_input(spec, &mount.source))
+        {
             match users.map(source) {
                 // NFS and others cannot be mapped. They see the container's unprivileged ids of the host.
                 Err(error) if error.kind() == io::ErrorKind::InvalidInput => {}
@@ -166,6 +168,7 @@ pub(super) fn attach_all(
         (0..mounts.len()).filter(|it| !is_for_companion(&mounts[*it])).collect();
     order.sort_by_key(|index| depth(&mounts[*index]));
     fill_all(root, spec, &opened)?;
+    let mut unlocked = Vec::new();
     for index in order {
         let (part, Mount { target, source }) = (Part::Mount(at(index)), &mounts[index]);
         let mount = match source {
@@ -199,6 +202,14 @@ pub(super) fn attach_all(
             (Kind::File, false) | (Kind::Directory, true) => {}
         }
         let change = match source {
+            // It stays writable until the mount points of the volumes inside it exist.
+            Source::Bind { read_only, .. } if is_input(spec, source) => {
+                if *read_only {
+                    unlocked.push((part, mount.try_clone().of(part)?));
+                }
+                change(false, Propagation::Private, false)
+                    .without(MountAttrFlags::MOUNT_ATTR_NOEXEC)
+            }
             Source::Bind { read_only, propagation, .. } => {
                 change(*read_only, *propagation, has_devices)
             }
@@ -212,7 +223,11 @@ pub(super) fn attach_all(
         kernel::change_mount(&mount, change, true).of(part)?;
         attach(mount, place).of(part)?;
     }
-    Ok(())
+    unlocked.into_iter().try_for_each(|(part, mount)| super::mounts::read_only(mount).of(part))
+}
+
+fn is_input(spec: &Container, source: &Source) -> bool {
+    matches!((source, &spec.sandbox.inputs), (Source::Bind { path, .. }, Some(dir)) if path.starts_with(dir))
 }
 
 /// Fills the empty volumes among `opened`. Call this before the mounts are attached: a mount hides the image's

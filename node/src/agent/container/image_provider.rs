@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use swarm_images::{Digest, ImageConfig};
+use swarm_model::inputs::PullPolicy;
 use swarm_model::tenant::Tenant;
 use swarm_runtime::Access;
 
@@ -30,6 +31,18 @@ pub trait ImageProvider: Debug + Send + Sync + 'static {
         image: String,
         progress: Progress,
     ) -> BoxFuture<'static, Result<Image, Hindrance>>;
+
+    /// Like [`Self::provide`], by a policy, and with logins in the format of Docker's `config.json`. The task
+    /// waits for an image that cannot be pulled.
+    fn provide_by(
+        &self,
+        image: String,
+        _policy: PullPolicy,
+        _logins: Vec<String>,
+        progress: Progress,
+    ) -> BoxFuture<'static, Result<Image, Hindrance>> {
+        self.provide(image, progress)
+    }
 
     /// Returns an image that is already on this node.
     ///
