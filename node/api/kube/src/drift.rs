@@ -20,18 +20,18 @@ use crate::quantity::thousandths;
 pub(crate) fn add(template: &mut Json, workload: &Json, task: &TaskTemplate, view: &View) {
     let mut workload = workload.clone();
     set_template(&mut workload, template);
-    if let Some(declared) = translated(&workload, view) {
+    if let Some(declared) = translated(&workload, view, task.inputs().is_none()) {
         let mut live = Settings::of(task);
         live.layout.keep_applicable(&declared.layout);
         write(template, &declared, &live);
     }
 }
 
-fn translated(workload: &Json, view: &View) -> Option<Settings> {
+fn translated(workload: &Json, view: &View, is_older: bool) -> Option<Settings> {
     let own = object::read("", &workload.to_string(), DEFAULT).ok()?.pop()?;
     let world = ObjectIndex::new(view);
     let root = Cursor::root(&own, &world.findings);
-    let (task, _configs) = Pod::translate(&world, &root, ServiceMode::Global {})?;
+    let (task, _configs) = Pod::translate_for(&world, &root, ServiceMode::Global {}, is_older)?;
     Some(Settings::of(&task))
 }
 
@@ -49,7 +49,13 @@ pub(crate) fn write(template: &mut Json, declared: &Settings, live: &Settings) {
         [("command", &declared.command, &live.command), ("args", &declared.args, &live.args)]
     {
         if old != new {
-            set(first, field, new.iter().map(|it| escaped(it, live)).collect());
+            set(
+                first,
+                field,
+                new.iter()
+                    .map(|it| if live.expands { it.clone() } else { escaped(it, live) })
+                    .collect(),
+            );
         }
     }
     if live.workdir != declared.workdir {

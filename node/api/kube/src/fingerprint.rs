@@ -34,6 +34,8 @@ pub(crate) struct Settings {
     /// The memory limit and request in bytes; 0 if there is none.
     pub(crate) memory: [u64; 2],
     pub(crate) layout: Layout,
+    /// Whether the node expands the command as Kubernetes does.
+    pub(crate) expands: bool,
 }
 
 impl Settings {
@@ -60,6 +62,7 @@ impl Settings {
             cpu: [limits.cpu.map_or(0, |it| it.0), requests.cpu.0],
             memory: [limits.memory.map_or(0, |it| it.0), requests.memory.0],
             layout: Layout::of(task),
+            expands: task.inputs().is_some(),
         }
     }
 
@@ -71,7 +74,18 @@ impl Settings {
     }
 
     fn digest(&self) -> String {
-        let Self { image: _, command, args, env, secrets: _, workdir, cpu, memory, layout } = self;
+        let Self {
+            image: _,
+            command,
+            args,
+            env,
+            secrets: _,
+            expands: _,
+            workdir,
+            cpu,
+            memory,
+            layout,
+        } = self;
         let env: Vec<_> = env.iter().collect();
         let (image, layout) = (self.short_image(), layout.json());
         short(&json!([image, command, args, env, workdir, cpu, memory, layout]).to_string())

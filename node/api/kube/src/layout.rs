@@ -152,7 +152,12 @@ impl Layout {
         if is_reduced {
             set(spec, "nodeName", Json::Null);
             set(spec, "nodeSelector", Json::Null);
-            edit(spec, TERMS, Vec::clear);
+            // Alternatives are no rules of this list.
+            edit(spec, TERMS, |terms| {
+                if terms.len() == 1 {
+                    terms.clear()
+                }
+            });
         }
         for rule in self.rules.iter().filter(|it| is_reduced || !declared.rules.contains(it)) {
             let (key, values) = (rule["key"].as_str().unwrap_or_default(), &rule["values"]);
@@ -162,8 +167,10 @@ impl Layout {
                 set(spec, "nodeSelector", selector);
             } else {
                 edit(spec, TERMS, |terms| {
-                    terms.resize(1, Json::Null);
-                    edit(&mut terms[0], "matchExpressions", |all| all.push(rule.clone()));
+                    terms.resize(terms.len().max(1), Json::Null);
+                    terms
+                        .iter_mut()
+                        .for_each(|it| edit(it, "matchExpressions", |all| all.push(rule.clone())));
                 });
             }
         }
@@ -227,6 +234,7 @@ fn probe(probe: &Probe) -> Json {
             ("exec", json!({"command": words}))
         }
         Check::Http { path, port } => ("httpGet", json!({"path": path, "port": port})),
+        Check::Request(it) => ("tcpSocket", json!({"port": it.port})),
         Check::Tcp { port } => ("tcpSocket", json!({"port": port})),
     };
     json!({
@@ -255,7 +263,10 @@ fn label(attribute: &NodeAttribute) -> Option<String> {
         NodeAttribute::Os => "kubernetes.io/os",
         NodeAttribute::Arch => "kubernetes.io/arch",
         NodeAttribute::Label(key) => key.as_str(),
-        NodeAttribute::Id | NodeAttribute::Ip | NodeAttribute::EngineLabel(_) => return None,
+        NodeAttribute::Id
+        | NodeAttribute::Ip
+        | NodeAttribute::EngineLabel(_)
+        | NodeAttribute::Meets(_) => return None,
     };
     Some(label.to_owned())
 }

@@ -1,57 +1,59 @@
-//! One container of a pod: its program, user and privileges.
+//! One container of a pod: its program, user, privileges and life cycle.
 
 use std::collections::BTreeSet;
 
 use swarm_model::companion::{self, CompanionSpec};
 use swarm_model::container::Seccomp;
+use swarm_model::inputs::PullPolicy;
+use swarm_model::pod::{ContainerRole, Lifecycle};
+use swarm_model::standalone::Input;
+use swarm_model::template::literal;
 
 use super::draft::Pod;
-use super::env::Env;
+use super::probes::handler;
+use super::resources;
 use crate::cursor::Cursor;
 use crate::names::{is_dns, valid_name};
 
-/// The fields that only have an effect in the first container.
-const FIRST_CONTAINER_ONLY: [&str; 6] =
-    ["livenessProbe", "readinessProbe", "startupProbe", "lifecycle", "tty", "stdin"];
-
 impl<'a> Pod<'a> {
-    /// Translates a container, and also returns its variables. Its mounts and files are added to the pod.
-    pub(super) fn container(&mut self, at: &Cursor<'a>, is_first: bool) -> (CompanionSpec, Env) {
-        let name = at.get("name");
+    /// The start of the targets of a container's mounts.
+    pub(super) fn prefix(&self, name: &str) -> String {
+        if name == self.first { String::new() } else { companion::directory(name) }
+    }
+
+    /// Translates a container. Its mounts and inputs are added to the pod.
+    pub(super) fn container(&mut self, at: &Cursor<'a>, role: ContainerRole) -> CompanionSpec {
+        let (name, image) = (at.get("name"), at.get("image"));
         if name.non_empty().is_some_and(|it| !is_dns(it, 63) || it.contains('.')) {
             name.refuse("must have at most 63 lower-case letters, digits and '-'");
         }
-        let image = at.get("image");
-        if image.str().contains(['$', '<', '{', ' ']) {
+        if image.str().contains(['$', '<', '{', ' ']) && !self.world.may_wait {
             image.refuse(format!(
                 "{:?} is not the name of an image: replace its placeholder",
                 image.str()
             ));
         }
-        for field in FIRST_CONTAINER_ONLY
-            .map(|it| at.get(it))
-            .iter()
-            .filter(|it| !is_first && !it.is_empty())
-        {
-            field.warn("has no effect: it applies only to the pod's first container");
+        self.inputs.pull.extend(pull_policy(at).map(|it| (image.str().to_owned(), it)));
+        let (env, mut inputs) = self.env(at);
+        if role != ContainerRole::Ephemeral {
+            self.mounts(at, &self.prefix(name.str()), &mut inputs);
         }
-        let start = if is_first { String::new() } else { companion::directory(name.str()) };
-        let env = self.env(at, &start);
-        self.mounts(at, &start, &env);
-        let words =
-            |field| at.get(field).items().iter().map(|it| env.expand(it)).collect::<Vec<_>>();
+        self.inputs.containers.insert(name.str().to_owned(), inputs);
+        let words = |field| Vec::from_iter(at.get(field).texts().into_iter().map(literal));
         let security = at.get("securityContext");
         let capabilities = |field| -> BTreeSet<String> {
             let names = security.get("capabilities").get(field).texts().into_iter();
             names.map(|it| it.to_ascii_uppercase().trim_start_matches("CAP_").to_owned()).collect()
         };
-        let spec = CompanionSpec {
+        let [user, group] = ["runAsUser", "runAsGroup"]
+            .map(|it| self.security(at, it).count().map(|id| id.to_string()));
+        CompanionSpec {
             name: valid_name(name.str()),
-            runs_first: false,
+            runs_first: role == ContainerRole::Init,
             image: image.str().to_owned(),
             entrypoint: Some(words("command")).filter(|words| !words.is_empty()),
             command: words("args"),
-            user: self.user(at),
+            user: group.map(|it| format!("{}:{it}", user.as_deref().unwrap_or_default())).or(user),
             workdir: at.get("workingDir").non_empty().map(str::to_owned),
             read_only: security.get("readOnlyRootFilesystem").is_true(),
             privileged: security.get("privileged").is_true(),
@@ -59,9 +61,50 @@ impl<'a> Pod<'a> {
             capability_drop: capabilities("drop"),
             new_privileges: security.get("allowPrivilegeEscalation").flag().unwrap_or(true),
             seccomp: seccomp(&self.security(at, "seccompProfile").get("type")),
-            env: env.templates(),
-        };
-        (spec, env)
+            env,
+            lifecycle: self.lifecycle(at, role),
+        }
+    }
+
+    fn lifecycle(&self, at: &Cursor<'a>, role: ContainerRole) -> Lifecycle {
+        for field in
+            ["livenessProbe", "readinessProbe", "startupProbe", "lifecycle"].map(|it| at.get(it))
+        {
+            if matches!(role, ContainerRole::Init | ContainerRole::Ephemeral) && !field.is_empty() {
+                field.refuse("is only for containers and sidecars");
+            }
+        }
+        let (signal, apparmor) =
+            (at.get("lifecycle.stopSignal"), self.security(at, "appArmorProfile"));
+        let message_path =
+            at.get("terminationMessagePath").non_empty().unwrap_or("/dev/termination-log");
+        Lifecycle {
+            role,
+            startup: self.probe(at, "startupProbe"),
+            liveness: self.probe(at, "livenessProbe"),
+            readiness: self.probe(at, "readinessProbe"),
+            post_start: handler(at, "postStart"),
+            pre_stop: handler(at, "preStop"),
+            stop_signal: signal
+                .non_empty()
+                .and_then(|it| it.parse().map_err(|error| signal.refuse(format!("{error}"))).ok()),
+            limits: resources::limits(at),
+            input: match (at.get("stdin").is_true(), at.get("stdinOnce").is_true()) {
+                (true, true) => Input::Once,
+                (true, false) => Input::Open,
+                (false, _) => Input::Closed,
+            },
+            tty: at.get("tty").is_true(),
+            message_path: Some(format!("/{}", message_path.trim_start_matches('/'))),
+            message_from_log: at.get("terminationMessagePolicy").str() == "FallbackToLogsOnError",
+            non_root: self.security(at, "runAsNonRoot").is_true(),
+            apparmor_profile: match apparmor.get("type").str() {
+                "Unconfined" => Some("unconfined".to_owned()),
+                "Localhost" => Some(apparmor.get("localhostProfile").str().to_owned()),
+                _ => None,
+            },
+            ..Lifecycle::default()
+        }
     }
 
     /// A field of a container's security context, or else the same field of the pod's security context.
@@ -69,27 +112,17 @@ impl<'a> Pod<'a> {
         let own = container.get("securityContext").get(field).given();
         own.unwrap_or_else(|| self.spec.get("securityContext").get(field))
     }
+}
 
-    fn user(&mut self, at: &Cursor<'a>) -> Option<String> {
-        let (user, group) =
-            (self.security(at, "runAsUser").count(), self.security(at, "runAsGroup"));
-        let not_root = self.security(at, "runAsNonRoot");
-        match user {
-            Some(0) if not_root.is_true() => not_root.refuse("contradicts runAsUser: 0"),
-            None if not_root.is_true() => {
-                not_root.warn("the user of the image is not checked: set runAsUser")
-            }
-            Some(_) | None => {}
-        }
-        match (user, group.count()) {
-            (Some(user), Some(group)) => Some(format!("{user}:{group}")),
-            (None, Some(number)) => {
-                group.warn("is only a supplementary group of all containers: set runAsUser, too");
-                self.program.groups.push(number.to_string());
-                None
-            }
-            (user, None) => user.map(|user| user.to_string()),
-        }
+/// The policy, unless the image is only pulled when it is missing. A digest never needs another look.
+fn pull_policy(container: &Cursor<'_>) -> Option<PullPolicy> {
+    let name = container.get("image").str().rsplit('/').next()?;
+    match container.get("imagePullPolicy").str() {
+        "Never" => Some(PullPolicy::Never),
+        _ if name.contains('@') => None,
+        "Always" => Some(PullPolicy::Always),
+        "" if name.ends_with(":latest") || !name.contains(':') => Some(PullPolicy::Always),
+        _ => None,
     }
 }
 

@@ -1,13 +1,12 @@
 //! The intermediate results of translating one pod.
 
 use swarm_model::access::identity::Projection;
-use swarm_model::config::ConfigSpec;
-use swarm_model::id::ObjectId;
-use swarm_model::runtime::{ConfigReference, Program, SecretReference};
+use swarm_model::inputs::{InputsSpec, ItemSpec, SourceSpec};
+use swarm_model::runtime::Program;
 use swarm_model::service::ServiceMode;
 
 use crate::cursor::Cursor;
-use crate::data::Content;
+use crate::finding::missing_key;
 use crate::names::Names as _;
 use crate::names::pod_name;
 use crate::native::Native;
@@ -28,13 +27,26 @@ pub(crate) struct Pod<'a> {
     pub(super) volume_affinities: Vec<Cursor<'a>>,
     /// The tokens and certificates in the pod's volumes.
     pub(super) projections: Vec<Projection>,
+    pub(super) inputs: InputsSpec,
+    /// The name of the first container.
+    pub(super) first: &'a str,
+    /// Whether the result is for the nodes of release 0.9.
+    pub(super) is_older: bool,
 }
 
 impl<'a> Pod<'a> {
     pub(super) fn new(world: &'a ObjectIndex<'a>, root: &Cursor<'a>, mode: ServiceMode) -> Self {
         let (root, spec) = (root.clone(), template(root).get("spec"));
         let (program, configs, volume_affinities) = Default::default();
+        let inputs = InputsSpec {
+            group: spec.get("securityContext.fsGroup").count(),
+            trusts_root: spec.get("securityContext.fsGroupChangePolicy").str() == "OnRootMismatch",
+            ..InputsSpec::default()
+        };
         Self {
+            inputs,
+            first: spec.get("containers").items().first().map_or("", |it| it.get("name").str()),
+            is_older: false,
             world,
             root,
             spec,
@@ -56,47 +68,26 @@ impl<'a> Pod<'a> {
         [self.spec.get("initContainers").items(), self.spec.get("containers").items()].concat()
     }
 
-    /// Mounts a config or secret at `target`. Plain content becomes a new config, which is named after the
-    /// workload with `source` as a suffix.
-    pub(super) fn add_file(&mut self, target: String, source: &str, content: Content, mode: u32) {
-        let (id, uid, version) = (ObjectId::default(), None, None);
-        let gid = self.spec.get("securityContext.fsGroup").count();
-        let mode = if gid.is_some() { mode | 0o440 } else { mode };
-        match content {
-            Content::Secret(name) => {
-                let name = name.to_string();
-                self.program.secrets.push(SecretReference {
-                    secret: id,
-                    name,
-                    target,
-                    uid,
-                    gid,
-                    mode,
-                    version,
-                });
-            }
-            Content::Plain(bytes) => {
-                let key = self.root.key();
-                let config = ConfigSpec::new(
-                    key.part(self.world.view, source),
-                    Default::default(),
-                    bytes.into(),
-                );
-                let name = config.name.to_string();
-                let config = Native::Object(config.into());
-                if !self.configs.contains(&config) {
-                    self.configs.push(config);
-                }
-                self.program.configs.push(ConfigReference {
-                    config: id,
-                    name,
-                    target,
-                    uid,
-                    gid,
-                    mode,
-                    version,
-                });
+    /// The value of `key`, or all values, of the ConfigMap or Secret that `at` names. What is missing is an
+    /// error only if the pod cannot wait for it.
+    pub(super) fn item(&self, kind: &str, at: &Cursor<'a>, key: Option<&Cursor<'a>>) -> ItemSpec {
+        let name = at.get("secretName").given().unwrap_or_else(|| at.get("name"));
+        let optional = at.get("optional").is_true();
+        if name.non_empty().is_none() {
+            at.refuse(format!("needs the name of a {kind}"));
+        }
+        if !optional
+            && (self.is_older || !self.world.may_wait)
+            && let Some((found, key)) = self.world.find(kind, &name, false).zip(key)
+        {
+            let has = |field: &&str| {
+                found.for_reading().get(field).fields().iter().any(|it| it.0 == key.str())
+            };
+            if !["data", "stringData", "binaryData"].iter().any(has) {
+                key.refuse(missing_key(&found.key().title(), key.str()));
             }
         }
+        let source = Some(SourceSpec { kind: kind.to_owned(), name: name.str().to_owned() });
+        ItemSpec { source, key: key.map(|it| it.str().to_owned()), optional, ..ItemSpec::default() }
     }
 }

@@ -1,135 +1,91 @@
 //! Volumes with the files of ConfigMaps, Secrets and the downward API.
 
 use swarm_model::access::identity::Projection;
-use swarm_model::mount::{MountSource, TmpfsSource};
-use swarm_model::units::Bytes;
+use swarm_model::inputs::{DirectorySpec, ItemSpec, is_file_path};
+use swarm_model::name::Name;
 
 use super::draft::Pod;
-use super::volumes::joined;
 use crate::cursor::Cursor;
-use crate::data::{Content, contents};
-use crate::finding::missing_key;
-use crate::names::Names as _;
 
-/// A file in a volume.
-struct File {
-    path: String,
-    /// Plain content is stored in a new config. The config's name is the workload's name with this suffix.
-    source: String,
-    content: Content,
-    mode: Option<u32>,
+/// Joins the parts of a path with single slashes.
+fn cleaned(path: &str) -> String {
+    Vec::from_iter(path.split('/').filter(|it| !matches!(*it, "" | "."))).join("/")
+}
+
+/// Where the file `path` of a volume appears if its `subpath` is mounted at `target`.
+pub(super) fn place(path: &str, subpath: &str, target: &str) -> Option<String> {
+    match path.strip_prefix(subpath)? {
+        rest if subpath.is_empty() => Some(format!("{target}/{rest}")),
+        rest => (rest.is_empty() || rest.starts_with('/')).then(|| format!("{target}{rest}")),
+    }
 }
 
 impl<'a> Pod<'a> {
-    /// Adds a volume's files to the task. `kind` is the volume's type, such as `configMap`, and `at` points to its
-    /// settings. Returns an empty directory to mount at `target`, so that the image's files are hidden. Returns
-    /// `None` if `target` is a single file.
+    /// Adds the volume `key` to the inputs. `kind` is its type, such as `configMap`, and `at` points to its
+    /// settings. Returns false if `target` is a token, which needs no other mount.
     pub(super) fn files(
         &mut self,
+        key: &Name,
         kind: &str,
         at: &Cursor<'a>,
         target: &str,
         subpath: &str,
-    ) -> Option<MountSource> {
+    ) -> bool {
         let sources = match kind {
             "projected" => at.get("sources").items().iter().flat_map(Cursor::fields).collect(),
             _ => vec![(kind, at.clone())],
         };
-        let default = at.get("defaultMode").count().unwrap_or(0o644);
-        let mut is_directory = true;
-        let mut place = |path: &str| {
-            let rest = match path.strip_prefix(subpath) {
-                Some(rest) if subpath.is_empty() => format!("/{rest}"),
-                Some(rest) if rest.is_empty() || rest.starts_with('/') => rest.to_owned(),
-                Some(_) | None => return None,
-            };
-            is_directory &= !rest.is_empty();
-            Some(format!("{target}{rest}"))
-        };
-        let mut files = Vec::new();
-        for (kind, at) in &sources {
-            match self.projection(kind, at) {
-                Some(it) => self.projections.extend(
-                    place(&joined(&[&it.target])).map(|target| Projection { target, ..it }),
-                ),
-                None => files.extend(self.list(kind, at)),
+        let (mut files, is_known) = (Vec::new(), self.inputs.directories.contains_key(key));
+        for (kind, source) in sources.iter().filter(|it| it.1.node.is_some()) {
+            match self.projection(kind, source) {
+                _ if !self.world.may_copy(target.len(), at) => break,
+                Some(it) => {
+                    let target = place(&cleaned(&it.target), subpath, target);
+                    self.projections.extend(target.map(|target| Projection { target, ..it }));
+                }
+                None if is_known => {}
+                None => files.extend(self.list(kind, source, &at.get("defaultMode"))),
             }
         }
-        for file in files {
-            let Some(target) = place(&file.path) else { continue };
-            if !self.world.may_copy(target.len(), at) {
-                break;
-            }
-            let mode = file.mode.unwrap_or(default);
+        let directory = DirectorySpec { files: Some(files), ..DirectorySpec::default() };
+        self.inputs.directories.entry(key.clone()).or_insert(directory);
+        self.projections.last().is_none_or(|it| it.target != target)
+    }
+
+    fn list(&mut self, kind: &str, at: &Cursor<'a>, default: &Cursor<'a>) -> Vec<ItemSpec> {
+        let of_group = if self.inputs.group.is_some() { 0o440 } else { 0 };
+        let mode = |at: &Cursor<'_>| {
+            let mode = at.count().or(default.count()).unwrap_or(0o644);
             if mode > 0o777 {
                 at.refuse(format!(
                     "mode {mode} is above 0777: write an octal number with a leading 0"
                 ));
             }
-            self.add_file(target, &file.source, file.content, mode);
-        }
-        let empty =
-            TmpfsSource { size: Some(Bytes(1 << 20)), mode: Some(0o755), ..TmpfsSource::default() };
-        is_directory.then_some(MountSource::Tmpfs(empty))
-    }
-
-    fn list(&self, kind: &str, at: &Cursor<'a>) -> Vec<File> {
-        let items = at.get("items").items();
-        let file = |item: &Cursor<'_>, source: String, content| File {
-            path: joined(&[item.get("path").str()]),
-            source,
-            content,
-            mode: item.get("mode").count(),
+            mode | of_group
         };
         let kind = match kind {
-            "configMap" => "ConfigMap",
-            "secret" => "Secret",
-            "downwardAPI" => {
-                let of = |item: &Cursor<'a>| {
-                    let text = self.downward(item, item, true)?;
-                    let source = format!("pod.{:08x}", crate::names::hash(&text) >> 32);
-                    Some(file(item, source, Content::Plain(text.into_bytes())))
-                };
-                return items.iter().filter_map(of).collect();
-            }
+            "configMap" => Some("ConfigMap"),
+            "secret" => Some("Secret"),
+            "downwardAPI" => None,
             // The table of fields refuses all other kinds of volumes.
             _ => return Vec::new(),
         };
-        let name = at.get("secretName").given().unwrap_or_else(|| at.get("name"));
-        if name.non_empty().is_none() {
-            at.refuse(format!("needs the name of a {kind}"));
+        let items = at.get("items").items();
+        if let (Some(kind), true) = (kind, items.is_empty()) {
+            return vec![ItemSpec { mode: mode(default), ..self.item(kind, at, None) }];
         }
-        let is_optional = at.get("optional").is_true();
-        let Some(found) = self.world.find(kind, &name, is_optional) else { return Vec::new() };
-        let source = |key: &str| {
-            if kind == "Secret" { "empty".to_owned() } else { format!("{}.{key}", name.str()) }
-        };
-        let contents = contents(self.world.view, &found);
-        if items.is_empty() {
-            let whole = |(key, content): (&str, _)| File {
-                path: key.to_owned(),
-                source: source(key),
-                content,
-                mode: None,
-            };
-            return contents
-                .into_iter()
-                .take_while(|it| self.world.may_copy(it.0.len() + it.1.size(), at))
-                .map(whole)
-                .collect();
-        }
-        let chosen = |item: &Cursor<'_>| {
-            let key = item.get("key");
-            let content = contents.get(key.str());
-            if content.is_none() && !is_optional {
-                key.refuse(missing_key(&found.key().title(), key.str()));
+        let file = |item: &Cursor<'a>| {
+            let (path, name) = (item.get("path"), cleaned(item.get("path").str()));
+            if !is_file_path(&name) {
+                path.refuse("must be a relative path without \"..\"");
+                return None;
             }
-            Some(file(
-                item,
-                source(key.str()),
-                content.filter(|it| self.world.may_copy(it.size(), at))?.clone(),
-            ))
+            let value = match kind {
+                Some(kind) => self.item(kind, at, Some(&item.get("key"))),
+                None => self.downward(item, item)?,
+            };
+            Some(ItemSpec { name, mode: mode(&item.get("mode")), ..value })
         };
-        items.iter().filter_map(chosen).collect()
+        items.iter().filter_map(file).collect()
     }
 }

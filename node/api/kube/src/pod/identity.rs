@@ -3,6 +3,7 @@
 use swarm_model::access::identity::{
     DEFAULT_ACCOUNT, IdentitySpec, Projected, Projection, RUNS_AS, TokenMount,
 };
+use swarm_model::inputs::SourceSpec;
 use swarm_model::runtime::RuntimeSpec;
 use swarm_model::task_template::TaskTemplate;
 
@@ -16,7 +17,7 @@ use crate::pod_template::template;
 const ROOT_CA: &str = "kube-root-ca.crt";
 const AUTOMOUNT: &str = "automountServiceAccountToken";
 
-fn named<'a>(spec: &Cursor<'a>) -> Option<&'a str> {
+pub(super) fn named<'a>(spec: &Cursor<'a>) -> Option<&'a str> {
     spec.get("serviceAccountName").non_empty().or(spec.get("serviceAccount").non_empty())
 }
 
@@ -39,6 +40,13 @@ pub(crate) fn keep_token(old: &TaskTemplate, new: &mut TaskTemplate) {
     if Fingerprint::of(old).is_some_and(|before| before.hash == now.hash)
         && let RuntimeSpec::Container(container) = &mut new.runtime
     {
+        // The same goes for all else that the translation takes from unrelated objects.
+        if let Some((old, new)) = old.inputs().zip(container.inputs.as_mut()) {
+            new.logins.clone_from(&old.logins);
+        }
+        if old.inputs().is_some() {
+            new.placement.neighbours.clone_from(&old.placement.neighbours);
+        }
         container.identity = match (old.identity(), container.identity.take()) {
             (Some(old), Some(new)) if old.account == new.account => {
                 Some(IdentitySpec { token: old.token, ..new })
@@ -50,6 +58,19 @@ pub(crate) fn keep_token(old: &TaskTemplate, new: &mut TaskTemplate) {
 }
 
 impl<'a> Pod<'a> {
+    /// The Secrets for pulling images: those of the pod, or else those of its account.
+    pub(super) fn logins(&self) -> Vec<SourceSpec> {
+        let key = Key::new(
+            "ServiceAccount",
+            &self.root.key().namespace,
+            named(&self.spec).unwrap_or(DEFAULT_ACCOUNT),
+        );
+        let own = Some(self.spec.get("imagePullSecrets")).filter(|it| !it.is_empty());
+        let all = own.or_else(|| Some(self.world.get(&key)?.get("imagePullSecrets")));
+        let names = all.iter().flat_map(Cursor::items).filter_map(|it| it.get("name").non_empty());
+        names.map(|it| SourceSpec { kind: "Secret".to_owned(), name: it.to_owned() }).collect()
+    }
+
     pub(super) fn identity(&mut self) -> Option<IdentitySpec> {
         let (named, projections) = (named(&self.spec), std::mem::take(&mut self.projections));
         let account = named.unwrap_or(DEFAULT_ACCOUNT);
@@ -67,8 +88,13 @@ impl<'a> Pod<'a> {
 
     /// The path and the content of a source of files, if the pod's node provides it.
     pub(super) fn projection(&self, kind: &str, at: &Cursor<'a>) -> Option<Projection> {
+        // The result must not change when the cluster stores its own ConfigMap of this name.
         let is_stored = || {
-            self.world.get(&Key::new("ConfigMap", &self.root.key().namespace, ROOT_CA)).is_some()
+            self.is_older
+                && self
+                    .world
+                    .get(&Key::new("ConfigMap", &self.root.key().namespace, ROOT_CA))
+                    .is_some()
         };
         let (path, content) = match kind {
             "serviceAccountToken" => {

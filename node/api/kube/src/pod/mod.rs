@@ -1,34 +1,40 @@
-//! Translates a pod template into a task template with one container and its companions.
+//! Translates a pod template into a task template for a pod.
 
 mod container;
 mod downward;
 mod draft;
 mod env;
 mod files;
+pub(crate) mod guest;
 pub(crate) mod identity;
 mod network;
+mod older;
 mod placement;
+mod priority;
 mod probes;
 mod resources;
+mod storage;
 pub(crate) mod tolerations;
 mod volumes;
 
 pub(crate) use draft::Pod;
 pub(crate) use env::starts_with_variable;
 pub(crate) use network::{named_port, protocol};
+pub(crate) use priority::priority;
 
-use swarm_model::companion::CompanionSpec;
+use swarm_model::companion::{COMPANIONS_MAX, CompanionSpec};
 use swarm_model::container::ContainerSpec;
 use swarm_model::labels::Labelled as _;
+use swarm_model::pod::{ContainerRole, PodSpec, Processes};
+use swarm_model::restart::RestartCondition;
 use swarm_model::runtime::{Program, RuntimeSpec};
 use swarm_model::service::ServiceMode;
-use swarm_model::standalone::Input;
-use swarm_model::task_template::TaskTemplate;
+use swarm_model::task_template::{STOP_GRACE_MAX_MS, TaskTemplate};
 
 use crate::cursor::Cursor;
 use crate::names::{NAMESPACE_LABEL, hash};
 use crate::native::Native;
-use crate::object_index::{ObjectIndex, pod_labels, template};
+use crate::object_index::{ObjectIndex, is_upgraded, pod_labels, template};
 
 /// A container label whose value changes whenever the pod's annotations change.
 pub(crate) const ANNOTATIONS_LABEL: &str = "io.kubernetes.pod.annotations";
@@ -41,63 +47,91 @@ impl<'a> Pod<'a> {
         root: &Cursor<'a>,
         mode: ServiceMode,
     ) -> Option<(TaskTemplate, Vec<Native>)> {
-        let mut pod = Self::new(world, root, mode);
+        Self::translate_for(world, root, mode, !is_upgraded(world.view))
+    }
+
+    /// The same, with `is_older` in the form of release 0.9.
+    pub(crate) fn translate_for(
+        world: &'a ObjectIndex<'a>,
+        root: &Cursor<'a>,
+        mode: ServiceMode,
+        is_older: bool,
+    ) -> Option<(TaskTemplate, Vec<Native>)> {
+        let mut pod = Self { is_older, ..Self::new(world, root, mode) };
         let spec = pod.spec.clone();
         let containers = spec.get("containers").items();
         let Some((first, others)) = containers.split_first() else {
             spec.get("containers").given().inspect(|it| it.refuse("needs at least one container"));
             return None;
         };
-        if let (true, Some(second)) = (mode.is_job(), others.first()) {
-            second.refuse(
-                "not supported: a job has one container; the others can be init containers",
-            );
+        if pod.containers().len() > COMPANIONS_MAX + 1 {
+            spec.refuse(format!("a pod has at most {} containers", COMPANIONS_MAX + 1));
+            return None;
         }
-        let (own, env) = pod.container(first, true);
-        let mut companions = pod.init_containers();
-        companions.extend(others.iter().map(|it| pod.container(it, false).0));
+        let (mut own, mut companions) = (pod.container(first, ContainerRole::Main), Vec::new());
+        for init in spec.get("initContainers").items() {
+            let is_sidecar = init.get("restartPolicy").str() == "Always";
+            companions.push(pod.container(
+                &init,
+                if is_sidecar { ContainerRole::Sidecar } else { ContainerRole::Init },
+            ));
+        }
+        companions.extend(others.iter().map(|it| pod.container(it, ContainerRole::Main)));
+        if is_older {
+            [&mut own].into_iter().chain(&mut companions).for_each(|it| pod.copy_variables(it));
+            pod.copy_files();
+        }
+        // A quota needs a limit for the whole pod.
+        let limits_all = is_older || world.view.namespaces.get(&root.key().home()).is_some();
+        let (resources, disk_limit) = resources::of_pod(&spec, limits_all);
+        pod.inputs.disk_limit = disk_limit;
         let mut task = TaskTemplate {
-            resources: resources::of_pod(&spec),
+            resources,
             placement: pod.placement(),
-            stop_grace_ms: spec.get("terminationGracePeriodSeconds").millis().unwrap_or(30_000),
+            stop_grace_ms: spec
+                .get("terminationGracePeriodSeconds")
+                .millis()
+                .unwrap_or(30_000)
+                .min(STOP_GRACE_MAX_MS),
+            wait_for_ready: !mode.is_job(),
             ..TaskTemplate::default()
         };
-        let delay_ms = pod.probes(first, &env, &mut task);
-        // A task counts as running only once its companions run. However, a headless Service must resolve the
-        // pod's name while the companions are still starting. With `wait_for_ready`, the name resolves before the
-        // task counts as running.
-        task.wait_for_ready |= !mode.is_job() && companions.iter().any(|it| !it.runs_first);
         let mut container = pod.first(own);
         container.companions = companions;
         container.identity = pod.identity();
         container.edit_labels(|_| ());
-        container.start_period_min_ms = delay_ms.or(container.start_period_min_ms);
         container.tolerations = tolerations::of(&spec).or(container.tolerations);
-        container.tty = first.get("tty").is_true();
-        if first.get("stdin").is_true() {
-            container.input =
-                if first.get("stdinOnce").is_true() { Input::Once } else { Input::Open };
-        }
         pod.network(&mut container, &mut task);
+        if is_older {
+            pod.flatten(&mut container, &mut task);
+        }
         task.runtime = RuntimeSpec::Container(Box::new(container));
         Some((task, pod.configs))
     }
 
-    fn init_containers(&mut self) -> Vec<CompanionSpec> {
-        let mut companions: Vec<CompanionSpec> = Vec::new();
-        for init in self.spec.get("initContainers").items() {
-            let runs_first = init.get("restartPolicy").str() != "Always";
-            if runs_first && companions.iter().any(|it| !it.runs_first) {
-                init.refuse("not supported: sidecars start after all other init containers");
-            }
-            if !runs_first && self.spec.get("containers").items().len() > 1 {
-                init.get("restartPolicy").warn(
-                    "the sidecar only outlives the first container: it is stopped with the others",
-                );
-            }
-            companions.push(CompanionSpec { runs_first, ..self.container(&init, false).0 });
+    fn settings(&self, first: &CompanionSpec) -> PodSpec {
+        let [host_pid, host_ipc, shares] =
+            ["hostPID", "hostIPC", "shareProcessNamespace"].map(|it| self.spec.get(it).is_true());
+        if host_pid && shares {
+            self.spec.get("shareProcessNamespace").refuse("cannot be combined with hostPID");
         }
-        companions
+        PodSpec {
+            name: Some(first.name.clone()),
+            lifecycle: first.lifecycle.clone(),
+            restart: Some(match self.spec.get("restartPolicy").str() {
+                "Never" => RestartCondition::None,
+                "OnFailure" => RestartCondition::OnFailure,
+                _ => RestartCondition::Any,
+            }),
+            processes: if host_pid {
+                Processes::Host
+            } else if shares {
+                Processes::Shared
+            } else {
+                Processes::Own
+            },
+            host_ipc,
+        }
     }
 
     /// The task's container: the pod's first container, with the mounts and files of all the pod's containers.
@@ -116,18 +150,24 @@ impl<'a> Pod<'a> {
         let groups =
             security.get("supplementalGroups").items().into_iter().chain([security.get("fsGroup")]);
         program.groups.extend(groups.filter_map(|it| Some(it.count()?.to_string())));
-        let sysctl =
-            |it: &Cursor<'_>| (it.get("name").str().to_owned(), it.get("value").str().to_owned());
-        let logins = self.spec.get("imagePullSecrets");
-        if !logins.items().is_empty() && !self.world.view.is_tenant(&self.root.key().home()) {
-            logins.warn("has no effect: use `swarm registry login`");
+        let sysctl = |it: &Cursor<'_>| {
+            (it.get("name").str().replace('/', "."), it.get("value").str().to_owned())
+        };
+        self.inputs.logins = self.logins();
+        let policy = security.get("supplementalGroupsPolicy");
+        if policy.str() == "Strict" {
+            policy.warn("has no effect: the groups of the image's user always count");
         }
         let users = self.spec.get("hostUsers");
         let own_users = users.flag() == Some(false);
-        if own_users && self.spec.get("hostNetwork").flag() == Some(true) {
-            users.refuse("must not be false in a pod with hostNetwork");
+        if own_users
+            && ["hostNetwork", "hostPID", "hostIPC"].iter().any(|it| self.spec.get(it).is_true())
+        {
+            users.refuse("must not be false in a pod with hostNetwork, hostPID or hostIPC");
         }
         ContainerSpec {
+            pod: Some(Box::new(self.settings(&own))),
+            inputs: Some(Box::new(std::mem::take(&mut self.inputs))),
             image: own.image,
             program: Program {
                 command: own.command,

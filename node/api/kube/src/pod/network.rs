@@ -2,10 +2,12 @@
 
 use swarm_model::container::{ContainerSpec, Dns, HostEntry, Network};
 use swarm_model::id::ObjectId;
+use swarm_model::listen::ListenAddress;
 use swarm_model::port::{Port, Protocol, PublishMode};
 use swarm_model::runtime::NetworkReference;
 use swarm_model::task_template::TaskTemplate;
 use swarm_model::template::literal;
+use swarm_model::traffic::NODE_DNS_ADDRESS;
 
 use super::draft::Pod;
 use crate::cursor::Cursor;
@@ -43,7 +45,13 @@ impl Pod<'_> {
                 .filter(|_| self.root.key().kind != "StatefulSet");
             container.program.hostname = Some(given.map_or_else(|| self.name(), literal));
         }
-        container.dns = Some(self.dns(is_on_host)).filter(|dns| *dns != Dns::default());
+        let mut dns = self.dns(is_on_host);
+        if self.spec.get("setHostnameAsFQDN").is_true()
+            && let Some((name, domain)) = container.program.hostname.as_mut().zip(dns.domain.take())
+        {
+            *name = format!("{name}.{domain}");
+        }
+        container.dns = Some(dns).filter(|dns| *dns != Dns::default());
         for alias in self.spec.get("hostAliases").items() {
             for name in alias.get("hostnames").texts() {
                 match HostEntry::new(name, alias.get("ip").str()) {
@@ -52,8 +60,10 @@ impl Pod<'_> {
                 }
             }
         }
-        for port in
-            self.spec.get("containers").items().iter().flat_map(|it| it.get("ports").items())
+        for port in ["containers", "initContainers"]
+            .iter()
+            .flat_map(|it| self.spec.get(it).items())
+            .flat_map(|it| it.get("ports").items())
         {
             let (name, number) = (port.get("name").str(), port.get("containerPort").port());
             if let Some(number) = number.filter(|_| is_dns(name, 63)) {
@@ -63,8 +73,19 @@ impl Pod<'_> {
         for port in self.containers().iter().flat_map(|it| it.get("ports").items()) {
             let (published, address) = (port.get("hostPort"), port.get("hostIP"));
             let Some(target) = port.get("containerPort").port() else { continue };
-            if !matches!(address.str(), "" | "0.0.0.0") {
-                address.refuse("not supported: a port is published at all addresses of its node");
+            match (address.str().parse::<std::net::Ipv4Addr>(), published.port()) {
+                (Ok(address), Some(published)) if !address.is_unspecified() && !is_on_host => {
+                    task.listen_addresses.push(ListenAddress {
+                        address,
+                        protocol: protocol(&port),
+                        target,
+                        published,
+                    });
+                }
+                (Err(_invalid), _) if !address.is_empty() => {
+                    address.refuse("must be an IPv4 address")
+                }
+                _ => {}
             }
             if published.port().is_none() && !published.is_empty() {
                 published.refuse("must be a port from 1 to 65535");
@@ -85,14 +106,20 @@ impl Pod<'_> {
     fn dns(&self, is_on_host: bool) -> Dns {
         let (policy, config) = (self.spec.get("dnsPolicy"), self.spec.get("dnsConfig"));
         let mut dns = Dns::default();
-        match policy.str() {
-            "ClusterFirstWithHostNet" if is_on_host => {
-                policy.warn("has no effect: pods with hostNetwork cannot look up Services");
+        let own = format!("{}.svc.{NETWORK}", self.root.key().namespace);
+        let subdomain = self
+            .root
+            .get("spec.serviceName")
+            .non_empty()
+            .or(self.spec.get("subdomain").non_empty());
+        dns.domain = subdomain.filter(|_| !is_on_host).map(|it| format!("{it}.{own}"));
+        match (policy.str(), is_on_host) {
+            ("Default" | "None", _) | ("" | "ClusterFirst", true) => {}
+            (_, true) if self.world.view.is_tenant(&self.root.key().home()) => {
+                policy.warn("has no effect: nodes do not reach the network of a tenant")
             }
-            "Default" | "None" => {}
-            _ if is_on_host => {}
             _ => {
-                let own = format!("{}.svc.{NETWORK}", self.root.key().namespace);
+                dns.servers.extend(is_on_host.then_some(std::net::IpAddr::V4(NODE_DNS_ADDRESS)));
                 dns.search = vec![own, format!("svc.{NETWORK}"), NETWORK.to_owned()];
                 dns.options.push("ndots:5".to_owned());
             }

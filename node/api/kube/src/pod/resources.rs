@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use swarm_model::resources::{DEVICE_PREFIX, ResourceRequirements};
+use swarm_model::resources::{DEVICE_PREFIX, Limits, ResourceRequirements};
 use swarm_model::units::{Bytes, MilliCpu};
 
 use crate::cursor::Cursor;
@@ -21,64 +21,71 @@ pub(super) fn amount(container: &Cursor<'_>, list: &str, name: &str) -> Option<u
     given(list).or_else(|| given("limits").filter(|_| list == "requests"))
 }
 
-/// A pod's resources: the sum over the containers that run together, or an init container's amount if that amount
-/// is higher.
-pub(super) fn of_pod(spec: &Cursor<'_>) -> ResourceRequirements {
-    let is_sidecar = |it: &Cursor<'_>| it.get("restartPolicy").str() == "Always";
-    let (mut together, inits): (Vec<_>, Vec<_>) =
-        spec.get("initContainers").items().into_iter().partition(is_sidecar);
-    together.extend(spec.get("containers").items());
-    let total = |list: &str, name: &str, unit: u128| {
-        let sum =
-            together.iter().filter_map(|it| amount(it, list, name)).fold(0, u128::saturating_add);
-        let most = inits.iter().filter_map(|it| amount(it, list, name)).fold(sum, u128::max);
-        u64::try_from(most.div_ceil(unit)).unwrap_or(u64::MAX)
-    };
+/// The limits of a container, or those that a pod's spec sets for all its containers.
+pub(super) fn limits(at: &Cursor<'_>) -> Limits {
     let limit = |name: &str, unit: u128| {
-        let has_limit =
-            |it: &&Cursor<'_>| amount(it, "limits", name).is_some_and(|limit| limit > 0);
-        let limited = together.iter().find(has_limit)?;
-        if !together.iter().all(|it| has_limit(&it)) {
-            let reason = "has no effect: a pod only has a limit if all its containers have one";
-            limited.get("resources.limits").get(name).warn(reason);
-            return None;
-        }
-        let (most, field) =
-            (total("limits", name, unit), limited.get("resources.limits").get(name));
-        if name == "memory" && most < MEMORY_BYTES_MIN {
+        let (field, most) = (
+            at.get("resources.limits").get(name),
+            amount(at, "limits", name).filter(|it| *it > 0)?,
+        );
+        let units = u64::try_from(most.div_ceil(unit)).unwrap_or(u64::MAX);
+        if name == "memory" && units < MEMORY_BYTES_MIN {
             field.refuse(
                 "must be at least 4Ki: the suffix m means thousandths, and Mi means mebibytes",
             );
-            return None;
+        } else if amount(at, "requests", name) > Some(most) {
+            field.refuse(format!("the limit must not be below its request for {name}"));
+        } else {
+            return Some(units);
         }
-        if most < total("requests", name, unit) {
-            // Kubernetes lets an init container without a limit use what it requests, and more.
-            let is_valid = |it: &Cursor<'_>| {
-                !has_limit(&it) || amount(it, "requests", name) <= amount(it, "limits", name)
-            };
-            if together.iter().chain(&inits).all(is_valid) {
-                field.warn("has no effect: an init container without a limit requests more");
-            } else {
-                field.refuse(format!("the pod's limit must not be below its request for {name}"));
-            }
-            return None;
+        None
+    };
+    Limits {
+        cpu: limit("cpu", 1).map(MilliCpu),
+        memory: limit("memory", 1000).map(Bytes),
+        pids: None,
+    }
+}
+
+/// The resources of a pod, and the limit for its files. Containers that run together add up. A pod has a limit if
+/// all its containers have one; with `limits_all`, init containers need none.
+pub(super) fn of_pod(spec: &Cursor<'_>, limits_all: bool) -> (ResourceRequirements, Option<Bytes>) {
+    let inits = spec
+        .get("initContainers")
+        .items()
+        .into_iter()
+        .map(|it| (it.get("restartPolicy").str() == "Always", it));
+    let all: Vec<_> =
+        inits.chain(spec.get("containers").items().into_iter().map(|it| (true, it))).collect();
+    let total = |list: &str, name: &str, unit: u128| {
+        let (mut sum, mut most) = (0_u128, 0);
+        for (stays, container) in &all {
+            let with = sum.saturating_add(amount(container, list, name).unwrap_or(0));
+            (sum, most) = (if *stays { with } else { sum }, with.max(most));
         }
-        Some(most)
+        let is_given = most == 0 || spec.get("resources").get(list).get(name).node.is_some();
+        let most = amount(spec, list, name).filter(|_| is_given).unwrap_or(most);
+        u64::try_from(most.div_ceil(unit)).unwrap_or(u64::MAX)
+    };
+    let limit = |name: &str, unit: u128, has: fn(Limits) -> bool| {
+        let is_limited = has(limits(spec))
+            || all.iter().all(|(stays, it)| has(limits(it)) || limits_all && !stays);
+        Some(total("limits", name, unit))
+            .filter(|it| is_limited && (has(limits(spec)) || *it >= total("requests", name, unit)))
     };
     let mut resources = ResourceRequirements::default();
     resources.reservations.cpu = MilliCpu(total("requests", "cpu", 1));
     resources.reservations.memory = Bytes(total("requests", "memory", 1000));
-    resources.limits.cpu = limit("cpu", 1).map(MilliCpu);
-    resources.limits.memory = limit("memory", 1000).map(Bytes);
+    resources.limits.cpu = limit("cpu", 1, |it| it.cpu.is_some()).map(MilliCpu);
+    resources.limits.memory = limit("memory", 1000, |it| it.memory.is_some()).map(Bytes);
     let mut devices = BTreeSet::new();
-    for container in together.iter().chain(&inits) {
+    for (_, container) in &all {
         for (name, at) in ["resources.requests", "resources.limits"]
             .iter()
             .flat_map(|it| container.get(it).fields())
         {
             match (name, name.split_once('/')) {
-                ("cpu" | "memory", _) => {}
-                ("ephemeral-storage", _) => at.warn("has no effect: the disk of a node is shared"),
+                ("cpu" | "memory" | "ephemeral-storage", _) => {}
                 (_, Some((_, class))) => drop(devices.insert((name, class))),
                 (_, None) => at.refuse(
                     "not supported: resources are cpu, memory and devices like nvidia.com/gpu",
@@ -89,5 +96,5 @@ pub(super) fn of_pod(spec: &Cursor<'_>) -> ResourceRequirements {
     let device = |(name, class)| (format!("{DEVICE_PREFIX}{class}"), total("requests", name, 1000));
     resources.reservations.generic =
         devices.into_iter().map(device).filter(|(_, count)| *count > 0).collect();
-    resources
+    (resources, Some(total("limits", "ephemeral-storage", 1000)).filter(|it| *it > 0).map(Bytes))
 }
