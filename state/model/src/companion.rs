@@ -14,6 +14,7 @@ use crate::image_name::validate_image;
 use crate::labels::weight;
 use crate::lifecycle::Sidecar;
 use crate::name::Name;
+use crate::pod::Lifecycle;
 use crate::seccomp::Seccomp;
 use crate::spec_error::SpecError;
 use crate::template;
@@ -79,12 +80,20 @@ pub struct CompanionSpec {
     /// The system call filter; the default one when unset.
     #[serde(default)]
     pub seccomp: Option<Seccomp>,
+    /// Role, probes, handlers and limits. Only for the containers of a pod.
+    #[serde(default, skip_serializing_if = "Lifecycle::is_default")]
+    pub lifecycle: Lifecycle,
 }
 
 impl CompanionSpec {
     /// The texts in which templates are expanded.
     pub fn texts_mut(&mut self) -> impl Iterator<Item = &mut String> {
-        self.entrypoint.iter_mut().flatten().chain(&mut self.command).chain(self.env.values_mut())
+        self.entrypoint
+            .iter_mut()
+            .flatten()
+            .chain(&mut self.command)
+            .chain(self.env.values_mut())
+            .chain(self.lifecycle.texts_mut())
     }
 
     /// Total size of the spec's strings, in bytes.
@@ -96,7 +105,10 @@ impl CompanionSpec {
             Some(Seccomp::Unconfined {}) | None => None,
         };
         let words = words.chain(&self.capability_drop).chain(profile);
-        self.image.len() + weight(&self.env) + words.map(|word| word.len() + 1).sum::<usize>()
+        self.image.len()
+            + self.lifecycle.weight()
+            + weight(&self.env)
+            + words.map(|word| word.len() + 1).sum::<usize>()
     }
 }
 
@@ -120,6 +132,7 @@ pub(crate) fn validate(
             return refuse("another companion or sidecar has this name".to_owned());
         }
         validate_image(&format!("{field}.Image"), &companion.image)?;
+        companion.lifecycle.validate(&format!("{field}.Lifecycle"))?;
         for text in companion.clone().texts_mut() {
             if text.contains('\0') {
                 return refuse("must not contain a NUL byte".to_owned());

@@ -10,10 +10,12 @@ use serde::{Deserialize, Serialize};
 use crate::access::identity::IdentitySpec;
 use crate::companion::{self, CompanionSpec};
 use crate::image_name::validate_image;
+use crate::inputs::InputsSpec;
 use crate::labels::Labelled as _;
 use crate::labels::{validate_labels, weight};
 use crate::lifecycle::validate_command;
 use crate::mount::validate_mounts;
+use crate::pod::PodSpec;
 use crate::probe::ProbeTiming;
 use crate::runtime::Program;
 pub use crate::seccomp::Seccomp;
@@ -102,6 +104,9 @@ pub struct ContainerSpec {
     /// The service account of the tasks.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub identity: Option<IdentitySpec>,
+    /// Makes the task a pod, whose containers are equal and restart in place.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pod: Option<Box<PodSpec>>,
     /// The taints that do not keep the task off a node.
     #[serde(skip)]
     pub tolerations: Option<Tolerations>,
@@ -111,6 +116,9 @@ pub struct ContainerSpec {
     /// The standard input, unless the container is standalone.
     #[serde(skip)]
     pub input: Input,
+    /// The variables, files and images that the node of a pod looks up by name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub inputs: Option<Box<InputsSpec>>,
 }
 
 /// The files in which a node keeps the output of a task.
@@ -194,6 +202,9 @@ pub struct Dns {
     pub search: Vec<String>,
     /// Options of the resolver, such as `ndots:1`.
     pub options: Vec<String>,
+    /// The domain of the container's own name in `/etc/hosts`, which `hostname -f` shows.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub domain: Option<String>,
 }
 
 /// The network of a container.
@@ -230,6 +241,8 @@ impl ContainerSpec {
             + profile
             + self.apparmor_profile.as_ref().map_or(0, String::len)
             + self.ulimits.len() * 32
+            + self.inputs.as_deref().map_or(0, InputsSpec::weight)
+            + self.pod.as_ref().map_or(0, |it| it.lifecycle.weight())
             + self.identity.as_ref().map_or(0, IdentitySpec::weight)
             + weight(&self.all_labels())
             + self.standalone.as_ref().map_or(0, |it| weight(&it.annotations))
@@ -269,6 +282,7 @@ impl ContainerSpec {
             );
         }
         companion::validate(&self.companions, &self.program.sidecars)?;
+        self.inputs.iter().try_for_each(|it| it.validate(self.pod.is_some()))?;
         self.identity.iter().try_for_each(|it| it.validate(self.standalone.is_some()))?;
         if self.network.is_some() && !self.program.networks.is_empty() {
             let reason = "a container uses either the node's network, no network, or cluster networks: choose one";

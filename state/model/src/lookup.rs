@@ -4,20 +4,36 @@ use std::sync::Arc;
 
 use crate::edit::Query;
 use crate::fnv;
-use crate::id::{ObjectId, ServiceId};
+use crate::id::{ObjectId, ServiceId, TaskId};
 use crate::kind::Kind;
 use crate::meta::Version;
 use crate::name::Name;
 use crate::namespace::{Home, Namespace};
+use crate::node::Node;
 use crate::object::Object;
 use crate::object::ObjectSpec;
 use crate::owner::Owner;
 use crate::resource::ResourceKey;
 use crate::service::Service;
 use crate::service::ServiceSpec;
+use crate::task::Task;
 use crate::view::View;
 
 impl View {
+    /// A name that only `node` has: its host name, with its short id if an older node has the same host name.
+    pub fn unique_name(&self, node: &Node) -> String {
+        let (name, age) = (&node.description.hostname, |it: &Node| (it.meta.created_at, it.id));
+        let is_taken =
+            self.nodes.values().any(|it| it.description.hostname == *name && age(it) < age(node));
+        if is_taken { format!("{name}-{}", node.id.short()) } else { name.clone() }
+    }
+
+    /// The node with this [unique name](Self::unique_name).
+    pub fn node_named(&self, name: &str) -> Option<&Node> {
+        let mut all = self.nodes.values().map(|it| &**it);
+        all.find(|it| name.starts_with(&it.description.hostname) && self.unique_name(it) == name)
+    }
+
     fn services_named(&self, name: Name) -> impl Iterator<Item = &Arc<Service>> {
         self.service_names
             .range((name.clone(), Namespace::default())..)
@@ -161,9 +177,26 @@ impl View {
         };
         fnv::hash64(versions.iter().flat_map(|it| it.0.to_le_bytes()))
     }
+
+    /// Whether the programs of all nodes read the format of the release `version`.
+    pub fn all_run(&self, version: &str) -> bool {
+        let format = crate::encoding::Format::of_program;
+        self.nodes.values().all(|it| format(&it.description.version) >= format(version))
+    }
 }
 
 fn declaring<'a>(namespace: &'a Namespace, owner: &Owner) -> Home<'a> {
     let is_exact = owner.resource.as_ref().is_some_and(|it| it.home() == *namespace);
     Home { namespace, is_global: namespace.is_default() && !is_exact }
+}
+
+impl View {
+    /// The task behind the id of a log or a run on a node: the task with this id, or the pod of this container.
+    pub fn task_of_run(&self, run: TaskId) -> Option<&Task> {
+        [run]
+            .into_iter()
+            .chain(run.relatives())
+            .find_map(|id| self.tasks.get(&id))
+            .map(AsRef::as_ref)
+    }
 }

@@ -9,7 +9,6 @@ use crate::id::ObjectId;
 use crate::labels::Labelled as _;
 use crate::mount::MountSource;
 use crate::port::Port;
-use crate::probe::Check;
 use crate::reference::Reference;
 use crate::runtime::RuntimeSpec;
 use crate::service::{ServiceMode, ServiceSpec};
@@ -95,19 +94,19 @@ fn complete(reference: Reference<'_>) {
 
 /// The texts of a task template in which fields such as `{{.Service.Name}}` are expanded.
 pub fn texts(template: &mut TaskTemplate) -> impl Iterator<Item = &mut String> {
-    let (program, entrypoint, companions) = match &mut template.runtime {
-        RuntimeSpec::Process(program) => (program, None, &mut [][..]),
-        RuntimeSpec::Container(spec) => {
-            (&mut spec.program, spec.entrypoint.as_mut(), &mut spec.companions[..])
-        }
+    let (program, entrypoint, companions, pod) = match &mut template.runtime {
+        RuntimeSpec::Process(program) => (program, None, &mut [][..], None),
+        RuntimeSpec::Container(spec) => (
+            &mut spec.program,
+            spec.entrypoint.as_mut(),
+            &mut spec.companions[..],
+            spec.pod.as_mut(),
+        ),
     };
     let hooks = program.pre.iter_mut().chain(&mut program.post).map(|hook| &mut hook.command);
     let sidecars = program.sidecars.iter_mut().map(|sidecar| &mut sidecar.command);
     let probes = template.health.iter_mut().chain(&mut template.ready);
-    let probes = probes.filter_map(|probe| match &mut probe.check {
-        Check::Command(words) => Some(words),
-        Check::Http { .. } | Check::Tcp { .. } => None,
-    });
+    let probes = probes.filter_map(|probe| probe.check.command_mut());
     let mounts = program.mounts.iter_mut().filter_map(|mount| match &mut mount.source {
         MountSource::Bind(bind) => Some(&mut bind.path),
         MountSource::Volume(volume) => volume.subpath.as_mut(),
@@ -116,6 +115,7 @@ pub fn texts(template: &mut TaskTemplate) -> impl Iterator<Item = &mut String> {
     let commands = [&mut program.command].into_iter().chain(entrypoint).chain(hooks);
     let texts = commands.chain(sidecars).chain(probes).flatten().chain(mounts);
     let texts = texts.chain(companions.iter_mut().flat_map(CompanionSpec::texts_mut));
+    let texts = texts.chain(pod.into_iter().flat_map(|it| it.lifecycle.texts_mut()));
     texts.chain(program.env.values_mut()).chain(&mut program.hostname)
 }
 

@@ -40,6 +40,64 @@ pub enum Check {
         #[serde(rename = "Port")]
         port: u16,
     },
+    /// A request with more settings.
+    Request(Box<ProbeRequest>),
+}
+
+/// A check over the network.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ProbeRequest {
+    /// The protocol.
+    pub scheme: ProbeScheme,
+    /// A name or address to which the node connects instead of the task.
+    pub host: Option<String>,
+    /// The port.
+    pub port: u16,
+    /// The path with its leading slash, or the name of a gRPC service.
+    pub path: String,
+    /// HTTP headers, each as `Name: value`.
+    pub headers: Vec<String>,
+}
+
+/// The protocol of a check.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(rename_all = "lowercase")]
+pub enum ProbeScheme {
+    /// A GET request that must be answered with a status from 200 to 399.
+    #[default]
+    Http,
+    /// The same over TLS. The certificate is not verified.
+    Https,
+    /// gRPC's health check, without TLS.
+    Grpc,
+    /// A connection.
+    Tcp,
+}
+
+impl ProbeRequest {
+    /// The host, unless the request goes to the task itself.
+    pub fn other_host(&self) -> Option<&str> {
+        self.host.as_deref().filter(|it| !matches!(*it, "" | "localhost" | "127.0.0.1" | "::1"))
+    }
+
+    fn validate(&self, field: &str) -> Result<(), SpecError> {
+        let path = match self.scheme {
+            ProbeScheme::Http | ProbeScheme::Https => self.path.clone(),
+            ProbeScheme::Grpc | ProbeScheme::Tcp => format!("/{}", self.path),
+        };
+        if self.headers.iter().chain(&self.host).any(|it| it.contains(['\r', '\n', '\0']))
+            || self.headers.iter().any(|it| !it.contains(':'))
+        {
+            return Err(SpecError::new(
+                field,
+                "the host is one line, and a header is one line like `Name: value`",
+            ));
+        }
+        Check::Http { path, port: self.port }.validate(field)
+    }
 }
 
 /// A probe: its check, its timing, and its thresholds.
@@ -69,6 +127,15 @@ pub struct Probe {
     /// may be longer than the interval.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub docker_timing: bool,
+    /// No probe runs within this time after the start. Only in pods.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub delay_ms: Option<u64>,
+    /// Number of consecutive successes after which a container is ready; 1 when unset. Only in pods.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub successes: Option<u32>,
+    /// Replaces the grace period when this probe stops its container. Only in pods.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub grace_ms: Option<u64>,
 }
 
 fn default_interval() -> u64 {
@@ -98,23 +165,22 @@ impl Probe {
             start_period_ms: 0,
             start_interval_ms: default_start_interval(),
             docker_timing: false,
+            delay_ms: None,
+            successes: None,
+            grace_ms: None,
         }
     }
 
-    /// Total size of the probe's strings, in bytes.
-    pub(crate) fn weight(&self) -> usize {
-        match &self.check {
-            Check::Command(words) => words.iter().map(|word| word.len() + 1).sum(),
-            Check::Http { path, .. } => path.len(),
-            Check::Tcp { .. } => 0,
-        }
+    /// Whether the probe has settings that only pods support.
+    pub fn needs_pod(&self) -> bool {
+        self.delay_ms.or(self.grace_ms).is_some() || self.successes.is_some()
     }
 
     /// Whether the probe needs the network to reach the task.
     pub(crate) fn asks_the_network(&self) -> bool {
         match self.check {
             Check::Command(_) => false,
-            Check::Http { .. } | Check::Tcp { .. } => true,
+            Check::Http { .. } | Check::Tcp { .. } | Check::Request(_) => true,
         }
     }
 
@@ -148,6 +214,11 @@ impl Probe {
                  before the next one begins"
             );
             return refused("TimeoutMs", reason);
+        }
+        for (name, span) in [("DelayMs", self.delay_ms), ("GraceMs", self.grace_ms)] {
+            if span > Some(PROBE_TIME_MAX_MS) {
+                return refused(name, "must be at most 24 h".to_owned());
+            }
         }
         if self.start_period_ms > PROBE_TIME_MAX_MS {
             return refused("StartPeriodMs", "must be at most 24 h".to_owned());
@@ -210,7 +281,27 @@ impl ProbeTiming {
 }
 
 impl Check {
-    fn validate(&self, field: &str) -> Result<(), SpecError> {
+    /// The words of a command.
+    pub fn command_mut(&mut self) -> Option<&mut Vec<String>> {
+        match self {
+            Self::Command(words) => Some(words),
+            Self::Http { .. } | Self::Tcp { .. } | Self::Request(_) => None,
+        }
+    }
+
+    /// Total size of the check's strings, in bytes.
+    pub(crate) fn weight(&self) -> usize {
+        match self {
+            Self::Command(words) => words.iter().map(|word| word.len() + 1).sum(),
+            Self::Http { path, .. } => path.len(),
+            Self::Tcp { .. } => 0,
+            Self::Request(it) => {
+                it.headers.iter().chain(&it.host).chain([&it.path]).map(String::len).sum()
+            }
+        }
+    }
+
+    pub(crate) fn validate(&self, field: &str) -> Result<(), SpecError> {
         let refused = |reason: String| Err(SpecError::new(field, reason));
         match self {
             Self::Command(words) => {
@@ -226,6 +317,7 @@ impl Check {
                 }
                 Ok(())
             }
+            Self::Request(request) => request.validate(field),
             Self::Http { port: 0, .. } | Self::Tcp { port: 0 } => {
                 refused("0 is not a port: use the one on which the task listens".to_owned())
             }

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::amendment::Amendment;
+use crate::container_status::{CONTAINERS_MAX, ContainerStatus, MESSAGES_MAX};
 use crate::id::{NodeId, ServiceId, TaskId};
 use crate::meta::{Meta, Revision, Version};
 use crate::port::{self, PORTS_MAX, Port};
@@ -91,6 +93,9 @@ pub struct TaskStatus {
     /// Running keeps that state during a restart.
     #[serde(default)]
     pub restarts: Option<Restarts>,
+    /// The containers of a pod, once its sandbox runs. Ephemeral containers come last.
+    #[serde(default)]
+    pub containers: Vec<ContainerStatus>,
 }
 
 /// The longest message or error of a task's status, in bytes.
@@ -108,6 +113,10 @@ impl TaskStatus {
             let reason = format!("{count} ports are more than the {PORTS_MAX} allowed");
             return Err(SpecError::new("Status.Ports", reason));
         }
+        let bytes: usize = self.containers.iter().map(ContainerStatus::weight).sum();
+        if self.containers.len() > CONTAINERS_MAX.into() || bytes > 3 * MESSAGES_MAX {
+            return Err(SpecError::new("Status.Containers", "the list is too long"));
+        }
         at_most("Status.Message", &self.message, STATUS_TEXT_MAX)?;
         at_most("Status.Error", &self.error, STATUS_TEXT_MAX)?;
         let said = self.health.as_ref().map_or("", |health| &health.message);
@@ -123,12 +132,19 @@ impl TaskStatus {
         if let Some(health) = &mut self.health {
             health.shorten();
         }
+        let share = MESSAGES_MAX / self.containers.len().max(1);
+        self.containers.iter_mut().for_each(|it| it.shorten(share));
         self
     }
 
     /// Whether the task is in the state Running, and its program has not exited and is not being restarted.
     pub fn runs(&self) -> bool {
         self.state == ObservedState::Running && self.exit.is_none() && !self.is_restarting()
+    }
+
+    /// The position and the status of a pod's container.
+    pub fn container(&self, name: &str) -> Option<(u8, &ContainerStatus)> {
+        (0..CONTAINERS_MAX).zip(&self.containers).find(|(_, it)| it.name == name)
     }
 
     /// Whether the task's node is starting the program again.
@@ -231,12 +247,59 @@ pub struct Task {
     #[serde(default)]
     pub update: Option<Revision>,
     /// When the leader recorded that the task was running. Only set if the task has a health probe, or if its
-    /// `update` field is set.
+    /// `update` field is set. With a `Rollout`, it is the time at which the task last became ready.
     #[serde(default)]
     pub ran_at: Option<Timestamp>,
+    /// What was changed in this task.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub amendment: Option<Arc<Amendment>>,
 }
 
 impl Task {
+    /// The value of one of the [labels](Self::labels).
+    pub fn label(&self, key: &str) -> Option<&str> {
+        match self.amendment.as_ref().and_then(|it| it.labels.get(key)) {
+            Some(value) => value.as_deref(),
+            None => self.template.runtime.container()?.labels.get(key).map(String::as_str),
+        }
+    }
+
+    /// The labels by which the task is selected: those of its container, as amended.
+    pub fn labels(&self) -> impl Iterator<Item = (&String, &String)> {
+        let own = self.amendment.as_ref().map(|it| &it.labels);
+        let given = self.template.runtime.container().into_iter().flat_map(|it| &it.labels);
+        let kept = given.filter(move |(key, _)| own.is_none_or(|it| !it.contains_key(*key)));
+        kept.chain(
+            own.into_iter().flatten().filter_map(|(key, value)| Some((key, value.as_ref()?))),
+        )
+    }
+
+    /// The template as if it had declared the added containers, for the checks that apply to templates.
+    pub fn template_with_guests(&self) -> TaskTemplate {
+        let mut template = TaskTemplate::clone(&self.template);
+        if let crate::runtime::RuntimeSpec::Container(container) = &mut template.runtime {
+            container.companions.extend(self.amendment.iter().flat_map(|it| it.guests.clone()));
+        }
+        template
+    }
+
+    /// Whether the task's record must stay.
+    pub fn is_pinned(&self) -> bool {
+        self.amendment.as_ref().is_some_and(|it| it.is_pinned)
+    }
+
+    /// Whether the task has no gate, or its gate is open.
+    pub fn passes_gate(&self) -> bool {
+        !self.template.is_gated || self.amendment.as_ref().is_some_and(|it| it.gate_is_open)
+    }
+
+    /// Whether the task was stopped after it had existed for `deadline_ms`.
+    pub fn has_timed_out(&self, deadline_ms: Option<u64>) -> bool {
+        let age = self.meta.updated_at.since(self.meta.created_at);
+        self.desired == DesiredState::Shutdown
+            && deadline_ms.is_some_and(|it| age >= Duration::from_millis(it))
+    }
+
     /// Takes a status from the task's node. Restarts in place count as restarts of the task's slot.
     pub fn observe(&mut self, status: TaskStatus) {
         if let Some(Restarts { record, .. }) = status.restarts.filter(|it| it.count > 0) {
@@ -269,7 +332,7 @@ impl Task {
 
     /// Whether the task may receive new traffic: it is ready and not about to stop.
     pub fn takes_work(&self) -> bool {
-        self.desired == DesiredState::Running && self.status.is_ready()
+        self.desired == DesiredState::Running && self.status.is_ready() && self.passes_gate()
     }
 
     /// Whether the task's program runs and is healthy, but has never been ready. Such a task does not count as

@@ -80,6 +80,9 @@ pub struct TaskTemplate {
     /// for that success.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub wait_for_ready: bool,
+    /// Whether a task gets traffic only while its amendment has opened the gate.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_gated: bool,
 }
 
 /// The effect of a new version of a config or secret on the running tasks that use it.
@@ -127,6 +130,7 @@ impl Default for TaskTemplate {
             reload_signal: None,
             listen_addresses: Vec::new(),
             wait_for_ready: false,
+            is_gated: false,
         }
     }
 }
@@ -169,13 +173,14 @@ impl TaskTemplate {
         let configs = configs.chain(secrets).chain(networks);
         let placement = self.placement.constraints.iter().map(|one| one.to_string().len() + 1);
         let preferences = self.placement.preferences.iter().map(|one| one.to_string().len() + 1);
-        let probes = self.health.iter().chain(&self.ready).map(Probe::weight);
+        let probes = self.health.iter().chain(&self.ready).map(|it| it.check.weight());
         let mounts = process.mounts.iter().map(Mount::weight);
         let container = self.runtime.container().map(ContainerSpec::weight);
         let others = configs.chain(placement).chain(preferences).chain(probes);
         texts.map(|text| text.len() + 1).sum::<usize>()
             + weight(&process.env)
             + 64 * self.listen_addresses.len()
+            + self.placement.neighbours.iter().map(|it| it.size()).sum::<usize>()
             + others.chain(mounts).chain(container).sum::<usize>()
     }
 
@@ -218,10 +223,11 @@ impl TaskTemplate {
                 None => {}
             }
         }
+        self.placement.validate()?;
         self.validate_ports()?;
         self.validate_listen_addresses()?;
         let has_companions = self.runtime.container().is_some_and(|it| !it.companions.is_empty());
-        if has_companions && self.on_change == OnChange::Signal {
+        if has_companions && self.pod().is_none() && self.on_change == OnChange::Signal {
             let reason = "running companions do not get new files: use restart";
             return Err(SpecError::new("TaskTemplate.OnChange", reason));
         }
@@ -233,7 +239,8 @@ impl TaskTemplate {
                 return Err(SpecError::new(&format!("TaskTemplate.{field}.Check"), reason));
             }
         }
-        self.runtime.validate()
+        self.runtime.validate()?;
+        self.validate_pod()
     }
 
     /// The resources that a task uses on its node: reservations and published ports. See also [`Task::needs`].

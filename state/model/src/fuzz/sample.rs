@@ -84,6 +84,7 @@ pub fn node(id: NodeId, role: Role) -> Node {
         status: NodeStatus::default(),
         drain: None,
         certificate: CertificateRecord::default(),
+        notes: String::new(),
     }
 }
 
@@ -155,6 +156,9 @@ pub fn template() -> TaskTemplate {
             start_period_ms: 60_000,
             start_interval_ms: 500,
             docker_timing: false,
+            delay_ms: None,
+            successes: None,
+            grace_ms: None,
             check: Check::Http { path: "/healthz".to_owned(), port: 8080 },
         }),
         ready: Some(Probe::new(Check::Command(vec!["test".to_owned(), "{{.Task.ID}}".to_owned()]))),
@@ -254,6 +258,7 @@ pub fn status(state: ObservedState) -> TaskStatus {
         }),
         ports: Vec::new(),
         restarts: None,
+        containers: Vec::new(),
     }
 }
 
@@ -277,6 +282,7 @@ pub fn assignments() -> [AssignmentMessage; 2] {
         configs: BTreeMap::from([(CONFIG, Version(7))]),
         addresses: BTreeMap::new(),
         confinement: None,
+        amendment: None,
     };
     [
         AssignmentMessage::Full { generation, tasks: vec![TASK] },
