@@ -42,14 +42,28 @@ impl Connector {
     /// # Errors
     /// When TLS 1.3 is not available.
     pub fn unverified() -> Result<Self, Error> {
-        let builder = builder()?;
+        Ok(Self::trusting(builder()?))
+    }
+
+    /// Like [`Self::unverified`], for the probes of tasks: it also speaks TLS 1.2, and sends no server name.
+    ///
+    /// # Errors
+    /// When TLS cannot be set up.
+    pub fn for_probes() -> Result<Self, Error> {
+        let builder =
+            ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into());
+        let mut connector =
+            Self::trusting(builder.with_safe_default_protocol_versions().map_err(invalid)?);
+        Arc::make_mut(&mut connector.0).enable_sni = false;
+        Ok(connector)
+    }
+
+    fn trusting(builder: ConfigBuilder<ClientConfig, WantsVerifier>) -> Self {
         let any = Arc::new(AnyKey(
             builder.crypto_provider().signature_verification_algorithms,
             Vec::new(),
         ));
-        Ok(Self(
-            builder.dangerous().with_custom_certificate_verifier(any).with_no_client_auth().into(),
-        ))
+        Self(builder.dangerous().with_custom_certificate_verifier(any).with_no_client_auth().into())
     }
 
     /// Performs the handshake. The caller must limit the time.

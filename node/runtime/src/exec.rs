@@ -48,6 +48,11 @@ pub enum Entrance {
         /// The action.
         request: ExecRequest,
     },
+    /// The input and output of a container of a pod.
+    ConsoleOf {
+        /// The name of the container.
+        name: String,
+    },
 }
 
 impl ExecRequest {

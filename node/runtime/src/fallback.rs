@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use swarm_model::container_status::ContainerStatus;
 use swarm_model::id::TaskId;
 use swarm_model::port::HostPort;
 use swarm_model::probe::Check;
@@ -149,7 +150,8 @@ impl TaskRuntime for Fallback {
     }
 
     fn prepare(&self, launch: Arc<Launch>) -> BoxFuture<'static, Result<(), Failure>> {
-        let is_in_memory = self.in_memory().contains(&launch.task);
+        let pod = launch.container.as_ref().and_then(|it| it.pod.as_ref()).map(|it| it.task);
+        let is_in_memory = pod.iter().chain([&launch.task]).any(|it| self.in_memory().contains(it));
         if self.is_writable() && !is_in_memory && !self.is_crowded_out(&launch) {
             return self.0.disk.prepare(launch);
         }
@@ -211,6 +213,22 @@ impl TaskRuntime for Fallback {
         cpu: Cpu,
     ) -> BoxFuture<'static, Result<(), Failure>> {
         self.of(task).limit(task, limits, cpu)
+    }
+
+    fn pod(&self, task: TaskId) -> BoxFuture<'static, Result<crate::PodRecord, Failure>> {
+        self.of(task).pod(task)
+    }
+
+    fn store_statuses(
+        &self,
+        task: TaskId,
+        statuses: Vec<ContainerStatus>,
+    ) -> BoxFuture<'static, ()> {
+        self.of(task).store_statuses(task, statuses)
+    }
+
+    fn last_message(&self, task: TaskId, or_log: bool) -> BoxFuture<'static, String> {
+        self.of(task).last_message(task, or_log)
     }
 
     fn sidecar_runs(

@@ -35,6 +35,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use swarm_model::container_status::ContainerStatus;
 use swarm_model::id::TaskId;
 use swarm_model::port::HostPort;
 use swarm_model::probe::Check;
@@ -45,10 +46,10 @@ use tokio::net::TcpStream;
 pub use swarm_file::blocking;
 
 pub use container::{
-    Access, Borrowed, Capabilities, Container, Content, Cpu, Device, Dns, Mount, Network, Owner,
-    Propagation, SHARED, Sandbox, Seccomp, Sharing, Source, StandaloneState, Ulimit, apparmor,
-    check_names, check_user, is_half_filled, lacks_user_namespaces, probe_user_namespaces,
-    remove as remove_tree,
+    Access, Borrowed, Capabilities, Container, Content, Cpu, Device, Dns, InPod, Mount, Network,
+    Owner, Propagation, SHARED, Sandbox, Seccomp, Sharing, Source, StandaloneState, Ulimit,
+    apparmor, check_names, check_user, is_half_filled, lacks_user_namespaces,
+    probe_user_namespaces, remove as remove_tree,
 };
 pub use exec::{Entrance, Errand, ExecInput, ExecOutput, ExecRequest, ExecSession};
 pub use failure::Failure;
@@ -56,8 +57,8 @@ pub use fallback::Fallback;
 pub use interface::{Interface, MAC_VARIABLE, parse_mac};
 pub use launch::{Beside, Companion, ConfigFile, FileDirs, Launch};
 pub use mock::{Behaviour, Condition, MockEvent, MockEventKind, MockRuntime};
-pub use outcome::{Adopted, AdoptedState, Exit, HookEnd, SidecarRun, Started};
-pub use probe::Answer;
+pub use outcome::{Adopted, AdoptedState, Exit, HookEnd, PodRecord, SidecarRun, Started};
+pub use probe::{Answer, ProbeStream, probe_over};
 pub use process::{ProcessConfig, ProcessRuntime};
 pub use registry::Registry;
 pub use sample::{Counters, Detail, MemoryUse, ProcessSample, Samples, TaskCounters};
@@ -208,6 +209,32 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
     ) -> BoxFuture<'static, BTreeMap<String, SidecarRun>> {
         let _running = task;
         Box::pin(async { names.into_iter().map(|it| (it, SidecarRun::Running(0))).collect() })
+    }
+
+    /// What is stored with the sandbox of a pod.
+    ///
+    /// # Errors
+    /// When the sandbox's record cannot be read.
+    fn pod(&self, task: TaskId) -> BoxFuture<'static, Result<PodRecord, Failure>> {
+        let _sandbox = task;
+        Box::pin(async { Ok(PodRecord::default()) })
+    }
+
+    /// Stores the statuses of a pod's containers until the pod is removed. On a full disk, none remain stored.
+    fn store_statuses(
+        &self,
+        task: TaskId,
+        statuses: Vec<ContainerStatus>,
+    ) -> BoxFuture<'static, ()> {
+        let _unstored = (task, statuses);
+        Box::pin(async {})
+    }
+
+    /// What an ended container has written to [`InPod::message_path`]. With `or_log`, the end of its output stands
+    /// in for an empty message.
+    fn last_message(&self, task: TaskId, or_log: bool) -> BoxFuture<'static, String> {
+        let _ended = (task, or_log);
+        Box::pin(async { String::new() })
     }
 
     /// Sends `signal`, waits up to `grace`, then kills everything that the task has started. The post hook has a
@@ -369,7 +396,7 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
         entrance: Entrance,
     ) -> BoxFuture<'static, Result<ExecSession, Failure>> {
         let what = match entrance {
-            Entrance::Console => "attach",
+            Entrance::Console | Entrance::ConsoleOf { .. } => "attach",
             Entrance::Companion { .. } => "exec",
         };
         let (_inside, runtime) = (task, self.name());

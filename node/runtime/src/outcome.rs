@@ -2,13 +2,16 @@
 //! daemon. In this file, a *run* is one execution of a program, not of a job.
 
 use std::fmt;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use swarm_model::container_status::ContainerStatus;
 use swarm_model::id::TaskId;
 use swarm_model::resources::Limits;
 use swarm_model::units::Timestamp;
 
+use super::container::Mount;
 use super::probe::Span;
 
 /// The names of the standard signals, in the order of their numbers, starting at 1.
@@ -175,6 +178,20 @@ pub enum AdoptedState {
         /// Whether the machine has rebooted since the run started, or the machine's shutdown ended the task.
         rebooted: bool,
     },
+}
+
+/// What is stored with the sandbox of a pod. The sandbox only keeps its mounts, variables and host names for the
+/// pod's containers.
+#[derive(Debug, Clone, Default)]
+pub struct PodRecord {
+    /// The mounts in the sandbox's launch.
+    pub mounts: Vec<Mount>,
+    /// Its variables.
+    pub env: Vec<(String, String)>,
+    /// Its lines of `/etc/hosts`.
+    pub hosts: Vec<(String, IpAddr)>,
+    /// The stored statuses, which may be from an earlier sandbox of the pod.
+    pub statuses: Vec<ContainerStatus>,
 }
 
 #[cfg(test)]

@@ -31,7 +31,7 @@ const MIN_MILLI_CPU: u64 = 10;
 const OF_CONTAINERS: [&str; 5] = ["cpu", "cpuset", "io", "memory", "pids"];
 
 /// The groups that this daemon may create: the parent of all task groups in each hierarchy.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct Cgroups {
     unified: Option<PathBuf>,
     cpu: Option<PathBuf>,
@@ -66,6 +66,34 @@ pub struct Limitable {
 }
 
 impl Cgroups {
+    /// The place for the groups of a pod's containers: below the groups of `sandbox`, where it has them.
+    pub(crate) fn below(&self, sandbox: &Group) -> Self {
+        let v1 = |parent: &Option<PathBuf>| {
+            sandbox
+                .joined
+                .iter()
+                .find(|it| it.parent() == parent.as_deref())
+                .or(parent.as_ref())
+                .cloned()
+        };
+        let [cpu, memory, pids, freezer] =
+            [&self.cpu, &self.memory, &self.pids, &self.freezer].map(v1);
+        // `cpuacct` often shares its hierarchy with `cpu`, where joining it would lift the limit.
+        let is_apart = |(at, _): &(Hierarchy, String)| {
+            self.cpu.as_ref().is_none_or(|it| !it.starts_with(&at.mount))
+        };
+        let cpuacct = self.cpuacct.clone().filter(is_apart);
+        Self {
+            unified: sandbox.unified.clone(),
+            cpu,
+            cpuacct,
+            memory,
+            pids,
+            freezer,
+            ..self.clone()
+        }
+    }
+
     /// Finds the writable hierarchies, and creates the parent groups with the name `name`.
     pub(crate) fn probe(name: &str) -> Self {
         let read = |path| fs::read(path).unwrap_or_default();

@@ -56,7 +56,7 @@ pub(crate) use binary::Binary;
 pub(crate) use check::check;
 pub use check::{check_names, check_user};
 pub use companions::SHARED;
-pub(crate) use companions::{mounts_below, with_variables};
+pub(crate) use companions::{mounts_below, with_values, with_variables};
 pub(crate) use contents::{is_needed as need_contents, pack, unpack};
 pub use copy_up::is_half_filled;
 pub(crate) use dev::terminal_path;
@@ -76,8 +76,8 @@ pub(crate) use seccomp::compile_usual as compile_usual_filter;
 pub(crate) use setup_error::{Of, Part, Result, SetupError};
 pub(crate) use sockets::NewSocket;
 pub use spec::{
-    Access, Borrowed, Capabilities, Container, Content, Cpu, Device, Dns, Mount, Network, Owner,
-    Propagation, Seccomp, Sharing, Source, StandaloneState, Ulimit,
+    Access, Borrowed, Capabilities, Container, Content, Cpu, Device, Dns, InPod, Mount, Network,
+    Owner, Propagation, Seccomp, Sharing, Source, StandaloneState, Ulimit,
 };
 pub(crate) use users::enter as enter_users;
 pub use users::{lacks_user_namespaces, probe_user_namespaces};

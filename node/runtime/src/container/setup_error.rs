@@ -129,7 +129,7 @@ impl Part {
                 "in a user namespace, the ids of users and groups must be below 65536".to_owned()
             }
             Self::RootUser => {
-                "its user is root, which the level restricted forbids: set another user".to_owned()
+                "its user is root, which its settings or the level restricted forbid: set another user".to_owned()
             }
             Self::Walls => "restrict the container's privileges".to_owned(),
             Self::Interface => {

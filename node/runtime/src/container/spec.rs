@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
-use swarm_model::id::ServiceId;
+use swarm_model::id::{ServiceId, TaskId};
 use swarm_model::standalone::Input;
 use swarm_model::units::Bytes;
 
@@ -72,6 +72,23 @@ pub struct Container {
     /// The restrictions that come from the task's namespace.
     #[serde(default)]
     pub sandbox: Sandbox,
+    /// Set for the sandbox and the containers of a pod.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pod: Option<Box<InPod>>,
+}
+
+/// The place of a run in a pod. The run with the pod's id is the sandbox: it has no image and no program.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct InPod {
+    /// The pod.
+    pub task: TaskId,
+    /// The namespaces that the run joins.
+    pub sharing: Sharing,
+    /// The file in the container for the program's last message.
+    pub message_path: Option<String>,
+    /// The run directory of the sandbox. The runtime sets it.
+    #[serde(with = "path_text")]
+    pub dir: PathBuf,
 }
 
 /// The state that all tasks of a standalone container share: the writable layer, the directories for the image's
@@ -176,7 +193,8 @@ impl Container {
     /// The namespaces that the container shares. Only standalone containers share namespaces.
     pub(crate) fn sharing(&self) -> &Sharing {
         static NONE: Sharing = Sharing { network: None, pid: None, ipc: None, host_uts: false };
-        self.kept.as_ref().map_or(&NONE, |kept| &kept.sharing)
+        let in_pod = self.pod.as_ref().map_or(&NONE, |pod| &pod.sharing);
+        self.kept.as_ref().map_or(in_pod, |kept| &kept.sharing)
     }
 }
 
@@ -328,6 +346,9 @@ pub struct Device {
 /// Name resolution.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Dns {
+    /// The domain of the container's own name.
+    #[serde(default)]
+    pub domain: Option<String>,
     /// Addresses of the servers.
     pub servers: Vec<IpAddr>,
     /// Domains in which short names are looked up.

@@ -30,6 +30,9 @@ pub struct LogQuery {
     /// Continue with new lines until the task has ended. The stream does not end at `until`; the caller has to end
     /// it.
     pub follow: bool,
+    /// Only the container at this position in the status of a pod. The caller of the store chooses its log.
+    #[serde(default)]
+    pub container: Option<u8>,
 }
 
 struct Reader {
@@ -80,7 +83,7 @@ impl Reader {
     }
 
     fn begin(&self) -> std::io::Result<Cursor> {
-        let LogQuery { since, until, tail, follow } = self.query;
+        let LogQuery { since, until, tail, follow, container: _ } = self.query;
         let filter = Filter { since, until };
         // Without `follow`, lines that are written during the read are not included.
         let end = if follow { None } else { Some(End::of(&self.dir)?) };

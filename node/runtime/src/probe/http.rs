@@ -21,12 +21,17 @@ pub(super) enum Status {
     Nonsense,
 }
 
-/// The request for `path`.
-pub(super) fn request(address: SocketAddr, path: &str) -> String {
-    format!(
-        "GET {path} HTTP/1.1\r\nHost: {address}\r\nUser-Agent: swarm-probe\r\nAccept: */*\r\n\
-         Connection: close\r\n\r\n"
-    )
+/// The request for `path`. `headers` replace the usual ones of the same name. An empty value removes a header.
+pub(super) fn request(address: SocketAddr, path: &str, headers: &[String]) -> String {
+    let name = |line: &str| line.split(':').next().map(str::to_ascii_lowercase);
+    let host = format!("Host: {address}");
+    let usual = [host.as_str(), "User-Agent: swarm-probe", "Accept: */*", "Connection: close"];
+    let usual = usual.into_iter().filter(|it| headers.iter().all(|own| name(own) != name(it)));
+    let own = headers
+        .iter()
+        .filter(|it| it.split_once(':').is_some_and(|(_, value)| !value.trim().is_empty()));
+    let lines: Vec<&str> = usual.chain(own.map(String::as_str)).collect();
+    format!("GET {path} HTTP/1.1\r\n{}\r\n\r\n", lines.join("\r\n"))
 }
 
 /// Reads the status line.

@@ -3,13 +3,16 @@
 //! The agent decides how often to probe and how to react. Probes that run a command inside the task are
 //! implemented by each runtime.
 
+mod grpc;
 mod http;
 
 use std::fmt;
 use std::io;
+use std::net::SocketAddr;
 use std::time::Duration;
 
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use swarm_model::probe::{ProbeRequest, ProbeScheme};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 /// Maximum number of bytes that are read from a probe's output.
@@ -65,17 +68,52 @@ pub(crate) async fn http(
     within: Duration,
 ) -> Answer {
     let asked = async {
-        match connecting.await {
-            Ok(stream) => get(stream, port, path).await,
+        match connecting.await.and_then(|it| Ok((it.peer_addr()?, it))) {
+            Ok((address, mut stream)) => {
+                get(&mut stream, &http::request(address, path, &[]), port, path).await
+            }
             Err(error) => refused(port, &error),
         }
     };
     tokio::time::timeout(within, asked).await.unwrap_or_else(|_late| late(within))
 }
 
-async fn get(mut stream: TcpStream, port: u16, path: &str) -> Answer {
-    let request = stream.peer_addr().map(|address| http::request(address, path));
-    let sent = async { stream.write_all(request?.as_bytes()).await };
+/// A connection to a task.
+pub trait ProbeStream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> ProbeStream for T {}
+
+/// Sends `request` over a connection to `address`. The caller provides TLS and the time limit.
+pub async fn probe_over(
+    stream: &mut dyn ProbeStream,
+    address: SocketAddr,
+    request: &ProbeRequest,
+) -> Answer {
+    let ProbeRequest { port, path, headers, .. } = request;
+    match request.scheme {
+        ProbeScheme::Tcp => Answer::Passed,
+        ProbeScheme::Http | ProbeScheme::Https => {
+            get(stream, &http::request(address, path, headers), *port, path).await
+        }
+        ProbeScheme::Grpc => match grpc::check(stream, address, path).await {
+            Ok(()) => Answer::Passed,
+            Err(error) => Answer::Failed(format!("gRPC on port {port}: {error}")),
+        },
+    }
+}
+
+impl Answer {
+    /// Whether an HTTP server has responded, but with a status that is no success.
+    pub fn is_http_error(&self) -> bool {
+        matches!(self, Self::Failed(why) if why.starts_with("GET "))
+    }
+}
+
+async fn get(stream: &mut dyn ProbeStream, request: &str, port: u16, path: &str) -> Answer {
+    let sent = async {
+        stream.write_all(request.as_bytes()).await?;
+        stream.flush().await
+    };
     if let Err(error) = sent.await {
         return Answer::Failed(format!("port {port}: cannot send: {error}"));
     }
@@ -108,6 +146,7 @@ fn refused(port: u16, error: &io::Error) -> Answer {
             Answer::Failed(format!("port {port}: connection refused"))
         }
         io::ErrorKind::ConnectionReset
+        | io::ErrorKind::NotConnected
         | io::ErrorKind::TimedOut
         | io::ErrorKind::HostUnreachable
         | io::ErrorKind::NetworkUnreachable => Answer::Failed(format!("port {port}: {error}")),

@@ -15,7 +15,7 @@ use super::launch_record::{
     Apart, HookRecord, Inside, LaunchRecord, Peers, SidecarRecord, StopRecord,
 };
 use super::record::RunDir;
-use super::{Inner, files, prepare, resolve, scratch, search_permission, secrets};
+use super::{Inner, files, pod, prepare, resolve, scratch, search_permission, secrets};
 use crate::container::{self, CONFIGS, Part, SECRETS};
 use crate::{
     Beside, Companion, Container, Content, Errand, ExecRequest, Failure, Launch, Mount, Source,
@@ -32,16 +32,18 @@ pub(super) fn prepare(inner: &Inner, launch: &Launch, spec: &Container) -> Resul
     check_file_bytes(launch, spec)?;
     let mut spec = Container { mounts: mounts(launch, spec)?, ..spec.clone() };
     super::container_dirs::place(&inner.config.root, &mut spec)?;
+    let sandbox = pod::place(inner, launch.task, &mut spec)?;
+    let is_sandbox = spec.pod.is_some() && sandbox.is_none();
     let mut own = launch.companions.values().filter_map(|it| it.own.as_deref());
     let checked = container::check(&spec).and_then(|()| own.try_for_each(container::check_names));
     checked.map_err(|why| Failure::Container { why })?;
     let env = environment(launch.env.clone(), launch, &spec);
     let Others { inits, pre, post, sidecars } = others(launch, &spec, &env)?;
     let (program, arguments) = program(&launch.command, &env)?;
-    let cpu = spec.kept.as_ref().map(|kept| kept.cpu.clone()).unwrap_or_default();
-    let mut group = inner.cgroups().create_with(launch.task, &launch.limits, &cpu)?;
-    inner.cgroups().complete(&mut group, launch.task);
-    let has_device_rules = container::rule_devices(&spec, group.unified.as_deref());
+    spec.mounts.extend(pod::message_mount(&dir, &spec));
+    let group = pod::group(inner, launch, &spec, sandbox.as_ref())?;
+    // The rules of a sandbox would also bind its privileged containers.
+    let has_device_rules = !is_sandbox && container::rule_devices(&spec, group.unified.as_deref());
     if !has_device_rules && container::devices_need_rules(&spec) {
         group.remove().ok();
         let why = "this node cannot restrict a device to reading or writing, which needs cgroup v2 and BPF: use \
@@ -73,7 +75,8 @@ pub(super) fn prepare(inner: &Inner, launch: &Launch, spec: &Container) -> Resul
             user: launch.user.clone(),
             groups: launch.groups.clone(),
             dir: dir.path().to_owned(),
-            mount_points: container::make_mount_points(&inner.config.mount_points),
+            mount_points: container::make_mount_points(&inner.config.mount_points)
+                .filter(|_| !is_sandbox),
             has_device_rules,
             is_beside: false,
             has_own_files: false,
@@ -147,6 +150,9 @@ fn write(root: &Path, dir: &RunDir, record: &LaunchRecord, input: Input) -> io::
     }
     if record.has_pre() {
         dir.want()?;
+    }
+    if record.pod().is_some_and(|it| it.message_path.is_some()) {
+        pod::create_message(dir)?;
     }
     dir.write_input(input)?;
     dir.write_launch(record)

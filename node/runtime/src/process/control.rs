@@ -34,7 +34,11 @@ pub(super) fn signal(inner: &Inner, task: TaskId, signal: Signal) -> Result<(), 
         State::Unknown => Err(Failure::UnknownTask { task }),
         State::Running { start, .. } if start.known_end().is_some() => Ok(()),
         State::Running { start, .. } => {
-            match start.program.open().map(|program| send_to(&program, signal.number())) {
+            // A sandbox has no program. Its supervisor ends it once the pod's containers have ended.
+            let is_for_supervisor =
+                signal == Signal::TERM && dir.launch().is_ok_and(|it| it.is_sandbox());
+            let process = if is_for_supervisor { start.supervisor } else { start.program };
+            match process.open().map(|program| send_to(&program, signal.number())) {
                 // The process has exited in the meantime.
                 None | Some(Ok(()) | Err(rustix::io::Errno::SRCH)) => {}
                 Some(Err(error)) => {
@@ -233,6 +237,7 @@ pub fn containers(data_dir: &Path) -> io::Result<Vec<Container>> {
     for task in tasks_in(&root)? {
         let path = root.join(task.to_string());
         match RunDir::new(path.clone()).launch() {
+            Ok(launch) if launch.is_sandbox() => {}
             Ok(launch) => found.extend(launch.containers()),
             // The run directory is not complete yet, or was just removed.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}

@@ -93,6 +93,16 @@ impl LaunchRecord {
         self.has_pre() || self.has_cleanup() || has_init
     }
 
+    /// The place of this run in a pod.
+    pub(super) fn pod(&self) -> Option<&crate::InPod> {
+        self.inside.as_ref()?.spec.pod.as_deref()
+    }
+
+    /// Whether this run is the sandbox of a pod.
+    pub(super) fn is_sandbox(&self) -> bool {
+        self.pod().is_some_and(|pod| pod.task == self.task)
+    }
+
     /// Whether anything runs before the program.
     pub(super) fn has_pre(&self) -> bool {
         self.pre.is_some() || !self.inits.is_empty()

@@ -59,6 +59,9 @@ pub(super) fn start(inner: &Inner, asked: &Launch) -> Result<Option<Started>, Fa
         }
         Ok(Report::Failed(why)) => {
             reap(supervisor);
+            if launch.pod().is_some() {
+                inner.config.logs.mark_end(task);
+            }
             Err(why.into_failure(&launch))
         }
         Err(error) => {

@@ -35,6 +35,7 @@ mod network;
 mod orphans;
 mod peers;
 mod pipe_owner;
+mod pod;
 mod prepare;
 mod probe;
 mod prober;
@@ -74,6 +75,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, FutureExt};
+use swarm_model::container_status::ContainerStatus;
 use swarm_model::id::TaskId;
 use swarm_model::port::HostPort;
 use swarm_model::probe::Check;
@@ -85,7 +87,7 @@ use tokio::sync::Semaphore;
 use self::inner::{Inner, blocking};
 use super::{
     Adopted, Answer, Cpu, Detail, Entrance, ExecRequest, ExecSession, Exit, Failure, FileDirs,
-    Launch, Samples, SidecarRun, Started, TaskCounters, TaskRuntime, free_ports,
+    Launch, PodRecord, Samples, SidecarRun, Started, TaskCounters, TaskRuntime, free_ports,
 };
 pub use config::{DATA_PLANE, ProcessConfig};
 pub use container_dirs::{Attachment, KeptFiles, WritableLayer};
@@ -231,6 +233,27 @@ impl TaskRuntime for ProcessRuntime {
         self.run(move |inner| cgroup_update::limit(inner, task, &limits, &cpu))
     }
 
+    fn pod(&self, task: TaskId) -> BoxFuture<'static, Result<PodRecord, Failure>> {
+        self.run(move |inner| pod::record(inner, task))
+    }
+
+    fn store_statuses(
+        &self,
+        task: TaskId,
+        statuses: Vec<ContainerStatus>,
+    ) -> BoxFuture<'static, ()> {
+        self.run(move |inner| {
+            inner.run_dir(task).write_statuses(&statuses);
+            Ok(())
+        })
+        .map(drop)
+        .boxed()
+    }
+
+    fn last_message(&self, task: TaskId, or_log: bool) -> BoxFuture<'static, String> {
+        pod::last_message(Arc::clone(&self.inner), task, or_log).boxed()
+    }
+
     fn sidecar_runs(
         &self,
         task: TaskId,
@@ -370,6 +393,10 @@ impl TaskRuntime for ProcessRuntime {
         let inner = Arc::clone(&self.inner);
         match entrance {
             Entrance::Console => attach::attach(inner, task).boxed(),
+            Entrance::ConsoleOf { name } => {
+                let state = format!("has no container {name} with an input");
+                async move { Err(Failure::NotRunning { task, state }) }.boxed()
+            }
             Entrance::Companion { name, request } => {
                 exec::exec(inner, task, Some(name), request).boxed()
             }

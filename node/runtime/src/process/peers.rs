@@ -7,6 +7,7 @@ use std::path::Path;
 
 use rustix::event::{Timespec, poll};
 use rustix::io::Errno;
+use swarm_model::id::TaskId;
 
 use super::launch_record::{Inside, LaunchRecord, Peers};
 use super::processes::{ProcessRef, boot_id};
@@ -23,7 +24,8 @@ const SEARCHES: (u32, Timespec) = (50, Timespec { tv_sec: 0, tv_nsec: 100_000_00
 /// `ESRCH` if a peer does not run.
 pub(super) fn resolve(launch: &mut LaunchRecord) -> io::Result<()> {
     let Some(inside) = &mut launch.inside else { return Ok(()) };
-    let tasks = inside.dir.parent().unwrap_or(&inside.dir);
+    let dir = inside.spec.pod.as_ref().map_or(&inside.dir, |pod| &pod.dir).clone();
+    let tasks = dir.parent().unwrap_or(&dir);
     let (mut searches, pause) = SEARCHES;
     let owner = |it: &Inside| (it.spec.sandbox.tenant, it.spec.sandbox.first_id);
     let own = owner(inside);
@@ -44,7 +46,9 @@ pub(super) fn resolve(launch: &mut LaunchRecord) -> io::Result<()> {
     if let Some((_, LaunchRecord { task, inside: Some(peer), interface, .. })) = network {
         RunDir::new(tasks.join(task.to_string())).note_shared()?;
         let own = &mut inside.spec;
-        (own.network, own.hosts, own.dns) = (peer.spec.network, peer.spec.hosts, peer.spec.dns);
+        if own.pod.is_none() {
+            (own.network, own.hosts, own.dns) = (peer.spec.network, peer.spec.hosts, peer.spec.dns);
+        }
         launch.interface = interface;
     }
     Ok(())
@@ -53,15 +57,19 @@ pub(super) fn resolve(launch: &mut LaunchRecord) -> io::Result<()> {
 /// The main process and the launch record of the running container `id`. `tasks` contains a directory for each
 /// task on this node.
 fn find(tasks: &Path, id: &str) -> Option<(ProcessRef, LaunchRecord)> {
-    fs::read_dir(tasks).ok()?.flatten().find_map(|entry| {
-        let dir = RunDir::new(entry.path());
-        let launch = dir.launch().ok().filter(|launch| launch.inside.is_some())?;
-        let is_meant = match launch.kept() {
-            Some(kept) => !kept.is_idle && kept.service.to_string() == id,
-            None => launch.task.to_string() == id,
-        };
-        let start = is_meant.then(|| dir.start().ok())??;
-        let runs = start.boot_id == boot_id() && start.program.open().is_some();
-        runs.then_some((start.program, launch))
-    })
+    // The id of a task is the name of its directory. A standalone container needs a search.
+    let named = id.parse::<TaskId>().ok().map(|task| tasks.join(task.to_string()));
+    named.into_iter().chain(fs::read_dir(tasks).ok()?.flatten().map(|it| it.path())).find_map(
+        |path| {
+            let dir = RunDir::new(path);
+            let launch = dir.launch().ok().filter(|launch| launch.inside.is_some())?;
+            let is_meant = match launch.kept() {
+                Some(kept) => !kept.is_idle && kept.service.to_string() == id,
+                None => launch.task.to_string() == id,
+            };
+            let start = is_meant.then(|| dir.start().ok())??;
+            let runs = start.boot_id == boot_id() && start.program.open().is_some();
+            runs.then_some((start.program, launch))
+        },
+    )
 }

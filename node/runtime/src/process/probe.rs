@@ -44,6 +44,7 @@ pub(super) async fn probe(
             Ok(ways) => probe::http(connect::any(ways), *port, path, within).await,
             Err(answer) => answer,
         },
+        Check::Request(_) => Answer::Unknown("the runtime does not send such requests".to_owned()),
         Check::Command(words) => {
             let looking = Arc::clone(&inner);
             if blocking(move || Ok(cgroup_update::is_paused(&looking, task))).await.unwrap_or(false)

@@ -7,6 +7,7 @@
 //!   for the hook.
 //! - `shutdown` exists if the task ended because its machine shut down.
 //! - `start-NAME.pid` names the process of a sidecar or init container.
+//! - `statuses` has the statuses of the containers of a pod.
 //! - `input` exists if clients can attach to the program.
 //!
 //! The files need no sync: after a power cut no process of the task is running,
@@ -22,12 +23,14 @@ use rustix::io::retry_on_intr;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use swarm_file::FileLock;
+use swarm_model::container_status::ContainerStatus;
 use swarm_model::standalone::Input;
 use swarm_model::units::Timestamp;
 
 use super::launch_record::LaunchRecord;
 use super::processes::ProcessRef;
 use super::report::NotStarted;
+use super::scratch::STATUSES;
 use crate::Exit;
 
 /// The format of all records here.
@@ -144,6 +147,17 @@ impl RunDir {
 
     pub(super) fn write_input(&self, input: Input) -> io::Result<()> {
         if input == Input::Closed { Ok(()) } else { write(&self.0, "input", &input) }
+    }
+
+    pub(super) fn statuses(&self) -> io::Result<Vec<ContainerStatus>> {
+        read(&self.0.join(STATUSES))
+    }
+
+    /// Replaces the statuses. If the disk refuses, the outdated ones are removed.
+    pub(super) fn write_statuses(&self, statuses: &[ContainerStatus]) {
+        if write(&self.0, STATUSES, &statuses).is_err() {
+            fs::remove_file(self.0.join(STATUSES)).ok();
+        }
     }
 
     pub(super) fn end(&self) -> io::Result<End> {

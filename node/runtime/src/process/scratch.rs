@@ -9,6 +9,8 @@ use crate::container::{self, OWN_VOLUME, SHARED, UPPER};
 
 /// The working directory of a process. Beside a writable layer, it is the work directory of that layer.
 const WORK: &str = "work";
+/// The statuses of the containers of a pod.
+pub(super) const STATUSES: &str = "statuses";
 /// The records of a run. They are removed last and in this order, so that an interrupted removal does not make a
 /// task look new, or make a stop by the machine's shutdown look like the program's own end.
 const RECORDS: [&str; 3] = ["start", "exit", "shutdown"];
@@ -36,7 +38,7 @@ fn keep_with_records(dir: &Path) -> io::Result<()> {
             fs::remove_dir(&path).ok();
         } else if entry.file_type()?.is_dir() {
             container::remove(&path)?;
-        } else if !RECORDS.contains(&&*name) {
+        } else if !RECORDS.contains(&&*name) && name != STATUSES {
             swarm_file::remove_if_exists(&path)?;
         }
     }

@@ -58,6 +58,7 @@ pub(super) fn supervise(dir: PathBuf, origin: Origin) -> ExitCode {
     let task = SupervisedTask::take(&dir, origin);
     let secrets = task.as_ref().ok().and_then(|task| task.launch.secrets.clone());
     let supervised = match task {
+        Ok(task) if task.launch.is_sandbox() => staged::sandbox::run(&dir, &children, task),
         Ok(task) if task.launch.is_staged() => staged::run(&dir, children, task),
         Ok(task) => start(&dir, task).map(|running| {
             let pid = running.program.as_raw_pid().unsigned_abs();

@@ -4,6 +4,7 @@
 //! supervisor stays single-threaded, since it may fork at any time.
 
 mod output;
+pub(super) mod sandbox;
 mod shared_namespaces;
 mod sidecars;
 
