@@ -36,7 +36,7 @@ impl Agent {
                     let Assignment { service_name: service, slot, .. } = &entry.record.assignment;
                     tracing::warn!(
                         task_id = %task, service, %slot, error = end.error, restarts = restarts.count, ?delay,
-                        "the task has ended and no leader answers: restarting it in place"
+                        "the task has ended: restarting it in place"
                     );
                     entry.life = Life::Held(Beginning::restart(&restarts, delay));
                     entry.record.restarts = Some(restarts);

@@ -105,13 +105,16 @@ impl Agent {
                 let mut missing = known.difference(&named).copied().collect();
                 plant(Mistake::KeepUnnamed, &mut missing, Vec::new());
                 self.forget(missing).await;
+                // A pod finds its containers itself.
+                self.unclaimed.retain(|run, _| !run.relatives().any(|pod| named.contains(&pod)));
                 let unclaimed = self.unclaimed.extract_if(.., |task, _| !named.contains(task));
                 for (task, (runtime, _)) in unclaimed.collect::<Vec<_>>() {
                     self.clear_stray(task, runtime);
                 }
                 let going_on = self.entries.values().filter(|it| it.record.ended.is_none());
+                let named = going_on.clone().flat_map(|it| it.record.assignment.configs.clone());
                 let uses = going_on.flat_map(|it| launch::secrets(&it.record.assignment));
-                let needed = uses.map(|secret| secret.version).collect();
+                let needed = uses.map(|secret| secret.version).chain(named).collect();
                 self.options.secrets.retain(&needed).await;
             }
             AssignmentMessage::Delta { changed, removed, .. } => {

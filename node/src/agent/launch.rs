@@ -287,6 +287,7 @@ pub(super) fn expanded_spec(
 ) -> Result<ContainerSpec, template::Error> {
     let mut spec = spec.clone();
     let companions = spec.companions.iter_mut().flat_map(CompanionSpec::texts_mut);
+    let companions = companions.chain(spec.pod.iter_mut().flat_map(|it| it.lifecycle.texts_mut()));
     let subpaths = spec.program.mounts.iter_mut().filter_map(|mount| match &mut mount.source {
         MountSource::Volume(volume) => volume.subpath.as_mut(),
         MountSource::Bind(_) | MountSource::Tmpfs(_) => None,
@@ -435,6 +436,7 @@ mod tests {
             configs: BTreeMap::new(),
             addresses: BTreeMap::new(),
             confinement: None,
+            amendment: None,
         }
     }
 

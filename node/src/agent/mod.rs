@@ -11,10 +11,12 @@ mod event_loop;
 pub mod hindrance;
 mod host_ports;
 pub(crate) mod idle;
+pub mod inputs;
 mod launch;
 mod new_actor;
 pub mod node_settings;
 pub(crate) mod output;
+mod pod;
 mod port_conflict;
 mod ports;
 mod probe;
@@ -115,6 +117,8 @@ pub struct Options {
     pub leader: Arc<dyn LeaderCheck>,
     /// Provides the tokens and sockets of tasks that have a service account.
     pub identities: crate::identity::Identities,
+    /// Reads the sources of inputs.
+    pub catalog: swarm_net::late::Late<swarm_model::catalog::Catalog>,
 }
 
 /// Why an agent does not start.
@@ -206,11 +210,17 @@ impl Agent {
                 found.insert(adopted.task, (runtime.clone(), adopted.state));
             }
         }
+        let kept = Vec::from_iter(records.iter().map(|it| it.0).chain(found.keys().copied()));
+        let data_dir = agent.options.volumes.volumes.data_dir().to_owned();
+        agent.options.work.run(move || inputs::retain(&data_dir, &kept)).await;
         if records.is_empty() {
             agent.unclaimed = found;
             return Ok(agent);
         }
         for (task, record) in records {
+            for container in record.container_ids() {
+                found.remove(&container);
+            }
             let state = found.remove(&task).map(|(_, state)| state);
             agent.resume(task, record, state);
         }
@@ -370,6 +380,7 @@ impl Agent {
                 self.options.board.forget(task);
                 continue;
             };
+            let runs = [entry.record.container_ids(), vec![task]].concat();
             let (board, clearing) = (self.options.board.clone(), self.clearing.clone());
             let cancel = self.options.tasks.token();
             self.options.tasks.spawn("clearing", async move {
@@ -381,7 +392,11 @@ impl Agent {
                             tokio::time::sleep(pause).await;
                         }
                         let _permit = clearing.acquire().await;
-                        let Err(error) = runtime.remove(task).await else { break };
+                        let mut removed = Ok(());
+                        for run in &runs {
+                            removed = removed.and(runtime.remove(*run).await);
+                        }
+                        let Err(error) = removed else { break };
                         tracing::warn!(task_id = %task, %error, "cannot remove the ended task");
                     }
                     board.forget(task);

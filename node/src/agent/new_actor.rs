@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_model::assignment::Assignment;
+use swarm_model::inputs::InputsSpec;
 use swarm_model::task_state::DesiredState;
 use swarm_model::template;
 use swarm_runtime::TaskRuntime;
@@ -12,6 +13,7 @@ use tokio::sync::watch;
 use super::Options;
 use super::container::Order;
 use super::host_ports::HostPorts;
+use super::inputs::{Inputs, Sources, TaskImages};
 use super::launch::{self, Here};
 use super::record::Record;
 use super::renewal::Renewer;
@@ -30,6 +32,12 @@ fn drain_delay(assignment: &Assignment) -> Duration {
 }
 
 impl Options {
+    fn sources(&self, spec: &InputsSpec, records: watch::Receiver<Arc<Record>>) -> Sources {
+        let (task, spec) = (records.borrow().assignment.task, Arc::new(spec.clone()));
+        let (catalog, views) = (self.catalog.clone(), self.views.clone());
+        Sources { task, spec, catalog, views, records, secrets: self.secrets.clone() }
+    }
+
     pub(super) fn runtime_of(&self, assignment: &Assignment) -> Option<Arc<dyn TaskRuntime>> {
         self.runtimes.find(assignment.template.runtime.runtime())
     }
@@ -55,13 +63,18 @@ impl Options {
         let launch = launch::launch(record, &here).map_err(invalid)?;
         let probes = launch::probes(assignment, &here).map_err(invalid)?;
         let tenant = assignment.confinement.as_ref().and_then(|it| it.tenant);
+        let mut supply =
+            tenant.and_then(|it| self.images.for_tenant(it)).unwrap_or_else(|| self.images.clone());
+        let inputs = assignment.template.inputs().map(|spec| {
+            let sources = self.sources(spec, renewals.clone());
+            supply = Arc::new(TaskImages(sources.clone(), supply.clone()));
+            Arc::new(Inputs::new(sources, self.volumes.volumes.data_dir(), self.work))
+        });
         let order = launch::container(assignment, &here).map_err(invalid)?.map(|spec| Order {
             templated: launch::templated_subpaths(assignment, &spec),
             spec,
             confinement: assignment.confinement.clone(),
-            supply: tenant
-                .and_then(|it| self.images.for_tenant(it))
-                .unwrap_or_else(|| self.images.clone()),
+            supply,
             volumes: self.volumes.clone(),
         });
         let renewer = Renewer {
@@ -70,6 +83,7 @@ impl Options {
             hostname: self.hostname.clone(),
             secrets: self.secrets.clone(),
             runtime: runtime.clone(),
+            container: None,
         };
         let Assignment { task, slot, template, .. } = assignment;
         Ok(TaskActor {
@@ -98,6 +112,7 @@ impl Options {
             had_turn: false,
             identities: self.identities.clone(),
             presence: None,
+            inputs,
         })
     }
 }

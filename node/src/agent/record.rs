@@ -2,8 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 use swarm_model::assignment::{Assignment, AssignmentMessage};
+use swarm_model::companion::CompanionSpec;
 use swarm_model::fuzz::{Target, sample};
-use swarm_model::id::ObjectId;
+use swarm_model::id::{ObjectId, TaskId};
+use swarm_model::pod::ContainerRole;
 use swarm_model::port::{HostPort, Port};
 use swarm_model::task::{Restarts, TaskStatus};
 use swarm_model::task_state::ObservedState;
@@ -58,6 +60,32 @@ impl Record {
         }
         self.assignment = assignment;
         late
+    }
+
+    /// The containers of a pod, followed by its ephemeral containers.
+    pub(super) fn containers(&self) -> Vec<CompanionSpec> {
+        let mut all = self.assignment.template.containers();
+        for mut guest in self.assignment.amendment.iter().flat_map(|it| it.guests.clone()) {
+            guest.lifecycle.role = ContainerRole::Ephemeral;
+            all.push(guest);
+        }
+        all
+    }
+
+    /// The ids under which the runtime knows the containers of a pod.
+    pub(super) fn container_ids(&self) -> Vec<TaskId> {
+        self.assignment.task.relatives().take(self.containers().len()).collect()
+    }
+
+    /// The record of a pod that has only `container`.
+    pub(super) fn only(&self, container: &CompanionSpec) -> Self {
+        let (mut record, template) = (self.clone(), self.assignment.template.only(container));
+        record
+            .assignment
+            .configs
+            .retain(|id, _| template.runtime.program().uses().any(|it| it.id == *id));
+        record.assignment.template = template.into();
+        record
     }
 
     /// The published ports with their numbers.

@@ -7,7 +7,8 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use swarm_model::id::NodeId;
+use swarm_model::companion::CompanionSpec;
+use swarm_model::id::{NodeId, TaskId};
 use swarm_model::runtime::Signal;
 use swarm_model::task_template::OnChange;
 use swarm_runtime::{Launch, TaskRuntime};
@@ -33,6 +34,8 @@ pub(super) struct Renewer {
     pub(super) secrets: Secrets,
     /// The task's runtime.
     pub(super) runtime: Arc<dyn TaskRuntime>,
+    /// The container of a pod that gets the files, with its id in the runtime.
+    pub(super) container: Option<Box<(TaskId, CompanionSpec)>>,
 }
 
 /// The newest configs of a task, and its secrets without their contents.
@@ -51,13 +54,17 @@ impl Renewer {
     /// When a template cannot be expanded.
     pub(super) fn newest(&mut self) -> Result<Option<Newest>, String> {
         let record = self.records.borrow_and_update().clone();
+        let (task, record) = match self.container.as_deref() {
+            Some((id, container)) => (*id, Arc::new(record.only(container))),
+            None => (record.assignment.task, record),
+        };
         let template = &record.assignment.template;
         if template.on_change != OnChange::Signal {
             return Ok(None);
         }
         let here = Here::new(self.node, &self.hostname, &record.assignment, &*self.runtime);
         let launch = launch::launch(&record, &here);
-        let launch = launch.map_err(|error| error.to_string())?;
+        let launch = Launch { task, ..launch.map_err(|error| error.to_string())? };
         let secrets = launch::secrets(&record.assignment);
         let signal = template.reload_signal.unwrap_or(Signal::HUP);
         Ok(Some(Newest { launch, secrets, signal }))

@@ -73,7 +73,7 @@ fn by_policy(
 }
 
 /// The policy that the leader would apply. The policy of a job can change while its tasks run.
-fn policy(view: &View, record: &Record) -> RestartPolicy {
+pub(super) fn policy(view: &View, record: &Record) -> RestartPolicy {
     let assignment = &record.assignment;
     let own = assignment.template.restart_policy;
     match view.services.get(&assignment.service) {

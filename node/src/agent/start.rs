@@ -188,7 +188,10 @@ impl TaskActor {
             return Ok(false);
         }
         self.fill().await?;
-        self.unseal().await?;
+        match self.order.as_ref().and_then(|it| it.spec.pod.clone()) {
+            Some(pod) => self.keep_only_sandbox(&pod),
+            None => self.unseal().await?,
+        }
         if self.wanted() >= DesiredState::Shutdown {
             return Ok(false);
         }

@@ -4,12 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use swarm_model::command::StatusReport;
+use swarm_model::container_status::ContainerStatus;
 use swarm_model::id::TaskId;
 use swarm_model::port::Port;
 use swarm_model::task::{Restarts, Task, TaskStatus};
 use swarm_model::task_state::{DesiredState, ObservedState};
 use swarm_model::view::View;
 use tokio::sync::{Notify, watch};
+
+/// Limits the texts of container statuses in one report, so that the report fits into a message.
+const CONTAINER_BYTES: usize = 256 << 10;
 
 /// Publishes statuses by gossip, so that they are known even if the leader cannot be reached.
 pub trait PublishStatus: std::fmt::Debug + Send + Sync {
@@ -109,7 +113,9 @@ impl StatusTable {
                 let recorded = inner.newest.get(&task).map_or(reached, |old| old.state);
                 status.state = status.state.max(reached).max(recorded);
                 let is_news = pending || restarts.count > 0;
-                status.restarts = is_news.then_some(Restarts { pending, ..restarts });
+                if status.containers.is_empty() {
+                    status.restarts = is_news.then_some(Restarts { pending, ..restarts });
+                }
             }
             let newer = inner.newest.get(&task).is_none_or(|old| {
                 !old.state.is_terminal() && status.state >= old.state && *old != status
@@ -192,11 +198,13 @@ impl StatusTable {
     /// Takes up to `most` unreported statuses.
     pub fn take(&self, most: usize) -> Vec<StatusReport> {
         let mut inner = self.lock();
-        let mut taken = Vec::new();
+        let (mut taken, mut bytes) = (Vec::new(), 0);
         while taken.len() < most
+            && bytes < CONTAINER_BYTES
             && let Some(task) = inner.unreported.pop_first()
         {
             if let Some(status) = inner.newest.get(&task) {
+                bytes += status.containers.iter().map(ContainerStatus::weight).sum::<usize>();
                 taken.push(StatusReport { task, status: self.gossip.readable(status.clone()) });
             }
         }

@@ -12,8 +12,10 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use swarm_model::clock::Clock;
+use swarm_model::id::TaskId;
 use swarm_model::lifecycle::{POST_FAILED, PRE_RUNS};
 use swarm_model::port::HostPort;
+use swarm_model::runtime::Signal;
 use swarm_model::task::{ExitStatus, Restarts, TaskStatus};
 use swarm_model::task_state::{DesiredState, ObservedState};
 use swarm_model::units::Timestamp;
@@ -38,6 +40,10 @@ use swarm_runtime::{Exit, Failure, Launch, Started, TaskRuntime};
 
 /// Delay before a failed stop is repeated.
 const STOP_RETRY: Duration = Duration::from_secs(5);
+
+/// The message of a pod whose sandbox has ended unasked, and the delay before it gets a new one.
+const SANDBOX_LOST: &str = "its sandbox has ended";
+const SANDBOX_DELAY: Duration = Duration::from_secs(1);
 
 /// The result of an actor.
 #[derive(Debug)]
@@ -106,6 +112,8 @@ pub(super) struct TaskActor {
     pub(super) identities: Identities,
     /// Keeps that identity working.
     pub(super) presence: Option<Presence>,
+    /// The variables and files that the node looks up for a pod.
+    pub(super) inputs: Option<Arc<super::inputs::Inputs>>,
 }
 
 impl TaskActor {
@@ -121,13 +129,25 @@ impl TaskActor {
             other @ (End::Moves(_) | End::Restart(..) | End::PortTaken) => return other,
         };
         if let (Some(images), Some(container)) = (images, &self.launch.container)
+            && container.pod.is_none()
             && matches!(end.state, ObservedState::Failed | ObservedState::Rejected)
         {
             let beside = self.launch.companions.values().flat_map(|companion| &companion.layers);
             images.suspect(container.layers.iter().chain(beside).cloned().collect());
         }
         let end = self.with_quota_reason(end);
-        if !self.had_turn {
+        if end.message == SANDBOX_LOST {
+            let (ended_at, not_before) = (end.since, end.since.after(SANDBOX_DELAY));
+            let last_exit = Some(ExitStatus::default());
+            return End::Restart(
+                end,
+                Restarts { pending: true, last_exit, ended_at, not_before, ..Restarts::default() },
+            );
+        }
+        if let Some(inputs) = &self.inputs {
+            inputs.remove().await;
+        }
+        if !self.had_turn || !end.containers.is_empty() {
             return End::Over(end);
         }
         let known = (self.views.borrow().clone(), self.renewer.records.borrow().clone());
@@ -165,6 +185,24 @@ impl TaskActor {
     /// The end of a task that was told to stop before its start.
     pub(super) fn unstarted(&self) -> End {
         End::Over(self.status(ObservedState::Shutdown, "stopped before it started"))
+    }
+
+    /// The order of the task if the task is a pod.
+    fn pod_order(&self) -> Option<Arc<Order>> {
+        self.order.clone().filter(|it| it.spec.pod.is_some())
+    }
+
+    /// The end of a run of a pod that needs a new sandbox.
+    pub(super) fn sandbox_lost(&self) -> TaskStatus {
+        TaskStatus {
+            error: SANDBOX_LOST.to_owned(),
+            ..self.status(ObservedState::Failed, SANDBOX_LOST)
+        }
+    }
+
+    /// Kills the sandbox or a container of a pod.
+    pub(super) async fn kill(&self, run: TaskId) {
+        self.stop_run(run, Signal::KILL, STOP_RETRY).await;
     }
 
     /// Removes the contents of secrets from the launch.
@@ -216,6 +254,9 @@ impl TaskActor {
             Beginning::Outlives(exit) => {
                 self.remember().await;
                 return End::Over(self.outlive(exit, ObservedState::Running).await);
+            }
+            Beginning::Ended(_) if self.pod_order().is_some() => {
+                return End::Over(self.sandbox_lost());
             }
             Beginning::Ended(exit) => return End::Over(self.ended(exit, None)),
         }
@@ -298,6 +339,9 @@ impl TaskActor {
 
     /// Monitors a running task until it has ended.
     async fn supervise(&mut self, started: Started, origin: Origin) -> TaskStatus {
+        if let Some(order) = self.pod_order() {
+            return Box::pin(self.keep_pod(&order, origin)).await;
+        }
         let watcher = Watcher::begin(
             (self.launch.task, self.runtime.clone()),
             (self.board.clone(), self.clock.clone(), self.views.clone()),
@@ -380,6 +424,10 @@ impl TaskActor {
         let asked = self.board.stop_of(task);
         let (signal, grace) =
             (asked.signal.unwrap_or(stop_signal), asked.grace.unwrap_or(stop_grace));
+        self.stop_run(task, signal, grace).await
+    }
+
+    async fn stop_run(&self, task: TaskId, signal: Signal, grace: Duration) -> &'static str {
         loop {
             match self.runtime.stop(task, signal, grace).await {
                 Ok(()) => return "stopped",
@@ -422,6 +470,7 @@ impl TaskActor {
             health: None,
             ports: Vec::new(),
             restarts: None,
+            containers: Vec::new(),
         }
     }
 }

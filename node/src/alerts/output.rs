@@ -12,7 +12,7 @@ use crate::backend::{LogsError, TaskLine};
 
 /// The lines that are searched.
 pub(crate) const QUERY: LogQuery =
-    LogQuery { since: None, until: None, tail: Some(LINES_READ), follow: false };
+    LogQuery { since: None, until: None, tail: Some(LINES_READ), follow: false, container: None };
 
 /// The node, the task and the number of its restarts in place, if the problem is about a program that has ended.
 pub(crate) fn source(view: &View, problem: &AlertProblem) -> Option<(NodeId, TaskId, u32)> {

@@ -218,8 +218,8 @@ async fn purge_logs(core: &Core) {
         if view.cluster.is_none() || core.quarantine.borrow().is_some() {
             continue;
         }
-        missing.retain(|task, _| kept.contains_key(task) && !view.tasks.contains_key(task));
-        for task in kept.into_keys().filter(|task| !view.tasks.contains_key(task)) {
+        missing.retain(|task, _| kept.contains_key(task) && view.task_of_run(*task).is_none());
+        for task in kept.into_keys().filter(|task| view.task_of_run(*task).is_none()) {
             let looks = missing.entry(task).or_insert(0u32);
             *looks += 1;
             if *looks >= LOOKS_BEFORE_PURGE

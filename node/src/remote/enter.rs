@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use swarm_net::frame;
 use swarm_net::transport::MessageStream;
+use swarm_runtime::{Entrance, TaskRuntime};
 
 use super::exec;
 use crate::core::Core;
@@ -17,7 +18,21 @@ use crate::remote::request::EnterAsk;
 /// Serves a request from another node. The caller counts as gone if it sends nothing for `silence`.
 pub(super) async fn serve(core: Arc<Core>, silence: Duration, hello: Bytes, stream: MessageStream) {
     let Ok(EnterAsk { task, entrance }) = frame::decode(&hello) else { return };
-    let session = super::of_its_runtime(&core, task, |it| it.enter(task, entrance.clone())).await;
+    let name = match &entrance {
+        Entrance::Console => None,
+        Entrance::Companion { name, .. } | Entrance::ConsoleOf { name } => Some(name.as_str()),
+    };
+    let enter = |runtime: &dyn TaskRuntime, run| match (run, entrance.clone()) {
+        (None, entrance) => runtime.enter(task, entrance),
+        (Some(run), Entrance::Companion { request, .. }) => runtime.exec(run, request),
+        (Some(run), Entrance::Console | Entrance::ConsoleOf { .. }) => {
+            runtime.enter(run, Entrance::Console)
+        }
+    };
+    let session = match super::runtime::container_of(&core, task, name) {
+        Ok(run) => super::of_its_runtime(&core, task, |it| enter(it, run)).await,
+        Err(failure) => Err(failure),
+    };
     exec::answer(&core, silence, session, stream).await;
 }
 
@@ -26,7 +41,7 @@ pub(crate) mod fuzz {
     use swarm_model::fuzz::Target;
     use swarm_model::id::TaskId;
     use swarm_net::fuzz::message;
-    use swarm_runtime::{Entrance, ExecRequest};
+    use swarm_runtime::ExecRequest;
 
     use super::*;
 

@@ -29,7 +29,13 @@ pub(super) async fn carry(
     request: ExecRequest,
     stream: MessageStream,
 ) {
-    let session = super::of_its_runtime(&core, task, |it| it.exec(task, request.clone())).await;
+    let session = match super::runtime::container_of(&core, task, None) {
+        Ok(run) => {
+            super::of_its_runtime(&core, task, |it| it.exec(run.unwrap_or(task), request.clone()))
+                .await
+        }
+        Err(failure) => Err(failure),
+    };
     answer(&core, silence, session, stream).await;
 }
 

@@ -85,7 +85,10 @@ pub(crate) fn own(
     query: LogQuery,
 ) -> BoxStream<'static, Result<TaskLine, LogsError>> {
     let (board, now) = (core.board.get().cloned(), core.clock.now());
-    local_logs(tasks, |task| output::lines(&core.logs, board.clone(), task, (query, now)))
+    local_logs(tasks, |task| {
+        super::pod_logs::lines(core, task, query)
+            .unwrap_or_else(|| output::lines(&core.logs, board.clone(), task, (query, now)))
+    })
 }
 
 /// Why another node does not answer, without repeating the node's name.

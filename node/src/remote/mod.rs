@@ -14,6 +14,7 @@ pub mod forward;
 pub mod local_logs;
 mod log_search;
 pub(crate) mod logs;
+mod pod_logs;
 pub mod request;
 mod runtime;
 pub mod top;

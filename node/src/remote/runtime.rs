@@ -20,3 +20,23 @@ pub(super) async fn of_its_runtime<T>(
     }
     Err(Failure::UnknownTask { task })
 }
+
+/// The id under which the runtime knows a container of a pod, by default the first one; `None` for other tasks.
+///
+/// # Errors
+/// When the pod has no such container, or the container does not run.
+pub(super) fn container_of(
+    core: &Core,
+    task: TaskId,
+    name: Option<&str>,
+) -> Result<Option<TaskId>, Failure> {
+    let status = core.board.get().and_then(|it| it.status(task)).unwrap_or_default();
+    let Some(first) = status.containers.first() else { return Ok(None) };
+    let name = name.unwrap_or(&first.name);
+    match status.container(name).filter(|(_, it)| it.runs()) {
+        Some((position, _)) => Ok(Some(task.container(position))),
+        None => {
+            Err(Failure::NotRunning { task, state: format!("has no running container {name}") })
+        }
+    }
+}

@@ -21,7 +21,7 @@ pub(super) struct Origins {
 }
 
 fn describe(view: &View, id: TaskId) -> Option<Origin> {
-    let task = view.tasks.get(&id)?;
+    let task = view.task_of_run(id)?;
     let spec = &view.services.get(&task.service)?.spec;
     let keys = view.log_sinks.values().flat_map(|it| it.settings.selector.labels.keys());
     Some(Origin {
@@ -30,7 +30,7 @@ fn describe(view: &View, id: TaskId) -> Option<Origin> {
         is_tenant: view.is_tenant(&spec.namespace),
         service: spec.name.to_string(),
         slot: task.slot.ordinal().map(|it| it.to_string()).unwrap_or_default(),
-        task: id.to_string(),
+        task: task.id.to_string(),
         labels: keys
             .filter_map(|key| Some((key.clone(), spec.all_labels().get(key)?.clone())))
             .collect(),
@@ -41,7 +41,10 @@ impl Origins {
     pub(super) fn of(&self, view: &View, task: TaskId) -> Option<Origin> {
         describe(view, task).or_else(|| {
             let removed = self.removed.lock().unwrap_or_else(PoisonError::into_inner);
-            removed.iter().find(|it| it.0 == task).map(|it| it.1.clone())
+            removed
+                .iter()
+                .find(|it| it.0 == task || task.relatives().any(|pod| pod == it.0))
+                .map(|it| it.1.clone())
         })
     }
 

@@ -57,7 +57,7 @@ async fn watch(core: &Arc<Core>, namespace: Namespace) -> Namespace {
         let quota = view.namespaces.get(&namespace).and_then(|it| it.spec.quota.storage);
         let Some(quota) = quota else { return namespace };
         // The output of a task that the cluster has forgotten no longer counts, so it must not stay.
-        known.retain(|task| !view.tasks.contains_key(task));
+        known.retain(|task| view.task_of_run(*task).is_none());
         for task in known {
             core.logs.remove(task).await.ok();
         }
@@ -70,7 +70,10 @@ async fn watch(core: &Arc<Core>, namespace: Namespace) -> Namespace {
                 images.set_other_bytes(tenant, usage.total);
                 usage.total = usage.total.saturating_add(images.size_of(tenant));
             }
-            (Usage { quota: quota.0, ..usage }, tasks.iter().map(|it| it.id).collect::<Vec<_>>())
+            (
+                Usage { quota: quota.0, ..usage },
+                tasks.into_iter().flat_map(measure::runs).collect::<Vec<_>>(),
+            )
         };
         let usage;
         (usage, known) = core.work.run(measure).await;

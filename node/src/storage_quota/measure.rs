@@ -39,7 +39,9 @@ pub(super) fn namespace(core: &Core, view: &View, namespace: &Namespace, tasks: 
         let files = TaskFiles::of(&core.data_dir, task.id);
         let unnamed = files.deleted_bytes();
         deleted = sum([deleted, unnamed]);
-        let private = [unnamed, size(files.dir), size(core.logs.ring(task.id))];
+        let of_run =
+            |run| sum([size(TaskFiles::of(&core.data_dir, run).dir), size(core.logs.ring(run))]);
+        let private = [unnamed, sum(runs(task).map(of_run))];
         let state = core.board.get().and_then(|it| it.status(task.id)).map(|it| it.state);
         if matches!(state, Some(ObservedState::Starting | ObservedState::Running)) {
             let written = task.template.runtime.program().written_volumes();
@@ -74,4 +76,10 @@ fn bytes(dir: &Path) -> u64 {
 
 fn sum(sizes: impl IntoIterator<Item = u64>) -> u64 {
     sizes.into_iter().fold(0, u64::saturating_add)
+}
+
+/// The ids under which this node keeps the files and the output of a task and of its containers.
+pub(super) fn runs(task: &Task) -> impl Iterator<Item = swarm_model::id::TaskId> {
+    let guests = task.amendment.as_ref().map_or(0, |it| it.guests.len());
+    task.id.relatives().take(task.template.containers().len() + guests).chain([task.id])
 }

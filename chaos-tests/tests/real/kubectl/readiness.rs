@@ -89,9 +89,13 @@ fn a_crashing_second_container_holds_a_rollout_back() -> Result<()> {
             node.shows("pods", "^pair-[a-z0-9]+ 1/2 CrashLoopBackOff")?;
             node.shows("pods", &format!("^{old} 2/2 Running"))?;
         }
-        node.shows("events", "Unhealthy .*crashed or cannot start: app")?;
+        node.shows("events", "BackOff .*container app")?;
         // The container can end before the command does.
         let _crash =
+            node.spawn(&format!("kubectl exec {old} -c app -- sh -c ': >/crash'"), "said")?;
+        node.shows("pods", &format!("^{old} 2/2 Running 1"))?;
+        // Only the second restart has a delay.
+        let _again =
             node.spawn(&format!("kubectl exec {old} -c app -- sh -c ': >/crash'"), "said")?;
         node.shows("pods", &format!("^{old} 1/2 CrashLoopBackOff"))?;
         node.shows("endpoints", "^pair <none>")?;

@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use swarm_model::companion::CompanionSpec;
 use swarm_model::container::{ContainerSpec, Network, Seccomp, Ulimit};
 use swarm_model::lifecycle::{Hook, Sidecar};
+use swarm_model::pod::{Lifecycle, PodSpec, Processes};
+use swarm_model::probe::Check;
 use swarm_model::runtime::Program;
 use swarm_model::taint::Tolerations;
 use swarm_model::tenant::{Allowance, Level};
@@ -89,7 +91,10 @@ pub(super) fn check(review: &mut Review<'_>, spec: &ContainerSpec) {
         labels,
         companions,
         apparmor_profile,
+        pod,
         identity: _,
+        // The node looks up sources only in the namespace, and limits their size.
+        inputs: _,
         tolerations,
         oom_score_adj,
         // The node checks the options of a standalone container, whose types belong to the runtime.
@@ -114,6 +119,7 @@ pub(super) fn check(review: &mut Review<'_>, spec: &ContainerSpec) {
     Privileges { privileged, capability_add, capability_drop, new_privileges, seccomp, user }
         .check(review, "");
     companions.iter().for_each(|it| companion(review, it));
+    pod.iter().for_each(|it| of_pod(review, it));
     // Only a tenant's container has a network of its own without asking.
     let is_implied =
         network.is_none() && program.networks.is_empty() && review.record.tenant.is_none();
@@ -187,6 +193,7 @@ fn companion(review: &mut Review<'_>, spec: &CompanionSpec) {
         new_privileges,
         seccomp,
         user,
+        lifecycle,
         runs_first: _,
         image: _,
         entrypoint: _,
@@ -197,6 +204,7 @@ fn companion(review: &mut Review<'_>, spec: &CompanionSpec) {
     } = spec;
     Privileges { privileged, capability_add, capability_drop, new_privileges, seccomp, user }
         .check(review, &format!("Companions.{name}."));
+    of_lifecycle(review, &format!("Companions.{name}.Lifecycle"), lifecycle);
 }
 
 impl Privileges<'_> {
@@ -225,4 +233,48 @@ impl Privileges<'_> {
             refuse_if(matches!(user, Some("0" | "root")), "User", "root");
         }
     }
+}
+
+fn of_pod(review: &mut Review<'_>, pod: &PodSpec) {
+    let PodSpec { lifecycle, processes, host_ipc, name: _, restart: _ } = pod;
+    review.refuse_if(*processes == Processes::Host, "Pod.Processes", "the node's processes");
+    review.refuse_if(*host_ipc, "Pod.HostIPC", "the node's IPC namespace");
+    of_lifecycle(review, "Pod.Lifecycle", lifecycle);
+}
+
+fn of_lifecycle(review: &mut Review<'_>, field: &str, lifecycle: &Lifecycle) {
+    let Lifecycle {
+        apparmor_profile,
+        // Their checks are judged below.
+        startup: _,
+        liveness: _,
+        readiness: _,
+        post_start: _,
+        pre_stop: _,
+        // These act inside the pod, within the limits of its task.
+        role: _,
+        stop_signal: _,
+        timeout_ms: _,
+        limits: _,
+        input: _,
+        tty: _,
+        message_path: _,
+        message_from_log: _,
+        non_root: _,
+        processes_of: _,
+        borrowed: _,
+    } = lifecycle;
+    let is_other = apparmor_profile.as_ref().is_some_and(|it| it != "docker-default");
+    review.refuse_if(
+        is_other,
+        &format!("{field}.AppArmorProfile"),
+        "other profiles than the default",
+    );
+    lifecycle.clone().checks_mut().for_each(|it| of_check(review, field, it));
+}
+
+/// Refuses a check that makes the node connect to something else than the task.
+pub(super) fn of_check(review: &mut Review<'_>, field: &str, check: &Check) {
+    let has_host = matches!(check, Check::Request(it) if it.other_host().is_some());
+    review.refuse_if(has_host, field, "a host in probes and handlers");
 }

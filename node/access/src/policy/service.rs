@@ -32,6 +32,9 @@ pub(super) fn check(review: &mut Review<'_>, spec: &ServiceSpec) {
         job: _,
         depends_on: _,
         failover: _,
+        rollout: _,
+        run_rules: _,
+        task_metadata: _,
     } = spec;
     review.labels("Labels", labels);
     let covers = |it: &Allowance| matches!(it, Allowance::Priority(most) if *most >= priority.0);
@@ -48,14 +51,14 @@ fn template(review: &mut Review<'_>, template: &TaskTemplate) {
     let TaskTemplate {
         runtime,
         resources: asked,
+        health,
+        ready,
         // The module `network` checks these.
         ports: _,
         listen_addresses: _,
         // The scheduler keeps tasks on the allowed nodes.
         placement: _,
         // These act inside the task.
-        health: _,
-        ready: _,
         restart_policy: _,
         stop_signal: _,
         stop_grace_ms: _,
@@ -64,8 +67,11 @@ fn template(review: &mut Review<'_>, template: &TaskTemplate) {
         on_change: _,
         reload_signal: _,
         wait_for_ready: _,
+        is_gated: _,
     } = template;
     resources(review, asked);
+    health.iter().for_each(|it| container::of_check(review, "HealthCheck", &it.check));
+    ready.iter().for_each(|it| container::of_check(review, "ReadyCheck", &it.check));
     match runtime {
         RuntimeSpec::Process(_) => {
             review.refuse_if(true, "Runtime", "programs of the host: use an image")

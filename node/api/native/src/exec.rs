@@ -119,6 +119,7 @@ pub(super) async fn exec(
 #[utoipa::path(post, path = "/v1/tasks/{ref}/attach", tag = "tasks",
     params(("ref" = String, Path,
             description = "id, unique prefix of the id, or name like web.1"),
+        ("container" = Option<String>, Query, description = "a container of a pod"),
         ("stale" = Option<bool>, Query)),
     responses((status = 101, description = "the connection is upgraded, and carries chunks"),
         (status = "default", description = "failed", body = ErrorBody)))]
@@ -129,9 +130,12 @@ pub(super) async fn attach_to_task(
     read: Read,
     request: Request,
 ) -> Result<Response, ApiError> {
-    params.allow(&["stale"])?;
+    params.allow(&["container", "stale"])?;
     let client = Client::of(&mut request.into_parts().0, &api)?;
-    let ask = |task| Reach::Enter(EnterAsk { task, entrance: Entrance::Console });
+    let entrance = params
+        .text("container")
+        .map_or(Entrance::Console, |it| Entrance::ConsoleOf { name: it.to_owned() });
+    let ask = |task| Reach::Enter(EnterAsk { task, entrance });
     client.open_and_forward(&api, &read, &reference, ask).await
 }
 

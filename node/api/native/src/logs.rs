@@ -13,7 +13,9 @@ use futures::StreamExt;
 use futures::stream::{self, BoxStream, SelectAll};
 use tokio::time::sleep;
 
+use swarm_model::container_status::ContainerPhase;
 use swarm_model::id::{NodeId, ServiceId, TaskId};
+use swarm_model::task::Task;
 use swarm_model::units::Timestamp;
 use swarm_node::gate::{Pass, Views};
 
@@ -54,6 +56,7 @@ pub(super) fn query(
         since: params.time("since")?,
         until,
         tail: params.tail()?,
+        container: None,
         follow: follow && until.is_none_or(|until| until > now),
     })
 }
@@ -150,6 +153,8 @@ fn stream_of(
 #[utoipa::path(get, path = "/v1/tasks/{ref}/logs", tag = "logs",
     params(("ref" = String, Path,
             description = "id, unique prefix of the id, or name like web.1"),
+        ("container" = Option<String>, Query, description = "a container of a pod"),
+        ("previous" = Option<bool>, Query, description = "the previous run of that container"),
         ("follow" = Option<bool>, Query, description = "continue until `until`, or until the task has ended"),
         ("since" = Option<String>, Query, description = "a time"),
         ("until" = Option<String>, Query, description = "a time"),
@@ -166,8 +171,15 @@ pub(super) async fn of_task(
     read: Read,
 ) -> Result<Response, ApiError> {
     let now = api.backend.now();
-    let query = query(&params, now, &["search"])?;
+    let mut query = query(&params, now, &["container", "previous", "search"])?;
     let task = read.found(resolve::task(&read.view, &reference))?;
+    match (params.text("container"), params.switch("previous")?.unwrap_or(false)) {
+        (Some(name), previous) => query = of_run(task, name, previous, query)?,
+        (None, true) => {
+            return Err(ApiError::invalid("parameter previous needs the parameter container"));
+        }
+        (None, false) => {}
+    }
     let placed = task.node.map(|node| (task.id, node)).into_iter().collect();
     let lines = merged(&api.backend, placed, query, params.text("search"));
     Ok(read.mark(answer::lines(in_time(lines, query, now).map(Ok), &api.ending)))
@@ -251,4 +263,36 @@ impl Newer {
             self.views.changed().await.ok()?;
         }
     }
+}
+
+/// Narrows `query` to the newest run of a pod's container, or to the newest run that has ended with a restart.
+fn of_run(
+    task: &Task,
+    name: &str,
+    previous: bool,
+    mut query: LogQuery,
+) -> Result<LogQuery, ApiError> {
+    let waits = || ApiError::invalid(format!("container {name:?} is waiting to start"));
+    let Some((position, own)) = task.status.container(name) else {
+        let declared =
+            (0..u8::MAX).zip(task.template.containers()).find(|(_, it)| it.name.as_str() == name);
+        return match declared {
+            // The leader has ended the task, and knows no runs.
+            Some((position, _)) if task.status.state.is_terminal() => {
+                Ok(LogQuery { container: Some(position), follow: false, ..query })
+            }
+            Some(_) => Err(waits()),
+            None => Err(ApiError::invalid(format!("the task is no pod with a container {name:?}"))),
+        };
+    };
+    let mut start = own.newest_start().ok_or_else(waits)?;
+    if previous && !matches!(own.state, ContainerPhase::Waiting(_)) {
+        let missing =
+            || ApiError::invalid(format!("previous terminated container {name:?} not found"));
+        let end = Timestamp::from_millis(start.as_millis().saturating_sub(1));
+        query.until = Some(query.until.map_or(end, |it| it.min(end)));
+        start = own.last.as_ref().ok_or_else(missing)?.started_at;
+    }
+    let follow = query.follow && own.runs() && !previous;
+    Ok(LogQuery { since: query.since.max(Some(start)), follow, container: Some(position), ..query })
 }

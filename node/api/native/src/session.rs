@@ -222,7 +222,10 @@ pub(super) async fn reach(
 /// without being healthy. If the program is not running, the task's node reports the error.
 pub(super) fn running<'a>(api: &Api, view: &View, task: &'a Task) -> Result<&'a Task, ApiError> {
     match task.status.state {
-        _ if task.status.is_restarting() && task.status.pid.is_none() => {
+        _ if task.status.is_restarting()
+            && task.status.pid.is_none()
+            && task.status.containers.is_empty() =>
+        {
             Err(not_running(api, view, task))
         }
         ObservedState::Starting | ObservedState::Running => Ok(task),

@@ -68,6 +68,6 @@ pub(super) fn time_alone(task: &Task) -> Option<Duration> {
             let pauses = interval.saturating_mul(probe.retries);
             Some(pauses.saturating_add(timeout.saturating_mul(delays)))
         }
-        Check::Http { .. } | Check::Tcp { .. } => None,
+        Check::Http { .. } | Check::Tcp { .. } | Check::Request(_) => None,
     }
 }

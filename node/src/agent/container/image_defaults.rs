@@ -42,6 +42,11 @@ pub(in crate::agent) fn complete(
     if launch.user.is_none() && !config.user.is_empty() {
         launch.user = Some(config.user.clone());
     }
+    // In a pod, a group without a user keeps the image's user.
+    if let Some(group) = launch.user.as_mut().filter(|it| spec.pod.is_some() && it.starts_with(':'))
+    {
+        group.insert_str(0, config.user.split(':').next().unwrap_or_default());
+    }
     if launch.workdir.is_none() {
         let named = !config.working_dir.is_empty();
         launch.workdir = Some(if named { config.working_dir.clone() } else { "/".to_owned() });

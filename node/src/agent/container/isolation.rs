@@ -23,6 +23,7 @@ pub(in crate::agent) fn isolation(spec: &ContainerSpec) -> runtime::Container {
         root: None,
         memory: None,
         kept: None,
+        pod: None,
         sandbox: runtime::Sandbox::default(),
         mounts: spec.program.mounts.iter().map(mount).collect(),
         read_only: spec.read_only,
@@ -52,7 +53,12 @@ pub(in crate::agent) fn isolation(spec: &ContainerSpec) -> runtime::Container {
             .collect(),
         devices: spec.devices.iter().map(device).collect(),
         hosts: spec.hosts.iter().map(|host| (host.name.clone(), host.address)).collect(),
-        dns: runtime::Dns { servers: dns.servers, search: dns.search, options: dns.options },
+        dns: runtime::Dns {
+            servers: dns.servers,
+            search: dns.search,
+            options: dns.options,
+            domain: dns.domain,
+        },
         shm_size: spec.shm_size,
         oom_score_adj: spec.oom_score_adj.unwrap_or(0),
         network: match spec.network {

@@ -13,10 +13,11 @@ mod volumes;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use futures::{FutureExt as _, TryFutureExt as _};
 use swarm_model::container::ContainerSpec;
 use swarm_model::tenant::Confinement;
 
-use super::hindrance::Hindrance;
+use super::hindrance::{Awaited, Hindrance};
 use super::probe::Probes;
 use swarm_runtime::Launch;
 
@@ -29,7 +30,7 @@ pub use self::volumes::VolumeDisk;
 
 /// The inputs that a task's container needs in addition to its [`Launch`], which is the runtime's description of
 /// how to start the task.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Order {
     pub(super) spec: ContainerSpec,
     /// The settings of the task's namespace.
@@ -51,7 +52,14 @@ impl Order {
         probes: &Probes,
         progress: Progress,
     ) -> Result<Ready, Hindrance> {
-        let provide = |name: String| self.supply.provide(name, progress.clone());
+        let is_pod = self.spec.pod.is_some();
+        // A pod keeps waiting for an image that does not exist yet.
+        let patient = move |hindrance| match hindrance {
+            Hindrance::Rejects(why) if is_pod => Hindrance::Waits(Awaited::Image, why),
+            other => other,
+        };
+        let provide =
+            |name: String| self.supply.provide(name, progress.clone()).map_err(patient).boxed();
         let mut ready = self.complete::<Hindrance>(launch, probes, &provide).await?;
         confinement::sandbox(&mut ready.launch, &self.spec, self.confinement.as_ref());
         let confined = confinement::restricting(&self.spec, self.confinement.as_ref());

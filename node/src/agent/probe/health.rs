@@ -10,11 +10,11 @@ use swarm_runtime::Answer;
 
 /// The interval between the first probes. The interval starts short because most programs start quickly, and
 /// doubles until the first success.
-pub(super) const PAUSE_FIRST: Duration = Duration::from_millis(50);
+pub(in crate::agent) const PAUSE_FIRST: Duration = Duration::from_millis(50);
 
 /// The state that follows from the answers so far.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum ProbeState {
+pub(in crate::agent) enum ProbeState {
     /// No success yet.
     Starting,
     /// A probe has succeeded, and the number of consecutive failures since then is below the threshold.
@@ -25,7 +25,7 @@ pub(super) enum ProbeState {
 
 /// When probes run before the first success.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Pace {
+pub(in crate::agent) enum Pace {
     /// The pauses begin at [`PAUSE_FIRST`] and double up to the start interval.
     Fast,
     /// As in Docker, the pause is the start interval during the start period, and the interval after it. Checks
@@ -36,13 +36,13 @@ pub(super) enum Pace {
 
 /// The state of one probe.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Health {
+pub(in crate::agent) struct Health {
     /// The state that follows from the answers so far.
-    pub(super) state: ProbeState,
+    pub(in crate::agent) state: ProbeState,
     /// Number of consecutive failures that count towards the threshold.
-    pub(super) streak: u32,
+    pub(in crate::agent) streak: u32,
     /// The message of the newest failure; empty after a success.
-    pub(super) message: String,
+    pub(in crate::agent) message: String,
     /// A failure only counts if its probe begins at least an interval after this time.
     since: Duration,
     /// A success does not end the start period before this time.
@@ -57,7 +57,7 @@ pub(super) struct Health {
 impl Health {
     /// The initial state. `now` is the time at which monitoring starts. If the daemon has restarted, the task has
     /// already been running for a while at `now`.
-    pub(super) fn new(probe: &Probe, now: Duration, pace: Pace) -> Self {
+    pub(in crate::agent) fn new(probe: &Probe, now: Duration, pace: Pace) -> Self {
         let start_period = Duration::from_millis(probe.start_period_ms);
         Self {
             state: ProbeState::Starting,
@@ -73,12 +73,12 @@ impl Health {
 
     /// Makes the start period last until `min` even if a probe succeeds earlier. The start period never becomes
     /// longer than the probe's own.
-    pub(super) fn with_start_period_min(self, min: Duration) -> Self {
+    pub(in crate::agent) fn with_start_period_min(self, min: Duration) -> Self {
         Self { start_period_min: min.min(self.since), ..self }
     }
 
     /// Whether there has been an answer.
-    pub(super) fn was_asked(&self) -> bool {
+    pub(in crate::agent) fn was_asked(&self) -> bool {
         self.asked > 0
     }
 
@@ -86,7 +86,7 @@ impl Health {
     ///
     /// At most one failure per interval counts. Before the first success, probes are more frequent. The extra
     /// probes detect the success early without increasing the failure count.
-    pub(super) fn step(&mut self, probe: &Probe, began: Duration, answer: Answer) {
+    pub(in crate::agent) fn step(&mut self, probe: &Probe, began: Duration, answer: Answer) {
         self.asked = self.asked.saturating_add(1);
         self.last = began;
         match answer {
@@ -114,7 +114,7 @@ impl Health {
 
     /// The time until the next probe. It counts from the start of the last probe, or with Docker's timing from its
     /// end. Before the first probe, it counts from the start of monitoring.
-    pub(super) fn pause(&self, probe: &Probe) -> Duration {
+    pub(in crate::agent) fn pause(&self, probe: &Probe) -> Duration {
         let interval = Duration::from_millis(probe.interval_ms);
         let start_interval = Duration::from_millis(probe.start_interval_ms);
         let in_start_period = self.last < Duration::from_millis(probe.start_period_ms);

@@ -10,7 +10,7 @@ const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Whether a task listens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Listening {
+pub(in crate::agent) enum Listening {
     /// The task does not listen yet, and does not count as running.
     Awaited,
     /// The task does not listen, but the wait is over.
@@ -21,7 +21,7 @@ pub(super) enum Listening {
 
 impl Listening {
     /// The state of a task that has run for `waited`.
-    pub(super) fn after(listens: bool, waited: Duration, patience: Duration) -> Self {
+    pub(in crate::agent) fn after(listens: bool, waited: Duration, patience: Duration) -> Self {
         match listens {
             true => Self::Done,
             false if waited < patience => Self::Awaited,
@@ -30,7 +30,7 @@ impl Listening {
     }
 
     /// The pause before the next check. It grows with the time that the task has run.
-    pub(super) fn pause(self, waited: Duration) -> Duration {
+    pub(in crate::agent) fn pause(self, waited: Duration) -> Duration {
         let longest = match self {
             Self::Awaited => Duration::from_millis(250),
             Self::Overdue | Self::Done => Duration::from_secs(60),
@@ -39,7 +39,7 @@ impl Listening {
     }
 
     /// The warning for users; empty unless the wait is over.
-    pub(super) fn warning(self, ports: &[u16]) -> String {
+    pub(in crate::agent) fn warning(self, ports: &[u16]) -> String {
         if self != Self::Overdue {
             return String::new();
         }
@@ -49,7 +49,7 @@ impl Listening {
 }
 
 /// How long `task` may take to listen. The wait ends early enough for the start timeout of an update.
-pub(super) fn patience(view: &View, task: TaskId) -> Duration {
+pub(in crate::agent) fn patience(view: &View, task: TaskId) -> Duration {
     let service = view.tasks.get(&task).and_then(|task| view.services.get(&task.service));
     let half = service.map(|it| Duration::from_millis(it.update_policy().start_timeout_ms / 2));
     half.map_or(PATIENCE, |half| half.min(PATIENCE))

@@ -2,8 +2,9 @@
 //! The runtime runs the probes, [`health`] interprets the answers, and `agent/task.rs` stops an unhealthy task. A
 //! task is *adopted* if an earlier daemon of this node started it.
 
-mod health;
-mod listening;
+pub(super) mod health;
+pub(super) mod listening;
+pub(super) mod request;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -254,7 +255,7 @@ impl Watcher {
             sleep_until(pause_from + health.pause(probe)).await;
             let began = Instant::now();
             let at = self.head_start + (began - self.began);
-            let asked = self.runtime.probe(self.task, check.clone(), within);
+            let asked = request::ask(&self.runtime, self.task, check.clone(), within);
             let late = || Answer::Unknown("the probe did not finish".to_owned());
             let answer = timeout(within + SLACK, asked).await.unwrap_or_else(|_late| late());
             pause_from = if self.probes.has_docker_timing(probe) { Instant::now() } else { began };
