@@ -35,6 +35,12 @@ pub(crate) struct Logs {
     /// Names or ids of services, or of tasks (web.3)
     #[arg(required = true, value_name = "SERVICE|TASK")]
     references: Vec<String>,
+    /// Show only the newest run of this container; for tasks that are pods
+    #[arg(long, value_name = "NAME")]
+    container: Option<String>,
+    /// With --container, show the run before the last restart
+    #[arg(long, requires = "container")]
+    previous: bool,
     #[command(flatten)]
     options: LogOptions,
 }
@@ -63,6 +69,10 @@ pub(crate) struct LogOptions {
         help_heading = "Global options"
     )]
     _namespace: Option<String>,
+    #[arg(skip)]
+    container: Option<String>,
+    #[arg(skip)]
+    previous: bool,
     /// Show the time of each line
     #[arg(short, long)]
     timestamps: bool,
@@ -98,13 +108,23 @@ struct Wanted {
     until: Option<String>,
     tail: Option<String>,
     follow: bool,
+    container: Option<String>,
+    previous: bool,
 }
 
 impl Wanted {
     fn query(&self) -> Vec<(&'static str, &str)> {
-        let given = [("since", &self.since), ("until", &self.until), ("tail", &self.tail)];
+        let given = [
+            ("since", &self.since),
+            ("until", &self.until),
+            ("tail", &self.tail),
+            ("container", &self.container),
+        ];
         let given = given.into_iter().filter_map(|(key, value)| Some((key, value.as_deref()?)));
-        given.chain(self.follow.then_some(("follow", "true"))).collect()
+        given
+            .chain(self.follow.then_some(("follow", "true")))
+            .chain(self.previous.then_some(("previous", "true")))
+            .collect()
     }
 }
 
@@ -113,7 +133,8 @@ impl Logs {
     ///
     /// # Errors
     /// When no service or task has this name, or the node does not answer.
-    pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
+    pub(super) async fn run(mut self, client: &Client) -> Result<(), Failure> {
+        (self.options.container, self.options.previous) = (self.container, self.previous);
         match (self.options.run(client, &self.references).await, self.references.as_slice()) {
             (Err(failure), [name]) if failure.is_not_found() => {
                 self.options.run(client, &members(client, name).await.ok_or(failure)?).await
@@ -175,7 +196,14 @@ impl LogOptions {
             time.map(|time| time.map(|time| time.to_string())).map_err(Failure::usage)
         };
         let (since, until) = (time(&self.since)?, time(&self.until)?);
-        Ok(Wanted { since, until, tail: None, follow: self.follow })
+        Ok(Wanted {
+            since,
+            until,
+            tail: None,
+            follow: self.follow,
+            container: self.container.clone(),
+            previous: self.previous,
+        })
     }
 
     fn show(&self, entry: &LogEntry) -> Result<(), Failure> {
@@ -247,9 +275,12 @@ async fn open(client: &Client, references: &[String], wanted: &Wanted) -> Result
 
 /// Opens the log of a service or a task.
 async fn lines(client: &Client, reference: &str, query: Query<'_>) -> Result<Lines, Failure> {
+    let task = format!("/v1/tasks/{}/logs", encode(reference));
+    if query.iter().any(|(key, _)| *key == "container") {
+        return client.stream(&task, query).await;
+    }
     match client.stream(&format!("{}/logs", path(reference)), query).await {
         Err(failure) if failure.is_not_found() => {
-            let task = format!("/v1/tasks/{}/logs", encode(reference));
             let task = client.stream(&task, query).await;
             // If there is neither a service nor a task with this name, report the missing service, which is the
             // more common case.
@@ -268,6 +299,8 @@ mod tests {
     fn logs(raw: bool, timestamps: bool) -> LogOptions {
         LogOptions {
             _namespace: None,
+            container: None,
+            previous: false,
             follow: false,
             since: None,
             until: None,

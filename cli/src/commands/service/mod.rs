@@ -23,6 +23,7 @@ mod logs;
 mod ls;
 mod options;
 mod pause;
+mod pod_options;
 mod pretty;
 mod probe_options;
 mod promote;

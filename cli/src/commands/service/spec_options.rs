@@ -10,6 +10,7 @@ use super::hook_options::HookOptions;
 use super::job_options::{self, JobOptions};
 use super::list_options::Lists;
 use super::options::TemplateOptions;
+use super::pod_options::PodOptions;
 use super::probe_options::ProbeOptions;
 use super::update_options::UpdateOptions;
 use crate::exit::Failure;
@@ -29,6 +30,8 @@ pub(super) struct SpecOptions {
     template: TemplateOptions,
     #[command(flatten)]
     hooks: HookOptions,
+    #[command(flatten)]
+    pod: PodOptions,
     #[command(flatten)]
     probes: ProbeOptions,
     #[command(flatten)]
@@ -66,6 +69,7 @@ impl SpecOptions {
         self.hooks.apply(template)?;
         self.probes.apply(template)?;
         self.container.apply(&mut template.runtime)?;
+        self.pod.apply(&mut template.runtime)?;
         self.updates.apply(spec);
         self.jobs.apply(spec)?;
         job_options::check(spec, restart)
