@@ -11,7 +11,7 @@ use crate::kind::network::PREFIX;
 use crate::network::NetworkSpec;
 use crate::object::{Declaration as _, ObjectSpec};
 use crate::subnet::Subnet;
-use crate::task_template::TaskTemplate;
+use crate::task::Task;
 use crate::view::View;
 
 /// The owner of an address.
@@ -29,11 +29,19 @@ pub enum Holder {
 }
 
 impl BalancerSpec {
-    /// Whether the balancer's selector matches the tasks of `template`. The network is not checked.
-    pub fn selects(&self, template: &TaskTemplate) -> bool {
-        template.runtime.container().is_some_and(|container| {
-            self.selector.iter().all(|(key, value)| container.labels.get(key) == Some(value))
-        })
+    /// Whether the balancer's selector matches `task`. The network is not checked.
+    pub fn selects(&self, task: &Task) -> bool {
+        self.selector.iter().all(|(key, value)| task.label(key) == Some(value.as_str()))
+    }
+}
+
+impl crate::balancer::BalancerPort {
+    /// The port on which `task` listens; `None` if the task does not have the port.
+    pub fn target_of(&self, task: &Task) -> Option<u16> {
+        match &self.target_label {
+            Some(key) => task.label(key)?.parse().ok(),
+            None => Some(self.target_port),
+        }
     }
 }
 

@@ -151,7 +151,9 @@ pub struct Store<'a> {
 impl Store<'_> {
     /// The node that has the slot's data, which may have been removed since. `None` if there are no data yet.
     pub fn node(&self, view: &View) -> Option<NodeId> {
-        self.own_node(view).or_else(|| view.volume_data.get(&self.id)?.home(self.number))
+        let data = view.volume_data.get(&self.id)?;
+        let shared = || data.nodes.keys().next().copied().filter(|_| is_shared(view, self.id));
+        self.own_node(view).or_else(|| data.home(self.number)).or_else(shared)
     }
 
     /// Like [`Self::node`], but without the data of services from which `service` is apart.
@@ -170,6 +172,11 @@ impl Store<'_> {
     fn own_node(&self, view: &View) -> Option<NodeId> {
         view.volume_data.get(&self.id)?.recorded(self.apart?)
     }
+}
+
+/// Whether all slots use the same data of a volume, and therefore run on one node. A claim's volume is shared.
+pub fn is_shared(view: &View, volume: ObjectId) -> bool {
+    view.objects.get(&volume).is_some_and(|it| it.spec.owner().claim().is_some())
 }
 
 /// The number that identifies the data of `slot`. `None` if the slot is tied to a node anyway. That includes a

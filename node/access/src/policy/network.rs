@@ -137,6 +137,9 @@ fn balancer(review: &mut Review<'_>, spec: &BalancerSpec) {
         mode: _,
         balance: _,
         include_unready: _,
+        alias_of: _,
+        clients: _,
+        local_only: _,
         owner: _,
     } = spec;
     if review.view.network_of(spec).is_some_and(|it| review.view.is_borrowed(namespace, it)) {
@@ -145,7 +148,15 @@ fn balancer(review: &mut Review<'_>, spec: &BalancerSpec) {
             format!("network {network} belongs to another namespace: use one of {namespace}"),
         );
     }
-    for &BalancerPort { published_port, protocol: _, port: _, target_port: _ } in ports {
+    for &BalancerPort {
+        published_port,
+        protocol: _,
+        port: _,
+        target_port: _,
+        name: _,
+        target_label: _,
+    } in ports
+    {
         if let Some(number) = published_port.filter(|_| review.record.is_sandboxed()) {
             port(review, number);
         }

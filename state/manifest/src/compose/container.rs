@@ -201,6 +201,6 @@ fn dns(service: &Section<'_>, notes: &mut Notes) -> Option<Dns> {
         item.items().iter().map(address).collect()
     });
     let (search, options) = (service.texts("dns_search", notes), service.texts("dns_opt", notes));
-    let dns = Dns { servers: servers.unwrap_or_default(), search, options };
+    let dns = Dns { servers: servers.unwrap_or_default(), search, options, domain: None };
     (dns != Dns::default()).then_some(dns)
 }

@@ -13,9 +13,14 @@ use crate::namespace::Namespace;
 use crate::owner::Owner;
 use crate::port::{PORTS_MAX, Port, Protocol, PublishMode};
 use crate::spec_error::SpecError;
+use crate::traffic::AddressRange;
 
 /// Maximum length of a host name. The limit leaves room for adding the names of a task and of the network.
 const HOSTNAME_MAX: usize = 160;
+/// Maximum length of a DNS name, and of the key of a label.
+const TEXT_MAX: usize = 253;
+/// Maximum number of ranges of clients.
+const CLIENTS_MAX: usize = 256;
 
 /// The spec of a balancer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,13 +55,22 @@ pub struct BalancerSpec {
     /// The namespace. It cannot change.
     #[serde(default, skip_serializing_if = "Namespace::is_default")]
     pub namespace: Namespace,
+    /// Another DNS name. The balancer's name is then only an alias of that name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub alias_of: Option<String>,
+    /// The only clients of the published ports, like [{"First": "192.0.2.0", "Last": "192.0.2.255"}].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub clients: Vec<AddressRange>,
+    /// Whether the virtual address routes only to the tasks on the client's node.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub local_only: bool,
     /// Who manages it.
     #[serde(skip)]
     pub owner: Owner,
 }
 
 /// A port of a balancer.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct BalancerPort {
@@ -70,6 +84,12 @@ pub struct BalancerPort {
     /// A port that is also published on all nodes.
     #[serde(default)]
     pub published_port: Option<u16>,
+    /// Its name in SRV records.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub name: String,
+    /// A label whose value replaces the target port for each container. Containers without it are left out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub target_label: Option<String>,
 }
 
 impl BalancerSpec {
@@ -110,12 +130,34 @@ impl Named for BalancerSpec {
         if !self.hostname.iter().all(is_host) {
             return Err(SpecError::new("Hostname", "is not a host name like db.shop"));
         }
+        if self.alias_of.as_ref().is_some_and(|it| it.is_empty() || it.len() > TEXT_MAX) {
+            return Err(SpecError::new("AliasOf", "is not a host name like db.example.com"));
+        }
+        let is_range =
+            |it: &AddressRange| it.first <= it.last && it.first.is_ipv4() == it.last.is_ipv4();
+        if self.clients.len() > CLIENTS_MAX || !self.clients.iter().all(is_range) {
+            let reason = format!(
+                "must be at most {CLIENTS_MAX} ascending ranges, each of one address family"
+            );
+            return Err(SpecError::new("Clients", reason));
+        }
         let refuse = |reason: String| Err(SpecError::new("Ports", reason));
         if self.ports.len() > PORTS_MAX {
             return refuse(format!("a balancer has at most {PORTS_MAX} ports"));
         }
         let (mut targets, mut published) = (BTreeMap::new(), BTreeSet::new());
-        for &BalancerPort { protocol, port, target_port, published_port } in &self.ports {
+        for &BalancerPort {
+            protocol,
+            port,
+            target_port,
+            published_port,
+            ref name,
+            ref target_label,
+        } in &self.ports
+        {
+            if target_label.iter().chain([name]).any(|it| it.len() > TEXT_MAX) {
+                return refuse(format!("a name has at most {TEXT_MAX} characters"));
+            }
             if port == 0 || target_port == 0 || published_port == Some(0) {
                 return refuse("a port is a number from 1 to 65535".to_owned());
             }

@@ -77,7 +77,12 @@ pub(super) fn isolate(
     }
     let servers = host.dns.iter().map(|text| text.parse().map_err(|_text| no_address(text)));
     let servers = servers.collect::<Result<_, _>>()?;
-    let dns = Dns { servers, search: host.dns_search.clone(), options: host.dns_options.clone() };
+    let dns = Dns {
+        servers,
+        search: host.dns_search.clone(),
+        options: host.dns_options.clone(),
+        domain: None,
+    };
     container.dns = (dns != Dns::default()).then_some(dns);
     container.program.mounts = all_mounts(host, warnings)?;
     Ok(())

@@ -255,6 +255,7 @@ fn isolate(
         };
         let servers = wanted.dns_config.nameservers.iter().map(address);
         let dns = Dns {
+            domain: None,
             servers: servers.collect::<Result<_, _>>()?,
             search: wanted.dns_config.search,
             options: wanted.dns_config.options,
