@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use swarm_model::id::{NodeId, ObjectId, TaskId};
 use swarm_model::port::Protocol;
 
+use crate::guard::Membership;
 use crate::topology::{
     LocalTask, Network, PublishedPort, Sandbox, Service, ServiceKey, Services, Topology,
 };
@@ -26,6 +27,7 @@ pub struct Change {
     tasks: Entries<TaskId, LocalTask>,
     remote: Entries<Ipv4Addr, NodeId>,
     exposed: Entries<SocketAddrV4, BTreeSet<Protocol>>,
+    groups: Entries<Ipv4Addr, BTreeSet<Membership>>,
 }
 
 fn differing<K: Ord + Copy, V: Clone + PartialEq>(
@@ -78,12 +80,18 @@ impl Change {
             tenants,
             sandbox,
             exposed,
+            has_guards,
+            groups,
+            guarded_ports,
+            node_access,
         } = new;
         let on_host =
             |it: &PublishedPort| (it.protocol, it.published, it.is_reserved, it.addresses.clone());
         let is_alike = (peers, closed, ipv6, lans)
             == (&old.peers, &old.closed, &old.ipv6, &old.lans)
             && (tenants, sandbox) == (&old.tenants, &old.sandbox)
+            && (has_guards, guarded_ports, node_access)
+                == (&old.has_guards, &old.guarded_ports, &old.node_access)
             && networks.keys().eq(old.networks.keys())
             && ports.iter().map(on_host).eq(old.ports.iter().map(on_host));
         let of_network = |(old, (id, new)): (&Network, (&ObjectId, &Network))| {
@@ -101,6 +109,7 @@ impl Change {
             tasks: differing(&old.tasks, tasks),
             remote: differing(&old.remote, remote),
             exposed: differing(&old.exposed, exposed),
+            groups: differing(&old.groups, groups),
         })
     }
 
@@ -124,6 +133,7 @@ impl Change {
         replace(&mut topology.forwards, &self.forwards);
         replace(&mut topology.tasks, &self.tasks);
         replace(&mut topology.exposed, &self.exposed);
+        replace(&mut topology.groups, &self.groups);
         let mut after = self.part(topology);
         // Balancing depends on the node of every task of a service, so both partial topologies also need the nodes
         // of unchanged tasks.
@@ -153,6 +163,8 @@ impl Change {
             ipv6: of.ipv6.clone(),
             sandbox: of.sandbox.as_ref().map(|_| Sandbox::default()),
             exposed: picked(&of.exposed, &self.exposed),
+            has_guards: of.has_guards,
+            groups: picked(&of.groups, &self.groups),
             ..Topology::default()
         }
     }

@@ -94,7 +94,7 @@ pub enum Response {
 }
 
 /// The revision of the messages that describe a topology. It tells apart builds with the same version.
-pub const PROTOCOL: u32 = 3;
+pub const PROTOCOL: u32 = 4;
 
 /// The state of a data plane.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]

@@ -11,6 +11,7 @@ mod device;
 mod dns;
 mod frames;
 pub mod fuzz;
+pub mod guard;
 pub mod ipv6;
 mod kernel;
 mod listen;

@@ -12,6 +12,7 @@ use swarm_model::port::Protocol;
 use swarm_model::subnet::Subnet;
 
 use crate::dns::DNS_SERVER;
+use crate::guard::{Guard, Membership};
 use crate::ipv6::{Ipv6, Prefix};
 
 /// Everything that the data plane of a node needs to know.
@@ -43,6 +44,38 @@ pub struct Topology {
     pub sandbox: Option<Sandbox>,
     /// The published ports of all nodes, if there is a sandbox. The address 0.0.0.0 stands for every node.
     pub exposed: BTreeMap<SocketAddrV4, BTreeSet<Protocol>>,
+    /// Whether containers may have guards. Otherwise the kernel gets no rules for them.
+    pub has_guards: bool,
+    /// The groups of the containers on all nodes.
+    pub groups: BTreeMap<Ipv4Addr, BTreeSet<Membership>>,
+    /// The published ports that only some clients may use.
+    pub guarded_ports: BTreeSet<(Protocol, u16, Guard)>,
+    /// The network that the programs of nodes reach, if there is one.
+    pub node_access: Option<NodeAccess>,
+}
+
+/// Lets the programs of this node reach the containers, virtual addresses and names of one network.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeAccess {
+    /// The network.
+    pub network: ObjectId,
+    /// Its subnet.
+    pub subnet: Subnet,
+    /// The source address that containers see, if this machine has the address.
+    pub source: Ipv4Addr,
+    /// Where the daemon serves its APIs to the tasks on the node's network.
+    pub api: SocketAddrV4,
+}
+
+/// A DNS record that is not an address.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum NameRecord {
+    /// A CNAME record.
+    Alias(String),
+    /// An SRV record: a port, and the full name of its host.
+    Port(u16, String),
+    /// No name of the service has AAAA records.
+    NoIpv6,
 }
 
 /// The addresses at which sandboxed containers reach only published ports.
@@ -72,6 +105,11 @@ impl Topology {
         local.chain(self.remote.keys()).copied()
     }
 
+    /// Whether connections may enter the networks from a host.
+    pub(crate) fn has_outside_clients(&self) -> bool {
+        !self.ports.is_empty() || self.node_access.is_some()
+    }
+
     /// The subnets of the LANs.
     pub(crate) fn lan_subnets(&self) -> Vec<Subnet> {
         self.lans.iter().filter_map(|id| Some(self.networks.get(id)?.subnet)).collect()
@@ -92,10 +130,13 @@ impl Topology {
         let remote = self.remote.iter().filter(|(address, _)| is_inside(**address));
         let remote = remote.map(|(address, node)| (*address, *node)).collect();
         let forwards = self.forwards.iter().filter(|it| is_inside(*it.0));
-        let forwards = forwards.map(|(address, ports)| (*address, ports.clone())).collect();
+        let mut forwards: BTreeMap<_, Vec<_>> =
+            forwards.map(|(address, ports)| (*address, ports.clone())).collect();
         let mut ports: Vec<_> =
             self.ports.iter().filter(|it| it.addresses.is_empty()).cloned().collect();
-        ports.iter_mut().for_each(|port| port.targets.retain(|target| is_inside(*target.ip())));
+        for port in ports.iter_mut().chain(forwards.values_mut().flatten()) {
+            port.targets.retain(|target| is_inside(*target.ip()));
+        }
         Self { networks, tasks, remote, ports, forwards, ..Self::default() }
     }
 
@@ -202,6 +243,9 @@ pub struct Service {
     pub balance: Balance,
     /// Its running tasks.
     pub tasks: Vec<Endpoint>,
+    /// Further records, each with its name in the network.
+    #[serde(default)]
+    pub records: Vec<(String, NameRecord)>,
     /// The ports that the tasks listen on, as far as they are known.
     #[serde(default)]
     pub ports: Vec<(Protocol, u16)>,
@@ -252,6 +296,10 @@ pub struct LocalTask {
     pub is_router: bool,
     /// Whether the container reaches neither programs of nodes nor link-local addresses.
     pub is_sandboxed: bool,
+    /// Limits the connections to the container. Its own node and the container itself always pass.
+    pub incoming: Option<Guard>,
+    /// Limits the connections from the container.
+    pub outgoing: Option<Guard>,
 }
 
 impl LocalTask {
@@ -320,8 +368,15 @@ mod tests {
             };
             let (name, aliases, balance, ports) = Default::default();
             let tasks = tasks.iter().map(endpoint).collect();
-            let services =
-                numbered([Service { name, address: None, aliases, balance, tasks, ports }]);
+            let services = numbered([Service {
+                name,
+                address: None,
+                aliases,
+                balance,
+                tasks,
+                ports,
+                records: Vec::new(),
+            }]);
             let (name, subnet) = (String::new(), Subnet::ALL);
             let network =
                 Network { name, subnet, is_internal: false, is_isolated: false, services };

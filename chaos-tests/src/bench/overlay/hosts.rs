@@ -120,7 +120,15 @@ impl Host {
             };
             let (aliases, balance, ports) = Default::default();
             let (name, tasks) = (format!("service-{number}"), (0..each).map(endpoint).collect());
-            Service { name, address: Some(address(number)), aliases, balance, tasks, ports }
+            Service {
+                name,
+                address: Some(address(number)),
+                aliases,
+                balance,
+                tasks,
+                ports,
+                records: Vec::new(),
+            }
         };
         let (name, subnet) = ("shop".to_owned(), Subnet::around(address(0), 16));
         let services = numbered((0..count).map(service));

@@ -14,6 +14,7 @@ use super::message::{
 /// moment.
 const TTL: u32 = 5;
 const NEGATIVE_TTL: u32 = 1;
+const TYPE_ALIAS: u16 = 5;
 const TYPE_AUTHORITY: u16 = 6;
 /// The size of the largest UDP message that this server accepts.
 const SIZE: u16 = 1232;
@@ -41,6 +42,8 @@ pub(super) enum Record {
     Name(String),
     /// An SRV record: a port, and the name of its host.
     Service(u16, String),
+    /// A CNAME record. The records after it belong to this name.
+    Alias(String),
 }
 
 impl Record {
@@ -49,6 +52,7 @@ impl Record {
         match self {
             Self::Address(address) => (TYPE_A, address.octets().to_vec()),
             Self::Ipv6Address(address) => (TYPE_AAAA, address.octets().to_vec()),
+            Self::Alias(name) => (TYPE_ALIAS, encoded(name)),
             Self::Name(name) => (TYPE_POINTER, encoded(name)),
             Self::Service(port, host) => {
                 // All SRV records have the same priority and weight.
@@ -81,11 +85,14 @@ impl Question {
         let options = if self.has_options { options() } else { Vec::new() };
         match answer {
             Answer::Found(records) if !records.is_empty() => {
-                let mut count = 0_u16;
+                let (mut count, mut owner) = (0_u16, ASKED.to_vec());
                 for record in records {
                     let before = message.len();
                     let (kind, data) = record.encode();
-                    write(&mut message, &ASKED, kind, TTL, &data);
+                    write(&mut message, &owner, kind, TTL, &data);
+                    if kind == TYPE_ALIAS {
+                        owner = data;
+                    }
                     if message.len() + options.len() > self.longest {
                         message.truncate(before);
                         message[2] |= TRUNCATED;

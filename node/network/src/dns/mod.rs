@@ -3,6 +3,7 @@
 //! Queries for the names of services and tasks are answered here. All other queries are forwarded to the DNS
 //! servers that the container names, or else to those that the host uses.
 
+mod alias;
 mod answer;
 pub(crate) mod fuzz;
 mod message;

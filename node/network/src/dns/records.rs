@@ -11,7 +11,7 @@ use swarm_model::port::Protocol;
 use super::answer::Record;
 use super::message::Wanted;
 use crate::ipv6::Prefix;
-use crate::topology::{Network, Service, ServiceKey, hostname as hostname_of};
+use crate::topology::{NameRecord, Network, Service, ServiceKey, hostname as hostname_of};
 
 /// The domain of all names. Queries may omit it.
 pub(super) const DOMAIN: &str = "swarm.internal";
@@ -34,6 +34,8 @@ pub(super) struct Names {
     /// The addresses of tasks, by host name. A service with the same name takes precedence.
     hostnames: Addresses,
     hosts: BTreeMap<(Ipv4Addr, ServiceKey), Host>,
+    /// The records that services state themselves. They take precedence.
+    stated: BTreeMap<(String, ServiceKey), Vec<Record>>,
 }
 
 /// The service or task that has an address.
@@ -42,6 +44,7 @@ pub(super) struct Host {
     /// Its full name.
     pub(super) name: String,
     ports: Vec<(Protocol, u16)>,
+    has_ipv6: bool,
 }
 
 /// The addresses for `name`, collected from all services; `None` if no service has the name.
@@ -70,6 +73,8 @@ impl Names {
         before.idle.keys().for_each(|key| drop(self.idle.remove(key)));
         before.hostnames.keys().for_each(|key| drop(self.hostnames.remove(key)));
         before.hosts.keys().for_each(|key| drop(self.hosts.remove(key)));
+        before.stated.keys().for_each(|key| drop(self.stated.remove(key)));
+        self.stated.extend(after.stated);
         self.addresses.extend(after.addresses);
         self.idle.extend(after.idle);
         self.hostnames.extend(after.hostnames);
@@ -96,6 +101,14 @@ impl Names {
 
     /// The records of a name; `None` if it does not exist.
     pub(super) fn records(&self, name: &str, wanted: Wanted) -> Option<Vec<Record>> {
+        let mut stated = self
+            .stated
+            .range((name.to_owned(), ServiceKey::MIN)..=(name.to_owned(), ServiceKey::MAX));
+        if let Some((_, records)) = stated.next()
+            && (wanted == Wanted::Services || matches!(records[..], [Record::Alias(_)]))
+        {
+            return Some(records.clone());
+        }
         let (port, name) = match service(name) {
             Some((port, name)) => (Some(port), name),
             None => (None, name),
@@ -118,7 +131,10 @@ impl Names {
                 addresses.iter().copied().map(Record::Address).collect()
             }
             Wanted::Ipv6Addresses if port.is_none() => {
-                let ipv6 = addresses.iter().filter_map(|it| Some(self.prefix?.address(*it)));
+                let ipv6 = addresses
+                    .iter()
+                    .filter(|it| self.host(**it).is_none_or(|it| it.has_ipv6))
+                    .filter_map(|it| Some(self.prefix?.address(*it)));
                 ipv6.map(Record::Ipv6Address).collect()
             }
             Wanted::Addresses | Wanted::Ipv6Addresses | Wanted::Pointer | Wanted::Other => {
@@ -130,6 +146,15 @@ impl Names {
 
 /// Adds the names of the service with the key `at`.
 fn add(names: &mut Names, domain: &str, at: ServiceKey, service: &Service) {
+    for (name, record) in &service.records {
+        let record = match record.clone() {
+            NameRecord::Alias(target) => Record::Alias(target),
+            NameRecord::Port(number, host) => Record::Service(number, host),
+            NameRecord::NoIpv6 => continue,
+        };
+        names.stated.entry((name.to_ascii_lowercase(), at)).or_default().push(record);
+    }
+    let has_ipv6 = service.records.iter().all(|it| it.1 != NameRecord::NoIpv6);
     let full = |name: &str| format!("{name}.{domain}");
     let name = service.name.to_ascii_lowercase();
     let ready: BTreeSet<Ipv4Addr> = service.ready().collect();
@@ -148,7 +173,7 @@ fn add(names: &mut Names, domain: &str, at: ServiceKey, service: &Service) {
             add(alias.clone(), &by_name);
         }
     }
-    let host = |name: &str| Host { name: full(name), ports: service.ports.clone() };
+    let host = |name: &str| Host { name: full(name), ports: service.ports.clone(), has_ipv6 };
     names.hosts.extend(service.address.map(|address| ((address, at), host(&name))));
     let ready: BTreeSet<&str> =
         service.tasks.iter().filter(|task| task.is_ready).map(|task| &*task.slot).collect();

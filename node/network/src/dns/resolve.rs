@@ -3,12 +3,15 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
+use swarm_model::container::NODE_ADDRESS;
 use swarm_model::id::ObjectId;
 use swarm_model::subnet::Subnet;
+use swarm_model::traffic::{NODE_DNS_ADDRESS, POD_NETWORK};
 
 use super::answer::{Answer, Record};
 use super::message::{Question, Wanted};
 use super::records::{DOMAIN, Host, Names};
+use crate::guard::Permit;
 use crate::ipv6::Prefix;
 use crate::topology::{Network, Topology};
 
@@ -34,6 +37,8 @@ struct Member {
     /// Whether the container has upstream servers of its own.
     has_resolvers: bool,
     is_sandboxed: bool,
+    /// The address at which it reaches this server.
+    server: Ipv4Addr,
     links: BTreeMap<String, String>,
 }
 
@@ -143,12 +148,14 @@ impl Zone {
         if let Some(records) = found {
             return Some(Answer::Found(records));
         }
-        // The daemon serves the API to tasks at the address of this server.
-        if name == "kubernetes.default.svc.cluster.local"
-            && self.networks_of(member).any(|it| it.0 == "cluster.local")
-        {
-            let address =
-                (wanted == Wanted::Addresses).then_some(Record::Address(super::DNS_SERVER));
+        let fixed = match name.strip_suffix(".pod.cluster.local") {
+            // A name like `10-0-0-5.shop.pod.cluster.local` stands for the address in it.
+            Some(pod) => pod.split_once('.').and_then(|it| it.0.replace('-', ".").parse().ok()),
+            // The daemon serves the API to tasks at the address of this server.
+            None => (name == "kubernetes.default.svc.cluster.local").then_some(member.server),
+        };
+        if fixed.is_some() && self.networks_of(member).any(|it| it.0 == POD_NETWORK) {
+            let address = fixed.filter(|_| wanted == Wanted::Addresses).map(Record::Address);
             return Some(Answer::Found(address.into_iter().collect()));
         }
         if is_in_domain && self.networks_of(member).any(|(network, _)| network == name) {
@@ -195,13 +202,26 @@ fn pointer(host: &Host, wanted: Wanted) -> Answer {
 /// The local containers, by their addresses.
 fn members(topology: &Topology) -> BTreeMap<Ipv4Addr, Member> {
     let mut members = BTreeMap::new();
+    if let Some(access) = topology.node_access {
+        let node = Member {
+            networks: vec![access.network],
+            is_outward: true,
+            has_resolvers: false,
+            is_sandboxed: false,
+            server: NODE_DNS_ADDRESS,
+            links: BTreeMap::new(),
+        };
+        members.insert(NODE_ADDRESS, node);
+    }
     for task in topology.tasks.values() {
         let mut networks = task.addresses.keys().filter_map(|id| topology.networks.get(id));
         let mut ordered: Vec<ObjectId> = task.addresses.keys().copied().collect();
         ordered.sort_by_key(|id| task.order.iter().position(|it| it == id));
         let member = Member {
             networks: ordered,
-            is_outward: networks.any(|it| !it.is_internal),
+            is_outward: networks.any(|it| !it.is_internal)
+                && task.outgoing.as_ref().is_none_or(|it| it.iter().any(Permit::may_cover_dns)),
+            server: super::DNS_SERVER,
             has_resolvers: !task.upstreams().is_empty(),
             is_sandboxed: task.is_sandboxed,
             links: task.links.clone(),
@@ -253,6 +273,7 @@ mod tests {
         };
         Service {
             name: name.to_owned(),
+            records: Vec::new(),
             address: address.map(Ipv4Addr::from),
             aliases: vec!["site".to_owned()],
             balance: Balance::Random,
@@ -373,7 +394,7 @@ mod tests {
         let words = |record: &Record| match record {
             Record::Address(address) => address.to_string(),
             Record::Ipv6Address(address) => address.to_string(),
-            Record::Name(name) => name.clone(),
+            Record::Name(name) | Record::Alias(name) => name.clone(),
             Record::Service(port, host) => format!("{host}:{port}"),
         };
         match zone.answer(asker, &question) {

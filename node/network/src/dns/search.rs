@@ -55,7 +55,7 @@ pub(super) fn addresses(
 }
 
 /// The addresses of the type `kind` in the answer section, which begins at the offset `start`.
-fn records(answer: &[u8], start: usize, kind: u16) -> Vec<Record> {
+pub(super) fn records(answer: &[u8], start: usize, kind: u16) -> Vec<Record> {
     let count = message::word(answer, 6).unwrap_or_default();
     let (mut rest, mut found) = (answer.get(start..).unwrap_or_default(), Vec::new());
     for _ in 0..count {

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use super::alias;
 use super::answer::{Answer, Record};
 use super::message::{Question, Transport, Wanted, code, refused};
 use super::quota::{Permit, Quota};
@@ -168,6 +169,7 @@ impl Server {
             return refused(message).map_or(Next::Ignore, Next::Answer);
         };
         match self.shared.zone().answer(asker, &question) {
+            Source::Own(answer) if alias::target(&answer).is_some() => Next::Wait(question),
             Source::Own(answer) => Next::Answer(self.write(&question, answer)),
             Source::Upstream | Source::Unknown => Next::Wait(question),
         }
@@ -185,7 +187,12 @@ impl Server {
         let until = now() + UPSTREAM_TIMEOUT;
         let source = self.shared.zone_for(asker, UPSTREAM_TIMEOUT).answer(asker, question);
         match source {
-            Source::Own(answer) => self.write(question, answer),
+            Source::Own(answer) => {
+                let own = |next: &Question| self.shared.zone().answer(asker, next);
+                let upstream =
+                    |next: &Question, query: &[u8]| self.wait(asker, next, query, transport);
+                self.write(question, alias::follow(question, answer, &own, &upstream))
+            }
             Source::Unknown => question.answer(&Answer::Failed),
             Source::Upstream => {
                 if let Some(answer) = self.of_sites(asker, question) {
@@ -259,7 +266,7 @@ impl Server {
 
     fn write(&self, question: &Question, mut answer: Answer) -> Vec<u8> {
         if let Answer::Found(records) = &mut answer
-            && !matches!(records[..], [] | [Record::Name(_)])
+            && !matches!(records[..], [] | [Record::Name(_)] | [Record::Alias(_), ..])
         {
             // Rotate the records, so that clients that always take the first address are spread over all
             // addresses.

@@ -64,6 +64,8 @@ pub(crate) enum Field {
     Status,
     /// The conntrack direction, in one byte: 1 is the reply direction.
     Direction,
+    /// The IPv4 destination of the connection before NAT.
+    OriginalDestination,
     /// The protocol above Ethernet, in two bytes.
     EtherType,
     /// Any part of a header. Offset and length are in bytes.
@@ -88,6 +90,8 @@ pub(crate) enum Expression {
     Read { what: Field, at: u32 },
     /// Loads a constant of four bytes.
     Load { value: [u8; 4], at: u32 },
+    /// Loads the number of a port.
+    LoadPort { value: u16, at: u32 },
     /// Loads the first twelve bytes of an IPv6 address into three registers.
     LoadPrefix { value: [u8; 12], at: u32 },
     /// Loads an IPv6 address into four registers.
@@ -105,6 +109,10 @@ pub(crate) enum Expression {
     Is { at: u32, value: Vec<u8> },
     /// The rule continues if the register does not have this value.
     IsNot { at: u32, value: Vec<u8> },
+    /// The rule continues if the registers have at least this value, in network byte order.
+    AtLeast { at: u32, value: Vec<u8> },
+    /// The rule continues if the registers have at most this value, in network byte order.
+    AtMost { at: u32, value: Vec<u8> },
     /// The rule continues if the key that begins at `at` is in a set.
     In { set: String, at: u32 },
     /// The rule continues if the key that begins at `at` is not in a set.
@@ -173,6 +181,7 @@ impl Expression {
             Self::Load { value, at } => return load(value, register(at)),
             Self::LoadPrefix { value, at } => return load(value, register(at)),
             Self::LoadIpv6 { value, at } => return load(value, register(at)),
+            Self::LoadPort { value, at } => return load(&value.to_be_bytes(), register(at)),
             Self::Mark { at } => {
                 data.word(2, MARK).word(3, register(at));
                 "meta"
@@ -193,11 +202,10 @@ impl Expression {
                 value(&mut data, 5, &[0; 4]);
                 "bitwise"
             }
-            Self::Is { at, value: expected } | Self::IsNot { at, value: expected } => {
-                data.word(1, register(at)).word(2, u32::from(matches!(self, Self::IsNot { .. })));
-                value(&mut data, 3, expected);
-                "cmp"
-            }
+            Self::Is { at, value } => return compare(register(at), 0, value),
+            Self::IsNot { at, value } => return compare(register(at), 1, value),
+            Self::AtMost { at, value } => return compare(register(at), 3, value),
+            Self::AtLeast { at, value } => return compare(register(at), 5, value),
             Self::In { set: name, at }
             | Self::NotIn { set: name, at }
             | Self::Find { map: name, at }
@@ -252,6 +260,15 @@ fn load(constant: &[u8], to: u32) -> (&'static str, Attributes) {
         inner.bytes(1, constant);
     });
     ("immediate", data)
+}
+
+/// `operator` is one of `enum nft_cmp_ops`.
+fn compare(from: u32, operator: u32, constant: &[u8]) -> (&'static str, Attributes) {
+    let mut data = Attributes::default();
+    data.word(1, from).word(2, operator).nest(3, |inner| {
+        inner.bytes(1, constant);
+    });
+    ("cmp", data)
 }
 
 fn random(below: u32, to: u32) -> (&'static str, Attributes) {
@@ -358,6 +375,11 @@ fn read(what: Field, family: Family, to: u32) -> (&'static str, Attributes) {
         Field::Direction => ("ct", vec![1]),
         Field::Status => ("ct", vec![2]),
         Field::ConnectionMark => ("ct", vec![CONNECTION_MARK]),
+        Field::OriginalDestination => {
+            const ORIGINAL_DIRECTION: u8 = 0;
+            data.bytes(3, &[ORIGINAL_DIRECTION]);
+            ("ct", vec![20])
+        }
         Field::ReversePath => {
             const INTERFACE: u32 = 1;
             const OF_SOURCE_AND_INPUT: u32 = 1 | 8;

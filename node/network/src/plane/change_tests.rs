@@ -46,6 +46,7 @@ fn topology(tasks: &[(u8, u8, bool)]) -> Topology {
             hostname: None,
         };
         let service = Service {
+            records: Vec::new(),
             name: format!("s{at}"),
             address: (at < 2).then(|| address(100 + at)),
             aliases: vec!["all".to_owned()],

@@ -10,6 +10,7 @@ mod host_forwarding;
 mod host_forwarding_ipv6;
 mod host_ipv6;
 mod host_ports;
+mod host_routes;
 mod interface;
 mod ipv6;
 mod lans;

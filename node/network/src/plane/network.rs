@@ -17,6 +17,7 @@ use swarm_model::subnet::Subnet;
 use super::entry;
 use super::host_ipv6::{HostIpv6, HostLink};
 use super::host_ports::HostPorts;
+use super::host_routes;
 use super::interface::{GATEWAY, INSIDE, add_address_inside, route_to, set_routes_inside};
 use super::ipv6::{Ipv6Network, Link};
 use super::rules::{self, Interfaces};
@@ -26,7 +27,7 @@ use crate::kernel::{
     Family, Links, Namespace, Route, SETTINGS, Table, Tap, Tun, VethPair, disable_ipv6,
     ipv6_setting, set, set_docker_rules, within,
 };
-use crate::topology::Topology;
+use crate::topology::{NodeAccess, Topology};
 
 /// The start of the address range for the veth pairs between a host and its containers' network. The interface
 /// index selects two addresses from this range.
@@ -86,6 +87,8 @@ pub(super) struct ContainerNetwork {
     behind: Ipv4Addr,
     /// The source address of sandboxed containers, while the host needs a route to it.
     sandbox: Option<Subnet>,
+    /// What the host has routes for.
+    access: Option<NodeAccess>,
 }
 
 /// The devices for packets to and from other nodes: one for traffic between containers, and one for the traffic of
@@ -165,6 +168,7 @@ impl ContainerNetwork {
             device,
             behind: GATEWAY,
             sandbox: None,
+            access: None,
         };
         network.connect_host()?;
         Ok((network, devices))
@@ -235,6 +239,7 @@ impl ContainerNetwork {
         if let Some(to) = self.sandbox {
             was_damaged |= host_links.restore_route(&Route::new(to, device).via(behind))?;
         }
+        host_routes::restore(host_links, (device, behind), self.access)?;
         was_damaged |= links.restore_address(HOST, behind)?;
         let inside = [
             Some(Route::new(Subnet::one(here), HOST).from(behind)),
@@ -278,7 +283,15 @@ impl ContainerNetwork {
             let route = Route::new(source, device).via(self.behind);
             note("set the route to tenants", self.host_links.restore_route(&route).map(drop));
         }
+        outside.chains.extend(topology.node_access.map(rules::node_access::to_api));
         note("set the firewall rules of this host", self.host_table.set(outside));
+        if std::mem::replace(&mut self.access, topology.node_access) != self.access {
+            let link = (device, self.behind);
+            note(
+                "set the routes to pods",
+                host_routes::set(&mut self.host_links, link, self.access),
+            );
+        }
         note(
             "delete conntrack entries of published ports",
             self.host_ports.redirect(&topology.ports, self.behind),
@@ -362,7 +375,8 @@ impl ContainerNetwork {
     fn set_policy_routes(&mut self, topology: &Topology) -> io::Result<()> {
         let there: BTreeSet<u32> = self.links.policy_routes(Family::Ipv4)?.into_iter().collect();
         let numbers = entry::numbers(&topology.peers).into_values();
-        let wanted: BTreeSet<u32> = numbers.filter(|_number| !topology.ports.is_empty()).collect();
+        let wanted: BTreeSet<u32> =
+            numbers.filter(|_number| topology.has_outside_clients()).collect();
         for old in there.difference(&wanted) {
             self.links.remove_policy_route(&entry::policy_route(*old))?;
         }

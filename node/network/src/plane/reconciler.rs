@@ -69,7 +69,7 @@ fn needs_retry(problems: &[String]) -> bool {
 }
 
 fn needs_forwarding(topology: &Topology) -> bool {
-    !topology.tasks.is_empty() || !topology.ports.is_empty()
+    !topology.tasks.is_empty() || topology.has_outside_clients()
 }
 
 /// Runs `work`, and returns the DNS zone of `topology`. Computing the zone takes about as long as `work`, so for a

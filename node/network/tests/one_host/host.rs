@@ -237,7 +237,15 @@ fn topology() -> Topology {
         };
         let ports = vec![(Protocol::Tcp, 80)];
         let (name, tasks) = (name.to_owned(), (1..=count).map(endpoint).collect());
-        Service { name, address, aliases: Vec::new(), balance: Balance::Random, tasks, ports }
+        Service {
+            name,
+            address,
+            aliases: Vec::new(),
+            balance: Balance::Random,
+            tasks,
+            ports,
+            records: Vec::new(),
+        }
     };
     let shop = Network {
         name: "shop".to_owned(),

@@ -263,6 +263,7 @@ impl Plan {
             hostname: None,
         };
         let web = Service {
+            records: Vec::new(),
             name: "web".to_owned(),
             address: Some(self.virtual_address),
             aliases: vec!["site".to_owned()],

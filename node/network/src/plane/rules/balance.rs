@@ -8,7 +8,7 @@ use std::net::SocketAddrV4;
 
 use swarm_model::endpoint::Balance;
 
-use super::{Interfaces, Maps, bytes, except, lacks, only, port, read, rule};
+use super::{Interfaces, Maps, bytes, except, lacks, node_access, only, port, read, rule};
 use crate::ipv6::Prefix;
 use crate::kernel::{Chain, Expression, Field, Hook, Value};
 use crate::topology::Topology;
@@ -144,19 +144,33 @@ pub(super) fn balance(
             lead(Origin::Forward, key, it.balance, it.targets.clone());
         }
     }
-    let go = |origin: Origin, start: [Expression; 2]| {
+    let chains = choices.into_iter().map(|(origin, choice)| origin.choose(choice, prefix));
+    chains.chain([arriving(topology, interfaces, prefix)]).collect()
+}
+
+/// Finds the front end of a new connection.
+fn arriving(topology: &Topology, interfaces: Interfaces, prefix: Option<Prefix>) -> Chain {
+    let go = |origin: Origin, start: &[Expression]| {
         let map = origin.maps()[0].to_owned();
-        let go = Expression::Goto { map, at: 0 };
-        rule(start, []).into_iter().chain(origin.key()).chain([go]).collect()
+        [start, &origin.key(), &[Expression::Goto { map, at: 0 }]].concat()
     };
     let outward = |prefix| rule(lacks(Field::DestinationPrefix, prefix), [Expression::Accept]);
-    let rules = prefix.map(outward).into_iter().chain([
-        go(Origin::Port, only(Field::InputInterface, interfaces.host)),
-        go(Origin::Address, except(Field::InputInterface, interfaces.host)),
-        go(Origin::Forward, except(Field::InputInterface, interfaces.host)),
+    let mut rules = Vec::from_iter(prefix.map(outward));
+    if let Some(access) = topology.node_access {
+        let direct = node_access::enters(interfaces.host, access.subnet);
+        rules.extend([
+            node_access::to_dns(interfaces),
+            go(Origin::Address, &direct),
+            go(Origin::Forward, &direct),
+        ]);
+        rules.push([direct, vec![Expression::Accept]].concat());
+    }
+    rules.extend([
+        go(Origin::Port, &only(Field::InputInterface, interfaces.host)),
+        go(Origin::Address, &except(Field::InputInterface, interfaces.host)),
+        go(Origin::Forward, &except(Field::InputInterface, interfaces.host)),
     ]);
-    let chains = choices.into_iter().map(|(origin, choice)| origin.choose(choice, prefix));
-    chains.chain([super::chain("arriving", Hook::PreroutingNat, rules.collect())]).collect()
+    super::chain("arriving", Hook::PreroutingNat, rules)
 }
 
 /// How the chain picks an index, and the task for each index.

@@ -9,9 +9,10 @@ use std::net::Ipv4Addr;
 use swarm_model::container::{GATEWAY_ADDRESS, NODE_ADDRESS};
 
 use super::balance::balance;
+use super::guards::guards;
 use super::{
-    ICMP, INVALID, Interfaces, KNOWN, Maps, REDIRECTED, TCP, any, bytes, chain, except, only, port,
-    read, rule, sandbox,
+    ICMP, INVALID, Interfaces, KNOWN, Maps, REDIRECTED, TCP, any, bytes, chain, except,
+    node_access, only, port, read, rule, sandbox,
 };
 use crate::kernel::{Chain, Expression, Field, Firewall, Header, Hook, Reply, Value};
 use crate::topology::{LocalTask, Topology};
@@ -52,7 +53,8 @@ pub(in crate::plane) fn inside(topology: &Topology, interfaces: Interfaces) -> F
     chains.push(gateway());
     chains.push(passing(topology, interfaces, &mut maps));
     chains.extend(returning(interfaces));
-    chains.push(entering(interfaces));
+    chains.push(entering(topology, interfaces));
+    chains.extend(guards(topology, interfaces, None, &mut maps));
     Firewall { maps: maps.0, chains }
 }
 
@@ -148,6 +150,7 @@ fn passing(topology: &Topology, interfaces: Interfaces, maps: &mut Maps) -> Chai
         .chain(replies)
         .chain(untranslated(interfaces))
         .chain([known])
+        .chain(topology.node_access.into_iter().flat_map(|it| node_access::passing(it, interfaces)))
         .chain(entered(interfaces));
     let rest = vec![Expression::Reject(Reply::Prohibited)];
     let rules = first.chain(allowed).chain([inward, outward, rest]);
@@ -247,10 +250,10 @@ pub(super) fn returning(interfaces: Interfaces) -> [Chain; 3] {
     ]
 }
 
-/// Filters the packets that are addressed to this namespace itself. Only local containers may connect, and only
-/// for DNS. A packet from the host reaches this chain only if its published port has no tasks. Rejecting such a
+/// Filters the packets that are addressed to this namespace itself. Only local clients may connect, and only
+/// for DNS. Other packets from the host reach this chain only if their port has no tasks. Rejecting such a
 /// packet leaves no conntrack entry, so the next packet can reach a new task.
-fn entering(interfaces: Interfaces) -> Chain {
+fn entering(topology: &Topology, interfaces: Interfaces) -> Chain {
     let known = rule(any(Field::State, KNOWN), [Expression::Accept]);
     let refuse = |interface| {
         let is_tcp = Expression::Is { at: 0, value: vec![TCP] };
@@ -262,6 +265,10 @@ fn entering(interfaces: Interfaces) -> Chain {
         ]
     };
     let others = [interfaces.host, interfaces.overlay, interfaces.ingress].map(refuse);
-    let rules = [known].into_iter().chain(others.into_iter().flatten());
+    let query = [node_access::is_query(interfaces), vec![Expression::Accept]].concat();
+    let rules = [known]
+        .into_iter()
+        .chain(topology.node_access.map(|_| query))
+        .chain(others.into_iter().flatten());
     chain("entering", Hook::Input, rules.collect())
 }

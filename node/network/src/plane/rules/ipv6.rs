@@ -6,6 +6,7 @@
 //! therefore look up an address only if the address is known to have the cluster's prefix.
 
 use super::balance::balance;
+use super::guards::guards;
 use super::inside::{entered, hairpin, local, returning, untranslated};
 use super::{
     Interfaces, KNOWN, Maps, REDIRECTED, any, bytes, chain, has, lacks, only, port, read, refuse,
@@ -21,8 +22,9 @@ pub(in crate::plane) fn ipv6(
     prefix: Prefix,
     interfaces: Interfaces,
 ) -> Firewall {
-    let topology = &topology.with_ipv6();
     let mut maps = Maps::default();
+    let mut chains = guards(topology, interfaces, Some(prefix), &mut maps);
+    let topology = &topology.with_ipv6();
     maps.add("tasks", 4, None);
     maps.add("selves", 8, None);
     maps.add("inward", 12, None);
@@ -35,7 +37,7 @@ pub(in crate::plane) fn ipv6(
             maps.put("inward", [bytes(address), port(*protocol, *number)].concat(), Value::None);
         }
     }
-    let mut chains = balance(topology, interfaces, Some(prefix), &mut maps);
+    chains.extend(balance(topology, interfaces, Some(prefix), &mut maps));
     chains.push(addresses(prefix, interfaces));
     chains.push(passing(topology, prefix, interfaces, &mut maps));
     chains.extend(returning(interfaces));

@@ -6,9 +6,11 @@
 
 mod balance;
 mod blocked_ports;
+mod guards;
 mod inside;
 mod ipv6;
 mod lan;
+pub(super) mod node_access;
 mod outside;
 mod outside_ipv6;
 pub(super) mod sandbox;
