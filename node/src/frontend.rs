@@ -15,6 +15,12 @@ pub trait Frontend: Send + Sync {
     /// # Errors
     /// The native socket cannot be bound. Nothing is served then.
     fn serve(&self, path: &Path, gate: Gate, tasks: &TaskGroup) -> Result<Serving, BindError>;
+
+    /// Tells the networks what the stored resources mean for them.
+    fn traffic(&self) -> swarm_model::traffic::Reader;
+
+    /// Reads the resources that tasks name as their inputs.
+    fn catalog(&self) -> swarm_model::catalog::Catalog;
 }
 
 /// APIs that are being served.

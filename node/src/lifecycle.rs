@@ -108,6 +108,7 @@ pub(crate) async fn clean_up(dir: &Path) -> Result<(), DaemonError> {
     let networks = dir.clone();
     Blocking::Threads.run(move || network::clean_up(&networks)).await;
     // Ignore errors, because most nodes have no in-memory directory.
+    crate::agent::inputs::retain(&dir, &[]);
     swarm_runtime::remove_tree(&disk::memory_dir(&dir)).ok();
     setup::directory_lock::clear(&dir).map_err(io_error(format!("empty {}", dir.display())))
 }
@@ -136,6 +137,7 @@ async fn serve(
     let (node, mesh) = start(given, tasks, &mut addresses).await?;
     let pid_file = PidFile::write(dir);
     let core = node.core().clone();
+    core.catalog.set(frontend.catalog());
     let (serving, is_displaced) = serve_apis(&**frontend, dir, read_only, node, tasks)?;
     if core.fence.is_none() {
         tasks.spawn("disk reserve", reserve::run(core.clone()));
@@ -148,7 +150,7 @@ async fn serve(
     tasks.spawn("resolver", tasks.token().run_until_cancelled_owned(resolver).map(drop));
     if let Some(mesh) = mesh.clone() {
         if rustix::process::geteuid().is_root() {
-            core.tasks.spawn("networks", network::run(core.clone(), listen));
+            core.tasks.spawn("networks", network::run(core.clone(), listen, frontend.traffic()));
         }
         core.tasks.spawn("node addresses", network::node_addresses::run(core.clone()));
         core.tasks.spawn("proxy", proxy::run(core.clone(), listen));

@@ -108,8 +108,8 @@ pub fn declare(
     }
     if declared.prune || !declared.removed.is_empty() || !declared.removed_ids.is_empty() {
         planner.prune(declared);
-        planner.done.steps.sort_by_key(|step| !frees_a_declared_port(view, declared, step));
     }
+    planner.done.steps.sort_by_cached_key(|step| !frees_a_declared_port(view, declared, step));
     if let Some(Set::Named(set)) = &declared.set
         && declared.prune
         && planner.done == Steps::default()
@@ -136,9 +136,18 @@ struct Planner<'a> {
     done: Steps,
 }
 
-/// Whether `step` removes a service and thereby frees a port that a declared service needs. This happens when a
+/// Whether `step` frees a port that a declared service or balancer needs. This happens when a
 /// service is renamed, for example. Such a step has to come first.
 fn frees_a_declared_port(view: &View, declared: &Declared, step: &Step) -> bool {
+    if let Some(Edit::RemoveObject { id, .. } | Edit::UpdateObject { id, .. }) = &step.edit
+        && let Some(old) = view.balancer(*id)
+    {
+        let others =
+            declared.objects.iter().filter_map(BalancerSpec::of).filter(|it| it.name != old.name);
+        return others
+            .flat_map(BalancerSpec::published)
+            .any(|port| old.published().any(|it| port.excludes(&it)));
+    }
     let Some(Edit::RemoveService { id, .. }) = &step.edit else { return false };
     let Some(removed) = view.services.get(id) else { return false };
     let mut wanted = declared.services.iter().flat_map(|spec| &spec.task_template.ports);

@@ -13,7 +13,9 @@ mod hostname;
 mod ipv6;
 mod keys;
 mod lans;
+mod meanings;
 pub(crate) mod node_addresses;
+mod policies;
 mod ports;
 mod reconnect;
 pub(crate) mod relay;
@@ -36,6 +38,7 @@ use std::time::Duration;
 
 use futures::future::join3;
 use swarm_model::id::NodeId;
+use swarm_model::traffic::Reader;
 use swarm_model::view::View;
 use swarm_network::control::{Client, Error, PROTOCOL, PeerStatus, Request, Response, Status};
 use swarm_network::{FAILURE, Started};
@@ -110,12 +113,12 @@ pub(crate) async fn paths(core: &Core) -> Result<BTreeMap<NodeId, PeerStatus>, S
 }
 
 /// Runs until the node stops. `listen` is the listening address of the mesh.
-pub(crate) async fn run(core: Arc<Core>, listen: SocketAddr) {
+pub(crate) async fn run(core: Arc<Core>, listen: SocketAddr, read: Reader) {
     let cancel = core.tasks.token();
     let (told, hears) = watch::channel(0);
     let dir = core.data_dir.join(DIR);
     let relay = core.relay.run(&dir, &*core.transport, hears.clone());
-    let work = join3(follow(&core, listen, told), keys::run(&core, hears), relay);
+    let work = join3(follow(&core, listen, read, told), keys::run(&core, hears), relay);
     cancel.run_until_cancelled(Box::pin(work)).await;
 }
 
@@ -126,7 +129,7 @@ fn has_networks(view: &Arc<View>) -> bool {
 
 /// Keeps a data plane running while the cluster has networks. Increments the counter in `told` each time the data
 /// plane receives a new topology.
-async fn follow(core: &Core, listen: SocketAddr, told: watch::Sender<u64>) {
+async fn follow(core: &Core, listen: SocketAddr, read: Reader, told: watch::Sender<u64>) {
     let mut views = core.consensus.views();
     let (mut members, mut facts) = (core.gossip.members(), core.sandbox.0.subscribe());
     let mut posts = core.board.get().map(|board| board.posts());
@@ -149,7 +152,7 @@ async fn follow(core: &Core, listen: SocketAddr, told: watch::Sender<u64>) {
             drop(tokio::time::timeout(PATIENCE, facts.wait_for(|it| !it.own.is_empty())).await);
         }
         let mut earliest_end = pin!(tokio::time::sleep(RETRY));
-        let mut tracker = tracker::Tracker::new(core.id, listen);
+        let mut tracker = tracker::Tracker::new(core.id, listen, read);
         let mut interfaces = reconnect::Interfaces::default();
         loop {
             let view = views.borrow_and_update().clone();

@@ -238,7 +238,8 @@ mod tests {
         assert_eq!(leads(&view, HERE), [(80, vec![11, 12]), (81, vec![21])]);
         assert_eq!(leads(&view, THERE), [(80, vec![11, 12]), (81, vec![22])]);
 
-        let topology = crate::network::topology::of(&view, HERE, &BTreeSet::new());
+        let topology =
+            crate::network::topology::of(&view, &Default::default(), HERE, &BTreeSet::new());
         let from_other_nodes = |task: u128| topology.tasks[&TaskId::from_raw(task)].ports.clone();
         assert_eq!([11, 21].map(from_other_nodes), [vec![(Protocol::Tcp, 80)], vec![]]);
 
@@ -297,7 +298,8 @@ mod tests {
         assert_eq!(leads(&view, HERE), [(80, vec![11]), (81, vec![99])]);
 
         // Names are looked up in the order of the template, too.
-        let topology = crate::network::topology::of(&view, HERE, &BTreeSet::new());
+        let topology =
+            crate::network::topology::of(&view, &Default::default(), HERE, &BTreeSet::new());
         assert_eq!(topology.tasks[&TaskId::from_raw(11)].order, [NETWORK, network]);
     }
 

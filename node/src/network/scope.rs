@@ -17,6 +17,8 @@ use swarm_model::service::Service;
 use swarm_model::task::Task;
 use swarm_model::view::View;
 
+use super::meanings::Meanings;
+
 /// Some services with all their tasks, and some balancers. A view may lack any of them.
 #[derive(Debug, Default)]
 pub(super) struct Scope {
@@ -56,7 +58,7 @@ impl Scope {
 
     /// The scope of the differences between two views; `None` if a node or a network has changed, which may affect
     /// everything.
-    pub(super) fn between(old: &View, new: &View) -> Option<Self> {
+    pub(super) fn between(old: &View, new: &View, meanings: [&Meanings; 2]) -> Option<Self> {
         let cluster = |view: &View| view.cluster.as_ref().map(|it| it.id);
         if cluster(old) != cluster(new)
             || old.namespaces.all().diff(new.namespaces.all()).next().is_some()
@@ -64,7 +66,7 @@ impl Scope {
         {
             return None;
         }
-        let mut open = Vec::new();
+        let mut open = of_meanings(new, meanings)?;
         open.extend(changed(&old.services, &new.services).map(|(id, _)| Item::Service(*id)));
         open.extend(changed(&old.tasks, &new.tasks).map(|(_, task)| Item::Service(task.service)));
         for (id, object) in changed(&old.objects, &new.objects) {
@@ -120,6 +122,30 @@ impl Scope {
     }
 }
 
+/// What a change of the meanings affects; `None` if it may affect everything.
+fn of_meanings(view: &View, [old, new]: [&Meanings; 2]) -> Option<Vec<Item>> {
+    if old.policies.is_empty() != new.policies.is_empty() {
+        return None;
+    }
+    let mut namespaces = BTreeSet::new();
+    for ((concerned, _), entry) in changed(&old.policies, &new.policies) {
+        namespaces.insert(if view.is_tenant(&entry.0) { &entry.0 } else { concerned.as_ref()? });
+    }
+    if !new.policies.is_empty() {
+        namespaces.extend(changed(&old.labels, &new.labels).map(|it| it.0));
+    }
+    let services =
+        namespaces.into_iter().flat_map(|it| view.services_with(Feature::Namespace(it.as_str())));
+    let balancers =
+        changed(&old.backends, &new.backends).flat_map(|(key, _)| view.objects_owned_by(&key.0));
+    Some(
+        services
+            .map(|it| Item::Service(it.id))
+            .chain(balancers.map(|it| Item::Balancer(it.id)))
+            .collect(),
+    )
+}
+
 fn owner(view: &View, holder: Holder) -> Option<Item> {
     match holder {
         Holder::Last => None,
@@ -138,10 +164,11 @@ fn add_related(view: &View, item: Item, open: &mut Vec<Item>) {
             let mut templates = BTreeSet::new();
             for task in view.tasks_of(id).filter(|task| !task.status.state.is_terminal()) {
                 open.extend(task.ports().iter().filter_map(port));
-                if templates.insert(Arc::as_ptr(&task.template)) {
-                    open.extend(
-                        view.balancers_selecting(&task.template).into_iter().map(Item::Balancer),
-                    );
+                if templates.insert((
+                    Arc::as_ptr(&task.template),
+                    task.amendment.as_ref().map(|it| &it.labels),
+                )) {
+                    open.extend(view.balancers_selecting(task).into_iter().map(Item::Balancer));
                 }
                 // An address that a user has chosen can have several holders.
                 let own = Holder::Task(task.id);

@@ -13,31 +13,62 @@ use swarm_model::service::Service;
 use swarm_model::task::Task;
 use swarm_model::task_template::TaskTemplate;
 use swarm_model::tenant_network;
+use swarm_model::traffic::POD_NETWORK;
 use swarm_model::view::View;
-use swarm_network::topology::{self, Endpoint, LocalTask, Network, ServiceKey, Services, Topology};
+use swarm_network::topology::{
+    self, Endpoint, LocalTask, Network, NodeAccess, ServiceKey, Services, Topology,
+};
 
 use super::frames_port::for_frames;
+use super::meanings::Meanings;
 use super::scope::Scope;
-use super::{balancers, hostname, ipv6, lans, ports, tenants};
+use super::{balancers, hostname, ipv6, lans, policies, ports, tenants};
 use crate::proxy::{is_proxied, is_rootless};
 use crate::standalone_options::StandaloneOptions;
 
-/// The network of all Kubernetes pods.
-const POD_NETWORK: &str = "cluster.local";
-
 /// The networks as node `own` needs them. `heard` is the set of other nodes that gossip can reach. Tasks on
 /// unreachable nodes get no connections, even if there is no leader to declare those nodes down.
-pub(super) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Topology {
+pub(super) fn of(
+    view: &View,
+    meanings: &Meanings,
+    own: NodeId,
+    heard: &BTreeSet<NodeId>,
+) -> Topology {
     let others = view.nodes.values().filter(|node| node.id != own && !is_rootless(node));
     let place = |addr: &str| addr.parse::<SocketAddr>().ok().map(for_frames);
     let peers = others.filter_map(|it| Some((it.id, place(&it.status.addr)?))).collect();
-    Topology { peers, ..part(view, &Scope::all(view), own, heard) }
+    Topology {
+        peers,
+        node_access: node_access(view, own),
+        ..part(view, meanings, &Scope::all(view), own, heard)
+    }
+}
+
+/// The access of node `own` to the network of pods. A subnet that contains a node gets no route, which would cut
+/// that node off.
+fn node_access(view: &View, own: NodeId) -> Option<NodeAccess> {
+    let network = view.pod_network(&Default::default())?;
+    let (subnet, address) = (view.subnet(network)?, |id| balancers::node_address(view, id));
+    let source = address(own).unwrap_or(swarm_model::container::NODE_ADDRESS);
+    let is_free =
+        !view.nodes.values().filter_map(|it| address(it.id)).any(|it| subnet.contains(it));
+    is_free.then(|| NodeAccess { network, subnet, source, api: crate::identity::on_host(own) })
 }
 
 /// Like [`of`], but without peers, and only with the entries of `scope`. [`Scope::between`] has to notice a change
 /// of anything that this function reads.
-pub(super) fn part(view: &View, scope: &Scope, own: NodeId, heard: &BTreeSet<NodeId>) -> Topology {
-    let mut topology = Topology { ipv6: ipv6::of(view), ..Topology::default() };
+pub(super) fn part(
+    view: &View,
+    meanings: &Meanings,
+    scope: &Scope,
+    own: NodeId,
+    heard: &BTreeSet<NodeId>,
+) -> Topology {
+    let mut topology = Topology {
+        ipv6: ipv6::of(view),
+        has_guards: !meanings.policies.is_empty(),
+        ..Topology::default()
+    };
     let mut by_network = services(view, scope, own, heard);
     for (id, spec) in view.networks() {
         let Some(subnet) = view.subnet(id) else { continue };
@@ -72,9 +103,14 @@ pub(super) fn part(view: &View, scope: &Scope, own: NodeId, heard: &BTreeSet<Nod
             Some(node) => topology.remote.extend(addresses.into_values().map(|it| (it, node))),
             None => {}
         }
+        if topology.has_guards {
+            policies::add(&mut topology, view, meanings, task);
+        }
     }
     topology.ports = ports::within(view, scope, own, heard);
-    balancers::add(&mut topology, view, scope, &|task| takes_connections(task, own, heard));
+    balancers::add(&mut topology, (view, meanings), scope, own, &|task| {
+        takes_connections(task, own, heard)
+    });
     topology.ports.sort_unstable_by_key(|it| (it.protocol, it.published));
     if tenants::has_sandbox(view) {
         let is_open = |task: &&Task| {
@@ -139,6 +175,8 @@ fn local(
         links: links.collect(),
         is_router,
         is_sandboxed: tenants::is_sandboxed(view, task),
+        incoming: None,
+        outgoing: None,
     }
 }
 
@@ -252,6 +290,7 @@ fn entry(
         aliases: Vec::from_iter(alias),
         tasks: view.tasks_of(service.id).filter_map(member).collect(),
         ports: Vec::new(),
+        records: Vec::new(),
     }
 }
 

@@ -14,11 +14,13 @@ use swarm_model::meta::{Meta, Version};
 use swarm_model::object::{Object, ObjectSpec};
 use swarm_model::port::{Port, Protocol, PublishMode};
 use swarm_model::reference::NetworkReference;
+use swarm_model::resource::{Resource, ResourceKey, ResourceSpec};
 use swarm_model::runtime::RuntimeSpec;
 use swarm_model::service::{Service, ServiceMode, ServiceSpec};
 use swarm_model::task::Task;
 use swarm_model::task_state::ObservedState;
 use swarm_model::task_template::TaskTemplate;
+use swarm_model::traffic::{Meaning, Peer, Policy, Ports, Requirement, Rule};
 use swarm_model::view::View;
 use swarm_network::control::Request;
 use swarm_network::topology::Topology;
@@ -58,7 +60,7 @@ impl Choices {
 
     fn template(&mut self, app: u16) -> TaskTemplate {
         let mut container = ContainerSpec { labels: self.labels(app), ..ContainerSpec::default() };
-        let (name, aliases) = ("shop".to_owned(), Vec::new());
+        let (name, aliases) = ("cluster.local".to_owned(), Vec::new());
         container.program.networks =
             vec![NetworkReference { network: NETWORK, name, aliases, address: None }];
         let mode = self.of([PublishMode::Ingress, PublishMode::Host]);
@@ -74,8 +76,9 @@ impl Choices {
 }
 
 fn put_network(view: &mut View, is_internal: bool) {
-    let spec =
-        ObjectSpec::Network(from_value(json!({"Name": "shop", "Internal": is_internal})).unwrap());
+    let spec = ObjectSpec::Network(
+        from_value(json!({"Name": "cluster.local", "Internal": is_internal})).unwrap(),
+    );
     view.put_object(Object { id: NETWORK, meta: Meta::default(), spec });
     view.set_address(NETWORK, Holder::Last, Some(address(0, 1)));
 }
@@ -127,13 +130,48 @@ fn put_task(view: &mut View, number: u16, choices: &mut Choices) {
 fn put_balancer(view: &mut View, app: u16, choices: &mut Choices) {
     let port = json!({"Port": 80, "TargetPort": choices.of([80, 81]), "PublishedPort": choices.of([None, Some(1), Some(4)])});
     let spec = json!({
-        "Name": format!("b{app}"), "Network": "shop", "Selector": choices.labels(app), "Ports": [port],
+        "Name": format!("b{app}"), "Network": "cluster.local", "Selector": choices.labels(app), "Ports": [port],
         "Mode": choices.of(["vip", "dnsrr"]), "IncludeUnready": choices.of([false, true]),
     });
     let (id, spec) =
         (ObjectId::from_raw(app.into()), ObjectSpec::Balancer(from_value(spec).unwrap()));
     view.put_object(Object { id, meta: Meta::default(), spec });
     view.set_address(NETWORK, Holder::Balancer(id), Some(address(3, app)));
+}
+
+/// Stands in for the APIs. The body of a resource is a number, which makes the choices.
+fn read(resource: &ResourceSpec) -> Option<Meaning> {
+    let mut choices = Choices(resource.body.parse().ok()?);
+    let equal =
+        |(key, value)| Requirement { key: Some(key), values: [value].into(), is_negated: false };
+    let [subjects, tasks, labelled] =
+        [0, 1, 1].map(|it| Vec::from_iter(choices.labels(it).into_iter().map(equal)));
+    if resource.key.name == "0" {
+        return Some(Meaning::Labels(Default::default(), choices.labels(1)));
+    }
+    let named =
+        vec![Requirement { values: ["default".to_owned()].into(), ..Requirement::default() }];
+    let peers =
+        Some(vec![Peer::Tasks { namespaces: choices.of([&named, &labelled]).clone(), tasks }]);
+    let ports = choices.of([None, Some("app")]).map(|it| vec![Ports::Labelled(6, it.to_owned())]);
+    let [incoming, outgoing] = choices
+        .of([[true, false], [false, true]])
+        .map(|it| it.then(|| vec![Rule { peers: peers.clone(), ports: ports.clone() }]));
+    Some(Meaning::Policy(Policy { subjects, incoming, outgoing }))
+}
+
+fn put_resource(view: &mut View, number: u16, choices: &mut Choices) {
+    let key = ResourceKey::new("Any", "default", &number.to_string());
+    view.resources.remove(&key);
+    if choices.of([true, true, false]) {
+        let spec =
+            ResourceSpec { key, body: choices.0.to_string().into(), ..ResourceSpec::default() };
+        view.resources.put(Arc::new(Resource {
+            id: ObjectId::from_raw(number.into()),
+            meta: Meta::default(),
+            spec,
+        }));
+    }
 }
 
 fn put_application(view: &mut View, app: u16) {
@@ -165,6 +203,7 @@ fn edit(view: &mut View, heard: &mut BTreeSet<NodeId>, (kind, number, choices): 
         9..14 => drop(view.remove_task(task)),
         14..19 => put_service(view, app, choices),
         19..24 => put_balancer(view, app, choices),
+        36.. => put_resource(view, app, choices),
         _ => put_task(view, number, choices),
     }
 }
@@ -189,10 +228,10 @@ proptest! {
     #[test]
     fn the_changes_add_up_to_the_whole_topology(
         applications in 0..24_u16,
-        steps in prop::collection::vec(prop::collection::vec((0..36_u8, 0..10_u16, any::<usize>()), 1..4), 1..40),
+        steps in prop::collection::vec(prop::collection::vec((0..44_u8, 0..10_u16, any::<usize>()), 1..4), 1..40),
     ) {
         let (mut view, mut heard) = (cluster(applications), BTreeSet::from([OTHER]));
-        let (mut tracker, mut plane) = (Tracker::new(NODE, listen()), Topology::default());
+        let (mut tracker, mut plane) = (Tracker::new(NODE, listen(), read), Topology::default());
         for edits in steps {
             edits.into_iter().for_each(|it| edit(&mut view, &mut heard, it));
             check_index(&view);
@@ -202,7 +241,9 @@ proptest! {
                 other => prop_assert!(other.is_none()),
             }
             let closed = blocked_ports::of(&view, listen());
-            prop_assert_eq!(&plane, &Topology { closed, ..topology::of(&view, NODE, &heard) });
+            let mut meanings = super::meanings::Meanings::default();
+            meanings.advance(read, [&Default::default(), &view.resources]);
+            prop_assert_eq!(&plane, &Topology { closed, ..topology::of(&view, &meanings, NODE, &heard) });
         }
     }
 }
@@ -223,12 +264,13 @@ fn a_change_visits_one_application_among_20_and_among_2000() {
         },
     ];
     let [few, many] = [20, 2000].map(|applications| {
-        let (mut view, mut tracker) = (cluster(applications), Tracker::new(NODE, listen()));
+        let (mut view, mut tracker) =
+            (cluster(applications), Tracker::new(NODE, listen(), |_| None));
         tracker.advance(Arc::new(view.clone()), [OTHER].into());
         edits.map(|edit| {
             let old = view.clone();
             edit(&mut view);
-            let scope = Scope::between(&old, &view).unwrap();
+            let scope = Scope::between(&old, &view, [&Default::default(); 2]).unwrap();
             assert_eq!((scope.services.len(), scope.balancers.len()), (1, 1));
             let request = tracker.advance(Arc::new(view.clone()), [OTHER].into());
             assert!(matches!(request, Some(Request::Change(_))));

@@ -8,6 +8,7 @@ use swarm_model::command::Op;
 use swarm_model::edit::Edit;
 use swarm_model::failover::FailoverSpec;
 use swarm_model::id::NodeId;
+use swarm_model::object::ObjectSpec;
 use swarm_model::runtime::RuntimeSpec;
 use swarm_model::service::ServiceSpec;
 use swarm_model::view::View;
@@ -56,6 +57,19 @@ pub(super) fn adapt(view: &View, own: NodeId, mut op: Op) -> Op {
                 || all_read(view, own, edit)
         });
         for edit in edits {
+            // Before version 0.10.0, the ports of a balancer have only numbers.
+            if let Edit::CreateObject { spec, .. } | Edit::UpdateObject { spec, .. } = edit
+                && let ObjectSpec::Balancer(balancer) = &mut **spec
+                && balancer.owner.resource.is_some()
+                && !all_read(view, own, &*balancer)
+            {
+                balancer.local_only = false;
+                balancer
+                    .ports
+                    .iter_mut()
+                    .for_each(|it| (it.name, it.target_label) = Default::default());
+            }
+
             if let Edit::CreateService { spec, .. } | Edit::UpdateService { spec, .. } = edit {
                 adapt(spec);
             }

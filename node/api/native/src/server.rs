@@ -96,7 +96,8 @@ impl Server {
     /// end. If a pending request cannot be completed in time, its client is told to retry.
     pub async fn run(self, gate: Gate, tasks: TaskGroup) {
         let Self { sockets, page, closing } = self;
-        let native = Native::new(gate, closing.clone(), tasks.clone());
+        let mut native = Native::new(gate, closing.clone(), tasks.clone());
+        sockets.iter().filter_map(|it| it.translator.as_deref()).for_each(|it| native.start(it));
         let facts = native.backend().facts();
         let samples = native.api().disk_writes.clone().run(native.backend().clone());
         tasks.spawn("disk writes", tasks.token().run_until_cancelled_owned(samples).map(drop));
@@ -205,6 +206,14 @@ async fn serve(
 pub struct Apis(pub Vec<Arc<dyn Translator>>, pub Page);
 
 impl Frontend for Apis {
+    fn catalog(&self) -> swarm_model::catalog::Catalog {
+        swarm_kube::catalog
+    }
+
+    fn traffic(&self) -> swarm_model::traffic::Reader {
+        swarm_kube::traffic::meaning
+    }
+
     fn serve(&self, path: &Path, gate: Gate, tasks: &TaskGroup) -> Result<Serving, BindError> {
         let mut server = Server { page: self.1, ..Server::bind(path)? };
         self.0.iter().for_each(|translator| server.offer(Arc::clone(translator)));

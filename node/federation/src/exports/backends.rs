@@ -54,24 +54,24 @@ fn of_home(view: &View, home: &Home, call: &Call) -> Option<Vec<Backend>> {
         if let Some(balancer) = view.objects_owned_by(&key).find_map(|it| view.balancer(it.id)) {
             let mut ports = balancer.ports.iter();
             let port = ports.find(|it| (it.protocol, it.port) == (Protocol::Tcp, call.port))?;
-            (view.tasks_selected_by(balancer), port.target_port)
+            (view.tasks_selected_by(balancer), Some(port))
         } else {
-            (
-                view.services_owned_by(Some(&key)).flat_map(|it| view.tasks_of(it.id)).collect(),
-                call.port,
-            )
+            (view.services_owned_by(Some(&key)).flat_map(|it| view.tasks_of(it.id)).collect(), None)
         }
     } else {
         let prefix =
             if home.format == Format::Compose { format!("{}_", home.name) } else { String::new() };
         let service = view.service_in(&home.namespace, &(prefix + &call.service).parse().ok()?);
         let service = service.filter(|it| home.has(&it.spec.namespace, &it.spec.owner))?;
-        (view.tasks_of(service.id).collect(), call.port)
+        (view.tasks_of(service.id).collect(), None)
     };
     let is_own = |task: &&Arc<Task>| {
         view.services.get(&task.service).is_some_and(|it| it.spec.namespace == home.namespace)
     };
-    Some(tasks.into_iter().filter(is_own).map(|task| (task.clone(), port)).collect())
+    let backend = |task: &Arc<Task>| {
+        Some((task.clone(), port.map_or(Some(call.port), |it| it.target_of(task))?))
+    };
+    Some(tasks.into_iter().filter(is_own).filter_map(backend).collect())
 }
 
 /// All tasks that this site exports for a call, ready or not.
