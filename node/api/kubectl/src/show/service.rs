@@ -1,0 +1,87 @@
+//! Shows Services with the addresses and ports that the cluster has chosen.
+
+use std::net::SocketAddr;
+
+use serde_json::{Value, json};
+use swarm_model::address::Holder;
+use swarm_model::balancer::{BalancerPort, BalancerSpec};
+use swarm_model::endpoint::EndpointMode;
+use swarm_model::kind::Kind;
+use swarm_model::node::Reachability;
+
+use crate::snapshot::{Record, Snapshot};
+use crate::stored::{items, set};
+
+/// Completes a Service, and returns the default values of its fields.
+pub(super) fn complete(snapshot: &Snapshot, record: &Record, object: &mut Value) -> Option<Value> {
+    let (balancer, kind) = (snapshot.balancer(record)?, record.text("/spec/type"));
+    for port in
+        object.pointer_mut("/spec/ports").and_then(Value::as_array_mut).into_iter().flatten()
+    {
+        let published = own_ports(balancer, port).filter_map(|it| it.published_port).last();
+        if let Some(published) = published.filter(|it| kind == "NodePort" || port["port"] != *it) {
+            set(port, &["nodePort"], published.into());
+        }
+        let target = port.get("targetPort").unwrap_or(&port["port"]).clone();
+        set(port, &["targetPort"], target);
+    }
+    set(object, &["status"], json!({"loadBalancer": {}}));
+    if kind == "ExternalName" {
+        return Some(json!({}));
+    }
+    if let Some(address) = cluster_ip(snapshot, balancer) {
+        set(object, &["spec", "clusterIPs"], json!([address]));
+        set(object, &["spec", "clusterIP"], address.into());
+    }
+    let mut spec = json!({"ipFamilies": ["IPv4"], "ipFamilyPolicy": "SingleStack"});
+    spec["internalTrafficPolicy"] = "Cluster".into();
+    if matches!(kind, "NodePort" | "LoadBalancer") {
+        spec["externalTrafficPolicy"] = "Cluster".into();
+    }
+    if kind == "LoadBalancer" {
+        spec["allocateLoadBalancerNodePorts"] = true.into();
+        set(object, &["status", "loadBalancer", "ingress"], ingress(snapshot, record, balancer));
+    }
+    Some(json!({"spec": spec}))
+}
+
+/// The addresses of the nodes that serve a LoadBalancer; null while it is pending.
+fn ingress(snapshot: &Snapshot, record: &Record, balancer: &BalancerSpec) -> Value {
+    let (view, ports) = (&snapshot.view, items(&record.object.json["spec"]["ports"]));
+    let is_published = view.is_sandboxed(&balancer.namespace)
+        || ports
+            .iter()
+            .all(|port| own_ports(balancer, port).any(|it| it.published_port == Some(it.port)));
+    let nodes = view
+        .nodes
+        .values()
+        .filter(|it| is_published && it.status.reachability == Reachability::Ready);
+    let mut all: Vec<_> =
+        nodes.filter_map(|it| Some(it.status.addr.parse::<SocketAddr>().ok()?.ip())).collect();
+    all.sort_unstable();
+    if all.is_empty() {
+        return Value::Null;
+    }
+    all.iter().map(|it| json!({"ip": it.to_string(), "ipMode": "VIP"})).collect()
+}
+
+/// The ports of a balancer that stand for one port of its Service.
+pub(super) fn own_ports<'a>(
+    balancer: &'a BalancerSpec,
+    port: &Value,
+) -> impl Iterator<Item = &'a BalancerPort> {
+    let protocol = port["protocol"].as_str().unwrap_or("TCP");
+    balancer.ports.iter().filter(move |it| {
+        port["port"] == it.port && it.protocol.to_string().eq_ignore_ascii_case(protocol)
+    })
+}
+
+fn cluster_ip(snapshot: &Snapshot, balancer: &BalancerSpec) -> Option<String> {
+    if balancer.mode == EndpointMode::Dnsrr {
+        return Some("None".to_owned());
+    }
+    let view = &snapshot.view;
+    let holder =
+        Holder::Balancer(view.object_in(&balancer.namespace, Kind::Balancer, &balancer.name)?.id);
+    view.addresses.get(&(view.network_of(balancer)?, holder)).map(ToString::to_string)
+}
