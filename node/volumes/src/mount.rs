@@ -31,6 +31,8 @@ const FLAGS: [(&str, &str, MountFlags); 11] = [
 ];
 /// The options of `/etc/fstab` that the kernel does not read.
 const NOT_FOR_KERNEL: [&str; 7] = ["defaults", "nofail", "_netdev", "auto", "noauto", "bg", "fg"];
+/// Asks for the newest version of NFS that the server has, as `mount.nfs` does.
+const ANY_VERSION: &str = "vers=auto";
 
 /// Why a file system was not mounted. No message has the options, which may contain a password.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -169,9 +171,29 @@ fn attach(file_system: &FileSystem, at: &Path) -> Result<(), MountError> {
         data.retain(|it| !it.starts_with("addr=") && !it.starts_with("ip="));
         data.insert(0, format!("addr={address}"));
     }
-    let data = CString::new(data.join(",")).unwrap_or_default();
-    mount::mount(&**device, at, &**kind, options.flags, &*data)
-        .map_err(|error| explain(file_system, error))
+    let attempt = |version: &str| {
+        let data: Vec<&str> =
+            data.iter().map(|it| if it == ANY_VERSION { version } else { it }).collect();
+        mount::mount(
+            &**device,
+            at,
+            &**kind,
+            options.flags,
+            &*CString::new(data.join(",")).unwrap_or_default(),
+        )
+    };
+    let mut done = attempt("vers=4.2");
+    for older in ["vers=4.1", "vers=4.0", "vers=3,nolock"] {
+        if options.data.contains(&ANY_VERSION)
+            && matches!(
+                done,
+                Err(Errno::PROTONOSUPPORT | Errno::INVAL | Errno::NOENT | Errno::PERM)
+            )
+        {
+            done = attempt(older);
+        }
+    }
+    done.map_err(|error| explain(file_system, error))
 }
 
 /// The address of `server`, because the kernel resolves no names. IPv4 comes first, as in Docker.

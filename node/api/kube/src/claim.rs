@@ -4,37 +4,23 @@ use swarm_model::kind::{Kind, ObjectSpec};
 use swarm_model::name::Name;
 use swarm_model::volume::VolumeSpec;
 
+use crate::binding;
 use crate::claim_template;
 use crate::cursor::Cursor;
-use crate::finding::MISSING;
 use crate::links;
 use crate::names::Names as _;
 use crate::native::{Native, labels};
 use crate::object_index::ObjectIndex;
-use crate::quantity;
-use crate::selector::selects;
 use crate::state::DELETION_CANCELLED;
-
-const CLAIM: &str = "PersistentVolumeClaim";
 
 /// The native volume for a claim; empty if the claim is bound to a PersistentVolume.
 pub(crate) fn volume(world: &ObjectIndex<'_>, root: &Cursor<'_>) -> Vec<Native> {
     claim_template::check_name(world, root);
-    let modes = root.get("spec.accessModes");
-    if modes.texts().iter().any(|mode| mode.ends_with("Many")) {
-        modes.warn("only pods on one node share the data");
+    if world.view.is_tenant(&root.key().home()) && binding::asked(root).is_some() {
+        root.get("spec.volumeName")
+            .refuse("a tenant binds no PersistentVolume: leave it out to get a new volume");
     }
-    if let Some(volume) = bound(world, root) {
-        let others = world.of_kind(CLAIM, None);
-        let shares = |other: &&Cursor<'_>| {
-            other.key() < root.key()
-                && bound(world, other).is_some_and(|it| it.key() == volume.key())
-        };
-        if let Some(other) = others.iter().find(shares) {
-            let (volume, other) = (volume.key().title(), other.key().title());
-            root.get("spec.volumeName")
-                .refuse(format!("is required: {volume} is already bound to {other}"));
-        }
+    if !is_provisioned(world, root) {
         return Vec::new();
     }
     let name = root.key().native(world.view);
@@ -109,54 +95,17 @@ pub(crate) fn has_lost_volume(world: &ObjectIndex<'_>, natives: &[Native]) -> bo
     world.view.object_from(volume.home(), Kind::Volume, volume.name().as_str()).is_none()
 }
 
-/// The PersistentVolume of a claim. This is the volume that the claim names, or else a volume that is reserved for
-/// the claim, or else the only suitable volume in the claim's storage class.
-pub(crate) fn bound<'a>(world: &'a ObjectIndex<'_>, claim: &Cursor<'_>) -> Option<Cursor<'a>> {
-    let (spec, key) = (claim.get("spec"), claim.key());
-    // PersistentVolumes are directories of nodes, and belong to the whole cluster.
-    if world.view.is_tenant(&key.home()) {
-        if spec.get("volumeName").non_empty().is_some() {
-            spec.get("volumeName")
-                .refuse("a tenant binds no PersistentVolume: leave it out to get a new volume");
-        }
-        return None;
+/// Refuses a PersistentVolume that no pod could mount.
+pub(crate) fn check_volume(root: &Cursor<'_>) {
+    let sources =
+        ["hostPath", "local", "nfs"].iter().filter_map(|it| root.get("spec").get(it).given());
+    if sources.count() != 1 && !root.is_recorded() {
+        root.get("spec").refuse("must have one of hostPath, local and nfs");
     }
-    let mut volumes = world.of_kind("PersistentVolume", None);
-    if let Some(name) = spec.get("volumeName").non_empty() {
-        let found = volumes.into_iter().find(|it| it.key().name == name);
-        if found.is_none() {
-            let reason = format!("needs PersistentVolume/{name}: {MISSING}");
-            spec.get("volumeName").refuse(reason);
-        }
-        return found;
-    }
-    let is_reserved = |it: &&Cursor<'_>| {
-        let namespace = it.get("spec.claimRef.namespace").non_empty();
-        it.get("spec.claimRef.name").str() == key.name
-            && namespace.is_none_or(|it| it == key.namespace)
-    };
-    if let Some(found) = volumes.iter().find(is_reserved) {
-        return Some(found.clone());
-    }
-    // A claim without a class gets a native volume instead of a PersistentVolume. A claim that already has a
-    // native volume keeps it.
-    let class = spec.get("storageClassName").text()?;
-    if world.volume(key, &key.native(world.view)).is_some() {
-        return None;
-    }
-    let size = |it: &Cursor<'_>| quantity::units(it.get("spec.capacity.storage").str());
-    let (selector, wanted) = (spec.get("selector"), spec.get("resources.requests.storage"));
-    volumes.retain(|it| {
-        it.get("spec.storageClassName").str() == class
-            && it.get("spec.claimRef").is_empty()
-            && size(it) >= quantity::units(wanted.str())
-            && (selector.node.is_none() || selects(&selector, &it.get("metadata.labels").map()))
-    });
-    // Refuse the claim instead of picking one of the volumes. A later translation could otherwise pick a different
-    // volume, and the pods would then get different data.
-    if let [one, other, ..] = &volumes[..] {
-        let (one, other) = (one.key().title(), other.key().title());
-        spec.get("volumeName").refuse(format!("is required: both {one} and {other} fit"));
-    }
-    volumes.into_iter().next()
+}
+
+/// Whether a claim gets a native volume. Otherwise it is bound to a PersistentVolume, or waits for one.
+pub(crate) fn is_provisioned(world: &ObjectIndex<'_>, claim: &Cursor<'_>) -> bool {
+    binding::name(world, claim.key()).is_none()
+        && (binding::has_native(world, claim.key(), true) || !binding::is_static(world, claim))
 }

@@ -1,7 +1,8 @@
 //! The names of the claims that StatefulSets make from their claim templates, like `data-db-0`.
 //!
 //! Such a claim is a directory in the template's volume, and only the StatefulSet's pod can mount it. This module
-//! refuses other uses of the name, which would get different data.
+//! refuses other uses of the name, which would get different data. A StatefulSet with one pod can use a declared
+//! claim instead.
 
 use swarm_model::kind::Declaration as _;
 use swarm_model::name::Name;
@@ -15,10 +16,44 @@ use crate::object_index::ObjectIndex;
 
 const SET: &str = "StatefulSet";
 
+/// The claim that the first pod of a StatefulSet has for a template.
+pub(crate) fn first_claim(template: &Cursor<'_>) -> Key {
+    let (set, name) = (template.key(), template.get("metadata.name").str());
+    Key::new(
+        "PersistentVolumeClaim",
+        &set.namespace,
+        &format!("{}-0", links::stem_of(&set.name, name)),
+    )
+}
+
+/// Whether a StatefulSet mounts a declared [`first_claim`]. All its pods have the same mounts, so it must have
+/// only one pod, and no data of its own yet.
+pub(crate) fn may_adopt(world: &ObjectIndex<'_>, set: &Cursor<'_>, template: &Cursor<'_>) -> bool {
+    set.get("spec.replicas").count().unwrap_or(1) <= 1
+        && !crate::scaling::is_scaled(world, set)
+        && world
+            .volume(set.key(), &set.key().part(world.view, template.get("metadata.name").str()))
+            .is_none()
+}
+
 /// Refuses a declared claim that has the name of a StatefulSet's claim. The StatefulSet's pod would not get the
 /// declared claim's data.
 pub(crate) fn check_name(world: &ObjectIndex<'_>, claim: &Cursor<'_>) {
     let key = claim.key();
+    let sets = links::stem(&key.name)
+        .into_iter()
+        .flat_map(|it| world.linked(&links::claims(&key.namespace, it)));
+    for set in sets {
+        if set
+            .get("spec.volumeClaimTemplates")
+            .items()
+            .iter()
+            .any(|it| first_claim(it) == *key && may_adopt(world, &set, it))
+        {
+            return;
+        }
+    }
+
     if let Some((set, volume)) = source(world, &key.namespace, &key.name) {
         claim.get("metadata.name").refuse(format!(
             "not supported: {set} has a claim of this name in the volume {volume}, and its pods cannot use a \

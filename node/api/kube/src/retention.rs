@@ -44,12 +44,34 @@ fn retained(world: &ObjectIndex<'_>, key: &Key) -> BTreeSet<Name> {
         }
         _ => return BTreeSet::new(),
     };
+    // A user may have changed the policy of the PersistentVolume that stands for the claim's volume.
+    let is_kept = |name: &str| {
+        let shown = Key::new(
+            "PersistentVolume",
+            "",
+            &crate::binding::provisioned_name(&key.namespace, name),
+        );
+        world
+            .get(&shown)
+            .is_some_and(|it| it.get("spec.persistentVolumeReclaimPolicy").str() == "Retain")
+    };
+    let is_changed = |claim: &Cursor<'_>| match key.kind.as_str() {
+        "StatefulSet" => {
+            let stem = crate::links::stem_of(&key.name, claim.get("metadata.name").str());
+            let all = world
+                .of_kind("PersistentVolume", None)
+                .into_iter()
+                .filter_map(|it| crate::binding::provisioned_for(&it.key().name));
+            all.filter(|it| crate::links::stem(&it.name) == Some(&stem)).any(|it| is_kept(&it.name))
+        }
+        _ => is_kept(&key.name),
+    };
     let mut classes = world.of_kind("StorageClass", None);
     classes.retain(|class| class.get("reclaimPolicy").str() == "Retain");
     let is_marked = |name: &Name| world.volume(key, name).is_some_and(|it| it.retained.is_some());
     claims
         .into_iter()
-        .filter(|(name, claim)| is_marked(name) || keeps(&classes, claim))
+        .filter(|(name, claim)| is_marked(name) || keeps(&classes, claim) || is_changed(claim))
         .map(|(name, _)| name)
         .collect()
 }

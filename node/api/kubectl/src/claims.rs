@@ -41,9 +41,18 @@ pub(crate) fn owner(owner: &Owner) -> Option<[&str; 3]> {
     owner.resource.as_ref().map(|it| [&*it.kind, &it.namespace, &it.name])
 }
 
+/// The `claimRef` of a claim's PersistentVolume.
+pub(crate) fn reference(claim: &Value) -> Value {
+    let mut reference = serde_json::json!({"kind": CLAIM, "apiVersion": "v1"});
+    for field in ["namespace", "name", "uid"] {
+        reference[field] = claim["metadata"][field].clone();
+    }
+    reference
+}
+
 /// The volumes that were made from manifests, with their owners.
 pub(crate) fn volumes(snapshot: &Snapshot) -> impl Iterator<Item = (&Object, [&str; 3])> {
-    let volumes = snapshot.view.objects_of(Kind::Volume);
+    let volumes = snapshot.volumes.iter();
     volumes.filter_map(|it| Some((&**it, owner(it.spec.owner())?)))
 }
 
@@ -99,7 +108,7 @@ pub(crate) fn members(snapshot: &Snapshot) -> Vec<Member<'_>> {
 
 /// The StatefulSet claim that the request's `target` refers to.
 pub(crate) fn member<'a>(snapshot: &'a Snapshot, target: &Target) -> Option<Member<'a>> {
-    if target.resource.kind != CLAIM {
+    if target.resource.kind() != CLAIM {
         return None;
     }
     members(snapshot)

@@ -35,7 +35,13 @@ pub(super) struct Records {
 fn change_of(view: &View, new: &ResourceSpec) -> ObjectChange {
     match view.resources.get(&new.key).map(|it| &it.spec) {
         None => ObjectChange::Created,
-        Some(old) if old.body == new.body && old.waits == new.waits => ObjectChange::Unchanged,
+        Some(old)
+            if old.body == new.body
+                && old.waits == new.waits
+                && swarm_kube::binding::is_same(old, new) =>
+        {
+            ObjectChange::Unchanged
+        }
         Some(_) => ObjectChange::Updated,
     }
 }

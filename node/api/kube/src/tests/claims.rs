@@ -183,3 +183,47 @@ fn claim_for_one_pod_refuses_a_second_one() {
         assert!(refused.contains("allows only one pod"), "{refused}");
     }
 }
+
+#[test]
+fn an_nfs_volume_is_a_share_with_its_options() {
+    let pods = |source: &str| {
+        web(
+            "volumeMounts: [{name: a, mountPath: /a}]",
+            &format!("volumes: [{{name: a, {source}}}]"),
+        )
+    };
+    let nfs = "nfs: {server: nas, path: /export, readOnly: true}";
+    let bound = pods("persistentVolumeClaim: {claimName: a}")
+        + &object("PersistentVolumeClaim", "a", "spec: {volumeName: a}")
+        + &object(
+            "PersistentVolume",
+            "a",
+            &format!("spec: {{{nfs}, mountOptions: [hard, nfsvers=3]}}"),
+        );
+    for (text, options) in [(pods(nfs), "vers=auto"), (bound, "hard,nfsvers=3")] {
+        let service = super::service(&text);
+        let volume = service.task_template.runtime.program().volumes().next().expect("is mounted");
+        let share = volume.file_system.as_ref().expect("is a share");
+        assert_eq!(
+            (&*share.device, &*share.options, volume.read_only),
+            ("nas:/export", options, true)
+        );
+    }
+}
+
+#[test]
+fn a_claim_of_an_earlier_release_keeps_its_volume_when_a_better_one_comes() {
+    let volume = |name, size| {
+        let spec = format!("spec: {{capacity: {{storage: {size}}}, hostPath: {{path: /{name}}}}}");
+        object("PersistentVolume", name, &spec)
+    };
+    let mut state = State::default();
+    let claim = object("PersistentVolumeClaim", "a", "spec: {storageClassName: ''}");
+    apply(&mut state, &(volume("old", 9) + &claim));
+    let key = crate::names::Key::new("PersistentVolumeClaim", "default", "a");
+    let mut record = state.resources.get(&key).expect("is stored").as_ref().clone();
+    record.spec.links.retain(|it| !it.starts_with("binds"));
+    state.resources.put(record.into());
+    apply(&mut state, &volume("new", 1));
+    assert_eq!(crate::binding::volume_of(&state.view(), &key).as_deref(), Some("old"));
+}
