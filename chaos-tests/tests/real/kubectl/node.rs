@@ -77,6 +77,36 @@ impl Node {
         Ok(node)
     }
 
+    /// Starts the managers `one`, `two` and `three` at 10.66.0.1 to 10.66.0.3, without images. 10.66.0.4 is a machine
+    /// outside of the cluster. `on NUMBER COMMAND` runs a command on a machine, counted from 0.
+    pub(super) fn on_three_machines() -> Result<Self> {
+        let (site, mut cluster) = (Site::build(4)?, Cluster::empty()?);
+        let shell = Shell::new(cluster.scratch(), &site.network("0"))?;
+        let (mut verb, enter) =
+            ("init".to_owned(), format!("--net=/run/netns/{}", site.network("")));
+        for (at, name) in ["one", "two", "three"].into_iter().enumerate() {
+            let daemon = cluster.add_place()?;
+            daemon.wrap(vec!["nsenter".to_owned(), format!("{enter}{at}")]);
+            daemon.spawn(
+                &format!("{verb} --foreground --name {name}").split(' ').collect::<Vec<_>>(),
+            )?;
+            shell.block_on(daemon.serving())?;
+            shell.soon_says("swarm node ls", &format!("{name} .*Ready"))?;
+            verb = format!(
+                "join --token {} 10.66.0.1",
+                shell.run("swarm join-token --quiet manager")?
+            );
+        }
+        shell.write("bin/on", format!("#!/bin/bash\nexec nsenter {enter}$1 \"${{@:2}}\""))?;
+        shell.run("chmod +x bin/on; umask 077; swarm kubeconfig >.kube/config")?;
+        Ok(Self { cluster, shell, _site: site })
+    }
+
+    /// Ends the daemon with this number with SIGTERM.
+    pub(super) fn stop_daemon(&mut self, number: usize) -> Result<()> {
+        self.shell.block_on(self.cluster.node(number).stop()).map(drop)
+    }
+
     fn start_daemon(&mut self, arguments: &str) -> Result<()> {
         let daemon = self.cluster.add_place()?;
         daemon.wrap(self.shell.wrapper());
@@ -86,10 +116,16 @@ impl Node {
 
     /// Adds the worker `two` on the same machine, with the data directory `n1`.
     pub(super) fn add_worker(&mut self) -> Result<()> {
+        self.add_worker_named("two")
+    }
+
+    /// The same as [`Self::add_worker`], with another host name.
+    pub(super) fn add_worker_named(&mut self, name: &str) -> Result<()> {
         let token = self.run("swarm join-token --quiet worker")?;
-        let own = "--name two --advertise-addr 127.0.0.1:2378 --listen-addr 127.0.0.1:2378";
+        let own =
+            format!("--name {name} --advertise-addr 127.0.0.1:2378 --listen-addr 127.0.0.1:2378");
         self.start_daemon(&format!("join --foreground {own} --token {token} 127.0.0.1:2377"))?;
-        self.soon_says("swarm --data-dir n1 node ls", "two .*Ready")
+        self.soon_says("swarm --data-dir n1 node ls", &format!("{name} .*Ready"))
     }
 
     /// Ends the manager's daemon with SIGTERM.
