@@ -198,8 +198,8 @@ pub fn of_word(word: &str) -> Option<Resource> {
 /// The plural of a Kubernetes kind, such as `ingresses` for `Ingress`.
 pub fn plural(kind: &str) -> String {
     let name = kind.to_lowercase();
-    match name.strip_suffix("cy") {
-        Some(stem) => format!("{stem}cies"),
+    match name.strip_suffix('y').filter(|stem| stem.ends_with(['c', 't'])) {
+        Some(stem) => format!("{stem}ies"),
         None if name == "endpoints" => name,
         None if name.ends_with('s') => name + "es",
         None => name + "s",
@@ -221,7 +221,11 @@ const KUBERNETES: [(&str, &str, &str); 23] = [
     ("policy", "poddisruptionbudgets", ""),
     ("networking.k8s.io", "ingresses networkpolicies", "ingressclasses"),
     ("discovery.k8s.io", "endpointslices", ""),
-    ("storage.k8s.io", "", "storageclasses csidrivers csinodes volumeattachments"),
+    (
+        "storage.k8s.io",
+        "csistoragecapacities",
+        "storageclasses csidrivers csinodes volumeattachments",
+    ),
     ("certificates.k8s.io", "", "certificatesigningrequests"),
     ("authentication.k8s.io", "", "tokenreviews selfsubjectreviews"),
     (

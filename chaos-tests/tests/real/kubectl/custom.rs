@@ -177,12 +177,13 @@ fn rights_hold(node: &Node) -> Result<()> {
         binding("ClusterRoleBinding", "'system:auth-delegator'"),
     ];
     node.apply(&all.concat(), "created")?;
+    node.run("swarm update --api-listen on")?;
     let token = node.run("kubectl create token robot")?;
-    let get = |path: &str| format!("curl -sk --oauth2-bearer {token} https://127.0.0.1:6443{path}");
+    let get = |path: &str| format!("curl -sk --oauth2-bearer {token} https://127.0.0.1:2377{path}");
     let send = |path: &str, body: &str| format!("{} -H content-type:{JSON} -d '{body}'", get(path));
     let patch =
         |path: &str, body| send(path, body).replace(JSON, "application/merge-patch+json -X PATCH");
-    node.says(&get("/apis/zoo.test/v1"), "mice/status")?;
+    node.soon_says(&get("/apis/zoo.test/v1"), "mice/status")?;
     node.says(&get(MICE), "may not list mice")?;
     let review =
         r#"{"spec": {"user": "a", "resourceAttributes": {"verb": "get", "resource": "pods"}}}"#;

@@ -35,8 +35,8 @@ const fn kind(name: &'static str, versions: &'static str, effect: Effect) -> Kin
     Kind { name, versions, effect }
 }
 
-/// All known kinds. For each kind that is neither [plain](is_plain) nor refused, `table/fields.txt` lists the fields under
-/// the kind's name.
+/// All known kinds. For each kind that is neither [plain](is_plain) nor refused, `table/fields.txt` lists the
+/// fields under the kind's name.
 pub(crate) const KINDS: &[Kind] = &[
     kind("Deployment", "apps/v1", REPLICATED),
     kind("ReplicaSet", "apps/v1", REPLICATED),
@@ -79,6 +79,7 @@ pub(crate) const KINDS: &[Kind] = &[
     kind("RuntimeClass", "node.k8s.io/v1", Differs("stored; all pods use the built-in runtime")),
     kind("CSIDriver", "storage.k8s.io/v1", NO_CSI),
     kind("CSINode", "storage.k8s.io/v1", NO_CSI),
+    kind("CSIStorageCapacity", "storage.k8s.io/v1", NO_CSI),
     kind("VolumeAttachment", "storage.k8s.io/v1", NO_CSI),
     kind(
         "CertificateSigningRequest",

@@ -11,7 +11,7 @@ const SHORT_NAMES: &str = "ConfigMap=cm CronJob=cj CustomResourceDefinition=crd 
     DaemonSet=ds Deployment=deploy Endpoints=ep Event=ev HorizontalPodAutoscaler=hpa Ingress=ing \
     LimitRange=limits Namespace=ns NetworkPolicy=netpol Node=no PersistentVolume=pv PersistentVolumeClaim=pvc \
     Pod=po PodDisruptionBudget=pdb PriorityClass=pc ReplicaSet=rs ReplicationController=rc ResourceQuota=quota \
-    Service=svc ServiceAccount=sa StatefulSet=sts StorageClass=sc";
+    Service=svc ServiceAccount=sa StatefulSet=sts StorageClass=sc CertificateSigningRequest=csr";
 const CATEGORIES: &str = "Pod=all Service=all DaemonSet=all Job=all CronJob=all HorizontalPodAutoscaler=all \
     Deployment=all StatefulSet=all ReplicaSet=all ReplicationController=all APIService=api-extensions \
     CustomResourceDefinition=api-extensions MutatingWebhookConfiguration=api-extensions \

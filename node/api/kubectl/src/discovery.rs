@@ -52,7 +52,9 @@ pub(crate) fn answer(call: &Call, path: &[&str]) -> Option<Reply> {
     let mut groups = versions.chunk_by(|one, other| split(one).0 == split(other).0);
     let (kind, mut document) = match path {
         [_] if accepted.contains(AGGREGATED) => {
-            let mut list = json!({"kind": "APIGroupDiscoveryList", "apiVersion": "apidiscovery.k8s.io/v2", "metadata": {}});
+            let mut list = json!({
+                "kind": "APIGroupDiscoveryList", "apiVersion": "apidiscovery.k8s.io/v2", "metadata": {},
+            });
             list["items"] = groups.map(|it| aggregated(&catalog, it)).collect();
             return Some(reply::stream(AGGREGATED, futures::stream::iter([list.to_string()])));
         }
@@ -84,7 +86,10 @@ fn aggregated(catalog: &Catalog, versions: &[&str]) -> Value {
         let base = |it: &Value, field: &str, name: &str| {
             let [group, version] = [("group", group), ("version", version)]
                 .map(|own| it[own.0].as_str().unwrap_or(own.1));
-            json!({field: name, "verbs": it["verbs"], "responseKind": {"group": group, "version": version, "kind": it["kind"]}})
+            json!({
+                field: name, "verbs": it["verbs"],
+                "responseKind": {"group": group, "version": version, "kind": it["kind"]},
+            })
         };
         let resource = |it: &Value| {
             let name = Some(text(&it["name"])).filter(|it| !it.contains('/'))?;
@@ -106,7 +111,10 @@ fn aggregated(catalog: &Catalog, versions: &[&str]) -> Value {
             }
             Some(shown)
         };
-        json!({"version": version, "freshness": "Current", "resources": entries.iter().filter_map(resource).collect::<Value>()})
+        json!({
+            "version": version, "freshness": "Current",
+            "resources": entries.iter().filter_map(resource).collect::<Value>(),
+        })
     };
     json!({"metadata": {"name": split(versions[0]).0}, "versions": versions.iter().map(one).collect::<Value>()})
 }

@@ -41,7 +41,7 @@ impl Item {
         let Some(rest) = member(text, "metadata").filter(|it| it.starts_with("{\"")) else {
             return Self::of(view, "", crate::stored::object(resource));
         };
-        let (id, created) = (resource.id, resource.meta.created_at);
+        let (id, created) = (resource.id, crate::protobuf::time(resource.meta.created_at));
         Some(Self {
             key: Self::key(&key.namespace, &key.name),
             version: resource.meta.version.0,

@@ -1,4 +1,4 @@
-//! `kubectl auth can-i`, `whoami` and the access reviews of programs, answered by the function that decides requests.
+//! `kubectl auth can-i`, `whoami` and access reviews, answered by the function that decides requests.
 
 use http::StatusCode;
 use serde_json::{Value, json};
@@ -132,8 +132,9 @@ pub(crate) fn of_subject(call: &Call, place: Option<&str>) -> Result<Reply, Erro
     if place.is_some()
         && (action.namespace.as_ref().map(Namespace::as_str) != place || !path.is_empty())
     {
-        return Err(Error::bad(
-            "spec.resourceAttributes.namespace must match the namespace of the request",
+        return Err(Error::new(
+            StatusCode::UNPROCESSABLE_ENTITY,
+            "spec.resourceAttributes.namespace: must match metadata.namespace",
         ));
     }
     let rights = rights_of(call, &user, &groups);

@@ -79,6 +79,7 @@ pub(crate) fn convert(mut object: Value, version: &str) -> Value {
                 fields.insert(to.to_owned(), value);
             }
         }
+        fields.retain(|_, it| version == "v1" || it != "");
         return object;
     }
     let Some(Value::Object(spec)) = object.get_mut("spec") else { return object };

@@ -47,7 +47,9 @@ pub(super) async fn reconcile(
     for name in EXTENSIONS {
         let label = name.replace("system:", &format!("{RBAC}/"));
         let rule = json!({"clusterRoleSelectors": [{"matchLabels": {label: "true"}}]});
-        let role = json!({"apiVersion": version, "kind": KIND, "metadata": {"name": name}, "aggregationRule": rule});
+        let role = json!({
+            "apiVersion": version, "kind": KIND, "metadata": {"name": name}, "aggregationRule": rule,
+        });
         roles.entry(name).or_insert(role);
     }
     let mut result = Ok(None);

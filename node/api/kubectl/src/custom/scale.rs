@@ -28,7 +28,9 @@ pub(crate) fn scale(version: &Version, object: &Value) -> Result<Value, Error> {
     }
     let [wanted, actual] =
         [SPEC, STATUS].map(|it| find(version, it, object).and_then(Value::as_u64).unwrap_or(0));
-    let mut scale = json!({"kind": "Scale", "apiVersion": "autoscaling/v1", "spec": {}, "status": {"replicas": actual}});
+    let mut scale = json!({
+        "kind": "Scale", "apiVersion": "autoscaling/v1", "spec": {}, "status": {"replicas": actual},
+    });
     for name in ["name", "namespace", "uid", "resourceVersion", "creationTimestamp"] {
         if let Some(value) = object["metadata"].get(name) {
             scale["metadata"][name] = value.clone();

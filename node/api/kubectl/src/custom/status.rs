@@ -29,7 +29,9 @@ fn set_condition(status: &mut Value, name: &str, is_true: bool, reason: &str, me
     let same = all.iter().find(|it| it["type"] == name && it["status"] == truth);
     let now = || crate::protobuf::time(SystemClock.now()).into();
     let since = same.map_or_else(now, |it| it["lastTransitionTime"].clone());
-    let new = json!({"type": name, "status": truth, "reason": reason, "message": message, "lastTransitionTime": since});
+    let new = json!({
+        "type": name, "status": truth, "reason": reason, "message": message, "lastTransitionTime": since,
+    });
     match all.iter_mut().find(|it| it["type"] == name) {
         Some(old) => *old = new,
         None => all.push(new),
