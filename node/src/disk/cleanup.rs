@@ -35,11 +35,12 @@ pub(crate) fn is_cleanup(view: &View, op: &Op) -> bool {
             ),
             Edit::Namespace(edit) => matches!(**edit, NamespaceEdit::Remove(_)),
             Edit::UpdateService { id, spec, .. } => stops_tasks(view, *id, spec),
-            // A client marks a volume first, and removes it when its users are gone.
+            // A client marks a volume or a resource first, and removes it when its users are gone.
             Edit::UpdateObject { spec, .. } => spec.kind() == Kind::Volume,
+            Edit::PutResource { spec, .. } => spec.links.iter().any(|it| it == "terminating"),
             Edit::CreateObject { .. }
             | Edit::CreateService { .. }
-            | Edit::PutResource { .. }
+            | Edit::Amend(_)
             | Edit::Require { .. } => false,
         };
         let creates = |edit: &Edit| matches!(edit, Edit::CreateService { .. });

@@ -4,6 +4,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use imbl::ordmap::DiffItem;
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
@@ -15,7 +16,7 @@ use crate::namespace::Namespace;
 /// The identity of a resource.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ResourceKey {
-    /// The kind, like `Deployment`. A kind that is not built in has its group as a suffix: `KIND.GROUP`.
+    /// The kind, like `Deployment`. A kind that is not built in is `PLURAL.GROUP`.
     pub kind: String,
     /// Empty for kinds without namespaces.
     pub namespace: String,
@@ -79,6 +80,7 @@ pub struct Resources {
     links: OrdSet<(Arc<str>, Arc<ResourceKey>)>,
     parts: OrdSet<(ResourceKey, Arc<ResourceKey>)>,
     bytes: OrdMap<String, u64>,
+    all_bytes: u64,
 }
 
 fn size(spec: &ResourceSpec) -> u64 {
@@ -94,6 +96,25 @@ impl Resources {
     /// All resources, by kind, namespace and name.
     pub fn all(&self) -> &OrdMap<Arc<ResourceKey>, Arc<Resource>> {
         &self.by_key
+    }
+
+    /// The namespaces that have resources, and the empty name if the cluster itself has some.
+    pub fn namespaces(&self) -> impl Iterator<Item = &str> {
+        self.bytes.keys().map(String::as_str)
+    }
+
+    /// The estimated size of all resources.
+    pub fn bytes(&self) -> u64 {
+        self.all_bytes
+    }
+
+    /// The old and the new form of each resource that differs from `old`. The cost follows the differences.
+    pub fn changed_since<'a>(&'a self, old: &'a Self) -> Vec<&'a Arc<Resource>> {
+        let forms = old.by_key.diff(&self.by_key).flat_map(|change| match change {
+            DiffItem::Add(_, it) | DiffItem::Remove(_, it) => [Some(it), None],
+            DiffItem::Update { old, new } => [Some(old.1), Some(new.1)],
+        });
+        forms.flatten().collect()
     }
 
     /// One resource.
@@ -139,6 +160,7 @@ impl Resources {
         self.links.extend(resource.spec.links.iter().map(|it| (Arc::from(&**it), key.clone())));
         self.parts.extend(resource.spec.owner.clone().map(|it| (it, key.clone())));
         *self.bytes.entry(key.namespace.clone()).or_default() += size(&resource.spec);
+        self.all_bytes += size(&resource.spec);
         self.by_key.insert(key, resource);
     }
 
@@ -148,6 +170,7 @@ impl Resources {
         let left =
             self.bytes.remove(&key.namespace).unwrap_or(0).saturating_sub(size(&resource.spec));
         self.bytes.extend((left > 0).then(|| (key.namespace.clone(), left)));
+        self.all_bytes -= size(&resource.spec);
         for link in &resource.spec.links {
             self.links.remove(&(Arc::from(&**link), key.clone()));
         }

@@ -16,6 +16,9 @@ use crate::spec_error::SpecError;
 
 /// Maximum size of a secret in bytes.
 pub const SECRET_BYTES_MAX: usize = 500 * 1024;
+/// The limit for a secret that is made from a resource. Members before version 0.10.0 refuse such a secret if it
+/// is over [`SECRET_BYTES_MAX`], so it must not be proposed while the cluster has one.
+const OWNED_BYTES_MAX: usize = 1 << 20;
 /// Maximum number of bytes that sealing (encryption) adds to a secret.
 const SEALED_MORE: usize = 1024;
 
@@ -62,15 +65,18 @@ impl SecretSpec {
         spec
     }
 
+    fn bytes_max(&self) -> usize {
+        if self.owner.resource.is_some() { OWNED_BYTES_MAX } else { SECRET_BYTES_MAX }
+    }
+
     /// Checks the content before it is sealed.
     ///
     /// # Errors
     /// When the content is too long.
     pub fn validate_content(&self) -> Result<(), SpecError> {
-        let length = self.data.as_slice().len();
-        if length > SECRET_BYTES_MAX {
-            let reason =
-                format!("{length} bytes are more than the {SECRET_BYTES_MAX} a secret may have");
+        let (length, most) = (self.data.as_slice().len(), self.bytes_max());
+        if length > most {
+            let reason = format!("{length} bytes are more than the {most} a secret may have");
             return Err(SpecError::new("Data", reason));
         }
         Ok(())
@@ -92,7 +98,7 @@ impl Named for SecretSpec {
     }
 
     fn validate(&self) -> Result<(), SpecError> {
-        if self.data.as_slice().len() > SECRET_BYTES_MAX + SEALED_MORE {
+        if self.data.as_slice().len() > self.bytes_max() + SEALED_MORE {
             return self.validate_content();
         }
         validate_labels("Labels", &self.all_labels())
