@@ -159,8 +159,8 @@ async fn objects_of_kubernetes_set_the_level_and_the_quota_of_a_namespace() -> R
     )
     .await?;
     it.says(
-        "kubectl -n blog create quota q --hard=pods=1,limits.memory=1Gi,secrets=2",
-        "secrets is not enforced",
+        "kubectl -n blog create quota q --hard=pods=1,limits.memory=1Gi,requests.storage=2Gi",
+        "storage is not enforced",
     )
     .await?;
     it.fails("kubectl -n blog create deploy web --image app:1 --replicas 2", "tasks: needs 2 more")

@@ -15,12 +15,12 @@ fn unsupported_input_is_explained_and_refused() -> Result<()> {
     with_node(&[], |node| {
         for (field, note) in [
             (
-                "deployment.spec.template.spec.hostPID",
-                "Refused: each container has its own processes",
+                "deployment.spec.template.spec.runtimeClassName",
+                "Refused: there is one container runtime",
             ),
-            ("pod.spec.containers", "Differs from Kubernetes: the first one"),
+            ("deployment.spec.revisionHistoryLimit", "Differs from Kubernetes: at least one"),
             ("cronjob --recursive", r"image\s+<string> -required-"),
-            ("ingress.spec.rules", "has no effect: no HTTP router"),
+            ("ingress", "served by an ingress controller"),
         ] {
             node.says(&format!("kubectl explain {field}"), note)?;
         }
@@ -42,8 +42,12 @@ fn bad_manifests_are_refused(node: &Node, web: &str) -> Result<()> {
         &workload("Deployment", "other", IDLE, "replica: 1"),
         r#"BadRequest.*strict decoding error: unknown field "spec.replica" \(did you mean replicas"#,
     )?;
-    let custom = object("apiextensions.k8s.io/v1", "CustomResourceDefinition", "a.example.com", "");
-    check("kubectl apply", &custom, "kind: not supported: there is no API")?;
+    let custom = object("apiregistration.k8s.io/v1", "APIService", "v1.example.com", "");
+    check("kubectl apply", &custom, "no aggregated APIs: use a CustomResourceDefinition")?;
+    let driver = object("storage.k8s.io/v1", "CSIDriver", "a", "");
+    check("kubectl create", &driver, "no CSI plug-ins: use the default StorageClass")?;
+    let plugin = super::manifests::pod("net", IDLE, "volumes: [{name: a, hostPath: {path: /etc/cni/net.d}}]");
+    check("swarm apply", &plugin, "no CNI plug-ins: the pod network")?;
     let old = web.replace("apps/v1", "extensions/v1beta1");
     check(
         "kubectl apply",
@@ -52,8 +56,8 @@ fn bad_manifests_are_refused(node: &Node, web: &str) -> Result<()> {
     )?;
     let widget = object("example.com/v1", "Widget", "a", "");
     check("kubectl apply", &widget, r#"no matches for kind "Widget""#)?;
-    let endpoints = object("v1", "Endpoints", "a", "");
-    check("kubectl create", &endpoints, "Endpoints is read-only: a Service only routes")?;
+    let machine = object("v1", "Node", "a", "");
+    check("kubectl create", &machine, "Node is read-only: nodes join with")?;
     let staged = object("v1", "ConfigMap", "plain, namespace: stage", "");
     check("swarm apply -n prod", &staged, "ConfigMap/plain is in the namespace stage, not in prod")
 }
@@ -63,9 +67,9 @@ fn bad_requests_are_refused(node: &Node, web: &str) -> Result<()> {
     let answer = node.send("POST", removed, JSON, b"{}")?;
     matches(&answer, "was removed from Kubernetes: use apps/v1.*NotFound")?;
     let answer = node.send("POST", "/apis/example.com/v1/widgets", JSON, b"{}")?;
-    matches(&answer, "custom resources need an operator.*NotFound")?;
+    matches(&answer, "could not find the requested resource.*NotFound")?;
     let answer = node.send("PATCH", "deployments/web", APPLY, web.as_bytes())?;
-    matches(&answer, "fieldManager must have.*BadRequest")?;
+    matches(&answer, "fieldManager must have.*Invalid")?;
     let options = br#"{"preconditions": {"uid": "other"}}"#;
     let answer = node.send("DELETE", "deployments/web", JSON, options)?;
     matches(&answer, "Precondition failed.*Conflict")?;

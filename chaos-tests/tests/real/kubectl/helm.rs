@@ -44,7 +44,8 @@ fn a_chart_is_installed_upgraded_rolled_back_tested_and_uninstalled() -> Result<
         }
         node.says("kubectl -n store logs shop-site-test-connection", "index.html.* saved")?;
         release("uninstall shop", "uninstalled")?;
-        node.soon_says("kubectl -n store get deploy,svc,sa,secrets", "No resources found")?;
+        let left = "kubectl -n store get deploy,svc,sa,secrets -o name | xargs";
+        node.soon_says(left, "^serviceaccount/default$")?;
         node.delete("namespace/store")
     })
 }

@@ -153,7 +153,7 @@ fn generated_objects_are_stored_as_kubectl_prints_them() -> Result<()> {
         node.says("kubectl get hpa/web -o yaml", "averageUtilization: 70")?;
         node.soon_says("kubectl logs job/typed-job", "^typed$")?;
         let external = "kubectl create service externalname away --external-name shop.example";
-        node.refuses(external, "externalName: not supported")?;
+        node.says(external, "created")?;
         let ingress = "kubectl create ingress front --class edge --rule shop.example/=front:80,tls";
         node.says(ingress, "created")?;
         node.says("kubectl get ingress", "^front +edge +shop.example +<none> +80, 443 ")?;

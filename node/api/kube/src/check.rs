@@ -13,6 +13,10 @@ use crate::table::{Effect, Field, TYPES};
 /// Reports each field that is unknown, missing, of the wrong type, without effect or refused. Returns whether the
 /// kind is supported.
 pub(crate) fn object(root: &Cursor<'_>) -> bool {
+    // The node checks a custom resource against its definition.
+    if root.key().kind.contains('.') {
+        return true;
+    }
     let kind = match kinds::find(&root.key().kind, root.get("apiVersion").str()) {
         Ok(kind) => kind,
         Err((field, reason)) => {
@@ -26,12 +30,21 @@ pub(crate) fn object(root: &Cursor<'_>) -> bool {
             return false;
         }
         Effect::Ignored(reason) => root.warn(format!("has no effect: {reason}")),
-        Effect::Same | Effect::Differs(_) => value(root, kind.name),
+        Effect::Same | Effect::Differs(_) if TYPES.contains_key(kind.name) => {
+            value(root, kind.name)
+        }
+        // The API server checks the other kinds against their schemas.
+        Effect::Same | Effect::Differs(_) => {}
     }
-    crate::dependents::check(root);
-    names(root, kind.versions == kinds::RBAC || matches!(kind.effect, Effect::Ignored(_)));
+    names(root, kind.versions == kinds::RBAC || !TYPES.contains_key(kind.name));
     label_values(root);
     label_values(&template(root));
+    for volume in template(root).get("spec.volumes").items() {
+        let path = volume.get("hostPath.path");
+        if path.str().contains("/cni/net.d") {
+            path.refuse("there are no CNI plug-ins: the pod network and NetworkPolicy are built in");
+        }
+    }
     true
 }
 
@@ -66,7 +79,7 @@ fn names(root: &Cursor<'_>, is_free: bool) {
 }
 
 /// Checks a value against `form`, which is its type in the table. Messages never quote the values of a Secret.
-fn value(at: &Cursor<'_>, form: &str) {
+pub(crate) fn value(at: &Cursor<'_>, form: &str) {
     let Some(node) = at.node else { return };
     let is_object = matches!(node.value, Value::Fields(_));
     let (is_valid, expected) = if let Some(form) = form.strip_prefix("[]") {

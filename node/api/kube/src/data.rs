@@ -74,6 +74,7 @@ pub(crate) fn secrets(view: &View, root: &Cursor<'_>) -> Vec<Native> {
         if key == ".dockerconfigjson" && view.is_tenant(&root.key().home()) {
             spec.registry = Some(ANY_REGISTRY.to_owned());
         }
+        spec.owner.resource = Some(root.key().clone().into());
         if let Err(error) = spec.validate_content() {
             root.refuse(format!("key {key}: {}", error.reason));
         }

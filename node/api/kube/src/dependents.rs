@@ -11,11 +11,3 @@ pub(crate) fn owner(root: &Cursor<'_>) -> Option<Key> {
     let name = reference.get("name").non_empty()?.to_owned();
     Some(Key { kind: kind.to_owned(), namespace: key.namespace.clone(), name })
 }
-
-/// Warns if the object has owner references, unless it is a Job whose only owner is a CronJob.
-pub(crate) fn check(root: &Cursor<'_>) {
-    let references = root.get("metadata.ownerReferences");
-    if !references.is_empty() && owner(root).is_none() {
-        references.warn("has no effect: only the Jobs of a CronJob are deleted with their owner");
-    }
-}

@@ -22,24 +22,42 @@ pub fn inside(namespace: &str) -> String {
     format!("in {namespace}")
 }
 
+/// The objects that are marked for deletion.
+pub const TERMINATING: &str = "terminating";
+/// The objects that the cluster has created, and that no user has changed.
+pub const PROVIDED: &str = "provided";
+/// Followed by a uid: the objects that have this owner.
+pub const OWNED_BY: &str = "owned by ";
+
+/// The links that objects of any kind have.
+pub fn of_json(key: &Key, object: &serde_json::Value) -> BTreeSet<String> {
+    let metadata = &object["metadata"];
+    let owners = metadata["ownerReferences"].as_array().into_iter().flatten();
+    let mut links: BTreeSet<String> =
+        owners.filter_map(|it| Some([OWNED_BY, it["uid"].as_str()?].concat())).collect();
+    links.extend(metadata["deletionTimestamp"].is_string().then(|| TERMINATING.to_owned()));
+    links.insert(inside(&key.namespace));
+    links
+}
+
+/// Whether the cluster has created the object, and no user has changed it.
+pub fn is_provided(spec: &swarm_model::resource::ResourceSpec) -> bool {
+    spec.links.iter().any(|it| it == PROVIDED)
+}
+
 /// The objects of a set.
 pub fn member_of(set: &str) -> String {
     format!("set {set}")
 }
 
 /// The objects that name the object `key`.
-pub(crate) fn uses(key: &Key) -> String {
+pub fn uses(key: &Key) -> String {
     format!("uses {key}")
 }
 
 /// The workloads whose pods have a label.
 pub(crate) fn has(namespace: &str, (key, value): Label<'_>) -> String {
     format!("has {namespace} {key}={value}")
-}
-
-/// The metadata of pods that got a label after their start.
-pub(crate) fn added(namespace: &str, key: &str, value: &str) -> String {
-    format!("added {namespace} {key}={value}")
 }
 
 /// The Services and budgets that require a label, or none. Each has this link for only one of its labels.

@@ -66,7 +66,7 @@ pub fn namespace_settings<'a>(
             .as_object()
             .into_iter()
             .flat_map(Map::keys)
-            .filter(|it| used(it, Amounts::default()).is_none());
+            .filter(|it| used(it, Amounts::default()).is_none() && counted_kind(it).is_none());
         warnings
             .extend(unknown.map(|it| format!("ResourceQuota {}: {it} is not enforced", key.name)));
         Objects { old, present }.apply(spec);
@@ -137,6 +137,7 @@ fn hard<'a>(quota: &'a Value, name: &str) -> Option<&'a Value> {
     spec["hard"]
         .get(name)
         .or_else(|| spec["hard"].get(name.strip_prefix("requests.")?))
+        .or_else(|| spec["hard"].get(format!("count/{name}")))
         .filter(|_| !has_scopes)
 }
 
@@ -160,14 +161,32 @@ fn used(key: &str, all: Amounts) -> Option<String> {
         "limits.memory" => bytes(all.memory),
         "cpu" | "requests.cpu" => cpu(all.reserved_cpu),
         "memory" | "requests.memory" => bytes(all.reserved_memory),
-        "pods" => all.tasks.to_string(),
+        "pods" | "count/pods" => all.tasks.to_string(),
         _ => return None,
     })
 }
 
-/// The status of a ResourceQuota whose namespace uses `all`.
-pub fn quota_status(quota: &Value, all: Amounts) -> Value {
+/// The stored kind whose objects a key of `spec.hard` counts, like `secrets` or `count/jobs.batch`.
+pub fn counted_kind(key: &str) -> Option<&str> {
+    let name = key.strip_prefix("count/").unwrap_or(key);
+    let (plural, group) = name.split_once('.').unwrap_or((name, ""));
+    let built_in = crate::kinds::recorded_kinds().find(|(kind, version)| {
+        let stems = [(*kind, "s"), (kind, "es"), (kind, ""), (kind.trim_end_matches('y'), "ies")];
+        version.split_once('/').unwrap_or_default().0 == group
+            && stems.iter().any(|(stem, end)| {
+                plural.strip_suffix(end).is_some_and(|it| it.eq_ignore_ascii_case(stem))
+            })
+    });
+    let custom = (name != key && group.contains('.')).then_some(name);
+    built_in.map(|it| it.0).or(custom).filter(|it| *it != "Pod")
+}
+
+/// The status of a ResourceQuota.
+pub fn quota_status(quota: &Value, view: &View, namespace: &Namespace) -> Value {
+    let all = view.quota_used(namespace);
+    let count = |kind| view.resources.of_kind(kind, Some(namespace.as_str())).count().to_string();
     let keys = quota["spec"]["hard"].as_object().into_iter().flat_map(Map::keys);
-    let used: BTreeMap<_, _> = keys.filter_map(|it| Some((it, used(it, all)?))).collect();
+    let used: BTreeMap<_, _> =
+        keys.filter_map(|it| Some((it, used(it, all).or(counted_kind(it).map(count))?))).collect();
     json!({"hard": quota["spec"]["hard"], "used": used})
 }

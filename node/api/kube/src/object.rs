@@ -17,8 +17,8 @@ pub struct Object {
     pub(crate) file: String,
     /// Its fields.
     pub tree: Node,
-    /// Fields that the API server adds to the metadata of the object's record, like `managedFields`.
-    pub bookkeeping: serde_json::Map<String, serde_json::Value>,
+    /// The object to store, with the fields that the server sets; `None` until the object is admitted.
+    pub admitted: Option<serde_json::Value>,
 }
 
 impl std::fmt::Debug for Object {
@@ -29,6 +29,22 @@ impl std::fmt::Debug for Object {
 }
 
 impl Object {
+    /// An object of which only the key is known, which is enough to delete it.
+    pub fn named(key: Key) -> Self {
+        let tree = Node { line: 1, value: Value::Nothing };
+        Self { key, file: "request".to_owned(), tree, admitted: None }
+    }
+
+    /// An error about the whole object, with its place in its file.
+    pub fn finding(&self, reason: impl Into<String>) -> Finding {
+        Finding::in_file(&self.file, self.tree.line, reason)
+    }
+
+    /// The `apiVersion` and the `kind`.
+    pub fn declared_type(&self) -> [&str; 2] {
+        ["apiVersion", "kind"].map(|it| text(&self.tree, it).unwrap_or_default())
+    }
+
     /// The name of the service or named object that it becomes.
     pub fn native_name(&self, view: &swarm_model::view::View) -> swarm_model::name::Name {
         self.key.native(view)
@@ -130,8 +146,7 @@ pub fn read_with(
                         "the kind, namespace or name is too long",
                     ));
                 }
-                let bookkeeping = serde_json::Map::new();
-                objects.push(Object { key, file: file.to_owned(), tree, bookkeeping });
+                objects.push(Object { key, file: file.to_owned(), tree, admitted: None });
             }
         }
     }
@@ -148,16 +163,32 @@ fn key(tree: &Node, namespace: &str) -> Result<Key, Fault> {
     let missing = |name: &str| {
         Fault::new(tree.line, format!("this is not an object of Kubernetes: it has no {name}"))
     };
-    text(tree, "apiVersion").ok_or_else(|| missing("apiVersion"))?;
+    let version = text(tree, "apiVersion").ok_or_else(|| missing("apiVersion"))?;
     let kind = text(tree, "kind").ok_or_else(|| missing("kind"))?;
     let meta = |name| text(&field(tree, "metadata")?.node, name);
-    let namespace = if has_namespace(kind) { meta("namespace").unwrap_or(namespace) } else { "" };
+    // The node replaces this key of a custom resource with the one that follows from its definition.
+    let custom = custom_group(version).map(|group| format!("{kind}.{group}"));
+    let is_placed = custom.is_some() || has_namespace(kind);
+    let namespace = if is_placed { meta("namespace").unwrap_or(namespace) } else { "" };
+    let kind = custom.as_deref().unwrap_or(kind);
     let name = meta("name").unwrap_or_default().to_owned();
     Ok(Key { kind: kind.to_owned(), namespace: namespace.to_owned(), name })
 }
 
+/// The group of an API version, if it can be that of a custom resource.
+fn custom_group(version: &str) -> Option<&str> {
+    let (group, _) = version.split_once('/')?;
+    let mut built_in = crate::kinds::KINDS.iter().flat_map(|it| it.versions.split([' ', '/']));
+    let is_known = group == "kustomize.config.k8s.io" || built_in.any(|it| it == group);
+    (group.contains('.') && !is_known).then_some(group)
+}
+
 /// The object that a record stores; `None` if the text is not that of the object `key`.
 pub(crate) fn recorded(key: &Key, body: &str) -> Option<Object> {
+    // No translation reads a custom resource.
+    if key.kind.contains('.') {
+        return Some(Object { file: String::new(), ..Object::named(key.clone()) });
+    }
     read("", body, crate::names::DEFAULT).ok()?.pop().filter(|it| it.key == *key)
 }
 

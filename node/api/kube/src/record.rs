@@ -8,7 +8,6 @@ use swarm_model::resource::ResourceSpec;
 use swarm_model::view::View;
 
 use crate::cursor::Cursor;
-use crate::dependents;
 use crate::links;
 use crate::names::Key;
 use crate::names::Names as _;
@@ -20,6 +19,9 @@ use crate::table::TYPES;
 pub const HIDDEN: &str = "KGhpZGRlbik=";
 /// An annotation in which kubectl keeps a copy of the whole object.
 pub const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
+
+/// The size limit of a record, as in Kubernetes.
+pub const OBJECT_BYTES_MAX: usize = 1536 << 10;
 
 /// An object as the cluster keeps it.
 #[derive(Debug, Clone)]
@@ -92,28 +94,38 @@ pub fn typed(object: &Object) -> Json {
     json
 }
 
-/// The text that is stored of an object.
-pub(crate) fn body(object: &Object) -> String {
+/// An object as JSON, without the fields that only the server sets.
+pub fn declared(object: &Object) -> Json {
+    const DECLARED: [&str; 6] =
+        ["name", "generateName", "labels", "annotations", "finalizers", "ownerReferences"];
     let (key, mut json) = (&object.key, typed(object));
     if let Some(Json::Object(meta)) = json.get_mut("metadata") {
-        let has_owner = dependents::owner(&Cursor::root(object, &Default::default())).is_some();
-        meta.retain(|name, _| {
-            ["name", "labels", "annotations"].contains(&name.as_str())
-                || has_owner && name == "ownerReferences"
-        });
-        meta.extend(object.bookkeeping.clone());
+        meta.retain(|name, _| DECLARED.contains(&name.as_str()));
         if !key.namespace.is_empty() {
             meta.insert("namespace".to_owned(), key.namespace.clone().into());
         }
     }
-    if let Json::Object(fields) = &mut json {
+    if let Json::Object(fields) = &mut json
+        && !key.kind.contains('.')
+    {
         fields.remove("status");
     }
+    json
+}
+
+/// The text that is stored of an object.
+pub(crate) fn body(object: &Object) -> String {
+    storable(&object.key, object.admitted.clone().unwrap_or_else(|| declared(object))).to_string()
+}
+
+/// An object without what no record may have, above all the values of a Secret.
+pub fn storable(key: &Key, mut json: Json) -> Json {
     forget_revision(&mut json);
     if key.kind == "Secret" {
+        hide_copies(&mut json);
         hide(&mut json);
     }
-    json.to_string()
+    json
 }
 
 /// The record of the object at `root`, without its body.
@@ -123,15 +135,20 @@ pub(crate) fn indexed(
     set: Option<String>,
 ) -> ResourceSpec {
     let key = root.key().clone();
-    let mut all = links::of(root, &world.resources);
+    let is_plain = crate::kinds::is_plain(&key.kind);
+    let mut all = if is_plain { Default::default() } else { links::of(root, &world.resources) };
+    let admitted = world.given.get(&key).and_then(|it| it.admitted.as_ref());
+    all.extend(links::of_json(&key, admitted.unwrap_or_default()));
     all.extend(set.as_deref().map(links::member_of));
     // A bare Pod may go on with the labels that it was started with.
     for service in world.view.services_owned_by(Some(&key)).filter(|_| key.kind == "Pod") {
         let labels = service.template.runtime.container().into_iter().flat_map(|it| &it.labels);
         all.extend(labels.map(|it| links::has(&key.namespace, it)));
     }
-    let primary = (WORKLOADS.contains(&key.kind.as_str()) || key.kind == "Service")
-        .then(|| key.native(world.view));
+    let primary = match key.kind.as_str() {
+        "Service" => Some(key.native(world.view)),
+        kind => WORKLOADS.contains(&kind).then(|| world.service_name(&key)),
+    };
     ResourceSpec { key, set, primary, links: all.into_iter().collect(), ..ResourceSpec::default() }
 }
 
@@ -180,7 +197,7 @@ fn hide(secret: &mut Json) {
 }
 
 /// Reduces kubectl's copy of a Secret to the keys and labels, and removes the copies that other tools have stored.
-fn hide_copies(secret: &mut Json) {
+pub fn hide_copies(secret: &mut Json) {
     let Some(Json::Object(annotations)) = secret.pointer_mut("/metadata/annotations") else {
         return;
     };
@@ -220,7 +237,10 @@ pub(crate) fn json(at: &Cursor<'_>, form: &str) -> Json {
         }
         (_, "int" | "port" | "port-or-name" | "share") => at.int().map(Json::from),
         (_, "bool") => at.flag().map(Json::from),
-        (Value::Word(_), "any") => at.int().map(Json::from).or(at.flag().map(Json::from)),
+        (Value::Word(word), "any") => {
+            let fraction = || word.parse().ok().map(Json::Number);
+            at.int().map(Json::from).or(at.flag().map(Json::from)).or_else(fraction)
+        }
         _ => None,
     };
     typed.unwrap_or_else(|| at.str().into())

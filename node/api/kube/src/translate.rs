@@ -10,7 +10,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use swarm_model::config::CONFIG_BYTES_MAX;
 use swarm_model::edit::EDITS_MAX;
 use swarm_model::edit::Query;
 use swarm_model::released_labels::SET_LABEL;
@@ -26,6 +25,7 @@ use crate::native::Native;
 use crate::object::Object;
 use crate::object_index::{ObjectIndex, WORKLOADS};
 use crate::ownership::Ownership;
+use crate::record::OBJECT_BYTES_MAX;
 use crate::state::{Changes, Request};
 use crate::{affected, links, ownership, retention};
 use crate::{
@@ -58,9 +58,10 @@ pub(crate) fn translate_also(
     view: &View,
     mut keys: BTreeSet<Key>,
 ) -> Result<Changes, Vec<Finding>> {
-    let before = ObjectIndex::new(view);
+    let index = || ObjectIndex { may_wait: request.may_wait, ..ObjectIndex::new(view) };
+    let before = index();
     let given = checked(request, &before);
-    let mut after = ObjectIndex { given, reads: before.reads.clone(), ..ObjectIndex::new(view) };
+    let mut after = ObjectIndex { given, reads: before.reads.clone(), ..index() };
     let gone = remove(request, &before, &mut after);
     store(request, &before, &mut after);
     for key in after.given.keys().copied().chain(&gone) {
@@ -69,7 +70,9 @@ pub(crate) fn translate_also(
     }
 
     ownership::check_border(request, view, &keys)?;
+    let bound = crate::binding::bind(&before, &mut after, &keys);
     let mut changes = differences(&before, &after, &keys, gone);
+    changes.resources.extend(bound);
     ownership::add_network(request, view, &mut changes);
     retention::mark(&before, &after, &keys, &mut changes);
     for query in before.reads.queries.take().into_iter().chain(keys.into_iter().map(Query::Owned)) {
@@ -81,6 +84,10 @@ pub(crate) fn translate_also(
             finding.reason.replace(MISSING, "nothing is started or changed until it exists");
         finding.is_refusal = false;
     }
+    // Clients of the API find the port in the answer.
+    found.retain(|it| {
+        it.is_refusal || !request.may_wait || !it.reason.contains(crate::published_ports::ALLOCATED)
+    });
     let (refusals, warnings): (Vec<_>, _) = found.into_iter().partition(|it| it.is_refusal);
     if refusals.is_empty() { Ok(Changes { warnings, ..changes }) } else { Err(refusals) }
 }
@@ -98,7 +105,9 @@ fn remove(request: &Request, before: &ObjectIndex<'_>, after: &mut ObjectIndex<'
     for owner in gone.clone() {
         for user in before.linked(&links::uses(&owner)) {
             let key = user.key();
-            if dependents::owner(&user).as_ref() == Some(&owner) && !after.given.contains_key(key) {
+            let is_free =
+                user.get("metadata.finalizers").is_empty() && !after.given.contains_key(key);
+            if is_free && dependents::owner(&user).as_ref() == Some(&owner) {
                 gone.extend(after.resources.remove(key).map(|_| key.clone()));
             }
         }
@@ -114,12 +123,10 @@ fn store(request: &Request, before: &ObjectIndex<'_>, after: &mut ObjectIndex<'_
             immutable::check(&old, &root);
         }
         let wanted = request.set.as_ref().map(ToString::to_string);
-        let set = before.resources.get(key).map_or(wanted.clone(), |it| it.spec.set.clone());
+        let old = before.resources.get(key).filter(|it| !links::is_provided(&it.spec));
+        let set = old.map_or(wanted.clone(), |it| it.spec.set.clone());
         let label = root.get("metadata.labels").map().remove(SET_LABEL);
-        let set = label
-            .filter(|_| before.resources.get(key).is_some())
-            .or(set)
-            .filter(|it| !it.is_empty());
+        let set = label.filter(|_| old.is_some()).or(set).filter(|it| !it.is_empty());
         match (&set, wanted) {
             (Some(own), Some(other)) if *own != other => root.refuse(format!(
                 "belongs to the set {own}: declare it there, \
@@ -135,9 +142,25 @@ fn store(request: &Request, before: &ObjectIndex<'_>, after: &mut ObjectIndex<'_
             body: record::body(object).into(),
             ..record::indexed(after, &root, set)
         };
-        if spec.body.len() > CONFIG_BYTES_MAX {
+        if crate::traffic::KINDS.contains(&key.kind.as_str()) {
+            if after.view.is_tenant(&key.home()) {
+                after.note(Query::Kind {
+                    kind: key.kind.clone(),
+                    namespace: Some(key.namespace.clone()),
+                });
+            }
+            for (path, reason) in crate::traffic::check_among(
+                after.view,
+                &after.resources,
+                key,
+                &record::typed(object),
+            ) {
+                root.get(&path).refuse(reason);
+            }
+        }
+        if spec.body.len() > OBJECT_BYTES_MAX {
             root.refuse(format!(
-                "{} bytes are more than the {CONFIG_BYTES_MAX} an object may have",
+                "{} bytes are more than the {OBJECT_BYTES_MAX} an object may have",
                 spec.body.len()
             ));
         }
@@ -161,7 +184,11 @@ fn differences(
     for (key, mut natives) in new {
         let Some((root, record)) = after.get(key).zip(after.resources.get(key)) else { continue };
         let (live, is_given) = (after.live(key), given.contains_key(key));
-        let waits = waiting.contains(&key.title()) || is_created_paused(&root, live);
+        // A workload that was stopped for its deletion does not start again.
+        let is_stopped = WORKLOADS.contains(&key.kind.as_str())
+            && live.is_none()
+            && record.spec.links.iter().any(|it| it == links::TERMINATING);
+        let waits = is_stopped || waiting.contains(&key.title()) || is_created_paused(&root, live);
         // When its wait is over, the whole record of an object takes effect, including its number of pods.
         let is_whole = is_given || record.spec.waits && !waits;
         if waits {
@@ -256,6 +283,7 @@ fn natives<'a>(world: &ObjectIndex<'_>, keys: &'a BTreeSet<Key>) -> Made<'a> {
             "Service" => natives = service::balancer(world, &root, &mut node_ports),
             "Secret" => natives = data::secrets(world.view, &root),
             "PersistentVolumeClaim" => natives = claim::volume(world, &root),
+            "PersistentVolume" => claim::check_volume(&root),
             "ConfigMap" => drop(data::bytes(&root)),
             scaling::AUTOSCALER | scaling::BUDGET => scaling::check(world, &root),
             kind if WORKLOADS.contains(&kind) => natives = workload::service(world, &root),
@@ -283,11 +311,6 @@ fn uses_new_secret(view: &View, natives: &[Native], given: &BTreeMap<&Key, &Obje
 fn new_findings(before: Vec<Finding>, after: Vec<Finding>) -> Vec<Finding> {
     let (known, mut found): (BTreeSet<_>, BTreeSet<_>) =
         before.into_iter().partition(|it| it.file.is_empty());
-    // Most StatefulSets get this warning. Once is enough: kubectl sends the whole object for each change.
-    let is_repeated = |new: &Finding| {
-        new.path == "spec.podManagementPolicy"
-            && known.iter().any(|it| it.object == new.object && it.reason == new.reason)
-    };
-    found.extend(after.into_iter().filter(|it| !known.contains(it) && !is_repeated(it)));
+    found.extend(after.into_iter().filter(|it| !known.contains(it)));
     found.into_iter().collect()
 }

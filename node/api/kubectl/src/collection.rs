@@ -3,44 +3,33 @@
 use futures::FutureExt as _;
 use http::{HeaderValue, StatusCode, header};
 use serde_json::json;
-use swarm_kube::has_namespace;
-use tokio::sync::Semaphore;
 
 use crate::call::Call;
-use crate::filter::Filter;
 use crate::reply::{self, Error, Reply};
 use crate::resource::Target;
-use crate::snapshot::Snapshot;
-use crate::{claim_deletion, derived_workloads, eviction, show, write};
+use crate::{claim_deletion, derived_workloads, eviction, read, write};
 
 /// Answers a DELETE of a collection.
 ///
 /// # Errors
 /// When the collection cannot be deleted. If one object is refused, the others are still deleted.
-pub(crate) async fn delete(
-    call: &Call,
-    target: &Target,
-    write_lock: &Semaphore,
-) -> Result<Reply, Error> {
-    let kind = target.resource.kind;
+pub(crate) async fn delete(call: &Call, target: &Target) -> Result<Reply, Error> {
+    let kind = target.resource.kind();
     if !target.resource.has_collection_delete() {
         return Err(Error::unsupported(format!("the collection of {kind} cannot be deleted")));
     }
-    if has_namespace(kind) && target.namespace.is_empty() {
+    if target.resource.is_namespaced() && target.namespace.is_empty() {
         return Err(Error::unsupported("a collection is deleted in one namespace at a time"));
     }
     if !matches!(call.get("limit"), "" | "0") || !call.get("continue").is_empty() {
         return Err(Error::bad("limit and continue are not supported for deleting a collection"));
     }
-    let filter = Filter::of(call, target)?;
-    let mut objects = show::objects(&Snapshot::read(&call.node).await?, kind);
-    objects.retain(|it| filter.allows(it));
+    let objects = read::objects(call, target).boxed().await?;
     let (mut warnings, mut refusals) = (Vec::<HeaderValue>::new(), Vec::<Error>::new());
     for object in &objects {
         let name = object["metadata"]["name"].as_str().unwrap_or_default().to_owned();
         let one = Target { name, ..target.clone() };
         claim_deletion::await_stops(&call.node, &one).boxed().await;
-        let _permit = write_lock.acquire().await.map_err(Error::internal)?;
         match delete_one(call, one).boxed().await {
             Ok(more) => warnings.extend(more),
             Err(error) if error.code == StatusCode::NOT_FOUND => {}
@@ -52,8 +41,17 @@ pub(crate) async fn delete(
         first.message = format!("{refused} of {all} objects were not deleted: {}", first.message);
         return Err(first);
     }
-    let status = json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success"});
-    let mut reply = reply::ok(&status);
+    // The right to delete objects does not include the right to read them.
+    let mut action = swarm_access::Action::on_key(swarm_access::resources::LIST, &target.key());
+    action.name = None;
+    let may_list = call.node.0.backend().rights().allows(&action);
+    let items = Vec::from_iter(
+        objects.into_iter().filter(|_| may_list).map(|it| call.node.shown(kind, it)),
+    );
+    let mut reply = reply::ok(&json!({
+        "kind": target.resource.list_kind(), "apiVersion": target.resource.version(), "items": items,
+        "metadata": {"resourceVersion": call.node.0.backend().view().revision.to_string()},
+    }));
     warnings.sort();
     warnings.dedup();
     for warning in warnings {
@@ -64,7 +62,7 @@ pub(crate) async fn delete(
 
 /// Deletes one object in the same way as a DELETE request for that object's own path, and returns the warnings.
 async fn delete_one(call: &Call, target: Target) -> Result<Vec<HeaderValue>, Error> {
-    let special = match target.resource.kind {
+    let special = match target.resource.kind() {
         "Pod" => eviction::delete(call, &target).boxed().await?,
         _ => derived_workloads::write(call, &target).boxed().await?,
     };

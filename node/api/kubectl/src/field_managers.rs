@@ -1,12 +1,21 @@
 //! Field managers: which client has set which field of an object, as in `metadata.managedFields`. Pure.
 
+use std::collections::BTreeMap;
+
 use http::StatusCode;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use swarm_kube::{HIDDEN, LAST_APPLIED};
 
-use crate::fields::{self, Fields, Path, Set};
+use crate::field_set::Set;
+use crate::fields;
 use crate::reply::Error;
+use crate::resource::Resource;
+use crate::shape::Shape;
+use crate::stored::{items, set, set_meta, text};
 
+/// The number of managers without server-side apply that an object keeps. Older ones become [`ANCIENT`].
+const UPDATERS_MAX: usize = 10;
+const ANCIENT: &str = "ancient-changes";
 /// If an object has no managers, the first apply assigns all existing fields to this manager. An object has no
 /// managers if `swarm apply` has written it.
 const FIRST: &str = "before-first-apply";
@@ -22,89 +31,128 @@ pub(crate) struct Manager {
 }
 
 /// An entry of `managedFields`.
-#[derive(Debug)]
+#[derive(Default)]
 struct Entry {
     manager: Manager,
-    time: Value,
+    version: String,
+    time: String,
     fields: Set,
 }
 
 fn entries(object: &Value) -> Vec<Entry> {
     let entry = |it: &Value| {
-        let text = |name| it[name].as_str().unwrap_or_default().to_owned();
+        let text = |name| text(&it[name]).to_owned();
         let applies = it["operation"] == "Apply";
         Entry {
             manager: Manager { name: text("manager"), applies, subresource: text("subresource") },
-            time: it["time"].clone(),
-            fields: fields::decode(&it["fieldsV1"]),
+            version: text("apiVersion"),
+            time: text("time"),
+            fields: Set::decode(&it["fieldsV1"]),
         }
     };
-    object["metadata"]["managedFields"].as_array().into_iter().flatten().map(entry).collect()
+    items(&object["metadata"]["managedFields"]).iter().map(entry).collect()
 }
 
-/// Writes the entries into an object. Fields that the object does not have are left out of the entries.
-fn store(mut object: Value, entries: Vec<Entry>) -> Value {
-    object["metadata"]["managedFields"] = encode(&object, &Fields::of(&object), entries);
-    object
-}
-
-fn encode(object: &Value, present: &Fields<'_>, mut entries: Vec<Entry>) -> Value {
-    entries.iter_mut().for_each(|it| it.fields.retain(|path| present.values.contains_key(path)));
+/// Writes the entries into an object, in the order of Kubernetes.
+fn store(object: &mut Value, mut entries: Vec<Entry>) {
     entries.retain(|it| !it.fields.is_empty());
-    let entry = |it: &Entry| {
-        let mut entry = json!({
-            "manager": it.manager.name, "operation": if it.manager.applies { "Apply" } else { "Update" },
-            "apiVersion": object["apiVersion"], "fieldsType": "FieldsV1",
-        });
-        entry["fieldsV1"] = fields::encode(&it.fields);
-        if it.time.is_string() {
-            entry["time"] = it.time.clone();
-        }
-        if !it.manager.subresource.is_empty() {
-            entry["subresource"] = it.manager.subresource.as_str().into();
-        }
-        entry
+    entries.sort_by(|one, other| {
+        let [one, other] = [one, other].map(|it| (!it.manager.applies, &it.time, &it.manager));
+        one.cmp(&other)
+    });
+    let first = entries.partition_point(|it| it.manager.applies);
+    let surplus = (entries.len() - first).saturating_sub(UPDATERS_MAX);
+    for old in Vec::from_iter(entries.drain(first..first + surplus)) {
+        entries[first].manager = Manager { name: ANCIENT.to_owned(), ..Manager::default() };
+        entries[first].fields.add(&old.fields);
+    }
+    let entry = |Entry { manager, version, time, fields }| {
+        let texts = [
+            ("manager", manager.name),
+            ("operation", if manager.applies { "Apply" } else { "Update" }.to_owned()),
+            ("apiVersion", version),
+            ("fieldsType", "FieldsV1".to_owned()),
+            ("time", time),
+            ("subresource", manager.subresource),
+        ];
+        let texts = texts.into_iter().filter(|it| !it.1.is_empty());
+        let mut entry: Map<_, _> = texts.map(|(name, it)| (name.to_owned(), it.into())).collect();
+        entry.insert("fieldsV1".to_owned(), fields.encode());
+        Value::Object(entry)
     };
-    entries.iter().map(entry).collect()
+    set_meta(object, "managedFields", entries.into_iter().map(entry).collect());
 }
 
-/// Removes the entry of a manager from the list, and returns the entry with its position. Returns a new entry if
-/// the manager has none.
-fn take(entries: &mut Vec<Entry>, manager: &Manager) -> (usize, Entry) {
-    match entries.iter().position(|it| it.manager == *manager) {
-        Some(place) => (place, entries.remove(place)),
-        None => (
-            entries.len(),
-            Entry { manager: manager.clone(), time: Value::Null, fields: Set::new() },
-        ),
+/// Removes the entry of a manager from the list. Returns a new entry if the manager has none.
+fn take(entries: &mut Vec<Entry>, manager: &Manager, version: &str) -> Entry {
+    let is_own = |it: &Entry| it.manager == *manager && (manager.applies || it.version == version);
+    let old = entries.iter().position(is_own).map(|at| entries.remove(at)).unwrap_or_default();
+    Entry { manager: manager.clone(), version: version.to_owned(), ..old }
+}
+
+/// The fields of `set` that `manager` can own.
+fn managed(resource: &Resource, manager: &Manager, mut set: Set) -> Set {
+    let (mut given, mut metadata) = (set.take("f:metadata"), Set::default());
+    for step in ["f:labels", "f:annotations", "f:finalizers", "f:ownerReferences", "f:generateName"]
+    {
+        metadata.insert(step.to_owned(), given.take(step));
+    }
+    set.insert("f:metadata".to_owned(), metadata);
+    set.take("f:apiVersion");
+    set.take("f:kind");
+    if resource.has_status() && manager.subresource != "status" {
+        set.take("f:status");
+    }
+    if resource.custom().is_none() && !manager.applies {
+        disown_structs(&mut set);
+    }
+    set.is_member = false;
+    set
+}
+
+/// In Kubernetes, these parts of built-in objects always exist, so that nobody creates them.
+fn disown_structs(set: &mut Set) {
+    const STRUCTS: &str = "f:metadata f:spec f:status f:template f:jobTemplate f:strategy \
+        f:updateStrategy f:resources f:containers";
+    set.is_member = false;
+    for step in STRUCTS.split(' ') {
+        let mut part = set.take(step);
+        if !part.is_empty() {
+            disown_structs(&mut part);
+            set.insert(step.to_owned(), part);
+        }
     }
 }
 
 /// Records a creation, replacement or patch: the manager becomes the owner of the fields that the request has
 /// changed. `old` is null for a new object.
-pub(crate) fn update(old: &Value, mut new: Value, manager: &Manager, now: &str) -> Value {
+pub(crate) fn update(
+    resource: &Resource,
+    old: &Value,
+    new: &mut Value,
+    manager: &Manager,
+    now: &str,
+) {
     // A client may edit `managedFields`. An empty list does not count as an edit, since old clients drop the
     // field.
-    let (given, before) = (entries(&new), Fields::of(old));
-    let mut entries = if given.is_empty() { entries(old) } else { given };
+    let is_given =
+        manager.subresource.is_empty() && new["metadata"]["managedFields"][0].is_object();
+    let mut entries = entries(if is_given { new } else { old });
     entries.retain(|it| !it.fields.is_empty());
-    if entries.is_empty() && !old.is_null() && !before.sent.is_empty() {
-        // The object has no managers, so the owners of its existing fields are unknown. Tracking only begins with
-        // the first apply.
-        return store(new, entries);
+    // Without managers, the owners of the existing fields are unknown. Tracking begins with the first apply.
+    if !entries.is_empty() || old.is_null() {
+        let shape = Shape::of(resource);
+        let changed = managed(resource, manager, fields::changed(shape, Some(old), new));
+        let mut lost = fields::changed(shape, Some(new), old);
+        lost.add(&changed);
+        entries.iter_mut().for_each(|it| it.fields.subtract(&lost));
+        if !changed.is_empty() {
+            let mut own = take(&mut entries, manager, resource.version());
+            own.fields.add(&changed);
+            entries.push(Entry { time: now.to_owned(), ..own });
+        }
     }
-    let after = Fields::of(&new);
-    let changed = after.changed_since(&before);
-    let (place, mut own) = take(&mut entries, manager);
-    entries.iter_mut().for_each(|it| it.fields.retain(|path| !changed.contains(path)));
-    if !changed.is_empty() {
-        own.time = now.into();
-    }
-    own.fields.extend(changed);
-    entries.insert(place, own);
-    let managers = encode(&new, &after, entries);
-    new["metadata"]["managedFields"] = managers;
-    new
+    store(new, entries);
 }
 
 /// Server-side apply: merges the configuration into the object. A field is removed if `manager` no longer sends
@@ -113,108 +161,115 @@ pub(crate) fn update(old: &Value, mut new: Value, manager: &Manager, now: &str) 
 /// # Errors
 /// When a field of another manager would change and `force` is not set, or two items of a list have the same key.
 pub(crate) fn apply(
+    resource: &Resource,
     old: &Value,
     applied: &Value,
     manager: &Manager,
     force: bool,
     now: &str,
 ) -> Result<Value, Error> {
-    let (before, given) = (Fields::of(old), Fields::of(applied));
-    if let Some(path) = &given.duplicate {
-        return Err(Error::bad(format!(
-            "{}: duplicate entries for this key",
-            fields::describe(path)
-        )));
-    }
-    let mut entries = entries(old);
+    let shape = Shape::of(resource);
+    let sent = fields::sent(shape, applied).map_err(|why| untyped(&why))?;
+    let (sent, mut entries) = (managed(resource, manager, sent), entries(old));
     if entries.is_empty() && !old.is_null() {
-        let manager = Manager { name: FIRST.to_owned(), ..Manager::default() };
-        entries.push(Entry { manager, time: Value::Null, fields: before.sent.clone() });
+        let first = Manager { name: FIRST.to_owned(), ..Manager::default() };
+        let fields = managed(resource, &first, fields::changed(shape, None, old));
+        entries = vec![Entry { fields, ..take(&mut entries, &first, resource.version()) }];
     }
-    let (place, mut own) = take(&mut entries, manager);
-    let changed = given.changed_since(&before);
+    let mut own = take(&mut entries, manager, resource.version());
+    let mut kept = sent.clone();
+    entries.iter().for_each(|it| kept.add(&it.fields));
+    let mut new = fields::prune(shape, &fields::merge(shape, old, applied), [&own.fields, &kept]);
+    let mut changed = fields::changed(shape, Some(old), &new);
     // kubectl may take over the fields that its client-side apply has set.
     let copy = old["metadata"]["annotations"][LAST_APPLIED].as_str();
     let copy = copy.filter(|_| manager.name == "kubectl" && manager.subresource.is_empty());
-    let inherited = copy.map(|copy| set_by_copy(copy, old, &before)).unwrap_or_default();
-    let mut conflicts: Vec<(&Manager, &Path)> = Vec::new();
-    for other in entries.iter().filter(|_| !force) {
-        let paths = other.fields.intersection(&changed).filter(|it| !inherited.contains(*it));
-        conflicts.extend(paths.map(|path| (&other.manager, path)));
+    if !force {
+        let mut contested = changed.clone();
+        copy.into_iter().for_each(|copy| contested.subtract(&set_by_copy(shape, copy, old)));
+        check_conflicts(&mut entries, &contested)?;
     }
-    if !conflicts.is_empty() {
-        return Err(conflict(conflicts, applied["apiVersion"].as_str().unwrap_or_default()));
+    changed.add(&fields::changed(shape, Some(&new), old));
+    entries.iter_mut().for_each(|it| it.fields.subtract(&changed));
+    if copy.is_some() && !applied["metadata"]["annotations"][LAST_APPLIED].is_string() {
+        // A later client-side apply computes its changes from this copy.
+        set(&mut new, &["metadata", "annotations", LAST_APPLIED], format!("{applied}\n").into());
     }
-    entries.iter_mut().for_each(|it| it.fields.retain(|path| !changed.contains(path)));
-    let kept: Set = entries.iter().flat_map(|it| &it.fields).chain(&given.sent).cloned().collect();
-    let gone: Set = own.fields.difference(&kept).cloned().collect();
-    let mut new = fields::prune(&fields::merge(old, applied), &gone, &kept);
-    if copy.is_some()
-        && let Some(Value::Object(annotations)) = new.pointer_mut("/metadata/annotations")
-        && !applied["metadata"]["annotations"][LAST_APPLIED].is_string()
-    {
-        // Update kubectl's copy of the last applied configuration, because a later client-side apply computes its
-        // changes from that copy.
-        annotations.insert(LAST_APPLIED.to_owned(), format!("{applied}\n").into());
+    if !changed.is_empty() {
+        now.clone_into(&mut own.time);
     }
-    if !changed.is_empty() || own.fields != given.sent {
-        (own.time, own.fields) = (now.into(), given.sent);
-    }
-    entries.insert(place, own);
-    Ok(store(new, entries))
+    entries.push(Entry { fields: sent, ..own });
+    store(&mut new, entries);
+    Ok(new)
+}
+
+/// The error for a configuration that does not fit its schema. Kubernetes has this status for it, too.
+pub(crate) fn untyped(why: &str) -> Error {
+    Error::internal(format!("failed to create typed patch object: {why}"))
+}
+
+/// Whether two objects have the same managers, apart from their times.
+pub(crate) fn are_same(one: &Value, other: &Value) -> bool {
+    let [one, other] = [one, other].map(|object| {
+        BTreeMap::from_iter(
+            entries(object).into_iter().map(|it| ((it.manager, it.version), it.fields)),
+        )
+    });
+    one == other
 }
 
 /// The fields that still have the values from kubectl's last client-side apply. `copy` is the annotation in which
 /// kubectl has stored those values.
-fn set_by_copy(copy: &str, old: &Value, before: &Fields<'_>) -> Set {
-    let Ok(Value::Object(mut copy)) = serde_json::from_str(copy) else { return Set::new() };
-    // kubectl's copy can differ from the object in form. A Secret's copy has only the keys, and other copies may
-    // have quantities as numbers instead of strings.
-    copy.extend(["apiVersion", "kind"].map(|name| (name.to_owned(), old[name].clone())));
-    let mut copy = Value::from(copy);
-    if old["kind"] == "Secret" && copy["stringData"].is_object() {
-        let keys = json!({"data": copy["stringData"]});
-        copy = fields::merge(&copy, &keys);
+fn set_by_copy(shape: Shape<'_>, copy: &str, old: &Value) -> Set {
+    let mut copy: Value = copy.parse().unwrap_or_default();
+    if old["kind"] == "Secret" {
+        // The copy of a Secret has only the keys.
+        let keys =
+            ["data", "stringData"].into_iter().filter_map(|it| copy[it].as_object()).flatten();
+        let known =
+            |key: &str, it: &Value| if it == HIDDEN { &old["data"][key] } else { it }.clone();
+        let data: Map<_, _> = keys.map(|(key, it)| (key.clone(), known(key, it))).collect();
+        set(&mut copy, &["data"], data.into());
     }
-    let is_same = |path: &Path, value: &Value| {
-        let now = before.values.get(path).copied().flatten();
-        let text = value.to_string();
-        *value == HIDDEN || now.is_some_and(|now| now == value || *now == text)
-    };
-    let values = Fields::of(&copy).values.into_iter();
-    values.filter(|(path, it)| it.is_some_and(|it| is_same(path, it))).map(|it| it.0).collect()
+    let mut same = fields::changed(shape, None, &copy);
+    // The copy may have quantities in another form.
+    if let Some(message) = swarm_kube::schema::message(text(&old["kind"]), text(&old["apiVersion"]))
+        && crate::field_types::check(&mut copy, message).is_ok()
+    {
+        crate::defaults::add(&mut copy);
+    }
+    same.subtract(&fields::changed(shape, Some(old), &copy));
+    same
 }
 
-/// The error for an apply that conflicts with other managers, with the same text as in Kubernetes.
-fn conflict(mut conflicts: Vec<(&Manager, &Path)>, version: &str) -> Error {
-    conflicts.sort();
-    let who = |manager: &Manager| {
-        let mut text = format!("{:?}", manager.name);
+/// Refuses an apply that changes the fields of other managers, with the same text as in Kubernetes.
+fn check_conflicts(others: &mut [Entry], changed: &Set) -> Result<(), Error> {
+    others.sort_by(|one, other| one.manager.cmp(&other.manager));
+    let (mut causes, mut lines) = (Vec::new(), Vec::new());
+    for Entry { manager, version, fields, .. } in others {
+        let (mut who, mut paths) = (format!("{:?}", manager.name), Vec::new());
         if !manager.subresource.is_empty() {
-            text += &format!(" with subresource {:?}", manager.subresource);
+            who += &format!(" with subresource {:?}", manager.subresource);
         }
-        if manager.applies { text } else { format!("{text} using {version}") }
-    };
-    let message = if let [(manager, path)] = conflicts[..] {
-        format!("1 conflict: conflict with {}: {}", who(manager), fields::describe(path))
-    } else {
-        let mut lines = Vec::new();
-        for same in conflicts.chunk_by(|one, other| one.0 == other.0) {
-            lines.push(format!("conflicts with {}:", who(same[0].0)));
-            lines.extend(same.iter().map(|(_, path)| format!("- {}", fields::describe(path))));
+        if !manager.applies {
+            who += &format!(" using {version}");
         }
-        format!("{} conflicts: {}", conflicts.len(), lines.join("\n"))
-    };
-    let cause = |(manager, path): &(&Manager, &Path)| {
-        json!({
-            "reason": "FieldManagerConflict", "field": fields::describe(path),
-            "message": format!("conflict with {}", who(manager)),
-        })
-    };
-    Error {
-        details: json!({"causes": conflicts.iter().map(cause).collect::<Value>()}),
-        ..Error::new(StatusCode::CONFLICT, format!("Apply failed with {message}"))
+        fields.shared_with(changed, &mut String::new(), &mut paths);
+        lines.extend(paths.first().map(|_| format!("conflicts with {who}:")));
+        for path in paths {
+            let message = format!("conflict with {who}");
+            causes
+                .push(json!({"reason": "FieldManagerConflict", "field": path, "message": message}));
+            lines.push(format!("- {path}"));
+        }
     }
+    let message = match &causes[..] {
+        [] => return Ok(()),
+        [one] => format!("1 conflict: {}: {}", text(&one["message"]), text(&one["field"])),
+        all => format!("{} conflicts: {}", all.len(), lines.join("\n")),
+    };
+    let error = Error::new(StatusCode::CONFLICT, format!("Apply failed with {message}"));
+    Err(Error { details: json!({"causes": causes}), ..error })
 }
 
 #[cfg(test)]

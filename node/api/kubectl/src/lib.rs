@@ -4,38 +4,64 @@
 //! The Kubernetes API is served on a socket beside the native socket. The TCP ports pass requests on to it.
 
 mod access;
+mod admission;
+mod age;
+mod amend;
 mod body_fields;
 mod budget;
 mod cache;
 mod call;
+mod catalog;
+mod cel;
 mod claim_deletion;
 mod claims;
 mod collection;
+mod controllers;
+mod conversion;
+mod current;
+mod custom;
+mod declaration;
+mod defaults;
+mod definition;
+mod deletion;
 mod derived_workloads;
 mod discovery;
 mod edit;
-mod enrichment;
 mod eviction;
 mod excerpt;
 mod feed;
 mod field_managers;
+mod field_set;
+mod field_types;
 mod fields;
 mod filter;
+mod finalizers;
+mod formats;
 mod generated_name;
 mod hub_kinds;
 mod hub_watch;
+mod invalid;
+mod item;
 mod logs;
+mod manifests;
 mod metrics;
+mod namespace_limits;
 mod node;
 mod node_change;
 mod node_ports;
-mod noop_update;
+mod openapi;
 mod openapi_v2;
+mod output;
 mod page;
 mod patch;
+mod pattern;
+mod pipeline;
 mod pod_change;
+mod pod_link;
 mod pods;
 mod protobuf;
+mod provided;
+mod proxy;
 mod read;
 mod reply;
 mod resource;
@@ -44,14 +70,23 @@ mod rollout;
 mod routes;
 mod secret;
 mod selector;
+mod server_fields;
+mod shape;
 mod show;
 mod snapshot;
+mod source;
+mod store;
+mod stored;
 mod streams;
+mod structural;
 mod taints;
+mod throttle;
 mod tokens;
+mod validation;
 mod versions;
 mod virtual_groups;
 mod watch;
+mod workload_rules;
 mod write;
 mod write_locks;
 
@@ -67,9 +102,8 @@ pub const SOCKET_NAME: &str = "kube.sock";
 
 /// The API of Kubernetes.
 #[derive(Debug, Clone, Default)]
-pub struct Kubernetes {
-    write_locks: Arc<write_locks::WriteLocks>,
-}
+#[non_exhaustive]
+pub struct Kubernetes;
 
 impl Translator for Kubernetes {
     fn socket_name(&self) -> &'static str {
@@ -81,7 +115,18 @@ impl Translator for Kubernetes {
         native: Native,
         request: Request<Incoming>,
     ) -> BoxFuture<'static, Response<Body>> {
-        routes::answer(native, self.write_locks.clone(), request)
+        routes::answer(native, request)
+    }
+
+    fn is_watch(&self, request: &Request<Incoming>) -> bool {
+        let mut pairs = request.uri().query().unwrap_or_default().split('&');
+        let last = pairs.rfind(|it| it.starts_with("watch="));
+        request.method().is_safe() && matches!(last, Some("watch=true" | "watch=True" | "watch=1"))
+    }
+
+    fn start(&self, native: &Native) -> Option<Arc<dyn swarm_native::Reviewer>> {
+        native.spawn("controllers", Box::pin(controllers::run(node::Node::new(native.clone()))));
+        Some(Arc::new(manifests::Manifests(native.clone())))
     }
 
     fn dialect(&self) -> Dialect {
@@ -89,6 +134,6 @@ impl Translator for Kubernetes {
     }
 
     fn version(&self) -> serde_json::Value {
-        discovery::document(&["version"]).unwrap_or_default()
+        discovery::version()
     }
 }

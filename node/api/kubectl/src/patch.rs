@@ -3,7 +3,16 @@
 use serde_json::{Map, Value};
 
 /// The lists that a strategic patch merges, and the fields that can identify their items.
-const MERGED: [(&str, &[&str]); 10] = [
+const MERGED: [(&str, &[&str]); 19] = [
+    ("conditions", &["type"]),
+    ("ephemeralContainers", &["name"]),
+    ("finalizers", &[]),
+    ("matchConditions", &["name"]),
+    ("ownerReferences", &["uid"]),
+    ("resourceClaims", &["name"]),
+    ("schedulingGates", &["name"]),
+    ("volumeDevices", &["devicePath"]),
+    ("webhooks", &["name"]),
     ("containers", &["name"]),
     ("initContainers", &["name"]),
     ("env", &["name"]),
@@ -15,6 +24,7 @@ const MERGED: [(&str, &[&str]); 10] = [
     ("hostAliases", &["ip"]),
     ("topologySpreadConstraints", &["topologyKey"]),
 ];
+const DELETIONS: &str = "$deleteFromPrimitiveList/";
 const ORDER: &str = "$setElementOrder/";
 /// Maximum number of operations in a JSON patch, as in Kubernetes.
 const OPERATIONS_MAX: usize = 10_000;
@@ -41,6 +51,7 @@ pub(crate) fn merge(value: &mut Value, patch: &Value, is_strategic: bool) {
     {
         match (change, keys(name)) {
             (Value::Null, _) => drop(fields.remove(name)),
+            _ if is_strategic && change["$patch"] == "delete" => drop(fields.remove(name)),
             (Value::Array(items), Some(keys)) => {
                 list(fields.entry(name).or_insert(Value::Null), items, keys)
             }
@@ -56,11 +67,17 @@ pub(crate) fn merge(value: &mut Value, patch: &Value, is_strategic: bool) {
             });
         }
     }
+    for (name, gone) in changes.iter().filter(|_| is_strategic) {
+        let list = name.strip_prefix(DELETIONS).and_then(|it| fields.get_mut(it)?.as_array_mut());
+        if let Some((items, gone)) = list.zip(gone.as_array()) {
+            items.retain(|it| !gone.contains(it));
+        }
+    }
     *value = fields.into();
 }
 
 fn is_same(one: &Value, other: &Value, keys: &[&str]) -> bool {
-    keys.iter().all(|key| one[key] == other[key])
+    if keys.is_empty() { one == other } else { keys.iter().all(|key| one[key] == other[key]) }
 }
 
 fn list(value: &mut Value, changes: &[Value], keys: &[&str]) {
@@ -84,7 +101,11 @@ fn list(value: &mut Value, changes: &[Value], keys: &[&str]) {
             None => merge(added.push_mut(Value::Null), change, true),
         }
     }
-    items.extend(added);
+    // As in Kubernetes, new items come first, unless the patch has them after an existing item.
+    let is_led =
+        changes.first().is_some_and(|first| items.iter().any(|it| is_same(it, first, keys)));
+    let at = if is_led { items.len() } else { 0 };
+    items.splice(at..at, added);
     *value = items.into();
 }
 

@@ -39,6 +39,37 @@ impl Error {
         Self::new(StatusCode::BAD_REQUEST, message)
     }
 
+    pub(crate) fn bad_option(name: &str, given: &str, supported: &str) -> Self {
+        let message =
+            format!("{name}: Unsupported value: {given:?}: supported values: {supported}");
+        Self::new(StatusCode::UNPROCESSABLE_ENTITY, message)
+    }
+
+    /// The response. Its fields are in the order of Kubernetes, because some clients compare the text.
+    pub(crate) fn reply(&self) -> Reply {
+        let ordered = |names: &str, field: &dyn Fn(&str) -> Option<String>| {
+            let fields = names.split(' ').filter_map(|it| Some(format!("\"{it}\":{}", field(it)?)));
+            format!("{{{}}}", Vec::from_iter(fields).join(","))
+        };
+        let detail =
+            |name: &str| self.details.get(name).filter(|it| *it != "").map(Value::to_string);
+        let (status, details) =
+            (self.status(), ordered("name group kind uid causes retryAfterSeconds", &detail));
+        let text =
+            ordered("kind apiVersion metadata status message reason details code", &|name| {
+                match name {
+                    "details" => (details != "{}" || self.code == StatusCode::NOT_FOUND)
+                        .then(|| details.clone()),
+                    _ => status.get(name).map(Value::to_string),
+                }
+            });
+        let mut reply = document(self.code, text + "\n");
+        if let Some(seconds) = self.details["retryAfterSeconds"].as_u64() {
+            reply.headers_mut().insert(header::RETRY_AFTER, seconds.into());
+        }
+        reply
+    }
+
     pub(crate) fn internal(error: impl std::fmt::Display) -> Self {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string())
     }
@@ -53,7 +84,9 @@ impl Error {
         let reason = match self.code.as_u16() {
             409 if self.message.ends_with("already exists") => "AlreadyExists".to_owned(),
             410 => "Expired".to_owned(),
+            413 => "RequestEntityTooLarge".to_owned(),
             422 => "Invalid".to_owned(),
+            504 => "Timeout".to_owned(),
             500 => "InternalError".to_owned(),
             _ => self.code.canonical_reason().unwrap_or_default().replace(' ', ""),
         };
@@ -72,7 +105,11 @@ fn typed(kind: &'static str, body: Body) -> Reply {
 
 /// A JSON document.
 pub(crate) fn json(code: StatusCode, value: &Value) -> Reply {
-    let body = Full::from(value.to_string()).map_err(|never| match never {});
+    document(code, serde_json::to_string(value).unwrap_or_default())
+}
+
+fn document(code: StatusCode, text: String) -> Reply {
+    let body = Full::from(text).map_err(|never| match never {});
     let mut reply = typed("application/json", body.boxed_unsync());
     *reply.status_mut() = code;
     reply

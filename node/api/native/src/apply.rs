@@ -109,6 +109,7 @@ pub(super) async fn perform(
     let mut complete = complete(api, &read.view, request, pull).await?;
     let pruned = set.as_ref().filter(|_| prune);
     complete.records.removed = sets::resources(&api.backend, &read.view, pruned);
+    Box::pin(super::manifests::check_removal(api, &complete.records.removed, is_dry)).await?;
     let shared = pruned.filter(|it| sets::has_namesake(&api.backend, &read.view, it));
     if let Some(set) = shared {
         complete.declared.removed_ids.extend(sets::natives(&api.backend, &read.view, set)?);
@@ -464,7 +465,7 @@ async fn service(
     }
     let before = there.map(|there| &**there);
     let kept = before.map(|it| super::required_sources::keep(view, &mut spec, it));
-    let (mut spec, mut warnings) = image_pins::pin_with(api, spec, before, secrets).await?;
+    let (mut spec, mut warnings) = image_pins::pin_with(api, spec, before, secrets, pull).await?;
     warnings.extend(kept.into_iter().flatten());
     if !spec.ipv4_only_ports.is_empty() && !all_read(view, api.backend.node_id(), &spec) {
         spec.ipv4_only_ports.clear();

@@ -32,6 +32,16 @@ const NOUNS: [&str; 9] = [
 /// Maximum number of characters that are recorded of a segment of the path.
 const SEGMENT_MAX: usize = 80;
 
+/// Whether an action renews a Lease or reports an Event. Controllers do so every few seconds, which would push
+/// all other entries out of the log.
+fn is_routine(action: &Action) -> bool {
+    matches!(
+        (&*action.group, &*action.resource, &*action.verb),
+        ("coordination.k8s.io", "leases", "update" | "patch")
+            | ("" | "events.k8s.io", "events", "create" | "update" | "patch")
+    )
+}
+
 /// Where a request came from.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Origin<'a> {
@@ -89,6 +99,9 @@ impl<'a> Recording<'a> {
             status if status.is_client_error() || status.is_server_error() => AuditResult::Failed,
             _ => AuditResult::Ok,
         };
+        if result == AuditResult::Ok && action.is_some_and(is_routine) {
+            return response;
+        }
         let stated = response.extensions().get::<AuditResult>().copied();
         let matters =
             |it: &Action| !it.is_read() || SENSITIVE.into_iter().any(|kind| it.is_on(kind));

@@ -9,11 +9,15 @@ use swarm_access::resources::{CREATE, DELETE, PATCH, UPDATE};
 use swarm_access::{Action, Denial, Lens, Rights};
 use swarm_control::declare::Set;
 use swarm_kube::{Changes, Finding, Request};
+use swarm_model::command::Op;
+use swarm_model::edit::{Edit, Query};
 use swarm_model::id::ServiceId;
 use swarm_model::id::{ObjectId, RequestId};
+use swarm_model::meta::Revision;
 use swarm_model::namespace::Namespace;
 use swarm_model::outcome::Rejection;
 use swarm_model::place::Place;
+use swarm_model::resource::{ResourceKey, ResourceSpec};
 use swarm_model::view::View;
 
 use super::applied::Records;
@@ -21,6 +25,7 @@ use super::apply::{self, BODY_MAX, Options};
 use super::consistency::Read;
 use super::errors::{ApiError, OUTDATED};
 use super::guards::IfRevision;
+use super::manifest_review::Reviewed;
 use super::request::{GUARD, Json, Params, Write};
 use super::state::Api;
 use super::types::{ApplyAnswer, ApplyRequest, ErrorBody, ManifestRequest};
@@ -88,29 +93,33 @@ pub(super) async fn translate(
 ) -> Result<(ApplyAnswer, Read), ApiError> {
     let set = if let Some(Set::Named(name)) = &options.set { Some(name.clone()) } else { None };
     let (delete, prune) = (removal == Removal::Named, options.prune);
-    let mut request = Request { objects, delete, set, prune, ..Request::default() };
     let home = api.backend.selection().namespace().unwrap_or_default();
     let (own, api) = (&api.backend, api.with(api.backend.translating()));
     let mut tries = 1..TRIES;
     loop {
         let mut read = Read::new(&api, None).await?;
         read.view = migration::preview(read.view);
+        let (objects, set) = (objects.clone(), set.clone());
+        let mut request = Request { objects, delete, set, prune, ..Request::default() };
+        api.reviewer.iter().for_each(|it| it.identify(&read.view, &mut request.objects));
         let pruned = options.set.as_ref().filter(|_| options.prune);
         request.members = sets::resources(own, &read.view, pruned);
         if removal == Removal::PrunedExceptClaims {
             request.members.retain(|it| it.kind != "PersistentVolumeClaim");
         }
         authorize(own.rights(), &request, &read.view)?;
+        let mut reviewed = review(&api, &read.view, &mut request, options.is_dry).await?;
         let mut changes = swarm_kube::translate(&request, &read.view).map_err(|it| refused(&it))?;
         check_selection(own.selection(), &read.view, &changes)?;
         sets::mark(&read.view, &home, &mut changes.resources);
         if let Some(set) = pruned {
             changes.removed.extend(sets::natives(own, &read.view, set)?);
         }
-        let warnings: Vec<String> = changes.warnings.iter().map(ToString::to_string).collect();
+        reviewed.held.into_iter().for_each(|it| hold(&read.view, it, &mut changes));
+        reviewed.warnings.extend(changes.warnings.iter().map(ToString::to_string));
         match Box::pin(commit(&api, write.clone(), read.clone(), changes, options)).await {
             Ok(mut done) => {
-                done.warnings.splice(..0, warnings);
+                done.warnings.splice(..0, reviewed.warnings);
                 hide_unreadable(own.rights(), &read.view, &mut done);
                 return Ok((done, read));
             }
@@ -121,6 +130,51 @@ pub(super) async fn translate(
             Err(error) => return Err(error),
         }
     }
+}
+
+/// See [`crate::Reviewer::review`].
+async fn review(
+    api: &Api,
+    view: &View,
+    request: &mut Request,
+    is_dry: bool,
+) -> Result<Reviewed, ApiError> {
+    let Some(reviewer) = &api.reviewer else { return Ok(Reviewed::default()) };
+    let reviewed = reviewer.review(&api.backend, view, request, is_dry).await;
+    reviewed.map_err(|(status, message)| match status {
+        StatusCode::FORBIDDEN => ApiError::forbidden(message),
+        StatusCode::TOO_MANY_REQUESTS => ApiError::too_many(message),
+        _ if status.is_server_error() => ApiError::unavailable(message),
+        _ => ApiError::invalid(message),
+    })
+}
+
+/// Admits the removal of the resources that a native declaration prunes.
+pub(super) async fn check_removal(
+    api: &Api,
+    keys: &[ResourceKey],
+    is_dry: bool,
+) -> Result<(), ApiError> {
+    if keys.is_empty() {
+        return Ok(());
+    }
+    let view = api.backend.translating().view();
+    let mut request = Request { members: keys.to_vec(), prune: true, ..Request::default() };
+    authorize(api.backend.rights(), &request, &view)?;
+    match review(api, &view, &mut request, is_dry).await?.held.first() {
+        Some(it) => Err(ApiError::conflict(format!("{} has finalizers: delete it first", it.key))),
+        None => Ok(()),
+    }
+}
+
+/// Stores a record that is marked for deletion, and keeps what was made from it.
+fn hold(view: &View, record: ResourceSpec, changes: &mut Changes) {
+    let services = view.services_owned_by(Some(&record.key)).map(|it| it.id.raw());
+    for id in services.chain(view.objects_owned_by(&record.key).map(|it| it.id.raw())) {
+        changes.removed.remove(&id);
+    }
+    changes.require(view, Query::Resource(record.key.clone()));
+    changes.resources.push(record);
 }
 
 /// Checks the right to each object that `request` names or prunes.
@@ -195,6 +249,23 @@ pub(super) async fn commit(
         }
         answer => answer,
     }
+}
+
+/// Proposes edits of resources that need no translation.
+pub(super) async fn store(api: &Api, edits: Vec<Edit>, is_dry: bool) -> Result<Revision, ApiError> {
+    let (op, view) = (Op::EditAll { edits }, api.backend.view());
+    if is_dry {
+        api.backend.judge(&op)?;
+        return super::admission::check(&api.backend, &op).await.map(|()| view.revision);
+    }
+    if !view.is_migrated {
+        Box::pin(migration::perform(api)).await?;
+    }
+    let (caller, request) = (api.backend.actor(), RequestId::from_raw(api.backend.draw_id()));
+    let write = Write { caller, request, deadline: api.write_deadline(), if_revision: None };
+    let revision = api.propose(&write, op).await?.revision;
+    api.view_at(revision).await;
+    Ok(revision)
 }
 
 /// Removes the workloads that follow from a change, if the caller may not read them.

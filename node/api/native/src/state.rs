@@ -80,6 +80,8 @@ pub(super) struct Api {
     pub(super) reading: Planning,
     /// A counter for selecting the tasks of a service round-robin.
     pub(super) turn: Arc<AtomicUsize>,
+    /// The admission of manifests, if the node serves the Kubernetes API.
+    pub(super) reviewer: Option<Arc<dyn super::manifest_review::Reviewer>>,
 }
 
 impl Api {
@@ -92,6 +94,7 @@ impl Api {
             backend,
             action: Arc::default(),
             seat: None,
+            reviewer: None,
             reading: Planning::default(),
             ending,
             disk_writes,

@@ -18,7 +18,7 @@ fn mistakes_have_their_place_and_their_cure() {
         ),
         (
             web("resources: {limits: {cpu: 1}, requests: {cpu: 2}}", ""),
-            format!("{at}resources.limits.cpu: the pod's limit must not be below its request for cpu"),
+            format!("{at}resources.limits.cpu: the limit must not be below its request for cpu"),
         ),
         (web("args: x", ""), format!("{at}args: must be a list, not \"x\"")),
         (web("ports: [{name: a}]", ""), format!("{at}ports[0].containerPort: is required")),
@@ -46,20 +46,19 @@ fn mistakes_have_their_place_and_their_cure() {
 #[test]
 fn what_would_change_the_meaning_is_refused_by_name() {
     let twice = web("", "") + &web("tty: true", "");
-    let same_name = web("", "") + &web("", "").replace("Deployment", "StatefulSet");
     for (text, want) in [
-        (web("", "hostPID: true"), "spec.hostPID: not supported"),
-        (web("", "volumes: [{name: a, nfs: {server: b}}]"), "volumes[0].nfs: not supported"),
-        (web("lifecycle: {postStart: {exec: {command: [x]}}}", ""), "postStart: not supported"),
+        (web("", "schedulerName: other"), "spec.schedulerName: not supported"),
+        (web("", "volumes: [{name: a, nfs: {server: b}}]"), "volumes[0].nfs.path: is required"),
+        (web("lifecycle: {postStart: {}}", ""), "postStart: needs one of"),
         (web("", "restartPolicy: Never"), "must be Always in a Deployment"),
         (
             web("", "").replace("Labels: {app: web}", "Labels: {app: other}"),
             "does not select the labels",
         ),
-        (object("Service", "a", "spec: {type: ExternalName}"), "spec.type: not supported"),
+        (object("Service", "a", "spec: {type: ExternalName}"), "spec.externalName: is required"),
         (
-            object("Service", "a", "spec: {}").replace("v1", "serving.knative.dev/v1"),
-            "custom resources",
+            object("Service", "a", "spec: {}").replace("v1", "networking.k8s.io/v1"),
+            "does not exist in networking.k8s.io/v1",
         ),
         (object("ConfigMap", "a, labels: {b: c d}", ""), "metadata.labels.b: must have at most 63"),
         (
@@ -75,7 +74,6 @@ fn what_would_change_the_meaning_is_refused_by_name() {
         ("apiVersion: v1\nkind: Pod\nspec: {{ .Values.spec }}".to_owned(), "`helm template`"),
         (object("Secret", "a", &format!("data: {{a: {}}}", crate::HIDDEN)), "is a placeholder"),
         (twice, "line 13: Deployment/web: is declared twice, first in a.yaml, line 1"),
-        (same_name, "service web belongs to Deployment/default/web"),
     ] {
         let refusal = refusal(&text);
         assert!(refusal.contains(want), "{refusal}");
@@ -97,11 +95,10 @@ fn a_malformed_expression_of_a_selector_is_refused() {
 
 #[test]
 fn fields_without_effect_get_a_warning_unless_they_are_empty() {
-    let text =
-        web("", "enableServiceLinks: true\n      hostPID: false\n      imagePullSecrets: []");
+    let text = web("", "overhead: {cpu: 1}\n      resourceClaims: []\n      imagePullSecrets: []");
     let warnings = apply(&mut State::default(), &text).warnings;
     let paths: Vec<_> = warnings.iter().map(|it| (it.line, it.path.as_str())).collect();
-    assert_eq!(paths, [(11, "spec.template.spec.enableServiceLinks")]);
+    assert_eq!(paths, [(11, "spec.template.spec.overhead")]);
 }
 
 #[test]
@@ -151,13 +148,14 @@ fn huge_input_is_refused() {
     let doubled: String =
         (1..64).map(|it| format!("{{name: V{it}, value: '$(V{0})$(V{0})'}},", it - 1)).collect();
     assert!(
-        refusal(&web(&format!("env: [{{name: V0, value: x}}, {doubled}]"), ""))
-            .contains("is too long")
+        request(&web(&format!("env: [{{name: V0, value: x}}, {doubled}]"), ""))
+            .and_then(|it| change(&mut super::older(), &it))
+            .is_err_and(|why| why.contains("is too long"))
     );
 }
 
 #[test]
-fn a_service_is_refused_for_a_taken_port_before_its_pods_exist() {
+fn a_service_is_pending_for_a_taken_port_before_its_pods_exist() {
     let outside = |name: &str, protocol: &str| {
         let port = format!("{{port: 80, targetPort: http, protocol: {protocol}}}");
         let spec = format!("spec: {{type: LoadBalancer, selector: {{app: web}}, ports: [{port}]}}");
@@ -167,11 +165,8 @@ fn a_service_is_refused_for_a_taken_port_before_its_pods_exist() {
     for (name, protocol) in [("a", "TCP"), ("a", "TCP"), ("b", "UDP")] {
         apply(&mut state, &outside(name, protocol));
     }
-    let refused = change(&mut state, &request(&outside("c", "TCP")).expect("is read"));
-    assert_eq!(
-        refused.expect_err("the port is taken"),
-        "a.yaml, line 1: Service/c: spec.ports[0].port: port 80/tcp is in use by Service/a: choose another one"
-    );
+    let pending = apply(&mut state, &outside("c", "TCP")).warnings.remove(0);
+    assert_eq!(pending.reason, "the Service is pending: port 80/tcp is in use by Service/a");
 }
 
 #[test]

@@ -14,8 +14,15 @@ fn result(verb: Verb, body: Value) -> Result<Value, Error> {
     let declared = web(json!({"replicas": 2}));
     let mut shown = web(json!({"replicas": 2, "strategy": {"type": "RollingUpdate"}}));
     shown["metadata"]["resourceVersion"] = "7".into();
-    let edit = Edit { verb, body, manager: "test".to_owned(), is_strict: true, now: String::new() };
-    edit.result(&target(), Some(&Existing { declared, shown }))
+    defaults::add(&mut shown);
+    stored(&target(), verb, body, &Existing { declared, shown })
+}
+
+fn stored(target: &Target, verb: Verb, body: Value, old: &Existing) -> Result<Value, Error> {
+    let (manager, now) = ("test".to_owned(), String::new());
+    let edit = Edit { verb, body, manager, unknown: Unknown::Strict, revision: 7, now };
+    let edited = edit.apply_to(target, Some(&old.shown))?;
+    Ok(crate::declaration::of(target, &edited.object, edited.bare.as_ref(), Some(old)))
 }
 
 #[track_caller]
@@ -49,9 +56,7 @@ fn a_merge_patch_with_the_whole_pod_does_not_declare_its_node() {
     for is_strategic in [false, true] {
         let (verb, mut body) = (Verb::Merge { is_strategic }, old.shown.clone());
         body["metadata"]["labels"] = json!({"q": "x"});
-        let edit =
-            Edit { verb, body, manager: "test".to_owned(), is_strict: true, now: String::new() };
-        let new = edit.result(&target, Some(&old)).expect("applies");
+        let new = stored(&target, verb, body, &old).expect("applies");
         assert_eq!(new["spec"], spec);
         assert_eq!(new["metadata"]["labels"], json!({"q": "x"}));
     }
@@ -90,9 +95,9 @@ fn bad_objects_get_a_status_that_says_what_to_do() {
             with("apiVersion", "extensions/v1beta1".into()),
             "was removed from Kubernetes: use apps/v1",
         ),
-        (with("apiVersion", "example.com/v1".into()), "custom resources need an operator"),
+        (with("apiVersion", "example.com/v1".into()), "does not exist in example.com/v1"),
         (with("kind", "StatefulSet".into()), "must be a Deployment in apps/v1"),
-        (with("metadata", json!({"name": "other"})), "does not match the path"),
+        (with("metadata", json!({"name": "other"})), "does not match the name on the URL"),
         (with("metadata", 5.into()), "an object with metadata"),
         (json!([]), "an object with metadata"),
         (web(misspelt), unknown),

@@ -3,6 +3,19 @@
 
 use super::*;
 
+fn pods() -> Resource {
+    Resource::built_in("Pod").expect("is built in")
+}
+
+fn apply(old: &Value, new: &Value, by: &Manager, force: bool, now: &str) -> Result<Value, Error> {
+    super::apply(&pods(), old, new, by, force, now)
+}
+
+fn update(old: &Value, mut new: Value, by: &Manager, now: &str) -> Value {
+    super::update(&pods(), old, &mut new, by, now);
+    new
+}
+
 fn pod(spec: Value) -> Value {
     json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "a"}, "spec": spec})
 }
@@ -126,5 +139,6 @@ fn echoed_defaults_are_not_declared() {
     for object in [&mut new, &mut want] {
         object["spec"]["containers"][0]["env"][0]["value"] = "1".into();
     }
-    assert_eq!(fields::without_defaults(&new, &shown, &declared), want);
+    let found = fields::without_defaults(Shape::of(&pods()), &new, &shown, Some(&declared));
+    assert_eq!(found, Some(want));
 }

@@ -64,7 +64,9 @@ fn contents(view: &View, name: &Namespace) -> Vec<String> {
         .values()
         .map(|it| &it.spec)
         .filter(|it| it.namespace() == name && it.kind() != Kind::Network);
-    let resources = view.resources.all().keys().filter(|it| it.home() == *name);
+    let own = view.resources.all().values().filter(|it| !swarm_kube::links::is_provided(&it.spec));
+    let resources =
+        own.map(|it| &it.spec.key).filter(|it| it.home() == *name && it.kind != "Event");
     let mut all: Vec<_> = services.map(|it| format!("service {}", it.spec.name)).collect();
     all.extend(objects.map(|it| format!("{} {}", it.kind(), it.name())));
     all.extend(resources.map(|it| format!("{} {}", it.kind, it.name)));

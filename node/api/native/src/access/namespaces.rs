@@ -217,7 +217,15 @@ async fn migrate(api: &Api) -> Result<(), ApiError> {
 async fn commit(api: &Api, write: &Write, edit: NamespaceEdit) -> Result<Written, ApiError> {
     migrate(api).await?;
     let name = edit.name().clone();
-    let applied = api.propose(write, op(edit)).await?;
+    // The default objects of Kubernetes do not make a namespace inhabited.
+    let (view, inside) =
+        (api.backend.translating().view(), swarm_kube::links::inside(name.as_str()));
+    let provided = view.resources.linked(&inside).map(|it| &it.spec).filter(|it| {
+        swarm_kube::links::is_provided(it) && !matches!(edit, NamespaceEdit::Update(..))
+    });
+    let mut edits = Vec::from_iter(provided.map(|it| Edit::RemoveResource { key: it.key.clone() }));
+    edits.push(Edit::Namespace(Box::new(edit)));
+    let applied = api.propose(write, Op::EditAll { edits }).await?;
     let (view, mut written) =
         (api.view_at(applied.revision).await, write_response::of(&applied, &name));
     let Some(record) = view.namespaces.get(&name) else { return Ok(written) };

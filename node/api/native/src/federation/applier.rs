@@ -84,7 +84,7 @@ async fn perform(daemon: &Api, change: Change) -> Result<Drift, Fault> {
         return Ok(if is_ending { Drift::Ending } else { Drift::None });
     };
     let split = Vec::from_iter(values.shares.keys().cloned());
-    let objects = api
+    let mut objects = api
         .reading
         .alone(move || render(&content, values, step))
         .await
@@ -92,6 +92,9 @@ async fn perform(daemon: &Api, change: Change) -> Result<Drift, Fault> {
         .map_err(Permanent)?;
     let planned = declare(&api, &home, objects.clone(), true).await.map_err(fault)?;
     let view = daemon.federation.host().view();
+    if let (Objects::Kubernetes(objects), Some(reviewer)) = (&mut objects, &api.reviewer) {
+        reviewer.identify(&view, objects);
+    }
     if let Some(local) = local_object(&view, &home, &objects, &planned) {
         return Err(Permanent(format!(
             "the site has its own {local}: remove it there, or use another name"
@@ -157,7 +160,8 @@ fn local_object(
 ) -> Option<String> {
     if let Objects::Kubernetes(objects) = objects {
         // The translation itself refuses to replace native objects, and may touch those that depend on these.
-        let mut stored = objects.iter().filter_map(|it| view.resources.get(&it.key));
+        let stored = objects.iter().filter_map(|it| view.resources.get(&it.key));
+        let mut stored = stored.filter(|it| !swarm_kube::links::is_provided(&it.spec));
         let ResourceKey { kind, name, .. } =
             &stored.find(|it| !home.has_resource(&it.spec))?.spec.key;
         return Some(format!("{kind} {name}"));
