@@ -144,19 +144,23 @@ impl KeyAndCertificate {
     /// # Errors
     /// When the system provides no randomness.
     pub fn for_client() -> Result<Self, Error> {
-        Self::self_signed("swarm-client", ExtendedKeyUsagePurpose::ClientAuth)
+        Self::self_signed("swarm-client", Vec::new(), ExtendedKeyUsagePurpose::ClientAuth)
     }
 
-    /// A new key for a server whose clients trust this very certificate.
+    /// A new key for a server whose clients trust this very certificate. `aliases` are names or addresses.
     ///
     /// # Errors
     /// When the system provides no randomness.
-    pub fn for_server(name: &str) -> Result<Self, Error> {
-        Self::self_signed(name, ExtendedKeyUsagePurpose::ServerAuth)
+    pub fn for_server(name: &str, aliases: Vec<String>) -> Result<Self, Error> {
+        Self::self_signed(name, aliases, ExtendedKeyUsagePurpose::ServerAuth)
     }
 
-    fn self_signed(name: &str, purpose: ExtendedKeyUsagePurpose) -> Result<Self, Error> {
-        let (params, key) = leaf(name, Vec::new(), purpose)?;
+    fn self_signed(
+        name: &str,
+        aliases: Vec<String>,
+        purpose: ExtendedKeyUsagePurpose,
+    ) -> Result<Self, Error> {
+        let (params, key) = leaf(name, aliases, purpose)?;
         let certificate = params.self_signed(&key).map_err(invalid)?.pem();
         Ok(Self { key: key.serialize_pem(), certificate })
     }

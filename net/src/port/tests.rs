@@ -38,7 +38,7 @@ async fn clients_of_former_authorities_trust_the_new_one_but_not_the_reverse() {
 
 #[tokio::test]
 async fn a_certificate_counts_only_with_its_key() {
-    let server = KeyAndCertificate::for_server(SERVER_NAME).unwrap();
+    let server = KeyAndCertificate::for_server(SERVER_NAME, Vec::new()).unwrap();
     let [own, other] = [(); 2].map(|()| KeyAndCertificate::for_client().unwrap());
     let mut client = Connector::new(&server.certificate, Some(&own)).unwrap();
     let server = Acceptor::Fixed(server);

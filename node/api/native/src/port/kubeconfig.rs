@@ -155,7 +155,9 @@ impl Owner {
     async fn open(&mut self, listen: Option<SocketAddr>) -> Result<KubeconfigAccess, Error> {
         let known = self.keys.as_ref().map(|it| it.access.listen);
         let listen = listen.or(known).unwrap_or(DEFAULT_ADDRESS);
-        let mut keys = self.keys.clone().map_or_else(|| Keys::new(self.cluster, listen), Ok)?;
+        let advertised = self.served.native.backend().facts().addr.parse().unwrap_or(listen);
+        let mut keys =
+            self.keys.clone().map_or_else(|| Keys::new(self.cluster, listen, advertised), Ok)?;
         if self.serving.is_some() && known == Some(listen) {
             return Ok(keys.access);
         }
@@ -182,8 +184,10 @@ impl Owner {
 }
 
 impl Keys {
-    fn new(cluster: ClusterId, listen: SocketAddr) -> Result<Self, Error> {
-        let server = KeyAndCertificate::for_server(SERVER_NAME)?;
+    fn new(cluster: ClusterId, listen: SocketAddr, advertised: SocketAddr) -> Result<Self, Error> {
+        // Some clients ignore `tls-server-name`, and check the address.
+        let addresses = [DEFAULT_ADDRESS, listen, advertised].map(|it| it.ip().to_string());
+        let server = KeyAndCertificate::for_server(SERVER_NAME, addresses.into())?;
         let KeyAndCertificate { key, certificate } = KeyAndCertificate::for_client()?;
         let (server_name, authority) = (SERVER_NAME.to_owned(), server.certificate.clone());
         let access = KubeconfigAccess { listen, server_name, authority, certificate, key };
