@@ -9,10 +9,12 @@ mod endpoints;
 mod etcd;
 mod failover;
 mod idle;
+mod kube_client;
 mod load;
 mod lost;
 mod manifests;
 mod metrics;
+mod objects;
 mod overlay;
 mod processor_time;
 mod pull;
@@ -36,7 +38,7 @@ pub use samples::Samples;
 use anyhow::{Result, bail};
 
 /// All benchmarks, in the order in which they run.
-pub const NAMES: [&str; 22] = [
+pub const NAMES: [&str; 23] = [
     "size",
     "view",
     "scheduler",
@@ -48,6 +50,7 @@ pub const NAMES: [&str; 22] = [
     "build",
     "docker",
     "manifests",
+    "objects",
     "overlay",
     "endpoints",
     "crash",
@@ -79,6 +82,7 @@ pub async fn run(name: &str, runs: usize, report: &mut Report) -> Result<()> {
         "build" => Box::pin(build::run(runs, report)).await,
         "docker" => Box::pin(docker::run(runs, report)).await,
         "manifests" => Box::pin(manifests::run(report)).await,
+        "objects" => Box::pin(objects::run(report)).await,
         "overlay" => overlay::run(runs, report),
         "endpoints" => Box::pin(endpoints::run(runs, report)).await,
         "crash" => Box::pin(crash::run(runs, report)).await,

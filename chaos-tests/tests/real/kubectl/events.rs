@@ -27,8 +27,8 @@ fn a_running_workload_has_addresses_and_events() -> Result<()> {
         node.file_has("watched", "^ADDED +web-.* Running")?;
         node.says("kubectl scale deploy/web --replicas 0", "scaled")?;
         node.file_has("watched", "^DELETED +web-")?;
-        node.delete("deploy,svc --all")?;
-        node.soon_says("kubectl get all", "No resources found")
+        node.delete("deploy,svc --field-selector metadata.name!=kubernetes")?;
+        node.soon_says("kubectl get all -o name | xargs", "^service/kubernetes$")
     })
 }
 
@@ -41,7 +41,7 @@ fn services_show_addresses_that_work(node: &Node) -> Result<()> {
         node.says(&format!("kubectl expose deploy web {options}"), "exposed")?;
     }
     node.shows("services", "^headless ClusterIP None <none>")?;
-    node.shows("services", r"^outside LoadBalancer 10\.[0-9.]+ 127.0.0.1 8088/TCP")?;
+    node.shows("services", r"^outside LoadBalancer 10\.[0-9.]+ 127.0.0.1 8088:[0-9]+/TCP")?;
     let outside = node.field("services/outside", "/status/loadBalancer/ingress/0/ip")?;
     node.soon_says(&format!("curl -sS http://{outside}:8088/"), "^one$")?;
     let inside = node.field("services/web", "/spec/clusterIP")?;
@@ -69,9 +69,9 @@ fn warnings_say_why_a_workload_does_not_run() -> Result<()> {
         for (objects, warning) in [
             ("pods -l app=large", "Warning +FailedScheduling .*(CPU|cpu)"),
             ("pods -l app=broken", "Warning +BackOff .*exit code 3"),
-            ("deploy early", "Warning +FailedCreate .*needs ConfigMap/none"),
+            ("pods -l app=early", "Warning +Failed .*configmap .none. not found"),
             ("pods -l app=shy", "Warning +Unhealthy"),
-            ("deploy stuck", "Warning +RolloutPaused .*exit code 3.*kubectl rollout restart"),
+            ("deploy stuck", "Warning +ProgressDeadlineExceeded"),
         ] {
             node.shows("events", warning)?;
             node.soon_says(&format!("kubectl describe {objects}"), warning)?;
@@ -79,7 +79,7 @@ fn warnings_say_why_a_workload_does_not_run() -> Result<()> {
         node.says("kubectl rollout undo deploy/stuck", "rolled back")?;
         node.soon_says("kubectl rollout status deploy/stuck", "successfully rolled out")?;
         let warnings = "kubectl get events --field-selector type=Warning";
-        node.soon_says(warnings, "Warning +Failed +pod/broken-.*exit code 3")?;
+        node.soon_says(warnings, "Warning +BackOff +pod/broken-.*exit code 3")?;
         let unscheduled = "events?fieldSelector=reason=FailedScheduling";
         node.has(unscheduled, "/items/*/involvedObject/kind", "Pod")?;
         let unplaced = "kubectl get pods -o name --field-selector spec.nodeName= | xargs";

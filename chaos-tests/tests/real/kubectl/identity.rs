@@ -46,6 +46,7 @@ fn tasks_use_the_apis_with_the_rights_of_their_accounts() -> Result<()> {
     tokens(&sh)?;
     socket(&sh, &mut cluster)?;
     editors_gain_nothing(&sh)?;
+    controllers_fill_the_files_of_others(&sh)?;
     stack_on_the_network_of_a_manager(&sh)?;
     expiry_on_a_manager_whose_clock_is_behind(&sh, &mut cluster, &mut leftovers)?;
 
@@ -73,7 +74,11 @@ fn review(token: &str, audiences: &str) -> String {
 
 fn tokens(sh: &Shell) -> Result<()> {
     sh.says(&format!("{IN_POD} /clients/kubectl auth whoami"), "system:serviceaccount:shop:robot")?;
+    let watch = format!("{IN_POD} /clients/kubectl get configmaps -w --output-watch-events");
+    let _watch = sh.spawn(&watch, "watched")?;
+    sh.file_has("watched", "^ADDED +script")?;
     sh.says(&format!("{IN_POD} /clients/kubectl create configmap made"), "created")?;
+    sh.file_has("watched", "^ADDED +made")?;
     sh.refuses(&format!("{IN_POD} /clients/kubectl get pods -n default"), "may not list pods")?;
     let curl = |token: &str, path: &str| {
         format!(
@@ -130,6 +135,19 @@ fn socket(sh: &Shell, cluster: &mut Cluster) -> Result<()> {
     sh.soon_says(&format!("{curl} http://node/services"), r#""Name":"robot""#)?;
     sh.soon_says(&format!("{IN_POD} /clients/kubectl get configmaps"), "made")?;
     sh.run("swarm -n shop service ps -q proxy robot | cmp tasks").map(drop)
+}
+
+/// An account may change the files of stronger pods only while all its rights come from bindings.
+fn controllers_fill_the_files_of_others(sh: &Shell) -> Result<()> {
+    sh.run(
+        "kubectl -n shop create serviceaccount filler; grep -v client- eve >filler
+         kubectl -n shop create rolebinding filler --clusterrole edit --serviceaccount shop:filler",
+    )?;
+    let change = "kubectl --kubeconfig filler --token $(kubectl -n shop create token filler) -n shop \
+        patch configmap script -p";
+    sh.says(&format!(r#"{change} '{{"data": {{"a": "b"}}}}'"#), "patched")?;
+    sh.run("swarm -n shop grant add editor --to account:shop/filler")?;
+    sh.refuses(&format!(r#"{change} '{{"data": {{"a": "c"}}}}'"#), "has more rights")
 }
 
 /// The account `robot` is an owner, and `weak` a viewer. Eve is an editor who may also create tokens.

@@ -24,7 +24,7 @@ fn all_pages_show_the_objects_as_they_were_at_the_first(node: &Node) -> Result<(
         ["a", "b", "c", "d", "e"].map(|it| object("v1", "ConfigMap", it, "data: {word: old}"));
     node.write("maps.yaml", maps.concat())?;
     node.run("kubectl create namespace paged; kubectl create -n paged -f maps.yaml")?;
-    let get = "kubectl get configmaps -n paged --chunk-size 2";
+    let get = "kubectl get configmaps -n paged --chunk-size 2 --field-selector metadata.name!=kube-root-ca.crt";
     let names = "^configmap/a configmap/b configmap/c configmap/d configmap/e$";
     node.says(&format!("{get} -o name | xargs"), names)?;
     node.says(&format!("{get} | xargs"), r"^NAME DATA AGE( [a-e] 1 \S+){5}$")?;
@@ -33,10 +33,16 @@ fn all_pages_show_the_objects_as_they_were_at_the_first(node: &Node) -> Result<(
     node.delete("configmap -n paged c")?;
     node.run("kubectl create configmap -n paged cc --from-literal word=new")?;
     node.patch("configmap -n paged d", r#"{"data": {"word": "new"}}"#)?;
-    let others = "metadata.name!=a,metadata.name!=b,metadata.name!=e";
+    let others =
+        "metadata.name!=a,metadata.name!=b,metadata.name!=e,metadata.name!=kube-root-ca.crt";
     for (query, names, words, has_more) in [
         (format!("limit=2&continue={token}"), "c d", "old old", true),
-        (format!("limit=3&continue={token}"), "c d e", "old old old", false),
+        (
+            format!("limit=3&continue={token}&fieldSelector=metadata.name!=kube-root-ca.crt"),
+            "c d e",
+            "old old old",
+            false,
+        ),
         (format!("limit=2&fieldSelector={others}"), "cc d", "new new", false),
     ] {
         let page = node.object(&list(&query))?;
@@ -78,7 +84,13 @@ fn a_watch_gets_the_changes_since_its_list(node: &Node) -> Result<()> {
     check(node, &since, "DELETED gone MODIFIED moved ADDED new")?;
     let selected = format!("{since}&labelSelector=group%3Da&allowWatchBookmarks=true");
     check(node, &selected, "DELETED gone DELETED moved BOOKMARK")?;
-    let all = check(node, "sendInitialEvents=true", "ADDED kept ADDED moved ADDED new BOOKMARK")?;
+    let initial =
+        "sendInitialEvents=true&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=true";
+    let all = check(
+        node,
+        &format!("{initial}&labelSelector=group"),
+        "ADDED kept ADDED moved BOOKMARK BOOKMARK",
+    )?;
     matches(&all, "k8s.io/initial-events-end")?;
     node.says_all(&watch("resourceVersion=1"), &[r#""code":410"#, r#""reason":"Expired""#])?;
     node.refuses(&watch("resourceVersion=x"), "not a resourceVersion")
