@@ -35,6 +35,13 @@ pub(super) fn container_of(
     let name = name.unwrap_or(&first.name);
     match status.container(name).filter(|(_, it)| it.runs()) {
         Some((position, _)) => Ok(Some(task.container(position))),
+        None if status.container(name).is_none() => {
+            let names: Vec<&str> = status.containers.iter().map(|it| it.name.as_str()).collect();
+            Err(Failure::NotRunning {
+                task,
+                state: format!("has no container {name}: it has {}", names.join(", ")),
+            })
+        }
         None => {
             Err(Failure::NotRunning { task, state: format!("has no running container {name}") })
         }
