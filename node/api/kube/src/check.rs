@@ -14,7 +14,7 @@ use crate::table::{Effect, Field, TYPES};
 /// kind is supported.
 pub(crate) fn object(root: &Cursor<'_>) -> bool {
     // The node checks a custom resource against its definition.
-    if root.key().kind.contains('.') {
+    if root.key().kind.contains('.') && !root.get("kind").str().contains('.') {
         return true;
     }
     let kind = match kinds::find(&root.key().kind, root.get("apiVersion").str()) {
@@ -42,7 +42,9 @@ pub(crate) fn object(root: &Cursor<'_>) -> bool {
     for volume in template(root).get("spec.volumes").items() {
         let path = volume.get("hostPath.path");
         if path.str().contains("/cni/net.d") {
-            path.refuse("there are no CNI plug-ins: the pod network and NetworkPolicy are built in");
+            path.refuse(
+                "there are no CNI plug-ins: the pod network and NetworkPolicy are built in",
+            );
         }
     }
     true
