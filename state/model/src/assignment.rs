@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::amendment::Amendment;
 use crate::config::Data;
 use crate::id::{ObjectId, ServiceId, TaskId};
 use crate::meta::{Term, Version};
@@ -54,6 +55,9 @@ pub struct Assignment {
     /// The settings of the task's namespace, if it has any. They apply from the task's next start.
     #[serde(default)]
     pub confinement: Option<Confinement>,
+    /// What was changed in the task.
+    #[serde(default)]
+    pub amendment: Option<Arc<Amendment>>,
 }
 
 /// One version of a secret that a task of the node uses.

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::access::AccessEdit;
+use crate::amendment::Amend;
 use crate::id::{ObjectId, SealingKeyId, ServiceId};
 use crate::kind::Kind;
 use crate::meta::Version;
@@ -101,6 +102,8 @@ pub enum Edit {
     },
     /// Creates, changes or removes a namespace.
     Namespace(Box<NamespaceEdit>),
+    /// Changes a task, a node or a run.
+    Amend(Box<Amend>),
 }
 
 /// A search for objects.
@@ -127,7 +130,7 @@ impl Edit {
     /// The raw id of the edited object or service.
     pub fn subject(&self) -> Option<u128> {
         match self {
-            Self::Access(_) | Self::Namespace(_) => None,
+            Self::Access(_) | Self::Namespace(_) | Self::Amend(_) => None,
             Self::PutResource { .. } | Self::RemoveResource { .. } | Self::Require { .. } => None,
             Self::CreateObject { id, .. }
             | Self::UpdateObject { id, .. }

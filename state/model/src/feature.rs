@@ -38,12 +38,20 @@ pub enum Feature<'a> {
     Stem(&'a str),
     /// A service runs an image with this [`base_name`].
     Image(&'a str),
+    /// A service is in this namespace.
+    Namespace(&'a str),
     /// A service has autoscaling.
     Autoscaled,
     /// A config lists the mirrors of this registry, or a secret holds the login for it.
     Registry(&'a str),
     /// The claim of a volume has been deleted.
     Released,
+    /// A service is being removed.
+    Removing,
+    /// A task keeps other tasks out of its node's domain.
+    Repels,
+    /// The inputs have a source of this kind and name.
+    Reads(&'a str, &'a str),
 }
 
 /// A service's name in lower case, and `web` if the name is like `tasks.web` or `web.1`. Two services can share a
@@ -107,9 +115,11 @@ impl Features {
             let mut all: BTreeSet<u64> = templates(service).flat_map(of_uses).collect();
             all.extend(service.spec.task_template.ports.iter().map(of_port));
             all.extend(stems(service.spec.name.as_str()).iter().map(|it| hash(Feature::Stem(it))));
+            all.insert(hash(Feature::Namespace(service.spec.namespace.as_str())));
             let images = service.template.runtime.images();
             all.extend(images.map(|it| hash(Feature::Image(base_name(it)))));
             all.extend(service.spec.autoscale.as_ref().map(|_| hash(Feature::Autoscaled)));
+            all.extend(service.removing.then(|| hash(Feature::Removing)));
             all
         });
     }
@@ -123,12 +133,14 @@ impl Features {
         if let [Some(old), Some(new)] = both
             && Arc::ptr_eq(&old.template, &new.template)
             && old.ports() == new.ports()
+            && old.amendment == new.amendment
         {
             return;
         }
         replace(&mut self.tasks, id.raw(), both, |task| {
-            let labels = task.template.runtime.container().into_iter().flat_map(|it| &it.labels);
-            let labels = labels.map(|(key, value)| hash(Feature::Label(key, value)));
+            let labels = task.labels().map(|(key, value)| hash(Feature::Label(key, value)));
+            let repels = task.template.placement.neighbours.iter().any(|it| it.repels());
+            let labels = labels.chain(repels.then(|| hash(Feature::Repels)));
             labels.chain(of_uses(&task.template)).chain(task.ports().iter().map(of_port)).collect()
         });
     }
@@ -157,10 +169,12 @@ fn of_port(port: &Port) -> u64 {
 }
 
 fn of_uses(template: &TaskTemplate) -> impl Iterator<Item = u64> {
-    template.runtime.program().uses().flat_map(|it| {
+    let sources = template.inputs().into_iter().flat_map(|it| it.sources());
+    let uses = template.runtime.program().uses().flat_map(|it| {
         let version = it.version.map(|version| Feature::UsesVersion(it.id, version));
         version.into_iter().chain([Feature::Uses(it.id)]).map(hash)
-    })
+    });
+    uses.chain(sources.map(|it| hash(Feature::Reads(&it.kind, &it.name))))
 }
 
 pub(crate) fn templates(service: &Service) -> impl Iterator<Item = &TaskTemplate> {

@@ -79,7 +79,7 @@ impl View {
             {
                 return self
                     .tasks_with(rarest)
-                    .filter(|it| balancer.selects(&it.template) && !is_foreign(it))
+                    .filter(|it| balancer.selects(it) && !is_foreign(it))
                     .collect();
             }
         }
@@ -87,20 +87,19 @@ impl View {
         Vec::new()
     }
 
-    /// The balancers that select the tasks of `template`. Takes one lookup for each set of selector keys.
-    pub fn balancers_selecting(&self, template: &TaskTemplate) -> Vec<ObjectId> {
-        let Some(container) = template.runtime.container() else { return Vec::new() };
+    /// The balancers that select `task`. Takes one lookup for each set of selector keys.
+    pub fn balancers_selecting(&self, task: &Task) -> Vec<ObjectId> {
         let (selectors, mut found) = (&self.features.selectors, Vec::new());
         let mut next = selectors.get_min();
         while let Some(((keys, _), _)) = next {
-            let values = keys.iter().map(|key| container.labels.get(key));
+            let values = keys.iter().map(|key| task.label(key));
             if let Some(values) = values.collect::<Option<Vec<_>>>() {
                 found.extend(find(selectors, (keys.clone(), hash(values))).map(ObjectId::from_raw));
             }
             let last = ((keys.clone(), u64::MAX), u128::MAX);
             next = selectors.range((Bound::Excluded(last), Bound::Unbounded)).next();
         }
-        found.retain(|id| self.balancer(*id).is_some_and(|it| it.selects(template)));
+        found.retain(|id| self.balancer(*id).is_some_and(|it| it.selects(task)));
         found
     }
 

@@ -3,6 +3,8 @@
 //!
 //! This module has only plain data and its validation; `node/control` decides which tasks a run needs.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use crate::id::{NodeId, ServiceId};
@@ -143,6 +145,15 @@ pub struct Run {
     pub ended: Option<Revision>,
     /// The scheduled time, if the schedule started the run.
     pub due: Option<Timestamp>,
+    /// The slots that get no further attempt, by the job's `RunRules`.
+    #[serde(default)]
+    pub failed: Ranges,
+    /// The failures of each unfinished slot, if the job limits them.
+    #[serde(default)]
+    pub slot_failures: BTreeMap<u32, u32>,
+    /// Whether the run is removed. The newest run stays on record, because it determines the next number.
+    #[serde(default)]
+    pub is_dismissed: bool,
 }
 
 impl Run {
@@ -185,7 +196,10 @@ impl Run {
 
     /// The slots that have not succeeded yet.
     pub fn open_slots(&self) -> impl Iterator<Item = (u32, Slot)> + '_ {
-        self.succeeded.missing(self.completions).map(|index| (index, self.slot(index)))
+        self.succeeded
+            .missing(self.completions)
+            .filter(|it| !self.failed.contains(*it))
+            .map(|index| (index, self.slot(index)))
     }
 }
 
@@ -203,6 +217,9 @@ mod tests {
             nodes: nodes.iter().copied().map(NodeId::from_raw).collect(),
             succeeded: Ranges::default(),
             failures: 0,
+            failed: Ranges::default(),
+            slot_failures: Default::default(),
+            is_dismissed: false,
             phase: RunPhase::Active,
             started_at: Timestamp::default(),
             ended_at: None,

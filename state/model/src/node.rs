@@ -270,6 +270,9 @@ pub struct Node {
     /// What the cluster knows about the node's certificate.
     #[serde(default)]
     pub certificate: CertificateRecord,
+    /// Data that the clients of another API keep with the node. The cluster does not read them.
+    #[serde(default)]
+    pub notes: String,
 }
 
 impl Node {

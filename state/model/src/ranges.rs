@@ -10,6 +10,27 @@ use serde::{Deserialize, Serialize};
 pub struct Ranges(Vec<(u32, u32)>);
 
 impl Ranges {
+    /// The first and the last number of each range, in ascending order.
+    pub fn pairs(&self) -> &[(u32, u32)] {
+        &self.0
+    }
+
+    /// Whether the set has no number.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// How many numbers are in both sets.
+    pub fn common(&self, other: &Self) -> u32 {
+        let (mut own, mut others, mut sum) = (&self.0[..], &other.0[..], 0_u32);
+        while let ([one, own_rest @ ..], [other, other_rest @ ..]) = (own, others) {
+            let end = one.1.min(other.1).saturating_add(1);
+            sum = sum.saturating_add(end.saturating_sub(one.0.max(other.0)));
+            if one.1 < other.1 { own = own_rest } else { others = other_rest }
+        }
+        sum
+    }
+
     /// The position of the range that contains `number`, or the position where a new range for `number` would be
     /// inserted.
     fn find(&self, number: u32) -> Result<usize, usize> {

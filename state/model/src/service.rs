@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::actor::Actor;
+use crate::amendment::TaskMetadata;
 use crate::autoscale::{Autoscale, ScaleState};
 use crate::endpoint::EndpointSpec;
 use crate::failover::FailoverSpec;
@@ -17,11 +18,14 @@ use crate::meta::{Meta, Version};
 use crate::name::Name;
 use crate::namespace::Home;
 use crate::namespace::Namespace;
+use crate::node::{Availability, Node, Reachability};
 use crate::owner::Owner;
 use crate::placement::Preference;
 use crate::port::Port;
 use crate::port::PortList;
 use crate::restart::{RestartCondition, RestartPolicy};
+use crate::rollout::RolloutSpec;
+use crate::run_rules::RunRules;
 use crate::schedule::{ScheduleSpec, ScheduleState};
 use crate::share::Share;
 use crate::slot::REPLICAS_MAX;
@@ -152,6 +156,15 @@ pub struct ServiceSpec {
     /// Further TCP ports that nodes without root forward.
     #[serde(skip)]
     pub proxy_ports: Option<PortList>,
+    /// Paces updates by the number of available tasks, in place of `UpdateConfig`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rollout: Option<Box<RolloutSpec>>,
+    /// Judges the runs of a job as a whole, in place of the restart policy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub run_rules: Option<Box<RunRules>>,
+    /// Labels and annotations that change in running tasks.
+    #[serde(default, skip_serializing_if = "TaskMetadata::is_empty")]
+    pub task_metadata: TaskMetadata,
 }
 
 impl ServiceSpec {
@@ -186,6 +199,9 @@ impl ServiceSpec {
             namespace: Default::default(),
             owner: Default::default(),
             proxy_ports: None,
+            rollout: None,
+            run_rules: None,
+            task_metadata: TaskMetadata::default(),
         }
     }
 
@@ -201,6 +217,7 @@ impl ServiceSpec {
             return Err(SpecError::new("Mode.Replicated.Replicas", reason));
         }
         self.validate_job()?;
+        self.validate_pacing()?;
         self.validate_standalone()?;
         self.validate_autoscale()?;
         self.validate_dependencies()?;
@@ -229,6 +246,26 @@ impl ServiceSpec {
             return Err(SpecError::new("TaskTemplate", reason));
         }
         self.task_template.validate()
+    }
+
+    fn validate_pacing(&self) -> Result<(), SpecError> {
+        if self.mode.is_job() && self.rollout.is_some() {
+            return Err(SpecError::new("Rollout", "jobs have no rolling updates: leave this out"));
+        }
+        if self.run_rules.is_some() && !matches!(self.mode, ServiceMode::ReplicatedJob { .. }) {
+            return Err(SpecError::new("RunRules", "only replicated jobs have this field"));
+        }
+        // Each task stores a copy.
+        let is_single = matches!(
+            self.mode,
+            ServiceMode::Replicated { replicas: ..=1 }
+                | ServiceMode::ReplicatedJob { completions: 1, .. }
+        ) && self.autoscale.is_none()
+            && self.schedule.is_none();
+        if !is_single && self.task_metadata.weight() > 2048 {
+            return Err(SpecError::new("TaskMetadata", "must be at most 2 KiB for several tasks"));
+        }
+        self.rollout.as_ref().map_or(Ok(()), |it| it.validate())
     }
 
     fn validate_standalone(&self) -> Result<(), SpecError> {
@@ -335,7 +372,9 @@ impl ServiceSpec {
     pub fn weight(&self) -> usize {
         let dependencies = self.depends_on.iter().map(|name| name.as_str().len() + 1);
         let folders = self.failover.folders.iter().flatten().map(|target| target.len() + 1);
-        let lists = dependencies.chain(folders).sum::<usize>();
+        let rules = self.run_rules.as_ref().map(|it| it.weight());
+        let lists =
+            dependencies.chain(folders).chain(rules).sum::<usize>() + self.task_metadata.weight();
         weight(&self.all_labels()) + self.task_template.weight() + lists
     }
 }
@@ -375,6 +414,14 @@ pub struct Service {
 }
 
 impl Service {
+    /// Whether `node` is paused but takes the service's task, as it does for a global service with a `Rollout`.
+    pub fn overrides_pause(&self, node: &Node) -> bool {
+        self.spec.rollout.is_some()
+            && self.spec.mode == (ServiceMode::Global {})
+            && node.spec.availability == Availability::Pause
+            && node.status.reachability == Reachability::Ready
+    }
+
     /// The restart policy of the service's tasks. A successful task of a job is never restarted, unless the job is
     /// a standalone container.
     pub fn restart_policy(&self) -> RestartPolicy {

@@ -6,6 +6,12 @@
 /// another check in `write.rs`.
 pub(crate) const NEW_WORD: &str = "NewWord";
 
+/// Marks a constraint with alternatives, which requires the eleventh format.
+pub(crate) const FORMULA: &str = "Constraint";
+
+/// Marks a schedule with `@every`, which requires the eleventh format.
+pub(crate) const PERIOD: &str = "Period";
+
 /// Whether the struct `name` is a declaration: a type that users write. Formats after the second store the fields
 /// of a declaration with their names.
 pub(super) fn is_declaration(name: &str) -> bool {

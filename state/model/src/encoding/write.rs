@@ -199,6 +199,12 @@ impl<'w> Serializer for &'w mut Writer {
         name: &'static str,
         value: &T,
     ) -> Result<(), Error> {
+        if name == super::type_names::PERIOD && self.format < Format::Eleventh {
+            return Err(Error::Newer { name, part: "@every", since: Format::Eleventh });
+        }
+        if name == super::type_names::FORMULA && self.format < Format::Eleventh {
+            return Err(Error::Newer { name, part: "Formula", since: Format::Eleventh });
+        }
         if name == NEW_WORD && self.format < Format::Second {
             return Err(Error::Newer { name, part: "", since: Format::Second });
         }

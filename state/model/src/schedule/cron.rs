@@ -34,6 +34,8 @@ pub struct Cron {
     /// Whether a day must match both the day-of-month and the day-of-week field. This is the case if either field
     /// begins with a star.
     both: bool,
+    /// The seconds between the runs of `@every`.
+    period: Option<u32>,
 }
 
 /// Why a text is not a cron expression.
@@ -57,6 +59,11 @@ impl FromStr for Cron {
             return Err(CronError { text, reason });
         }
         let text = given.split_whitespace().collect::<Vec<_>>().join(" ");
+        if let Some(span) = text.strip_prefix("@every ") {
+            let period = seconds(span)
+                .ok_or_else(|| refuse("write a period like 90m or 1h30m".to_owned()))?;
+            return Ok(Self { text, period: Some(period), .."* * * * *".parse()? });
+        }
         let long = if text.starts_with('@') {
             let known = SHORTHANDS.iter().find(|(short, _)| text.eq_ignore_ascii_case(short));
             let known = known.map(|(_, long)| (*long).to_owned());
@@ -85,10 +92,22 @@ impl FromStr for Cron {
             days: field(3)?,
             months: field(4)?,
             weekdays: field(5)?,
+            period: None,
             both: [3, 5].iter().any(|at: &usize| words[*at].starts_with('*')),
             text,
         })
     }
+}
+
+/// The length of a period like `1h30m`, in seconds.
+fn seconds(span: &str) -> Option<u32> {
+    let sum = span.split_inclusive(['h', 'm', 's']).try_fold(0_u32, |sum, part| {
+        let mut units = [('h', 3600), ('m', 60), ('s', 1)].into_iter();
+        let (number, unit) =
+            units.find_map(|(name, unit)| Some((part.strip_suffix(name)?, unit)))?;
+        sum.checked_add(number.parse::<u32>().ok()?.checked_mul(unit)?)
+    });
+    sum.filter(|it| *it > 0)
 }
 
 impl fmt::Display for Cron {
@@ -99,6 +118,9 @@ impl fmt::Display for Cron {
 
 impl Serialize for Cron {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        if self.period.is_some() {
+            return to.serialize_newtype_struct(crate::encoding::PERIOD, &self.text);
+        }
         to.serialize_str(&self.text)
     }
 }
@@ -110,6 +132,11 @@ impl<'de> Deserialize<'de> for Cron {
 }
 
 impl Cron {
+    /// The time between the runs of `@every`, in milliseconds. Such a schedule has no times of day.
+    pub fn period_ms(&self) -> Option<u64> {
+        self.period.map(|it| u64::from(it) * 1000)
+    }
+
     /// Whether the expression matches a day. `month` and `day` count from 1; `weekday` counts from 0, which is
     /// Sunday. If both the day of the month and the day of the week are restricted, it is enough that one of the
     /// two fields matches. A field that begins with a star, such as `*/2`, does not count as restricted (as in

@@ -160,6 +160,16 @@ impl Namespaces {
 
     /// Like [`Self::count_service`], for a task in `namespace`.
     pub(crate) fn count_task(&mut self, namespace: &Namespace, both: [Option<&Task>; 2]) {
+        for (task, is_new) in sides(both) {
+            if let Some((amendment, (_, totals))) =
+                task.amendment.as_ref().zip(self.totals_mut(namespace))
+            {
+                // A pin keeps the whole task.
+                let pinned = if amendment.is_pinned { 1024 + task.template.weight() } else { 0 };
+                let state = (amendment.size() + pinned) as u64;
+                adjust(&mut totals.constant, Amounts { state, ..Amounts::default() }, is_new);
+            }
+        }
         for (task, is_new) in sides(both).filter(|it| it.0.node.is_some() && it.0.holds_node()) {
             let Some((record, totals)) = self.totals_mut(namespace) else { return };
             adjust(
