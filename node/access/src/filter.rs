@@ -208,6 +208,15 @@ fn hide_values(lens: &Lens, shown: &mut View, before: &View) {
         }
     });
     rewrite(&mut shown.tasks, &before.tasks, |_, task: &mut Arc<Task>| {
+        if task.amendment.as_ref().is_some_and(|it| !it.guests.is_empty())
+            && hidden(&task.service).is_some()
+        {
+            Arc::make_mut(task)
+                .amendment
+                .iter_mut()
+                .map(Arc::make_mut)
+                .for_each(values::hide_guests);
+        }
         if values::has_values(&task.template)
             && let Some(service) = hidden(&task.service)
         {

@@ -1,6 +1,7 @@
 //! Judges a change by the objects that it touches and refers to. The serving node and the leader both do so.
 
 use swarm_model::alert::AlertEdit;
+use swarm_model::amendment::Amend;
 use swarm_model::anchor::stores;
 use swarm_model::command::Op;
 use swarm_model::edit::Edit;
@@ -169,6 +170,7 @@ impl Judge<'_> {
                 Edit::RemoveResource { key } if is_translated => self.resource(key)?,
                 Edit::PutResource { spec, .. } => self.check(&Action::on_key(UPDATE, &spec.key))?,
                 Edit::RemoveResource { key } => self.check(&Action::on_key(DELETE, key))?,
+                Edit::Amend(edit) => self.amend(edit)?,
                 Edit::Require { .. } => self.writer()?,
                 Edit::Namespace(edit)
                     if matches!(**edit, NamespaceEdit::Remove(_))
@@ -236,6 +238,15 @@ impl Judge<'_> {
             } else if let Ok(name) = mount.name.parse() {
                 self.check(&Action::new(CREATE, VOLUMES, Some(home.namespace)))?;
                 self.reserved(None, &VolumeSpec::new(name, mount.labels.clone()).into())?;
+            }
+        }
+        let known = before
+            .and_then(|it| it.task_template.inputs())
+            .map(|it| it.sources())
+            .unwrap_or_default();
+        for source in spec.task_template.inputs().iter().flat_map(|it| it.sources()) {
+            if !known.contains(source) && !self.rights.is_admin() {
+                self.check(&Action::on_key(GET, &source.key(home.namespace)))?;
             }
         }
         let was_used = |id| {
@@ -315,6 +326,30 @@ impl Judge<'_> {
         let Some(object) = self.view.objects.get(&id) else { return Ok(()) };
         self.check(&Action::on_place(DELETE, &Place::of_object(&object.spec)))?;
         self.registry(id, None)
+    }
+
+    /// Only the Kubernetes API makes amendments. It knows the name of the object, and has checked the exact right.
+    fn amend(&self, edit: &Amend) -> Verdict {
+        let service = match edit {
+            Amend::Node { .. } if self.rights.writes_in(None) => return Ok(()),
+            Amend::Node { .. } => return self.cluster(UPDATE, NODES),
+            Amend::DismissRun { service, .. } => Some(*service),
+            Amend::Task { id, amendment, .. } => {
+                let task = self.view.tasks.get(id);
+                let guests =
+                    task.and_then(|it| it.amendment.as_ref()).map_or(0, |it| it.guests.len());
+                if amendment.guests.len() != guests {
+                    self.rights.check_entry(self.view, *id)?;
+                }
+                task.map(|it| it.service)
+            }
+        };
+        match service.and_then(|id| self.view.services.get(&id)).map(|it| &it.spec.namespace) {
+            Some(home) if !self.rights.writes_in(Some(home)) => {
+                self.check(&Action::new(UPDATE, TASKS, Some(home)))
+            }
+            Some(_) | None => Ok(()),
+        }
     }
 
     fn stop_task(&self, id: TaskId) -> Verdict {

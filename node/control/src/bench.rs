@@ -367,5 +367,6 @@ fn running(view: &View, new: &NewTask) -> Option<Task> {
         eviction: None,
         update: None,
         ran_at: None,
+        amendment: None,
     })
 }

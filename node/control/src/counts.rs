@@ -70,7 +70,9 @@ fn eligible(view: &View, service: &Service, tasks: &[&Task]) -> u32 {
                 taints::admits(view, service, node) || placed.contains(&node.id)
             }
             // A paused node keeps its task.
-            Availability::Pause => placed.contains(&node.id),
+            Availability::Pause => {
+                placed.contains(&node.id) || crate::enforcer::takes(view, service, node)
+            }
             Availability::Drain => false,
         };
         // If an update excludes a node, the node keeps its task until the update is complete.

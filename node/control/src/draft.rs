@@ -169,6 +169,9 @@ impl Draft {
 
     /// Removes `task`.
     pub(crate) fn remove(&mut self, task: &Task) {
+        if task.is_pinned() {
+            return self.desire(task, DesiredState::Remove);
+        }
         let change = Change::RemoveTask { task: task.id, version: task.meta.version };
         if self.change_task(task, change) {
             self.removed.insert(task.id);

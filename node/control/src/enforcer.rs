@@ -59,7 +59,10 @@ pub(crate) fn stance(facts: RoundContext<'_>, service: &Service, task: &Task) ->
         Host::Down(_) => return Stance::Lost,
         Host::Alive(node) => node,
     };
-    let excluded = !meets_constraints(service, node)
+    let may_stay = task.template.placement.only_at_start
+        && taints::effect(service, &task.template, node) != Some(Effect::NoExecute);
+    let excluded = !may_stay
+        && !meets_constraints(service, node)
         && !is_left_behind(service, task, node)
         && !awaits_its_turn(facts, service, node);
     let deadline = node.drain.and_then(|drain| drain.deadline);
@@ -106,7 +109,7 @@ fn evicted(facts: RoundContext<'_>, service: &Service, task: &Task) -> Option<No
 
 /// Whether `node` accepts new tasks, and its taints allow the tasks of `service`.
 pub(crate) fn takes(view: &View, service: &Service, node: &Node) -> bool {
-    node.takes_tasks() && taints::admits(view, service, node)
+    (node.takes_tasks() || service.overrides_pause(node)) && taints::admits(view, service, node)
 }
 
 /// Whether `node` meets all constraints of `service`, and has no `NoExecute` taint that applies to the service.

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use swarm_model::rollout::Replacement;
 use swarm_model::service::Service;
 use swarm_model::slot::Slot;
 use swarm_model::task::Task;
@@ -68,4 +69,18 @@ pub(crate) fn is_suspended(service: &Service) -> bool {
 /// schedule: its active runs may finish.
 pub(crate) fn suspends_runs(service: &Service) -> bool {
     is_suspended(service) && service.spec.schedule.is_none()
+}
+
+/// Whether a paced rollout leaves the outdated task of `slot` running.
+pub(crate) fn keeps_template(service: &Service, slot: Slot) -> bool {
+    is_manual(service) || stays_behind(service, slot)
+}
+
+/// Whether a paced rollout gives a new task in `slot` the previous template.
+pub(crate) fn stays_behind(service: &Service, slot: Slot) -> bool {
+    !is_manual(service) && (is_held(service, slot) || service.is_paused())
+}
+
+fn is_manual(service: &Service) -> bool {
+    service.spec.rollout.as_ref().is_some_and(|it| it.replacement == Replacement::Manual)
 }

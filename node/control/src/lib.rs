@@ -7,6 +7,7 @@
 
 mod anchoring;
 pub mod autoscale;
+pub mod availability;
 pub mod bench;
 mod budget;
 mod counts;

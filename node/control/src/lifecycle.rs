@@ -28,7 +28,7 @@ pub(crate) fn remove_service(
     for task in tasks {
         remove_task(facts, task, draft);
     }
-    if tasks.iter().all(|task| facts.has_vanished(task)) {
+    if tasks.iter().all(|task| facts.has_vanished(task) && !task.is_pinned()) {
         draft.delete_service(service);
     }
 }

@@ -34,6 +34,7 @@ fn ended(state: ObservedState, record: RestartRecord, lived: Duration) -> Task {
         eviction: None,
         update: None,
         ran_at: None,
+        amendment: None,
     }
 }
 

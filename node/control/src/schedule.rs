@@ -54,7 +54,22 @@ pub(crate) struct Due {
 pub fn next_run(service: &Service, now: Timestamp) -> Option<Timestamp> {
     let spec = service.spec.schedule.as_ref().filter(|_| !crate::holds::is_suspended(service))?;
     let state = service.schedule?;
+    if let Some(period) = spec.cron.period_ms() {
+        return periodic(period, state.cursor, now).next;
+    }
     Schedule::new(spec).ok()?.next(state.cursor.max(now))
+}
+
+/// What is due if a run follows the previous one after `period` milliseconds. Missed runs count as one.
+fn periodic(period: u64, cursor: Timestamp, now: Timestamp) -> Due {
+    let last =
+        cursor.after(Duration::from_millis(units::millis(now.since(cursor)) / period * period));
+    let due = (last > cursor).then_some(last);
+    Due {
+        fire: Vec::from_iter(due),
+        cursor: due,
+        next: Some(last.after(Duration::from_millis(period))),
+    }
 }
 
 impl<'a> Schedule<'a> {
@@ -71,6 +86,9 @@ impl<'a> Schedule<'a> {
 
     /// The first due time after `after`, if there is one within 41 years.
     pub fn next(&self, after: Timestamp) -> Option<Timestamp> {
+        if let Some(period) = self.spec.cron.period_ms() {
+            return periodic(period, after, after).next;
+        }
         let millis = i64::try_from(after.as_millis()).ok()?;
         // Due times are whole seconds.
         let begin = Moment::from_second(millis.div_euclid(1000).checked_add(1)?).ok()?;
@@ -132,6 +150,12 @@ impl<'a> Schedule<'a> {
         let cursor = state.cursor;
         if cursor.since(now) > AHEAD_MAX {
             return Due { cursor: Some(now), ..Due::default() };
+        }
+        if let Some(period) = self.spec.cron.period_ms() {
+            let due = periodic(period, cursor, now);
+            let is_missed = self.spec.catch_up == CatchUp::None
+                && due.cursor.is_some_and(|it| now.since(it) > LATE);
+            return if is_missed { Due { next: due.next, ..Due::default() } } else { due };
         }
         // Usually nothing is due. Checking the first due time is enough to tell.
         let first = self.next(cursor);

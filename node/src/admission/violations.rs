@@ -35,7 +35,7 @@ pub(crate) fn of_task(view: &View, task: &Task) -> Vec<SpecError> {
     let Some(service) = view.services.get(&task.service) else { return Vec::new() };
     of_service(
         view,
-        &ServiceSpec { task_template: (*task.template).clone(), ..(*service.spec).clone() },
+        &ServiceSpec { task_template: task.template_with_guests(), ..(*service.spec).clone() },
     )
 }
 
@@ -147,6 +147,18 @@ impl<'a> Touched<'a> {
                     (spec.namespace(), format!("{} {}: {it}", spec.kind(), spec.name()))
                 }));
             written.extend(matches!(spec.kind(), Kind::Config | Kind::Secret).then_some(new.id));
+        }
+        for task in changed(&before.tasks, &after.tasks).iter().filter_map(|id| after.tasks.get(id))
+        {
+            let guests = |it: &Task| it.amendment.as_ref().map_or(0, |it| it.guests.len());
+            if before.tasks.get(&task.id).is_some_and(|old| guests(old) != guests(task))
+                && let Some(spec) = after.services.get(&task.service).map(|it| &it.spec)
+            {
+                let found = of_task(after, task).into_iter();
+                lines.extend(
+                    found.map(|it| (&spec.namespace, format!("a task of {}: {it}", spec.name))),
+                );
+            }
         }
         if let Some((namespace, _)) = lines.first() {
             let all: Vec<&str> = lines.iter().take(LINES_MAX).map(|it| it.1.as_str()).collect();

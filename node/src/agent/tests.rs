@@ -124,6 +124,7 @@ impl Machine {
             epoch_unclear: self.epoch_unclear.subscribe(),
             leader: self.link.clone(),
             identities: Default::default(),
+            catalog: Default::default(),
         })
         .await
         .expect("starts");
@@ -203,6 +204,7 @@ fn assignment(task: u128, program: &str, desired: DesiredState) -> Assignment {
         configs: BTreeMap::new(),
         addresses: BTreeMap::new(),
         confinement: None,
+        amendment: None,
     }
 }
 

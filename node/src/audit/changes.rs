@@ -142,7 +142,7 @@ fn of_edit(view: &View, access: &mut Arc<Access>, edit: &Edit) -> Option<Changed
         Edit::RemoveObject { id, .. } => object(DELETE, &view.objects.get(id)?.spec),
         Edit::PutResource { spec, .. } => resource("apply", &spec.key)?,
         Edit::RemoveResource { key } => resource(DELETE, key)?,
-        Edit::Require { .. } => return None,
+        Edit::Require { .. } | Edit::Amend(_) => return None,
         Edit::Namespace(edit) => {
             let verb = match **edit {
                 NamespaceEdit::Create(_) => CREATE,

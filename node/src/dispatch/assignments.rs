@@ -123,7 +123,10 @@ fn weight(assignment: &Assignment) -> usize {
         .chain(&assignment.service_labels)
         .chain(&assignment.node_labels)
         .map(|(key, value)| key.len() + value.len());
-    BASE_BYTES + process.command.iter().map(String::len).sum::<usize>() + pairs.sum::<usize>()
+    assignment.amendment.as_ref().map_or(0, |it| it.size())
+        + BASE_BYTES
+        + process.command.iter().map(String::len).sum::<usize>()
+        + pairs.sum::<usize>()
 }
 
 fn assigned(view: &View, node: NodeId) -> BTreeMap<TaskId, Assignment> {
@@ -138,7 +141,8 @@ fn assignment(view: &View, node: NodeId, task: &Task) -> Option<Assignment> {
     }
     let service = view.services.get(&task.service);
     let uses = task.template.runtime.program().uses();
-    let configs = uses.filter_map(|it| Some((it.id, view.used(&it)?.0))).collect();
+    let of_inputs = view.input_secrets(task).into_iter().map(|it| (it.id, it.meta.version));
+    let configs = of_inputs.chain(uses.filter_map(|it| Some((it.id, view.used(&it)?.0)))).collect();
     Some(Assignment {
         task: task.id,
         service: task.service,
@@ -147,6 +151,7 @@ fn assignment(view: &View, node: NodeId, task: &Task) -> Option<Assignment> {
         slot: task.slot,
         template: task.template.clone(),
         desired: task.desired,
+        amendment: task.amendment.clone(),
         node_labels: view
             .nodes
             .get(&node)
@@ -201,6 +206,7 @@ pub(crate) mod testing {
             eviction: None,
             update: None,
             ran_at: None,
+            amendment: None,
         }
     }
 }

@@ -135,6 +135,7 @@ pub(super) fn sample_task(node: NodeId, status: TaskStatus) -> swarm_model::task
         eviction: None,
         update: None,
         ran_at: None,
+        amendment: None,
     }
 }
 

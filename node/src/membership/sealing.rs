@@ -222,6 +222,7 @@ pub(crate) fn name_key(core: &Core, mut op: Op) -> Op {
             | Edit::PutResource { .. }
             | Edit::RemoveResource { .. }
             | Edit::Namespace(_)
+            | Edit::Amend(_)
             | Edit::Require { .. }
             | Edit::CreateService { .. }
             | Edit::UpdateService { .. }

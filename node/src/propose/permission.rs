@@ -3,6 +3,7 @@
 use swarm_access::{Caller, Rights, judge};
 use swarm_model::actor::Actor;
 use swarm_model::alert::AlertEdit;
+use swarm_model::amendment::Amend;
 use swarm_model::cluster::WorkerChanges;
 use swarm_model::command::Op;
 use swarm_model::edit::Edit;
@@ -43,6 +44,13 @@ fn askers(op: &Op) -> Askers {
         }
         Op::EditAll { edits }
             if edits.iter().any(|it| matches!(it, Edit::Access(_) | Edit::Namespace(_))) =>
+        {
+            Askers::Managers
+        }
+        Op::EditAll { edits }
+            if edits
+                .iter()
+                .any(|it| matches!(it, Edit::Amend(it) if matches!(**it, Amend::Node { .. }))) =>
         {
             Askers::Managers
         }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use swarm_model::access::AccessEdit;
+use swarm_model::amendment::Amend;
 use swarm_model::command::{Command, Op};
 use swarm_model::edit::Edit;
 use swarm_model::id::{ObjectId, ServiceId};
@@ -135,6 +136,12 @@ fn of_edit(view: &View, edit: &Edit) -> [Option<Namespace>; 2] {
         }
         Edit::PutResource { spec, .. } => [Some(spec.key.home()), None],
         Edit::Access(edit) => [of_access(view, edit), None],
+        Edit::Amend(edit) => match &**edit {
+            Amend::Task { id, .. } => {
+                [view.tasks.get(id).and_then(|it| of_service(view, &it.service)), None]
+            }
+            Amend::Node { .. } | Amend::DismissRun { .. } => [None, None],
+        },
         Edit::RemoveObject { .. }
         | Edit::RemoveService { .. }
         | Edit::RemoveResource { .. }

@@ -277,6 +277,7 @@ impl Change<'_> {
             eviction: None,
             update: update.map(|update| update.id),
             ran_at: None,
+            amendment: self.first_amendment(service, new.template_version, new.slot),
         };
         self.put_task(task, Action::Create);
         Some(())

@@ -32,6 +32,7 @@ impl Change<'_> {
                     | Edit::PutResource { .. }
                     | Edit::RemoveResource { .. }
                     | Edit::Namespace(_)
+                    | Edit::Amend(_)
                     | Edit::Require { .. } => None,
                 });
                 self.update_users(&renewed.collect());
@@ -64,6 +65,7 @@ impl Change<'_> {
             }
             Edit::PutResource { id, spec } => Ok(self.put_resource(*id, spec)),
             Edit::RemoveResource { key } => Ok(self.remove_resource(key)),
+            Edit::Amend(edit) => self.amend(edit),
             Edit::Require { premises } => self.require(premises),
             Edit::CreateService { id, spec } => {
                 self.create_service(*id, spec).map_err(|refused| of(&spec.name, refused))

@@ -8,6 +8,7 @@
 mod access;
 mod admission;
 mod alert;
+mod amendment;
 mod authority;
 mod autoscale;
 mod balancer;
@@ -31,6 +32,7 @@ mod requests;
 mod resource;
 mod run;
 mod run_limit;
+mod run_rules;
 mod service;
 mod snapshot;
 mod standalone;

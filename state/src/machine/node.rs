@@ -68,6 +68,7 @@ impl Change<'_> {
             },
             drain: self.drain_of(&new.spec, None, None),
             certificate: CertificateRecord { public_key: new.public_key, ca: 0 },
+            notes: String::new(),
         };
         Ok(self.put_node(node, Action::Create))
     }

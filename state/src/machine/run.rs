@@ -111,6 +111,9 @@ impl Change<'_> {
             nodes,
             succeeded: Ranges::default(),
             failures: 0,
+            failed: Ranges::default(),
+            slot_failures: Default::default(),
+            is_dismissed: false,
             phase: RunPhase::Active,
             started_at: self.now,
             ended_at: None,
@@ -123,6 +126,9 @@ impl Change<'_> {
     /// counted separately. The newest run is always kept, because it determines the next run's number.
     pub(super) fn forget_runs(&mut self, service: &Service) {
         let id = service.id;
+        if let Some(rules) = &service.spec.run_rules {
+            self.limit_runs(id, rules);
+        }
         let most = usize::try_from(service.spec.job.keep_runs).unwrap_or(usize::MAX);
         let newest = self.view.newest_run(id).map(|run| run.number);
         let is_skipped = |run: &Run| matches!(run.phase, RunPhase::Skipped { .. });
@@ -173,6 +179,7 @@ impl Change<'_> {
         }
         match phase {
             RunPhase::Active | RunPhase::Skipped { .. } => return None,
+            RunPhase::Complete if service.spec.run_rules.is_some() => {}
             RunPhase::Complete => {
                 // A run does not need to succeed on nodes that were removed.
                 let gone = |index: u32| {
@@ -199,10 +206,16 @@ impl Change<'_> {
         let Some(index) = index.filter(|_| found.is_active()) else { return };
         let mut run = Run::clone(found);
         let service = self.view.services.get(&task.service);
+        if task.status.state != ObservedState::Complete
+            && let Some(rules) = service.and_then(|it| it.spec.run_rules.clone())
+        {
+            return self.count_failure(&rules, run, index, task);
+        }
         match task.status.state {
             ObservedState::Complete if service.is_some_and(|it| always_restarts(it)) => return,
             ObservedState::Complete => {
                 let is_new = run.succeeded.insert(index);
+                run.slot_failures.remove(&index);
                 plant_count_twice(&mut run, is_new);
             }
             ObservedState::Failed | ObservedState::Rejected

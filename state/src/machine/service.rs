@@ -151,6 +151,8 @@ impl Change<'_> {
             attributes.push(("reason", scaling.reason.clone()));
         }
         attributes.extend(super::standalone::event_attributes(&service.template));
+        self.pass_metadata(&service);
+        self.note_resumption(&service);
         self.reserve_chosen(&service);
         self.address_service(service.id, &service.template);
         self.emit(Subject::Service(service.id), action, &name, &attributes);

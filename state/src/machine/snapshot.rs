@@ -8,6 +8,7 @@ use std::sync::Arc;
 use swarm_model::access::AccessEdit;
 use swarm_model::address::Holder;
 use swarm_model::alert::Alerts;
+use swarm_model::amendment::Amendment;
 use swarm_model::cluster::Cluster;
 use swarm_model::config::{Config, ConfigSpec};
 use swarm_model::encoding::Format;
@@ -126,6 +127,8 @@ struct StoredTask {
     update: Option<Revision>,
     #[serde(default)]
     ran_at: Option<Timestamp>,
+    #[serde(default)]
+    amendment: Option<Arc<Amendment>>,
 }
 
 impl From<&Task> for StoredTask {
@@ -144,6 +147,7 @@ impl From<&Task> for StoredTask {
             eviction: task.eviction,
             update: task.update,
             ran_at: task.ran_at,
+            amendment: task.amendment.clone(),
         }
     }
 }
@@ -165,6 +169,7 @@ impl StoredTask {
             eviction: self.eviction,
             update: self.update,
             ran_at: self.ran_at,
+            amendment: self.amendment,
         }
     }
 }

@@ -116,6 +116,7 @@ impl Change<'_> {
             Action::Create => {}
             Action::Update | Action::Remove => task.meta.touch(self.at, self.now),
         }
+        self.note_readiness(&mut task);
         self.address_task(&task);
         self.emit_task(&task, action);
         self.view.put_task(task);

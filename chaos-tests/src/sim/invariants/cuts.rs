@@ -217,6 +217,7 @@ mod tests {
             eviction: None,
             update: None,
             ran_at: None,
+            amendment: None,
         });
         view.nodes.insert(node.id, Arc::new(node));
         view

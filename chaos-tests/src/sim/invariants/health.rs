@@ -52,6 +52,7 @@ mod tests {
             eviction: None,
             update: None,
             ran_at: None,
+            amendment: None,
         });
         view
     }

@@ -178,6 +178,7 @@ mod tests {
             eviction: None,
             update: None,
             ran_at: None,
+            amendment: None,
         });
     }
 

@@ -76,6 +76,7 @@ fn declared(op: &Op) -> BTreeSet<HostPort> {
         | Edit::PutResource { .. }
         | Edit::RemoveResource { .. }
         | Edit::Namespace(_)
+        | Edit::Amend(_)
         | Edit::Require { .. } => BTreeSet::new(),
     };
     match op {

@@ -90,6 +90,7 @@ impl Trace {
                     | Edit::PutResource { .. }
                     | Edit::RemoveResource { .. }
                     | Edit::Namespace(_)
+                    | Edit::Amend(_)
                     | Edit::Require { .. } => None,
                 }));
             }

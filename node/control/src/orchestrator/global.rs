@@ -14,6 +14,7 @@ use swarm_model::task_state::DesiredState;
 use swarm_model::update::UpdateState;
 use swarm_model::view::View;
 
+use super::paced;
 use super::permits::{Missing, PlannedSlot};
 use super::slot::{self, Next, SlotPlan};
 use super::update::{self, Steering};
@@ -42,9 +43,17 @@ pub(super) fn plan<'a>(round: &mut Round<'a, '_>, tasks: &[&'a Task]) {
         live.push((node, tasks, assess(round, node, slot, tasks)));
     }
     let planned = live.iter_mut().map(|(_, tasks, plan)| PlannedSlot { tasks, plan }).collect();
-    let steering = update::steer(round, planned, Missing::default());
+    let rollout = round.service.spec.rollout.as_ref();
+    let steering = match rollout {
+        Some(rules) => {
+            paced::steer(round, rules, planned, &mut paced::Others::default());
+            Steering::GoOn { former: None, fresh: 0 }
+        }
+        None => update::steer(round, planned, Missing::default()),
+    };
     let Steering::GoOn { former, .. } = steering else { return };
-    let over = has_taken_over(round, live.iter().filter_map(|(_, _, plan)| plan.keep));
+    let over = rollout.is_some()
+        || has_taken_over(round, live.iter().filter_map(|(_, _, plan)| plan.keep));
     for (node, tasks, plan) in live {
         round.act(tasks, plan, Wish::on(node.id));
     }

@@ -39,7 +39,7 @@ pub(crate) fn stages(view: &View, service: &Service, old: Old<'_>, has_room: boo
     let stops_first = match service.update_order() {
         Some(Order::StopFirst) => true,
         Some(Order::StartFirst) => false,
-        None => !has_room,
+        None => !has_room && service.spec.rollout.is_none(),
     };
     // A retry must not stop the task that took over from the same version, or the slot would alternate for ever.
     let stops_first = stops_first && !has_taken_over(service, old);

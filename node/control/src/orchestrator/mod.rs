@@ -10,6 +10,7 @@ mod global;
 pub(crate) mod handover;
 pub(crate) mod job;
 mod overlap;
+mod paced;
 mod permits;
 mod placement_request;
 mod replicated;

@@ -42,6 +42,11 @@ pub(super) fn most_permits(view: &View, service: &Service, slots: usize) -> usiz
         0 => usize::MAX,
         most => usize::try_from(most).unwrap_or(usize::MAX),
     };
+    asked.min(quota_permits(view, service, slots))
+}
+
+/// The part of [`most_permits`] that follows from the quota.
+pub(super) fn quota_permits(view: &View, service: &Service, slots: usize) -> usize {
     let quota = view.namespaces.get(&service.spec.namespace).map(|it| &it.spec.quota);
     let is_counted = quota.is_some_and(|it| {
         it.cpu.or(it.reserved_cpu).is_some()
@@ -49,8 +54,8 @@ pub(super) fn most_permits(view: &View, service: &Service, slots: usize) -> usiz
             || it.tasks.is_some()
     });
     if is_counted && service.update_order() != Some(Order::StopFirst) {
-        asked.min((slots / 4).max(1))
+        (slots / 4).max(1)
     } else {
-        asked
+        usize::MAX
     }
 }

@@ -93,7 +93,7 @@ impl Old<'_> {
             Stance::Forbidden => true,
             Stance::Outdated => {
                 let may = service.update_order() != Some(Order::StartFirst) && !service.is_paused();
-                may && scheduler.fits_in_place(service, self.task)
+                may && service.spec.rollout.is_none() && scheduler.fits_in_place(service, self.task)
             }
             Stance::Drained { .. }
             | Stance::Evicted { .. }

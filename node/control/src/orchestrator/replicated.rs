@@ -5,11 +5,13 @@
 use std::collections::BTreeSet;
 
 use swarm_model::id::NodeId;
+use swarm_model::rollout::RolloutSpec;
 use swarm_model::service::Service;
 use swarm_model::slot::Slot;
 use swarm_model::task::Task;
 use swarm_model::task_state::DesiredState;
 
+use super::paced::{self, Others};
 use super::permits::{Missing, PlannedSlot};
 use super::placement_request::{PlacementRequest, Seed, Trial};
 use super::slot::{self, SlotPlan};
@@ -37,12 +39,15 @@ pub(super) fn plan<'a>(round: &mut Round<'a, '_>, tasks: &[&'a Task], replicas: 
         };
         if dead {
             round.remove_tasks(tasks);
-            if tasks.iter().any(|task| slot::is_stopping(round.facts, task)) {
+            if tasks.iter().any(|task| slot::delays_successor(round.facts, round.service, task)) {
                 ending.insert(number);
             }
         } else {
             live.push((tasks, template_choice::assess(round.facts, round.service, slot, tasks)));
         }
+    }
+    if let Some(rules) = &round.service.spec.rollout {
+        return plan_paced(round, rules, live, &ending, replicas);
     }
     let mut freed = Vec::new();
     if live.len() > wanted {
@@ -67,6 +72,57 @@ pub(super) fn plan<'a>(round: &mut Round<'a, '_>, tasks: &[&'a Task], replicas: 
     create_missing(round, open, former, fresh);
     for (tasks, plan) in live {
         let wish = Wish::at_home(round.facts.view, plan.service, plan.slot);
+        round.act(tasks, plan, wish);
+    }
+}
+
+/// The rest of [`plan`] for a service with a paced rollout.
+fn plan_paced<'a>(
+    round: &mut Round<'a, '_>,
+    rules: &RolloutSpec,
+    live: Vec<Live<'_, 'a>>,
+    ending: &BTreeSet<u32>,
+    replicas: u32,
+) {
+    let (view, service, wanted) = (round.facts.view, round.service, replicas as usize);
+    let range = rules.slot_offset + 1..=rules.slot_offset + replicas;
+    let unwanted: BTreeSet<Slot> = if service.spec.has_identity() || rules.is_ordered {
+        live.iter().map(|it| it.1.slot).filter(|it| !range.contains(&it.number())).collect()
+    } else if live.len() > wanted {
+        let slots = live
+            .iter()
+            .map(|(_, it)| (it.slot, serving_node(it).filter(|_| paced::is_served(round, it))));
+        surplus(view, service, slots, live.len() - wanted)
+    } else {
+        BTreeSet::new()
+    };
+    let (mut freed, mut live): (Vec<_>, Vec<_>) =
+        live.into_iter().partition(|it| unwanted.contains(&it.1.slot));
+    let taken: BTreeSet<Slot> = live.iter().map(|it| it.1.slot).collect();
+    let missing = wanted - live.len();
+    let free = range.filter(|it| !taken.contains(&Slot::Replica(*it))).take(missing);
+    let open = free.filter(|it| !ending.contains(it)).collect();
+    let mut others =
+        Others { missing, open, is_shrinking: !freed.is_empty() || !ending.is_empty() };
+    let mut spared = Vec::new();
+    if rules.is_ordered {
+        let is_due = missing == 0
+            && ending.is_empty()
+            && live.iter().all(|it| paced::is_served(round, &it.1));
+        spared.extend(freed.drain(..freed.len().saturating_sub(usize::from(is_due))));
+        spared.iter_mut().for_each(|it| it.1.next = slot::Next::Nothing);
+    }
+    freed.iter().for_each(|(tasks, _)| round.remove_tasks(tasks));
+    let planned = live.iter_mut().map(|(tasks, plan)| PlannedSlot { tasks, plan }).collect();
+    paced::steer(round, rules, planned, &mut others);
+    let (behind, ahead) = others
+        .open
+        .into_iter()
+        .partition(|it| crate::holds::stays_behind(service, Slot::Replica(*it)));
+    create_missing(round, behind, round.facts.former.get(&service.id), 0);
+    create_missing(round, ahead, None, 0);
+    for (tasks, plan) in live.into_iter().chain(spared) {
+        let wish = Wish::at_home(view, plan.service, plan.slot);
         round.act(tasks, plan, wish);
     }
 }

@@ -146,6 +146,9 @@ pub(super) fn assess_as<'a>(
         stays
     });
     plan.held = !held.is_empty();
+    if service.spec.rollout.is_some() {
+        replaced.sort_by_key(|old| !old.task.takes_work());
+    }
     for old in replaced {
         plan.offer_old(old, facts, service);
     }
@@ -203,6 +206,17 @@ impl<'a> SlotPlan<'a> {
     /// from an outdated task only after it has run for the update's monitor time. If `old` is kept although the
     /// drain deadline of its node has passed, it is also added to `overdue`.
     fn offer_old(&mut self, old: Old<'a>, facts: RoundContext<'_>, service: &Service) {
+        let is_paced = service.spec.rollout.is_some();
+        if is_paced
+            && old.stance == Stance::Outdated
+            && old.task.node.is_some()
+            && self.old.is_none()
+            && !self.held
+        {
+            // The module `paced` decides when it stops.
+            self.old = Some(old);
+            return;
+        }
         let expired = match old.stance {
             Stance::Drained { deadline } => deadline.is_some_and(|at| at <= facts.now),
             Stance::Outdated | Stance::Forbidden | Stance::Evicted { .. } => false,
@@ -210,7 +224,9 @@ impl<'a> SlotPlan<'a> {
         };
         let taken_over = self.keep.is_some_and(|keep| {
             let unproven = unproven_until(facts, service, keep).is_some() || is_unhealthy(keep);
-            runs(keep) && !(unproven && old.stance == Stance::Outdated)
+            runs(keep)
+                && !(unproven && old.stance == Stance::Outdated)
+                && (!is_paced || keep.takes_work())
         });
         let served = self.held || self.old.is_some() || taken_over;
         if served || !runs(old.task) {
@@ -265,7 +281,7 @@ fn next(facts: RoundContext<'_>, service: &Service, tasks: &[&Task], old: Option
     for task in tasks.iter().copied() {
         let removed = task.desired == DesiredState::Remove;
         let in_the_way = removed || waits_for_old || is_current(task, service);
-        if in_the_way && is_stopping(facts, task) {
+        if in_the_way && delays_successor(facts, service, task) {
             return Next::Wait;
         }
         let newer = newest.is_none_or(|newest| recency(newest) < recency(task));
@@ -375,4 +391,14 @@ pub(super) fn is_stopping(facts: RoundContext<'_>, task: &Task) -> bool {
         Host::Down(_) => blocks_its_slot(facts, task),
         Host::Unplaced | Host::Gone => false,
     }
+}
+
+/// Whether the slot of `task` gets no new task until `task` has stopped. A stateless replica of a paced rollout is
+/// replaced at once. An identity is not given out again while a pinned task has it.
+pub(super) fn delays_successor(facts: RoundContext<'_>, service: &Service, task: &Task) -> bool {
+    let is_stateless = service.spec.rollout.is_some()
+        && matches!(task.slot, Slot::Replica(_))
+        && service.update_order() != Some(Order::StopFirst);
+    !is_stateless && is_stopping(facts, task)
+        || service.spec.has_identity() && task.is_pinned() && !task.is_active()
 }

@@ -29,6 +29,11 @@ pub(super) fn assess<'a>(
     let Some(former) = facts.former.get(&service.id) else {
         return assess_as(facts, service, slot, tasks);
     };
+    if service.spec.rollout.is_some() {
+        let is_updated = tasks.iter().any(|it| it.is_active() && is_current(it, service));
+        let stays = crate::holds::stays_behind(service, slot) && !is_updated;
+        return assess_as(facts, if stays { former } else { service }, slot, tasks);
+    }
     if forbids_return(facts.view, service, slot, former.template_version) {
         return assess_as(facts, service, slot, tasks);
     }

@@ -60,6 +60,7 @@ fn task(slot: u32, id: u64, state: ObservedState, error: &str) -> TaskSummary {
             eviction: None,
             update: None,
             ran_at: None,
+            amendment: None,
         },
     }
 }

@@ -22,8 +22,14 @@ pub(super) fn end_if_lasting(
     let can_last = match progress.phase {
         Phase::Starting => true,
         // A run with a limit ends by itself.
-        Phase::Running => policy.max_attempts.is_none() && service.spec.job.deadline_ms.is_none(),
-        Phase::Updating | Phase::RollingBack | Phase::Draining | Phase::Ended(_) => false,
+        Phase::Running => {
+            policy.max_attempts.is_none()
+                && service.spec.run_rules.is_none()
+                && service.spec.job.deadline_ms.is_none()
+        }
+        // A paced rollout never fails by itself.
+        Phase::Updating | Phase::RollingBack => service.spec.rollout.is_some(),
+        Phase::Draining | Phase::Ended(_) => false,
     };
     if !can_last {
         seen.failing.clear();

@@ -102,6 +102,14 @@ fn of_service(
                 );
                 return updating(Phase::Ended(Ending::Rejected), message, counts);
             }
+            if crate::availability::stalled_by(view, service).is_some() {
+                let message = format!(
+                    "{message}; no progress within the deadline; the update continues when the new tasks are ready"
+                );
+                let mut progress = updating(Phase::Ended(Ending::Crashing), message, counts);
+                progress.reasons.extend(last_crash(tasks, expect).map(|task| end(task, seen)));
+                return progress;
+            }
             let mut progress = updating(phase, message, counts);
             if let Verdict::Waiting { reasons, .. } = verdict {
                 progress.reasons = reasons;

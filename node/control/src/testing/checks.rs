@@ -47,7 +47,10 @@ impl Cluster {
             let has_run = before.any(|it| it.template == template && may_have_run(it));
             assert!(has_run || !self.waits_for_others(service), "{change:?} ignores a dependency");
             let node = &self.view().nodes[&node];
-            assert!(node.takes_tasks(), "{change:?} on {node:?}");
+            assert!(
+                node.takes_tasks() || self.view().services[&service].overrides_pause(node),
+                "{change:?} on {node:?}"
+            );
             let constraints = &template.placement.constraints;
             assert!(constraints.iter().all(|rule| rule.allows(node)), "{change:?} on {node:?}");
         }
@@ -82,7 +85,8 @@ impl Cluster {
             let service = &self.view().services[&new.service];
             let former = self.view().former(service);
             let (Some(former), Some(update)) = (former, &service.update) else { continue };
-            if crate::orchestrator::completed::would_repeat(self.view(), service)
+            if service.spec.rollout.is_some()
+                || crate::orchestrator::completed::would_repeat(self.view(), service)
                 || forbids_return(self.view(), service, new.slot, former.template_version)
             {
                 continue;

@@ -87,6 +87,7 @@ fn task() -> impl Strategy<Value = Task> {
                 },
                 update: (attempts % 2 == 0).then_some(Revision(1)),
                 ran_at: not_before,
+                amendment: None,
             }
         },
     )
@@ -109,6 +110,7 @@ fn node(raw: u128) -> impl Strategy<Value = Node> {
             status: NodeStatus { reachability, since, ..NodeStatus::default() },
             drain: Some(Drain { since, deadline }),
             certificate: Default::default(),
+            notes: String::new(),
         },
     )
 }

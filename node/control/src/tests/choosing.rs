@@ -134,6 +134,7 @@ fn task(service: &Service, number: u32, node: NodeId) -> Task {
         eviction: None,
         update: None,
         ran_at: None,
+        amendment: None,
     }
 }
 

@@ -379,6 +379,7 @@ fn on_record(status: TaskStatus) -> Task {
         eviction: None,
         update: None,
         ran_at: None,
+        amendment: None,
     }
 }
 

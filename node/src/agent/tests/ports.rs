@@ -197,6 +197,7 @@ async fn a_replacement_gets_the_port_that_the_cluster_has_recorded() {
         eviction: None,
         update: None,
         ran_at: None,
+        amendment: None,
     };
     machine.views.send_modify(|view| Arc::make_mut(view).put_task(before));
     daemon.assign(vec![next]).await;

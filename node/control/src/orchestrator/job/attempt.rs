@@ -76,6 +76,9 @@ fn next(facts: RoundContext<'_>, service: &Service, tasks: &[&Task], stop: &[&Ta
     if let Some(seed) = slot::elsewhere(facts, service, last) {
         return create(seed);
     }
+    if service.spec.run_rules.is_some() {
+        return create(super::rules::retry(last));
+    }
     match restart::after_end(last, &service.restart_policy(), facts.now) {
         Verdict::Restart { record, not_before } => create(Seed { record, not_before }),
         Verdict::Finished { failed: true } => Next::Finished { failed: true, under: None },

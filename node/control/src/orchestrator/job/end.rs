@@ -33,6 +33,11 @@ pub(super) fn end_of(
     run: &Run,
     plans: &[(&[&Task], SlotPlan<'_>)],
 ) -> Option<RunPhase> {
+    let rules = round.service.spec.run_rules.as_ref();
+    let verdict = rules.and_then(|it| super::rules::verdict(it, run, plans));
+    if verdict.is_some() || rules.is_some() && crate::holds::suspends_runs(round.service) {
+        return verdict;
+    }
     let failed = plans.iter().find(|(_, plan)| {
         let Next::Finished { failed, .. } = plan.next else { return false };
         failed

@@ -7,6 +7,7 @@
 mod attempt;
 mod end;
 mod history;
+mod rules;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -54,7 +55,7 @@ pub(super) fn plan<'a>(round: &mut Round<'a, '_>, tasks: &[&'a Task]) {
     });
     for (slot, tasks) in by_slot(tasks) {
         let run = slot.run().and_then(|number| known.get(&number));
-        match run.filter(|run| run.index_of(slot).is_some()) {
+        match run.filter(|run| run.index_of(slot).is_some() && !run.is_dismissed) {
             None => round.remove_tasks(tasks),
             Some(run) => match active.get_mut(&run.number) {
                 Some(slots) => slots.push((slot, tasks)),
@@ -89,8 +90,17 @@ fn fire(round: &mut Round<'_, '_>) -> bool {
         round.wake(heard);
         return false;
     }
-    let Due { fire, cursor, next } = schedule.due(state, round.facts.now, busy);
+    let Due { mut fire, cursor, next } = schedule.due(state, round.facts.now, busy);
     next.into_iter().for_each(|at| round.wake(at));
+    if let Some((rules, due)) = service.spec.run_rules.as_ref().zip(fire.last().copied()) {
+        let is_late = rules
+            .start_within_ms
+            .is_some_and(|it| round.facts.now.since(due).as_millis() > u128::from(it));
+        if is_late || busy.is_some() && spec.overlap == Overlap::Skip {
+            return false;
+        }
+        fire = vec![due];
+    }
     if let Some(cursor) = cursor {
         round.draft.fire(service, state.cursor, cursor, fire);
     }
@@ -121,16 +131,20 @@ fn plan_run<'a>(
     needed: &mut BTreeSet<Slot>,
 ) {
     let mut plans = Vec::with_capacity(slots.len());
-    let mut taken = 0;
+    let (mut taken, rules) = (0, round.service.spec.run_rules.as_deref());
     for (slot, tasks) in slots {
-        let done = run.index_of(slot).is_some_and(|index| run.succeeded.contains(index));
+        let done = run
+            .index_of(slot)
+            .is_some_and(|it| run.succeeded.contains(it) || run.failed.contains(it));
         if done || is_gone(round.facts, slot) {
             finish(round, slot, tasks);
             continue;
         }
-        taken += usize::from(is_taken(tasks));
+        let mut plan = assess(round.facts, round.service, slot, tasks);
+        let is_delayed = rules.is_some_and(|it| rules::keep_time(round, it, &mut plan));
+        taken += usize::from(is_delayed || is_taken(tasks));
         needed.insert(slot);
-        plans.push((tasks, assess(round.facts, round.service, slot, tasks)));
+        plans.push((tasks, plan));
     }
     if let Some(phase) = end_of(round, run, &plans) {
         for (tasks, plan) in plans {
@@ -139,12 +153,20 @@ fn plan_run<'a>(
         round.draft.end_run(round.service, run.number, phase);
         return;
     }
+    if rules.is_some() {
+        // Unlike a stopped task, a removed one does not count as failed.
+        let most =
+            if holds::suspends_runs(round.service) { 0 } else { max_concurrent(round.service) };
+        let surplus: Vec<&Task> = plans.iter().filter_map(|it| it.1.keep).skip(most).collect();
+        round.remove_tasks(&surplus);
+    }
     if holds::suspends_runs(round.service) {
         plans.into_iter().for_each(|(tasks, plan)| finish(round, plan.slot, tasks));
         return;
     }
     // Tasks of an earlier run may still be doing the same work.
-    let may_start = !ending || may_overlap(round.service);
+    let may_start = (!ending || may_overlap(round.service))
+        && !rules.is_some_and(|it| rules::is_draining(it, run));
     let mut free = if may_start { max_concurrent(round.service).saturating_sub(taken) } else { 0 };
     let mut waiting = 0;
     for (tasks, mut plan) in plans {
