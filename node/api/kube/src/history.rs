@@ -47,7 +47,7 @@ impl Revision {
     fn read(stored: &Json) -> Option<Self> {
         let annotations = stored["annotations"].as_object()?.clone().into();
         let mut template = Json::Object(stored["template"].as_object()?.clone());
-        record::clear_wrong_shapes(&mut template, "PodTemplate");
+        record::clear_wrong_shapes(&mut template, "PodTemplateSpec");
         Some(Self { annotations, ..Self::new(stored["number"].as_u64()?, template) })
     }
 
@@ -103,6 +103,10 @@ impl<'a> History<'a> {
     /// service does not match the record yet.
     pub fn revisions(&self, live: Option<&TaskTemplate>) -> Vec<Revision> {
         let mut all: Vec<Revision> = self.earlier.iter().chain([&self.recorded]).cloned().collect();
+        // A Pod keeps its task when its tolerations or its deadline change.
+        let is_declared =
+            |task: &TaskTemplate| Fingerprint::of(task).is_some_and(|it| it.matches(task));
+        let live = live.filter(|it| self.workload["kind"] != "Pod" || !is_declared(it));
         if let Some(live) =
             live.map(|it| self.describe(it)).filter(|it| it.hash != self.recorded.hash)
         {
@@ -136,12 +140,19 @@ pub(crate) fn record(
         && let Some(Native::Service(service)) = natives.last_mut()
     {
         kept.put_on(&mut service.task_template);
-        live.into_iter().for_each(|live| keep_token(live, &mut service.task_template));
+        match live {
+            // A native limit or probe belongs to the task, but its translation would belong to the container.
+            Some(live) if live.pod().is_some() => service.task_template.clone_from(live),
+            Some(live) => keep_token(live, &mut service.task_template),
+            None => {}
+        }
     }
     all.retain(|it| it.hash != hash);
     let mut texts: Vec<String> = all.iter().map(|it| it.stored().to_string()).collect();
     let is_too_large = |texts: &[String]| texts.iter().map(String::len).sum::<usize>() > BYTES_MAX;
-    while texts.len() >= HISTORY_MAX || texts.len() > 1 && is_too_large(&texts) {
+    let most = root.get("spec.revisionHistoryLimit").count().map_or(HISTORY_MAX, |it| it as usize);
+    // The pods of the last template may still be running.
+    while texts.len() > most.max(1) || texts.len() > 1 && is_too_large(&texts) {
         texts.remove(0);
     }
     (!texts.is_empty()).then(|| record::annex(key, HISTORY, &format!("[{}]", texts.join(","))))

@@ -12,7 +12,7 @@ pub(crate) fn is_paused(root: &Cursor<'_>) -> bool {
 /// Sets the conditions that hold back a workload's updates: no suitable node, a pause, or a partition.
 pub(crate) fn of_rollout(root: &Cursor<'_>, policy: &mut UpdatePolicy) {
     policy.wait_for_nodes = true;
-    if is_paused(root) {
+    if is_paused(root) || crate::strategy::is_manual(root) {
         policy.hold = Some(Hold::All);
     }
     for strategy in ["spec.strategy", "spec.updateStrategy"] {
@@ -20,7 +20,9 @@ pub(crate) fn of_rollout(root: &Cursor<'_>, policy: &mut UpdatePolicy) {
         match partition.count().filter(|it| *it > 0) {
             // Pod N is in slot N + 1, so the pods below the partition are in slots 1 to `count`.
             Some(count) if root.key().kind == "StatefulSet" => {
-                policy.hold = Some(Hold::UpTo(count));
+                policy.hold = Some(Hold::UpTo(
+                    count.saturating_add(root.get("spec.ordinals.start").count().unwrap_or(0)),
+                ));
             }
             Some(_) => partition.refuse("only a StatefulSet has a partition"),
             None => {}
@@ -37,17 +39,8 @@ pub(crate) fn is_suspended(root: &Cursor<'_>, job: &Cursor<'_>) -> bool {
         (false, Some(0)) => Some(parallelism),
         (false, _) => None,
     };
-    let has_deadline = ["activeDeadlineSeconds", "template.spec.activeDeadlineSeconds"]
-        .iter()
-        .any(|path| !job.get(path).is_empty());
-    match &cause {
-        Some(at) if root.key().kind == "CronJob" => {
-            at.refuse("not supported: set spec.suspend of the CronJob");
-        }
-        Some(at) if has_deadline => {
-            at.refuse("not supported: activeDeadlineSeconds would also count the suspended time");
-        }
-        Some(_) | None => {}
+    if let Some(at) = cause.as_ref().filter(|_| root.key().kind == "CronJob") {
+        at.refuse("not supported: set spec.suspend of the CronJob");
     }
     cause.is_some() || root.get("spec.suspend").is_true()
 }

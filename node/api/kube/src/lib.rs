@@ -6,6 +6,8 @@
 
 mod affected;
 mod bare_pod;
+pub mod binding;
+mod catalog;
 mod check;
 mod claim;
 mod claim_template;
@@ -19,6 +21,8 @@ pub mod former;
 mod history;
 mod holds;
 mod immutable;
+mod job;
+mod kept;
 mod kinds;
 mod layout;
 pub mod links;
@@ -32,6 +36,7 @@ mod ownership;
 mod pod;
 mod pod_metadata;
 mod pod_template;
+mod published_ports;
 mod quantity;
 mod record;
 mod retention;
@@ -43,29 +48,37 @@ mod strategy;
 mod table;
 #[cfg(test)]
 mod tests;
+pub mod traffic;
 mod translate;
 mod unmanaged;
 mod unmanaged_targets;
 mod workload;
 
 pub use affected::targets;
+pub use catalog::catalog;
 pub use finding::Finding;
 pub use fingerprint::{is_equivalent, set_template};
 pub use history::{History, Revision};
 pub use kinds::WORKLOADS;
-pub use kinds::{has_namespace, recorded_kinds, refused_kinds, why_refused, why_unknown};
+pub use kinds::{has_namespace, is_plain, recorded_kinds, refused_kinds, why_refused, why_unknown};
 pub use missing::missing;
 pub use names::{
-    REVISION_ANNOTATION, is_label_key, is_label_value, pod_name, secret_key, template_volume,
+    REVISION_ANNOTATION, is_dns, is_label_key, is_label_value, pod_name, secret_key,
+    template_volume,
 };
-pub use namespace::{namespace_settings, quota_status};
+pub use namespace::{counted_kind, namespace_settings, quota_status};
 pub use object::{KEY_BYTES_MAX, Object, is_manifest, read, read_with};
-pub use pod_metadata::PodMetadata;
-pub use record::{HIDDEN, LAST_APPLIED, Recorded, typed};
+pub use object_index::is_upgraded;
+pub use pod::guest::guest;
+pub use pod_metadata::{PodMetadata, implied_metadata, may_override};
+pub use quantity::thousandths;
+pub use record::{
+    HIDDEN, LAST_APPLIED, OBJECT_BYTES_MAX, Recorded, declared, hide_copies, storable, typed,
+};
 pub use retention::is_retained;
 pub use selector::selects_labels;
 pub use state::{Changes, Request};
 pub use swarm_manifest::shape;
-pub use table::{add_schemas, matrix, schema};
+pub use table::{add_plain_schemas, add_schemas, matrix, schema};
 pub use translate::translate;
 pub use unmanaged::{template_of, workload_of};

@@ -54,10 +54,11 @@ pub(crate) trait Names {
     /// The resource that holds the [`HISTORY`] or the [`POD_METADATA`] of a workload.
     fn annex(&self, suffix: &str) -> Key;
 
-    /// The name of the service, balancer or volume that is made from this object.
-    fn native(&self, view: &View) -> Name {
-        valid_name(&self.stem(view))
-    }
+    /// The name of the object's service, balancer or volume.
+    fn native(&self, view: &View) -> Name;
+
+    /// The name for a workload that shares its own with another kind. No name of Kubernetes has an underscore.
+    fn with_kind(&self, view: &View) -> Name;
 
     /// The name of the config or secret for one part of this object.
     fn part(&self, view: &View, part: &str) -> Name {
@@ -66,6 +67,17 @@ pub(crate) trait Names {
 }
 
 impl Names for Key {
+    fn native(&self, view: &View) -> Name {
+        let stored = view.resources.get(self).and_then(|it| it.spec.primary.as_ref());
+        let plain = valid_name(&self.stem(view));
+        stored.filter(|it| **it != plain && **it == self.with_kind(view)).cloned().unwrap_or(plain)
+    }
+
+    fn with_kind(&self, view: &View) -> Name {
+        let name = format!("{}_{}", self.name, self.kind.to_lowercase());
+        valid_name(&Key { name, ..self.clone() }.stem(view))
+    }
+
     fn full_name(&self) -> String {
         match self.namespace.as_str() {
             "" | DEFAULT => self.name.clone(),
@@ -99,7 +111,7 @@ pub(crate) fn port_label(name: &str) -> String {
 pub fn pod_name(kind: &str, name: &str) -> String {
     let start = |most: usize| name.chars().take(most).collect::<String>();
     match kind {
-        "Pod" => start(63),
+        "Pod" => start(63).trim_end_matches(['-', '.']).to_owned(),
         "StatefulSet" => start(57) + "-{{.Task.Index}}",
         _ => start(37) + "-{{.Task.ID}}",
     }
@@ -135,7 +147,7 @@ pub(crate) fn valid_name(text: &str) -> Name {
 }
 
 /// Whether a text is a DNS name in lower case with at most `longest` characters.
-pub(crate) fn is_dns(text: &str, longest: usize) -> bool {
+pub fn is_dns(text: &str, longest: usize) -> bool {
     let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
     let is_label = |it: &str| {
         !it.is_empty() && it.chars().all(is_plain) && !it.starts_with('-') && !it.ends_with('-')

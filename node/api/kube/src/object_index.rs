@@ -40,8 +40,8 @@ pub(crate) struct ObjectIndex<'a> {
     pub(crate) given: BTreeMap<&'a Key, &'a Object>,
     pub(crate) reads: Rc<Reads>,
     pub(crate) findings: RefCell<Vec<Finding>>,
-    /// The bytes that variables have inserted in the objects of the request so far.
-    pub(crate) inserted: Rc<Cell<usize>>,
+    /// Whether pods may wait for their ConfigMaps, Secrets and images.
+    pub(crate) may_wait: bool,
     /// The bytes that all pods, also stored ones, have copied from ConfigMaps and Secrets.
     pub(crate) copied: Cell<usize>,
 }
@@ -49,8 +49,8 @@ pub(crate) struct ObjectIndex<'a> {
 impl<'a> ObjectIndex<'a> {
     /// The objects that `view` stores.
     pub(crate) fn new(view: &'a View) -> Self {
-        let (given, reads, findings, inserted, copied) = Default::default();
-        Self { view, resources: view.resources.clone(), given, reads, findings, inserted, copied }
+        let (given, reads, findings, may_wait, copied) = Default::default();
+        Self { view, resources: view.resources.clone(), given, reads, findings, may_wait, copied }
     }
 
     pub(crate) fn note(&self, query: Query) {
@@ -146,6 +146,21 @@ impl<'a> ObjectIndex<'a> {
         service.spec.owner.is(key).then_some(&service.spec)
     }
 
+    /// The name of a workload's service. It includes the kind if a workload of another kind had the name first.
+    pub(crate) fn service_name(&self, key: &Key) -> Name {
+        let of = |key: &Key| self.resources.get(key)?.spec.primary.clone();
+        let plain = key.native(self.view);
+        if let Some(own) = of(key) {
+            return if own == key.with_kind(self.view) { own } else { plain };
+        }
+        let mut namesakes = WORKLOADS.iter().map(|kind| Key::new(kind, &key.namespace, &key.name));
+        let is_taken = namesakes.any(|it| {
+            self.note(Query::Resource(it.clone()));
+            of(&it).as_ref() == Some(&plain)
+        });
+        if is_taken && is_upgraded(self.view) { key.with_kind(self.view) } else { plain }
+    }
+
     /// The volume that the object `key` means by `name`.
     pub(crate) fn volume(&self, key: &Key, name: &Name) -> Option<&'a VolumeSpec> {
         let home = Home { namespace: &key.home(), is_global: true };
@@ -163,4 +178,12 @@ impl ObjectIndex<'_> {
         }
         self.copied.get() <= COPIED_MAX
     }
+}
+
+/// The reason for refusing a field that older members cannot honour.
+pub(crate) const NEEDS_UPGRADE: &str = "needs version 0.10.0 on all nodes";
+
+/// Whether all members know paced rollouts, the rules of runs, and amendments.
+pub fn is_upgraded(view: &View) -> bool {
+    !view.nodes.values().any(|it| it.description.predates(swarm_model::encoding::Format::Eleventh))
 }

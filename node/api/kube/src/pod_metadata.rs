@@ -1,19 +1,19 @@
-//! The labels and annotations that clients add to single pods of a workload.
+//! The labels and annotations that pods have besides those of their template.
 //!
-//! A task is immutable, so the added labels and annotations are stored beside the workload, by task id.
-//! Only clients of the API see the added metadata. Kubernetes Services and pod disruption budgets select pods only
-//! by the labels of the pod template.
+//! They are amendments of the tasks. Releases before 0.10.0 store what clients add beside the workload, by task
+//! id, where no Service sees it. That record is still read, and written while such a member exists.
 
 use std::collections::BTreeMap;
-use std::collections::BTreeSet;
 
 use serde_json::Value as Json;
+use swarm_model::amendment::{INDEX, RUN, TaskMetadata};
 use swarm_model::edit::Query;
 use swarm_model::resource::ResourceSpec;
+use swarm_model::task_template::TaskTemplate;
 use swarm_model::view::View;
 
 use crate::cursor::Cursor;
-use crate::links;
+use crate::fingerprint::Fingerprint;
 use crate::names::Names as _;
 use crate::names::key_of;
 use crate::names::{Key, POD_METADATA};
@@ -23,6 +23,47 @@ use crate::selector::{has_all, selects};
 use crate::state::Changes;
 
 type Labels = BTreeMap<String, String>;
+
+const COMPLETION_INDEX: &str = "batch.kubernetes.io/job-completion-index";
+
+/// The labels and annotations that the controllers of Kubernetes give to the pods of a workload. `hash` is that of
+/// the pod template.
+pub fn implied_metadata(kind: &str, name: &str, hash: &str, is_indexed: bool) -> TaskMetadata {
+    let mut labels = match kind {
+        "Deployment" => vec![("pod-template-hash", hash.to_owned())],
+        "DaemonSet" => vec![("controller-revision-hash", hash.to_owned())],
+        "StatefulSet" => vec![
+            ("controller-revision-hash", format!("{name}-{hash}")),
+            ("statefulset.kubernetes.io/pod-name", crate::names::pod_name(kind, name)),
+            ("apps.kubernetes.io/pod-index", INDEX.to_owned()),
+        ],
+        "Job" | "CronJob" => {
+            let job = if kind == "Job" { name.to_owned() } else { format!("{name}-{RUN}") };
+            vec![("job-name", job.clone()), ("batch.kubernetes.io/job-name", job)]
+        }
+        _ => Vec::new(),
+    };
+    let annotations = Vec::from_iter(is_indexed.then(|| (COMPLETION_INDEX, INDEX.to_owned())));
+    labels.extend(annotations.clone());
+    let [labels, annotations] = [labels, annotations]
+        .map(|all| all.into_iter().map(|(key, value)| (key.to_owned(), Some(value))).collect());
+    TaskMetadata { labels, annotations }
+}
+
+/// [`implied_metadata`] for the tasks with the template `task`.
+pub(crate) fn of_workload(root: &Cursor<'_>, task: &TaskTemplate) -> TaskMetadata {
+    let is_indexed = ["spec", "spec.jobTemplate.spec"]
+        .iter()
+        .any(|it| root.get(it).get("completionMode").str() == "Indexed");
+    let hash = Fingerprint::of(task).map(|it| it.hash).unwrap_or_default();
+    implied_metadata(&root.key().kind, &root.key().name, &hash, is_indexed)
+}
+
+/// Whether a client's label or annotation is passed to the task. The translation's own labels say which namespace
+/// a pod is in, and the last manifest would only be ballast.
+pub fn may_override(key: &str) -> bool {
+    !key.starts_with("io.kubernetes.pod.") && key != record::LAST_APPLIED
+}
 
 /// The metadata that was added to the pods of one workload.
 #[derive(Debug)]
@@ -65,14 +106,7 @@ impl PodMetadata {
 
 /// The resource that holds `pods`.
 pub(crate) fn record(workload: &Key, pods: BTreeMap<String, Json>) -> ResourceSpec {
-    let labels = pods.values().filter_map(|it| it["labels"].as_object()).flatten();
-    let all: BTreeSet<String> = labels
-        .filter_map(|(key, value)| Some(links::added(&workload.namespace, key, value.as_str()?)))
-        .collect();
-    ResourceSpec {
-        links: all.into_iter().collect(),
-        ..record::annex(workload, POD_METADATA, &Json::from_iter(pods).to_string())
-    }
+    record::annex(workload, POD_METADATA, &Json::from_iter(pods).to_string())
 }
 
 /// Whether the Service or budget at `root` selects only one of the two sets of labels.
@@ -80,16 +114,4 @@ pub(crate) fn tells_apart(root: &Cursor<'_>, one: &Labels, other: &Labels) -> bo
     let selector = root.get("spec.selector");
     let matches = if root.key().kind == "Service" { has_all } else { selects };
     matches(&selector, one) != matches(&selector, other)
-}
-
-/// Warns if the selector of a Service uses a label that was added to an individual pod.
-pub(crate) fn check_selector(world: &ObjectIndex<'_>, selector: &Cursor<'_>) {
-    for (name, value) in selector.fields() {
-        let link = links::added(&selector.key().namespace, name, value.str());
-        if world.resources.linked(&link).next().is_some() {
-            value.warn(
-                "does not select the pods that got this label from `kubectl label pod`: add it to their template",
-            );
-        }
-    }
 }

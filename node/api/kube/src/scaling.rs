@@ -59,11 +59,10 @@ pub(crate) fn check(world: &ObjectIndex<'_>, root: &Cursor<'_>) {
         spec.refuse("must have either minAvailable or maxUnavailable");
     }
     let is_native = check_native(world, &spec, !workloads.is_empty());
-    match workloads.len() {
-        0 if is_native => {}
-        0 => root.warn("has no effect yet: no workload matches"),
-        1 => {}
-        _ => root.warn("applies to each selected workload separately"),
+    // helm sends a budget before its workload.
+    let is_early = world.may_wait && root.key().kind == BUDGET;
+    if workloads.is_empty() && !is_native && !is_early {
+        root.warn("has no effect yet: no workload matches");
     }
 }
 
@@ -139,10 +138,17 @@ pub(crate) fn keep(service: ServiceSpec, current: Option<ServiceMode>) -> Servic
 /// Adds the disruption budget of a workload to its service.
 pub(crate) fn budget(world: &ObjectIndex<'_>, root: &Cursor<'_>, service: &mut ServiceSpec) {
     let Some(spec) = only(world, BUDGET, root) else { return };
+    // A budget of several workloads is no minimum of one of them. Evictions count their pods together.
+    let is_shared = |it: Cursor<'_>| {
+        world.selectable_by(&it).iter().any(|other| other.key() != root.key() && is_for(&it, other))
+    };
+    if root.key().kind == "Pod" || world.get(spec.key()).is_some_and(is_shared) {
+        return;
+    }
     let replicas = match (service.autoscale, service.mode) {
         (Some(autoscale), _) => autoscale.min,
         (None, ServiceMode::Replicated { replicas }) => replicas,
-        (None, _) => return spec.warn(format!("has no effect on {}", root.key().title())),
+        (None, _) => return,
     };
     let share = |field| spec.get(field).str().parse::<Share>().ok();
     let mut least = match (share("minAvailable"), share("maxUnavailable")) {
@@ -156,10 +162,13 @@ pub(crate) fn budget(world: &ObjectIndex<'_>, root: &Cursor<'_>, service: &mut S
     let stops_first = order == Some(Order::StopFirst) || !task.ports.is_empty();
     if stops_first && least.of(replicas as usize) >= replicas as usize {
         least = Share::Count(replicas.saturating_sub(1));
-        spec.warn(format!(
+        // With a rollout, the lower minimum applies only to native drains.
+        if service.rollout.is_none() {
+            spec.warn(format!(
             "keeps only {least} pods of {} available, because an update stops the old pod first",
             root.key().title()
         ));
+        }
     }
     service.min_available = Some(least);
 }

@@ -1,10 +1,12 @@
 //! How the pods of a workload are replaced.
 
+use swarm_model::rollout::{Replacement, RolloutSpec};
 use swarm_model::service::ServiceMode;
 use swarm_model::share::Share;
 use swarm_model::update::{FailureAction, Order, UpdatePolicy};
 
 use crate::cursor::Cursor;
+use crate::object_index::{NEEDS_UPGRADE, ObjectIndex, is_upgraded};
 
 /// A pod that exits within this time has failed, even without `minReadySeconds`.
 const MONITOR_MIN_MS: u64 = 1000;
@@ -12,16 +14,47 @@ const MONITOR_MIN_MS: u64 = 1000;
 /// The default of `progressDeadlineSeconds`.
 const DEADLINE_MS: u64 = 600_000;
 
-/// Warns about the fields that only apply to updates. `root` is a workload that has no service yet.
-pub(crate) fn warn_about_first_rollout(root: &Cursor<'_>) {
-    let (ready, deadline) =
-        (root.get("spec.minReadySeconds"), root.get("spec.progressDeadlineSeconds"));
-    if !ready.is_empty() {
-        ready.warn("only applies to updates: the first pods are available once they are ready");
+/// Whether a changed template applies only to the pods that are created later.
+pub(crate) fn is_manual(root: &Cursor<'_>) -> bool {
+    matches!(root.key().kind.as_str(), "ReplicaSet" | "ReplicationController")
+        || root.get("spec.updateStrategy.type").str() == "OnDelete"
+}
+
+/// The rules of a workload's rollouts. `None` for a Pod, and while a member knows only the [`policy`].
+pub(crate) fn rollout(world: &ObjectIndex<'_>, root: &Cursor<'_>) -> Option<Box<RolloutSpec>> {
+    let (spec, kind) = (root.get("spec"), root.key().kind.as_str());
+    let (is_deployment, start) = (kind == "Deployment", spec.get("ordinals.start"));
+    let strategy = spec.get(if is_deployment { "strategy" } else { "updateStrategy" });
+    if strategy.get("type").str() == if is_deployment { "OnDelete" } else { "Recreate" } {
+        strategy.get("type").refuse(format!("is not a strategy of a {kind}"));
     }
-    if deadline.millis().is_some_and(|it| it != DEADLINE_MS) {
-        deadline.warn("only applies to updates: wait for the first rollout with --timeout");
+    let retention = spec.get("persistentVolumeClaimRetentionPolicy.whenScaled");
+    if retention.str() == "Delete" {
+        retention
+            .warn("has no effect: delete the claims of removed pods with `kubectl delete pvc`");
     }
+    if kind == "Pod" || !is_upgraded(world.view) {
+        Some(start).filter(|it| !it.is_empty()).inspect(|it| it.refuse(NEEDS_UPGRADE));
+        return None;
+    }
+    let share = |field| match strategy.get("rollingUpdate").get(field).non_empty() {
+        Some(text) => text.parse().unwrap_or(Share::Percent(100)),
+        None if is_deployment => Share::Percent(25),
+        None => Share::Count(0),
+    };
+    Some(Box::new(RolloutSpec {
+        replacement: match strategy.get("type").str() {
+            _ if is_manual(root) => Replacement::Manual,
+            "Recreate" => Replacement::Recreate,
+            _ => Replacement::Rolling,
+        },
+        max_surge: Some(share("maxSurge")),
+        max_unavailable: Some(share("maxUnavailable")),
+        min_ready_ms: spec.get("minReadySeconds").millis().unwrap_or(0),
+        deadline_ms: Some(spec.get("progressDeadlineSeconds").millis().unwrap_or(DEADLINE_MS)),
+        is_ordered: kind == "StatefulSet" && spec.get("podManagementPolicy").str() != "Parallel",
+        slot_offset: start.count().unwrap_or(0),
+    }))
 }
 
 /// The rules for updates. As in Kubernetes, a failed update pauses and is not rolled back.
@@ -46,6 +79,7 @@ pub(crate) fn policy(root: &Cursor<'_>, mode: ServiceMode) -> UpdatePolicy {
     };
     let default = if kind == "Deployment" { Share::Percent(25) } else { Share::Count(0) };
     let (parallelism, order) = match (strategy.get("type").str(), number("maxSurge", default)) {
+        _ if kind.starts_with("Replica") => (1, None),
         ("Recreate", _) => (0, Some(Order::StopFirst)),
         (_, 0) => (number("maxUnavailable", default).max(1), Some(Order::StopFirst)),
         // The new pod starts first, unless it needs the ports or the volumes of the old pod.
@@ -55,16 +89,6 @@ pub(crate) fn policy(root: &Cursor<'_>, mode: ServiceMode) -> UpdatePolicy {
     let is_zero = |field: &str| matches!(limits.get(field).str(), "0" | "0%");
     if is_zero("maxSurge") && is_zero("maxUnavailable") {
         limits.get("maxUnavailable").refuse("must not be 0 if maxSurge is 0");
-    }
-    if strategy.get("type").str() == "OnDelete" {
-        strategy
-            .get("type")
-            .refuse("not supported: a change of the template always replaces the pods");
-    }
-    let start = spec.get("podManagementPolicy");
-    if kind == "StatefulSet" && replicas > 1 && start.str() != "Parallel" {
-        start
-            .warn("the pods start together, not one after the other: set Parallel to confirm that");
     }
     UpdatePolicy {
         parallelism,

@@ -123,22 +123,21 @@ fn partitions_and_suspensions_reach_the_spec() {
     ] {
         assert_eq!(service(&text).job.suspend, want, "{text}");
     }
-    assert!(refusal("", &job("suspend: true, activeDeadlineSeconds: 9")).contains("spec.suspend"));
+    assert!(service(&job("suspend: true, activeDeadlineSeconds: 9")).job.suspend);
     assert!(refusal("", &set.replace("StatefulSet", "DaemonSet")).contains("only a StatefulSet"));
 }
 
 #[test]
-fn a_new_backoff_limit_waits_for_a_new_template() {
+fn a_new_backoff_limit_applies_to_the_running_job() {
     let job = |limit: u32| batch("Job", "a", &format!("{POD}, backoffLimit: {limit}"));
     let mut state = State::default();
-    let first = apply(&mut state, &job(6)).services.remove(0).task_template;
+    apply(&mut state, &job(1));
+    let task = state.services[0].task_template.clone();
     for limit in [0, 2] {
-        assert_eq!(apply(&mut state, &job(limit)).warnings[0].path, "spec.backoffLimit");
-        assert_eq!(state.services[0].task_template, first, "a new template would start a run");
+        apply(&mut state, &job(limit));
+        assert_eq!(state.services[0].run_rules.as_ref().unwrap().max_failures, Some(limit));
+        assert_eq!(state.services[0].task_template, task);
     }
-    assert_eq!(apply(&mut state, &object("ConfigMap", "other", "")).warnings, []);
-    assert_eq!(apply(&mut state, &job(2).replace("image: a", "image: b")).warnings, []);
-    assert_eq!(state.services[0].task_template.restart_policy.max_attempts, Some(2));
 }
 
 #[test]
@@ -146,7 +145,7 @@ fn only_a_new_pod_template_gives_a_job_the_new_values_of_a_config_map() {
     let pod = POD.replace("image: a", "image: a, envFrom: [{configMapRef: {name: c}}]");
     let job = |fields: &str| batch("Job", "a", &format!("{pod}, {fields}"));
     let settings = |value: &str| object("ConfigMap", "c", &format!("data: {{A: {value}}}"));
-    let mut state = State::default();
+    let mut state = super::older();
     let first = apply(&mut state, &(job("") + &settings("old"))).services.remove(0).task_template;
     apply(&mut state, &settings("new"));
     for fields in ["", "suspend: true", "suspend: false", "ttlSecondsAfterFinished: 9"] {
@@ -180,7 +179,7 @@ fn a_job_from_a_cron_job_is_deleted_with_it() {
 #[test]
 fn a_workload_that_may_wait_also_waits_for_a_key() {
     let pods = web("env: [{name: A, valueFrom: {configMapKeyRef: {name: c, key: a}}}]", "");
-    let mut state = State::default();
+    let mut state = super::older();
     apply(&mut state, &object("ConfigMap", "c", ""));
     let waits = Request { may_wait: true, ..request(&pods).expect("is read") };
     assert!(change(&mut state, &waits).expect("is recorded").services.is_empty());
@@ -234,7 +233,7 @@ fn a_changed_config_map_or_secret_does_not_run_a_job_again() {
     };
     let uses = "image: a, envFrom: [{configMapRef: {name: c}}, {secretRef: {name: s}}]";
     for (job, changed) in [(batch("Job", "a", POD), 0), (cron_job(""), 1)] {
-        let mut state = State::default();
+        let mut state = super::older();
         apply(&mut state, &(values("one") + &job.replace("image: a", uses)));
         assert_eq!(apply(&mut state, &values("two")).services.len(), changed);
     }
@@ -245,4 +244,13 @@ fn a_stateful_set_is_warned_about_its_start_order_only_once() {
     let (set, mut state) = (web("", "").replace("Deployment", "StatefulSet"), State::default());
     assert_eq!(apply(&mut state, &set).warnings[0].path, "spec.podManagementPolicy");
     assert_eq!(apply(&mut state, &with_spec(&set, "replicas: 3")).warnings, []);
+}
+
+#[test]
+fn the_second_workload_of_a_name_keeps_its_kind_in_the_name_of_its_service() {
+    let (mut state, set) = (State::default(), web("", "").replace("Deployment", "StatefulSet"));
+    let both = apply(&mut state, &(web("", "") + &set)).services;
+    assert_eq!(Vec::from_iter(both.iter().map(|it| it.name.as_str())), ["web", "web_statefulset"]);
+    change(&mut state, &Request { delete: true, ..request(&web("", "")).unwrap() }).unwrap();
+    assert_eq!(apply(&mut state, &set).services[0].name.as_str(), "web_statefulset");
 }

@@ -48,7 +48,7 @@ fn a_template_that_returns_gets_the_next_number() {
     }
     (0..12).for_each(|at| drop(apply(&mut state, &version(&format!("v{at}")))));
     let numbers: Vec<u64> = revisions(&state).iter().map(|it| it.number).collect();
-    assert_eq!(numbers, (7..=16).collect::<Vec<_>>());
+    assert_eq!(numbers, (6..=16).collect::<Vec<_>>());
     let delete = Request { delete: true, ..request(&version("a")).expect("is read") };
     change(&mut state, &delete).expect("is deleted");
     assert_eq!(state.resources.all().len(), 0);
