@@ -20,20 +20,26 @@ pub(crate) struct Count {
 }
 
 impl Count {
-    /// Counts the pods of a workload; `None` if the budget does not apply to the workload.
-    pub(crate) fn of(snapshot: &Snapshot, budget: &Record, workload: &Record) -> Option<Self> {
-        let (spec, object) = (&budget.object.json["spec"], &workload.object.json);
-        let pod = object.pointer("/spec/template").unwrap_or(object);
-        let is_near = !workload.is_native() && workload.namespace() == budget.namespace();
-        if !is_near || !selects_labels(&spec["selector"], &pod["metadata"]["labels"]) {
-            return None;
-        }
-        let entry = snapshot.service(workload)?;
-        let wanted = entry.service_status.desired_tasks as usize;
-        let least = entry.service.spec.min_available?.of(wanted).max(declared(spec, wanted));
-        let ready =
-            snapshot.tasks_of(workload).iter().filter(|it| snapshot.is_ready(&it.task)).count();
-        Some(Self { wanted, ready, least })
+    /// The pods of all workloads that `budget` selects, and these workloads.
+    pub(crate) fn of<'a>(snapshot: &'a Snapshot, budget: &Record) -> (Self, Vec<&'a Record>) {
+        let spec = &budget.object.json["spec"];
+        let is_selected = |it: &&Record| {
+            let pod = it.object.json.pointer("/spec/template").unwrap_or(&it.object.json);
+            !it.is_native()
+                && it.kind() != "CronJob"
+                && it.namespace() == budget.namespace()
+                && selects_labels(&spec["selector"], &pod["metadata"]["labels"])
+        };
+        let all: Vec<&Record> = snapshot.workloads().filter(is_selected).collect();
+        let services = all.iter().filter_map(|it| snapshot.service(it));
+        let wanted = services.map(|it| it.service_status.desired_tasks as usize).sum();
+        let ready = all
+            .iter()
+            .filter(|it| it.text("/metadata/deletionTimestamp").is_empty())
+            .flat_map(|it| snapshot.tasks_of(it))
+            .filter(|it| snapshot.is_ready(&it.task))
+            .count();
+        (Self { wanted, ready, least: declared(spec, wanted) }, all)
     }
 
     /// How many ready pods may be evicted.

@@ -19,7 +19,6 @@ use swarm_model::task_state::DesiredState;
 use swarm_model::volume::VolumeSpec;
 use swarm_node::volume_users::{services, uses_data};
 
-use crate::call::Call;
 use crate::claims::{self, CLAIM, Member};
 use crate::node::Node;
 use crate::protobuf;
@@ -50,11 +49,11 @@ pub(crate) struct Release {
 /// If a DELETE request names a claim, waits for the stopping pods that still use the claim. Such pods exist just
 /// after a scale-down. The caller must not hold the lock that serializes this API's writes.
 pub(crate) async fn await_stops(node: &Node, target: &Target) {
-    if target.resource.kind != CLAIM {
+    if target.resource.kind() != CLAIM {
         return;
     }
     let stopped = async {
-        while let Ok(snapshot) = Snapshot::read(node).await
+        while let Ok(snapshot) = Snapshot::within(node, &target.namespace).await
             && is_stopping(&snapshot, target)
             && Snapshot::wait(node, snapshot.revision).await
         {}
@@ -73,7 +72,9 @@ fn is_stopping(snapshot: &Snapshot, target: &Target) -> bool {
     let ends = |task: &Task| {
         let service = snapshot.view.services.get(&task.service).filter(|it| !it.removing);
         let is_surplus = service.is_none_or(|it| match (it.spec.mode, task.slot) {
-            (ServiceMode::Replicated { replicas }, Slot::Replica(own)) => own > replicas,
+            (ServiceMode::Replicated { replicas }, Slot::Replica(own)) => {
+                own > replicas + it.spec.rollout.as_ref().map_or(0, |it| it.slot_offset)
+            }
             _ => false,
         });
         is_surplus || task.desired > DesiredState::Running
@@ -93,16 +94,26 @@ fn is_idle(snapshot: &Snapshot, volume: &Object) -> bool {
 /// # Errors
 /// When a pod uses data that would have to be deleted now, or the node that holds the data is down.
 pub(crate) async fn release(
-    call: &Call,
+    node: &Node,
     target: &Target,
     snapshot: &Snapshot,
     record: Option<&Record>,
     is_dry: bool,
 ) -> Result<Release, Error> {
-    let now = protobuf::time(call.node.0.now());
-    let node = Some(&call.node).filter(|_| !is_dry);
-    match (target.resource.kind, record, claims::member(snapshot, target)) {
+    let now = protobuf::time(node.0.now());
+    let node = Some(node).filter(|_| !is_dry);
+    match (target.resource.kind(), record, claims::member(snapshot, target)) {
         ("Namespace", ..) => Ok(of_namespace(snapshot, &target.name, &now)),
+        ("StatefulSet", Some(set), _)
+            if set.text("/spec/persistentVolumeClaimRetentionPolicy/whenDeleted") == "Delete" =>
+        {
+            let own = claims::volumes(snapshot)
+                .map(|it| it.0)
+                .filter(|it| it.spec.owner().is(&set.key()));
+            let volumes =
+                own.filter(|it| !is_retained(snapshot, it)).map(|it| released(it, &now)).collect();
+            Ok(Release { volumes, ..Release::default() })
+        }
         (CLAIM, Some(record), _) => of_claim(node, target, snapshot, record, &now).await,
         (CLAIM, None, Some(member)) => {
             let warnings = of_member(node, target, snapshot, &member).await?;
@@ -219,7 +230,7 @@ async fn of_member(
         }
     }
     let Some(node) = node else { return Ok(Vec::new()) };
-    let after = Snapshot::read(node).await?;
+    let after = Snapshot::within(node, volume.spec.namespace().as_str()).await?;
     if services(&after.view, volume.id).next().is_some()
         || !claims::slots(&after, Some(volume)).is_empty()
     {
@@ -297,7 +308,7 @@ fn stay(volume: &Object, why: &str) -> String {
 
 /// The warning for a claim that has no volume, because its files are in the directory of a PersistentVolume.
 fn of_persistent_volume(snapshot: &Snapshot, claim: &Record) -> Option<String> {
-    let may_be_bound = snapshot.of_kind("PersistentVolume").next().is_some();
+    let may_be_bound = snapshot.view.resources.of_kind("PersistentVolume", None).next().is_some();
     (may_be_bound && claims::volume_of(snapshot, claim).is_none()).then(|| {
         format!(
             "the files of the claim {} stay in the directory of its PersistentVolume",

@@ -1,13 +1,16 @@
 //! Changes to objects that the API shows although no user has applied them: native services, the ReplicaSets of
 //! Deployments, the Jobs of CronJobs, and the claims of StatefulSets. A native service is one that does not come
-//! from a Kubernetes manifest. Native services can be scaled, and claims can be deleted. All other changes are
-//! refused.
+//! from a Kubernetes manifest. Native services can be scaled, and claims and Jobs can be deleted. All other
+//! changes are refused.
 
 use http::{Method, StatusCode};
 use serde_json::Value;
+use swarm_model::amendment::Amend;
 use swarm_model::service::{ServiceMode, ServiceSpec};
 use swarm_native::types::{ServiceEntry, Written};
 
+use crate::amend;
+use crate::body_fields::Sent;
 use crate::call::Call;
 use crate::node::{bytes, parse};
 use crate::reply::{self, Error, Reply};
@@ -21,7 +24,7 @@ use crate::snapshot::{Record, Snapshot};
 /// # Errors
 /// When the change is not possible. The message names the command to use.
 pub(crate) async fn write(call: &Call, target: &Target) -> Result<Option<Reply>, Error> {
-    let (kind, name) = (target.resource.kind, &target.name);
+    let (kind, name) = (target.resource.kind(), &target.name);
     let may_be_derived = matches!(
         kind,
         "Deployment" | "DaemonSet" | "CronJob" | "ReplicaSet" | "Job" | "PersistentVolumeClaim"
@@ -46,15 +49,21 @@ pub(crate) async fn write(call: &Call, target: &Target) -> Result<Option<Reply>,
             "is a native service: use `swarm service update {name}`, with `--force` for a restart, or \
              `swarm service rollback {name}`"
         ),
-        None if kind == "Job" && object["status"]["conditions"][0].is_object() => format!(
-            "is a finished run of the CronJob {owner}: it stays until the CronJob's history limits remove it"
-        ),
+        None if kind == "Job" && call.method == Method::DELETE => {
+            let cron_job = snapshot
+                .of_kind("CronJob")
+                .find(|it| it.name() == owner && it.namespace() == target.namespace);
+            let service = cron_job.and_then(|it| snapshot.service(it)).map(|it| it.service.id);
+            let run = name.rsplit('-').next().and_then(|it| it.parse().ok());
+            let (service, run) = service.zip(run).ok_or_else(|| target.not_found())?;
+            let warnings = Box::pin(crate::deletion::admit(call, target, &object)).await?;
+            let is_dry =
+                !call.get("dryRun").is_empty() || !Sent::of(call)?.text("dryRun", 5)?.is_empty();
+            amend::commit(&call.node, Amend::DismissRun { service, run }, is_dry).await?;
+            return Ok(Some(reply::warned(reply::ok(&call.node.shown(kind, object)), &warnings)));
+        }
         None if kind == "Job" => {
-            let is_owner = |it: &&Record| it.name() == owner && it.namespace() == target.namespace;
-            let cron_job = snapshot.of_kind("CronJob").find(is_owner);
-            let service =
-                cron_job.map_or_else(|| owner.to_owned(), |it| it.object.native.to_string());
-            advice_for_run(name, owner, &service)
+            format!("is a run of the CronJob {owner}: change the CronJob, or delete the Job")
         }
         None if kind == "PersistentVolumeClaim" && call.method == Method::DELETE => {
             return Ok(None);
@@ -65,14 +74,6 @@ pub(crate) async fn write(call: &Call, target: &Target) -> Result<Option<Reply>,
         None => format!("is a revision of the Deployment {owner}: change the Deployment"),
     };
     Err(target.error(StatusCode::FORBIDDEN, &advice))
-}
-
-/// The advice for an active Job of a CronJob. The Job's name ends with the number of its run.
-fn advice_for_run(job: &str, cron_job: &str, service: &str) -> String {
-    let run = job.rsplit('-').next().unwrap_or_default();
-    format!(
-        "is a run of the CronJob {cron_job}: change the CronJob, or use `swarm service stop-run {service} {run}`"
-    )
 }
 
 /// Sets the number of tasks of a native service.
@@ -112,15 +113,4 @@ async fn scale(
         parse(&bytes(call.node.send(Method::POST, &path, body.into()).await?).await?)?;
     scale["metadata"]["resourceVersion"] = written.version.to_string().into();
     Ok(reply::warned(reply::ok(&scale), &written.warnings))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::advice_for_run;
-
-    #[test]
-    fn advice_for_a_run_names_the_service_and_the_number() {
-        let advice = advice_for_run("db-dump-12", "db-dump", "db-dump.shop");
-        assert!(advice.ends_with("`swarm service stop-run db-dump.shop 12`"), "{advice}");
-    }
 }

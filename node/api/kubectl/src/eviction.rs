@@ -4,7 +4,8 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 use http::{Method, StatusCode};
 use serde_json::json;
-use tokio::sync::Semaphore;
+use swarm_model::amendment::Amend;
+use swarm_model::task_template::STOP_GRACE_MAX_MS;
 
 use crate::body_fields::Sent;
 use crate::budget::Count;
@@ -13,14 +14,12 @@ use crate::pods::Located;
 use crate::reply::{self, Error, Reply};
 use crate::resource::Target;
 use crate::snapshot::{Record, Snapshot};
-use crate::write;
+use crate::{amend, deletion, write};
 
-/// What a client's `DeleteOptions` mean for one pod.
+/// The options of a deletion.
 struct Options {
     is_dry: bool,
-    /// Whether the request comes from `kubectl delete --force`.
-    is_forced: bool,
-    warnings: Vec<String>,
+    grace_ms: Option<u64>,
 }
 
 impl Options {
@@ -34,89 +33,96 @@ impl Options {
                 return Err(target.error(StatusCode::CONFLICT, &what));
             }
         }
-        let is_set = |name, number| {
-            Ok::<_, Error>(!sent.text(name, number)?.is_empty() || !call.get(name).is_empty())
+        let text = |name, number| {
+            Ok::<_, Error>(
+                Some(sent.text(name, number)?)
+                    .filter(|it| !it.is_empty())
+                    .unwrap_or_else(|| call.get(name).to_owned()),
+            )
         };
-        let ignored =
-            "gracePeriodSeconds has no effect: terminationGracePeriodSeconds of the pod applies";
-        let is_forced =
-            sent.text("gracePeriodSeconds", 1)? == "0" || call.get("gracePeriodSeconds") == "0";
-        let warnings = Vec::from_iter(is_set("gracePeriodSeconds", 1)?.then(|| ignored.to_owned()));
-        Ok(Self { is_dry: is_set("dryRun", 5)?, is_forced, warnings })
+        let seconds = text("gracePeriodSeconds", 1)?.parse::<u64>().ok();
+        let grace_ms = seconds.map(|it| it.saturating_mul(1000).min(STOP_GRACE_MAX_MS));
+        Ok(Self { is_dry: !text("dryRun", 5)?.is_empty(), grace_ms })
     }
 }
 
-/// Deletes a pod of a workload, regardless of any disruption budget; `None` if the path names no such pod.
-///
-/// # Errors
-/// When the pod has ended and does not belong to a job, or the node refuses.
+/// Deletes a pod. `None` if it has no task.
 pub(crate) async fn delete(call: &Call, target: &Target) -> Result<Option<Reply>, Error> {
-    let Some(pod) = Located::read(&call.node, target).await?.filter(|it| !it.is_bare()) else {
-        return Ok(None);
-    };
+    let Some(pod) = Located::read(&call.node, target).await? else { return Ok(None) };
     let options = Options::of(call, &Sent::of(call)?, target, &pod)?;
-    let query = format!("dry-run={}", options.is_dry);
-    if !pod.task.status.state.is_terminal() {
-        replace(call, &pod, &format!("{query}&force={}", options.is_forced)).await?;
-    } else if pod.task.slot.run().is_some() {
-        let path = format!("/v1/tasks/{}?{query}", pod.task.id);
-        call.node.send(Method::DELETE, &path, Bytes::new()).await?;
-    } else {
-        let what = "has ended: it disappears when its workload replaces it";
-        return Err(target.error(StatusCode::METHOD_NOT_ALLOWED, what));
+    if pod.is_bare {
+        // In this order, a refused deletion changes nothing.
+        let reply = write::answer(call, target.clone()).boxed().await?;
+        set_grace(call, &pod, &options).await?;
+        return Ok(Some(reply));
     }
-    Ok(Some(reply::warned(reply::ok(&call.node.shown("Pod", pod.object)), &options.warnings)))
+    let warnings = deletion::admit(call, target, &pod.object).boxed().await?;
+    set_grace(call, &pod, &options).await?;
+    stop(call, &pod, &options, &format!("force={}", options.grace_ms == Some(0))).await?;
+    let after = Located::read(&call.node, target).await?.filter(|it| it.task.id == pod.task.id);
+    Ok(Some(reply::warned(
+        reply::ok(&call.node.shown("Pod", after.unwrap_or(pod).object)),
+        &warnings,
+    )))
+}
+
+/// Gives the task the grace period of the request. A later request can only shorten it.
+async fn set_grace(call: &Call, pod: &Located, options: &Options) -> Result<(), Error> {
+    let Some(grace) = options.grace_ms.filter(|_| !options.is_dry) else { return Ok(()) };
+    for _try in 0..amend::TRIES {
+        let reading = call.node.read().await;
+        let task = reading.view().tasks.get(&pod.task.id).filter(|it| it.holds_node());
+        let Some(task) = task.filter(|_| swarm_kube::is_upgraded(reading.view())) else { break };
+        let mut amendment = task.amendment.as_deref().cloned().unwrap_or_default();
+        amendment.stop_grace_ms = Some(amendment.stop_grace_ms.map_or(grace, |it| it.min(grace)));
+        if amend::commit(
+            &call.node,
+            Amend::Task { id: task.id, version: task.meta.version, amendment },
+            false,
+        )
+        .await?
+        {
+            break;
+        }
+    }
+    Ok(())
 }
 
 /// Evicts a pod. A pod without a workload is deleted.
 ///
 /// # Errors
-/// 429 if the pod's budget does not allow an eviction at the moment; 404 if the pod does not exist, or belongs to
-/// a workload and has ended.
-pub(crate) async fn evict(
-    mut call: Call,
-    target: Target,
-    write_lock: &Semaphore,
-) -> Result<Reply, Error> {
+/// 429 if the pod's budget does not allow an eviction at the moment; 404 if the pod does not exist.
+pub(crate) async fn evict(mut call: Call, target: Target) -> Result<Reply, Error> {
     // `kubectl drain` sends all its evictions at once. Handle one eviction at a time, because concurrent evictions
     // for the same workload would conflict.
-    let _permit = write_lock.acquire().await.map_err(Error::internal)?;
+    let _turn = crate::write_locks::eviction_turn(&call.node, &target.namespace).await;
     let pod = Located::read(&call.node, &target).await?.ok_or_else(|| target.not_found())?;
     let options = Options::of(&call, &Sent::of(&call)?.part("deleteOptions", 2)?, &target, &pod)?;
-    if pod.task.status.state.is_terminal() && !pod.is_bare() {
-        // Respond with 404. After any other response, `kubectl drain` would wait for the pod to disappear, but the
-        // pod stays in the history of its workload.
-        return Err(target.error(StatusCode::NOT_FOUND, "has ended: there is nothing to evict"));
-    }
-    check_budgets(&Snapshot::read(&call.node).await?, &pod)?;
-    let query = format!("keep-available=true&dry-run={}", options.is_dry || pod.is_bare());
-    replace(&call, &pod, &query).await.map_err(|error| match error.code {
-        StatusCode::CONFLICT => over_budget(&error.message),
-        _ => error,
-    })?;
-    if pod.is_bare() {
-        let body = if options.is_dry { r#"{"dryRun":["All"]}"# } else { "" };
+    check_budgets(&Snapshot::within(&call.node, &target.namespace).await?, &pod)?;
+    if pod.is_bare {
+        let body = json!({"dryRun": options.is_dry.then_some(["All"])}).to_string();
         (call.method, call.media, call.body) =
             (Method::DELETE, "application/json".to_owned(), body.into());
         write::answer(&call, Target { part: String::new(), ..target }).boxed().await?;
+    } else {
+        // The minimum of the service also holds against an eviction through another manager.
+        let stopped = stop(&call, &pod, &options, "keep-available=true").await;
+        stopped.map_err(|it| {
+            if it.code == StatusCode::CONFLICT { over_budget(&it.message) } else { it }
+        })?;
     }
+    set_grace(&call, &pod, &options).await?;
     let status = json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "code": 201});
-    Ok(reply::warned(reply::json(StatusCode::CREATED, &status), &options.warnings))
+    Ok(reply::json(StatusCode::CREATED, &status))
 }
 
-/// Checks that the PodDisruptionBudgets allow the eviction of `pod`. The native API checks the eviction too, and
-/// does so atomically with the change. However, it knows only the service's `MinAvailable`, which can be lower
-/// than a budget.
+/// Refuses to evict a ready pod that a PodDisruptionBudget needs.
 fn check_budgets(snapshot: &Snapshot, pod: &Located) -> Result<(), Error> {
     let is_owner =
         |it: &&Record| snapshot.service(it).is_some_and(|it| it.service.id == pod.task.service);
-    let Some(workload) =
-        snapshot.workloads().find(is_owner).filter(|_| snapshot.is_ready(&pod.task))
-    else {
-        return Ok(());
-    };
-    for budget in snapshot.of_kind("PodDisruptionBudget") {
-        if let Some(count) = Count::of(snapshot, budget, workload).filter(|it| it.spare() == 0) {
+    for budget in snapshot.of_kind("PodDisruptionBudget").filter(|_| snapshot.is_ready(&pod.task)) {
+        let (count, workloads) = Count::of(snapshot, budget);
+        if count.spare() == 0 && workloads.iter().any(is_owner) {
             let (name, Count { least, ready, .. }) = (budget.name(), count);
             return Err(over_budget(&format!(
                 "the budget {name} needs {least} ready pods, and has {ready}"
@@ -136,8 +142,13 @@ fn over_budget(cause: &str) -> Error {
     }
 }
 
-/// Stops the task of a pod, unless it is stopping already.
-async fn replace(call: &Call, pod: &Located, query: &str) -> Result<(), Error> {
-    let path = format!("/v1/tasks/{}/replace?{query}", pod.task.id);
-    call.node.send(Method::POST, &path, Bytes::new()).await.map(drop)
+/// Stops the task of a workload's pod, or removes the ended task of a job.
+async fn stop(call: &Call, pod: &Located, options: &Options, query: &str) -> Result<(), Error> {
+    let (id, is_dry) = (pod.task.id, options.is_dry);
+    let (method, path) = match pod.task.status.state.is_terminal() && pod.task.slot.run().is_some()
+    {
+        true => (Method::DELETE, format!("/v1/tasks/{id}?dry-run={is_dry}")),
+        false => (Method::POST, format!("/v1/tasks/{id}/replace?dry-run={is_dry}&{query}")),
+    };
+    call.node.send(method, &path, Bytes::new()).await.map(drop)
 }

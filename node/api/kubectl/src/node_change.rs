@@ -1,9 +1,11 @@
-//! Changes of a Node: its labels, its taints, and whether it takes new pods.
+//! Changes of a Node: its labels, annotations, taints and added conditions, and whether it takes new pods.
 
 use std::collections::BTreeMap;
 
-use http::{Method, StatusCode};
-use serde_json::Value;
+use futures::FutureExt as _;
+use http::Method;
+use serde_json::{Value, json};
+use swarm_model::amendment::Amend;
 use swarm_model::node::Availability;
 use swarm_model::released_labels::TAINT_PREFIX;
 use swarm_native::types::NodeUpdate;
@@ -12,7 +14,7 @@ use crate::call::Call;
 use crate::reply::{self, Error, Reply};
 use crate::resource::Target;
 use crate::snapshot::Snapshot;
-use crate::{patch, show, taints};
+use crate::{amend, show, taints, write};
 
 /// The labels that are derived from the machine and its role.
 const DERIVED: [&str; 4] = [
@@ -22,63 +24,62 @@ const DERIVED: [&str; 4] = [
     "node-role.kubernetes.io/control-plane",
 ];
 
-/// Answers a PUT or PATCH of a Node.
-///
-/// # Errors
-/// When the node is missing or has changed meanwhile, or the request changes another field.
+/// Answers a PUT or a PATCH of a Node or its status.
 pub(crate) async fn answer(call: &Call, target: &Target) -> Result<Reply, Error> {
-    let snapshot = Snapshot::read(&call.node).await?;
-    let old = show::find(&snapshot, target).ok_or_else(|| target.not_found())?;
-    let namesakes = snapshot.nodes.iter().filter(|it| it.node.description.hostname == target.name);
-    if namesakes.count() > 1 {
-        let what = "is the host name of several nodes: use `swarm node update` with an id";
-        return Err(target.error(StatusCode::CONFLICT, what));
-    }
-    let new = changed(call, old.clone())?;
-    let version = &new["metadata"]["resourceVersion"];
-    if !version.is_null() && *version != old["metadata"]["resourceVersion"] {
-        let what = "has been modified: apply your changes to the latest version and try again";
-        return Err(target.error(StatusCode::CONFLICT, what));
-    }
-    let update = update(&old, &new).map_err(Error::bad)?;
-    if !call.get("dryRun").is_empty() || update == NodeUpdate::default() {
-        return Ok(reply::ok(&new));
-    }
-    let path = format!("/v1/nodes/{}/update", old["metadata"]["uid"].as_str().unwrap_or_default());
-    let body = serde_json::to_vec(&update).map_err(Error::internal)?;
-    call.node.send(Method::POST, &path, body.into()).await?;
-    let after = show::find(&Snapshot::read(&call.node).await?, target);
-    Ok(reply::ok(&after.ok_or_else(|| target.not_found())?))
-}
-
-/// The Node object with the request's replacement or patch applied.
-fn changed(call: &Call, mut object: Value) -> Result<Value, Error> {
-    let unsupported = |why: String| Error::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, why);
-    let body = serde_json::from_slice(&call.body)
-        .map_err(|error| Error::bad(format!("the body is not JSON: {error}")))?;
-    match call.media.as_str() {
-        _ if call.method == Method::PUT => object = body,
-        "application/merge-patch+json" => patch::merge(&mut object, &body, false),
-        "application/strategic-merge-patch+json" => patch::merge(&mut object, &body, true),
-        "application/json-patch+json" => {
-            patch::operations(&mut object, &body).map_err(Error::bad)?
+    let is_dry = call.is_dry()?;
+    for _try in 0..amend::TRIES {
+        let (snapshot, _) = Snapshot::about(&call.node, &Method::GET, target).await?;
+        let found = show::find(&snapshot, target).zip(snapshot.view.node_named(&target.name));
+        let (old, node) = found.ok_or_else(|| target.not_found())?;
+        let (new, warnings) = write::prepare(call, target, &old).boxed().await?;
+        let is_status = target.part == "status";
+        let update = if is_status {
+            NodeUpdate::default()
+        } else {
+            update(&old, &new).map_err(Error::bad)?
+        };
+        let notes = |metadata: &Value, status: &Value| {
+            let annotations =
+                metadata["metadata"]["annotations"].as_object().filter(|it| !it.is_empty());
+            let conditions = amend::foreign_conditions(status, &["Ready"]);
+            json!({"annotations": annotations, "status": {"conditions": conditions}}).to_string()
+        };
+        let (before, notes) = (notes(&old, &old), notes(&new, if is_status { &new } else { &old }));
+        let (id, version) = (node.id, node.meta.version);
+        if notes != before
+            && !amend::commit(&call.node, Amend::Node { id, version, notes }, is_dry).await?
+        {
+            continue;
         }
-        other => return Err(unsupported(format!("a Node cannot be patched with {other}"))),
+        if !is_dry && update != NodeUpdate::default() {
+            let body = serde_json::to_vec(&update).map_err(Error::internal)?;
+            call.node.send(Method::POST, &format!("/v1/nodes/{id}/update"), body.into()).await?;
+        }
+        let after = show::find(&Snapshot::about(&call.node, &Method::GET, target).await?.0, target);
+        return Ok(reply::warned(reply::ok(&after.filter(|_| !is_dry).unwrap_or(new)), &warnings));
     }
-    Ok(object)
+    Err(amend::conflict(target))
 }
 
 /// The native change that turns `old` into `new`. As in Kubernetes, changes of the status are ignored.
 fn update(old: &Value, new: &Value) -> Result<NodeUpdate, String> {
-    let known =
-        ["labels", "resourceVersion", "uid", "creationTimestamp", "unschedulable", "taints"];
+    let known = [
+        "labels",
+        "annotations",
+        "managedFields",
+        "resourceVersion",
+        "uid",
+        "creationTimestamp",
+        "unschedulable",
+        "taints",
+    ];
     for part in ["metadata", "spec"] {
         let names =
             [old, new].into_iter().filter_map(|it| it[part].as_object()).flat_map(|it| it.keys());
         let mut names = names.filter(|name| !known.contains(&name.as_str()));
         if let Some(name) = names.find(|name| old[part][name] != new[part][name]) {
             return Err(format!(
-                "{part}.{name}: not supported: only labels, taints and spec.unschedulable of a Node can be changed"
+                "{part}.{name}: not supported: only labels, annotations, taints and spec.unschedulable can change"
             ));
         }
     }
@@ -144,7 +145,7 @@ mod tests {
             json!({"metadata": {"name": "n", "labels": labels}, "spec": {"unschedulable": true}});
         let patched = |change: Value| {
             let mut new = old.clone();
-            patch::merge(&mut new, &change, false);
+            crate::patch::merge(&mut new, &change, false);
             update(&old, &new)
         };
         let labelled = patched(json!({"metadata": {"labels": {"a": null, "b": "4"}}})).unwrap();

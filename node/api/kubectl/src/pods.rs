@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 use swarm_model::id::TaskId;
+use swarm_model::resource::ResourceKey;
 use swarm_model::task::Task;
 use swarm_model::task_state::ObservedState;
+use swarm_model::view::View;
 
 use crate::node::Node;
 use crate::reply::Error;
@@ -21,6 +23,8 @@ pub(crate) struct Located {
     pub(crate) task: Task,
     /// The newest task that has ended in the same slot.
     pub(crate) previous: Option<TaskId>,
+    /// Whether the pod is an object of its own, and not made from a workload.
+    pub(crate) is_bare: bool,
 }
 
 /// A container of a pod.
@@ -40,19 +44,26 @@ pub(crate) fn tasks(snapshot: &Snapshot) -> BTreeMap<(String, String), TaskId> {
     Pod::all(snapshot).into_iter().map(entry).collect()
 }
 
+/// Whether the Pod `key` has a container that may still run. Its deletion then waits.
+pub(crate) fn lingers(view: &View, key: &ResourceKey) -> bool {
+    let mut tasks = view.services_owned_by(Some(key)).flat_map(|it| view.tasks_of(it.id));
+    key.kind == "Pod" && tasks.any(|it| it.holds_node())
+}
+
 impl Located {
     /// Finds the pod that a path names; `None` if the pod does not exist, or has no task.
     ///
     /// # Errors
     /// When the node refuses.
     pub(crate) async fn read(node: &Node, target: &Target) -> Result<Option<Self>, Error> {
-        let snapshot = Snapshot::read(node).await?;
+        let snapshot = Snapshot::about(node, &http::Method::GET, target).await?.0;
         let is_meant =
             |it: &Pod<'_>| it.name == target.name && it.record.namespace() == target.namespace;
         let pod = Pod::all(&snapshot).into_iter().find(is_meant);
         Ok(pod.zip(show::find(&snapshot, target)).map(|(pod, object)| Self {
             object,
             task: pod.task.task.clone(),
+            is_bare: pod.record.kind() == "Pod",
             previous: pod.earlier.first().map(|it| it.task.id),
         }))
     }
@@ -65,7 +76,8 @@ impl Located {
         if let Some(pod) = Self::read(node, target).await? {
             return Ok(pod);
         }
-        let (snapshot, name) = (Snapshot::read(node).await?, &target.name);
+        let (snapshot, name) =
+            (Snapshot::about(node, &http::Method::GET, target).await?.0, &target.name);
         Err(match show::find(&snapshot, target) {
             Some(_) => {
                 Error::bad(format!("pod {name} is waiting to start: see `kubectl describe pod`"))
@@ -83,16 +95,23 @@ impl Located {
         self.object["spec"]["containers"][0]["name"].as_str().unwrap_or_default()
     }
 
-    /// Whether the pod was declared as a Pod, rather than by a workload.
-    pub(crate) fn is_bare(&self) -> bool {
-        self.object["metadata"]["ownerReferences"][0]["controller"] != true
+    /// The spec of `container`.
+    pub(crate) fn spec_of(&self, container: &Container) -> &Value {
+        let (name, spec) = (container.name().unwrap_or(self.first_name()), &self.object["spec"]);
+        let lists = ["containers", "initContainers", "ephemeralContainers"].into_iter();
+        lists
+            .filter_map(|it| spec[it].as_array())
+            .flatten()
+            .find(|it| it["name"] == name)
+            .unwrap_or_default()
     }
 
     /// The pod's containers other than the first.
     pub(crate) fn others(&self) -> Vec<Container> {
         let runtime = &self.task.template.runtime;
         let companions = runtime.container().into_iter().flat_map(|it| &it.companions);
-        let companions = companions.map(|it| match it.runs_first {
+        let guests = self.task.amendment.iter().flat_map(|it| &it.guests);
+        let companions = companions.chain(guests).map(|it| match it.runs_first {
             true => Container::Init(it.name.to_string()),
             false => Container::Sidecar(it.name.to_string()),
         });

@@ -1,8 +1,7 @@
 //! The output of a pod's container.
 //!
-//! A task has one log for all its containers, so the native API cannot return the last N lines of a single
-//! container. For a pod with several containers, this module therefore reads the log twice: first to find the
-//! position where the response begins, then to send the lines.
+//! The native API returns the log of each container of a pod. A task from before 0.10.0 has one log for all
+//! its containers, which is read twice: first to find where the response begins, then to send the lines.
 
 mod index;
 
@@ -15,6 +14,7 @@ use futures::{FutureExt as _, StreamExt as _};
 use http::StatusCode;
 use swarm_model::clock::Clock as _;
 use swarm_model::id::TaskId;
+use swarm_model::node::Reachability;
 use swarm_model::task_state::ObservedState;
 use swarm_model::units::Timestamp;
 use swarm_native::types::{LogEntry, TaskEntry};
@@ -27,7 +27,6 @@ use crate::node::{Node, lines, parse};
 use crate::pods::{Container, Located};
 use crate::reply::{self, Error, Reply};
 use crate::resource::Target;
-use crate::snapshot::Snapshot;
 
 /// While a client follows an init container's log, the node checks at this interval whether the pod has started.
 /// After the start, the node waits one more interval for the last lines.
@@ -106,6 +105,11 @@ pub(crate) async fn read(
     container: &Container,
     mut query: Query,
 ) -> Result<Lines, Error> {
+    if pod.task.template.pod().is_some() {
+        return of_container(node, pod, container.name().unwrap_or(pod.first_name()), query)
+            .boxed()
+            .await;
+    }
     let (marks, state) = (Marks::new(container, &pod.others()), pod.task.status.state);
     // While a pod waits for its restart, show the log of the run that has failed.
     let mut task = pod.previous.filter(|_| state < ObservedState::Starting).unwrap_or(pod.task.id);
@@ -132,7 +136,7 @@ pub(crate) async fn read(
     path.extend(window.since.map(|since| format!("&since={since}")));
     let all = if query.follow {
         // The first line may never come, so the response cannot wait for it.
-        check_node(&Snapshot::local(node).await, task)?;
+        check_node(node, task)?;
         entries(node, &path).await?
     } else {
         let all = entries(node, &path).await?;
@@ -146,18 +150,38 @@ pub(crate) async fn read(
     })
 }
 
+/// The lines of a container that has a log of its own.
+async fn of_container(
+    node: &Node,
+    pod: &Located,
+    name: &str,
+    query: Query,
+) -> Result<Lines, Error> {
+    let (Query { follow, previous, since, tail }, task) = (query, pod.task.id);
+    if pod.task.node.is_none() {
+        return Ok(futures::stream::empty().boxed());
+    }
+    check_node(node, task)?;
+    let mut path =
+        format!("/v1/tasks/{task}/logs?container={name}&follow={follow}&previous={previous}");
+    path.extend(tail.map(|it| format!("&tail={it}")));
+    path.extend(since.map(|it| format!("&since={it}")));
+    let (all, marks) = (entries(node, &path).await?, Marks::new(&Container::First, &[]));
+    let all = if follow { all } else { check_first(all).await? };
+    Ok(all.filter_map(move |it| ready(line(&marks, it))).boxed())
+}
+
 async fn entries(node: &Node, path: &str) -> Result<BoxStream<'static, LogEntry>, Error> {
     let lines = lines(node.open(path).await?.into_body());
     Ok(lines.filter_map(|line| ready(parse(&line).ok())).boxed())
 }
 
 /// Fails if the node of `task` is down.
-fn check_node(snapshot: &Snapshot, task: TaskId) -> Result<(), Error> {
-    let entry = snapshot.tasks.iter().find(|it| it.task.id == task);
-    match entry.and_then(|it| snapshot.down_node(&it.task)) {
-        Some(host) => Err(unreadable(host, "it is down")),
-        None => Ok(()),
-    }
+fn check_node(node: &Node, task: TaskId) -> Result<(), Error> {
+    let view = node.0.backend().view();
+    let host = view.tasks.get(&task).and_then(|it| view.nodes.get(&it.node?));
+    let down = host.filter(|it| it.status.reachability == Reachability::Down);
+    down.map_or(Ok(()), |it| Err(unreadable(&it.description.hostname, "it is down")))
 }
 
 /// Fails if the first entry is an error. Once the response has begun, its status cannot report an error.

@@ -1,9 +1,10 @@
-//! Kubernetes events. No event is stored: events are derived from the tasks, runs, updates and nodes that the
-//! cluster still has.
+//! The cluster's own events. They are derived from the tasks, runs, updates and nodes that the cluster still has,
+//! and are listed together with the events that clients store.
 
 use serde_json::{Value, json};
+use swarm_model::container_status::{ContainerPhase, WaitReason};
 use swarm_model::job::RunPhase;
-use swarm_model::lifecycle::PULLS;
+use swarm_model::lifecycle::{AWAITS_IMAGE, PULLS};
 use swarm_model::node::Reachability;
 use swarm_model::task::Task;
 use swarm_model::task_state::{DesiredState, ObservedState};
@@ -17,13 +18,14 @@ use super::pod::Pod;
 use crate::snapshot::{Record, Snapshot};
 
 /// An event has the type `Warning` if its `reason` is in this list.
-const WARNINGS: [&str; 8] = [
+const WARNINGS: [&str; 9] = [
     "BackOff",
     "Failed",
     "FailedCreate",
     "FailedScheduling",
     "MissSchedule",
     "NodeNotReady",
+    "ProgressDeadlineExceeded",
     "RolloutPaused",
     "Unhealthy",
 ];
@@ -76,9 +78,9 @@ impl<'a> Source<'a> {
     }
 }
 
-/// All events.
+/// The events about workloads and their pods.
 pub(super) fn drafts(snapshot: &Snapshot) -> Vec<Draft<'_>> {
-    let mut all: Vec<Draft<'_>> = snapshot.nodes.iter().map(of_node).collect();
+    let mut all: Vec<Draft<'_>> = Vec::new();
     for record in snapshot.workloads() {
         of_workload(snapshot, record, &mut all);
         of_pods(snapshot, record, &mut all);
@@ -98,8 +100,8 @@ fn source(record: &Record, subject: Owner, id: impl ToString, version: u64) -> S
     Source { namespace: record.namespace(), subject, id: id.to_string(), version }
 }
 
-fn of_node(entry: &NodeEntry) -> Draft<'static> {
-    let (node, name) = (&entry.node, &entry.node.description.hostname);
+pub(super) fn of_node(snapshot: &Snapshot, entry: &NodeEntry) -> Draft<'static> {
+    let (node, name) = (&entry.node, &snapshot.view.unique_name(&entry.node));
     // As in Kubernetes, the events of a node give the node's name in place of the node's uid. `kubectl describe`
     // relies on that.
     let subject = Owner {
@@ -140,6 +142,11 @@ fn of_workload<'a>(snapshot: &'a Snapshot, record: &'a Record, all: &mut Vec<Dra
             }),
         };
         all.extend(end.map(|it| Source { version: service.meta.version.0, ..started }.draft(it)));
+    }
+    if let Some(task) = swarm_control::availability::stalled_by(&snapshot.view, service) {
+        let source = source(record, Owner::of(record), task.id.short(), task.meta.version.0);
+        let message = "The new pods are not ready within the deadline: see their events".to_owned();
+        all.push(source.draft(("ProgressDeadlineExceeded", service.meta.updated_at, message)));
     }
     let is_scheduled = record.kind() == "CronJob";
     for run in jobs::runs(snapshot, record).into_iter().filter(|_| record.kind() != "Pod") {
@@ -234,10 +241,34 @@ fn of_task(entry: &TaskEntry) -> Vec<Fact> {
         }
     };
     facts.extend(present.map(|(reason, message)| (reason, status.since, message)));
+    let mut waiting = status.containers.iter().filter(|_| task.is_active());
+    facts.extend(waiting.find_map(|it| match it.state {
+        ContainerPhase::Waiting(WaitReason::Image | WaitReason::Files | WaitReason::Config) => {
+            Some(("Failed", status.since, it.message.clone()))
+        }
+        _ => it.last.as_ref().map(|end| {
+            let how = end
+                .exit
+                .map_or_else(|| end.message.clone(), |it| format!("exit code {}", it.shell_code()));
+            (
+                "BackOff",
+                end.ended_at,
+                format!("Back-off restarting failed container {}: {how}", it.name),
+            )
+        }),
+    }));
+    if task.is_active() && status.message == AWAITS_IMAGE && status.containers.is_empty() {
+        facts.push(("Failed", status.since, outcome(task).to_owned()));
+    }
     if task.holds_node() && task.desired > DesiredState::Running {
         facts.push(("Killing", task.meta.updated_at, "Stopping the containers".to_owned()));
-    } else if let Some(health) =
-        status.health.as_ref().filter(|it| task.holds_node() && !it.message.is_empty())
+    } else if let Some(it) = status.containers.iter().find(|it| it.runs() && !it.message.is_empty())
+    {
+        facts.push(("Unhealthy", task.meta.updated_at, it.message.clone()));
+    } else if let Some(health) = status
+        .health
+        .as_ref()
+        .filter(|it| task.holds_node() && !it.message.is_empty() && status.containers.is_empty())
     {
         facts.push(("Unhealthy", task.meta.updated_at, health.message.clone()));
     }

@@ -33,6 +33,7 @@ impl Owner {
     pub(super) fn references(&self) -> Value {
         json!([{
             "apiVersion": self.version, "kind": self.kind, "name": self.name, "uid": self.uid, "controller": true,
+            "blockOwnerDeletion": true,
         }])
     }
 

@@ -4,7 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
-use swarm_kube::pod_name;
+use swarm_kube::{implied_metadata, pod_name};
+use swarm_model::amendment::{Amendment, TaskMetadata};
+use swarm_model::task::Task;
 use swarm_model::task_state::{DesiredState, ObservedState};
 use swarm_model::template::{Context, expand, stored};
 use swarm_native::types::TaskEntry;
@@ -12,7 +14,7 @@ use swarm_native::types::TaskEntry;
 use super::cluster::metadata;
 use super::draft::Draft;
 use super::owner::Owner;
-use super::{jobs, pod_defaults, pod_status, revisions};
+use super::{jobs, pod_status};
 use crate::snapshot::{Record, Snapshot};
 
 /// A task that is shown as a pod: it has not ended, it is the current task of its slot, or its job keeps it after
@@ -30,15 +32,23 @@ pub(crate) struct Pod<'a> {
 /// The pods of all workloads, except for objects of the kind Pod.
 pub(super) fn drafts<'a>(snapshot: &'a Snapshot) -> Vec<Draft<'a>> {
     let draft = |pod: Pod<'a>| {
-        let (entry, task) = (pod.task, &pod.task.task);
+        let task = &pod.task.task;
         let added = pod.added(snapshot).and_then(|it| it["version"].as_u64());
-        let node = (&entry.node_hostname, pod_status::host(snapshot, task));
+        let node = (
+            pod.node_name(snapshot),
+            pod_status::host(snapshot, task),
+            snapshot.down_node(task).is_some(),
+        );
         let inputs =
             (task.id, task.meta.version, pod.earlier.len(), node, added, snapshot.is_ready(task));
         let (namespace, name) = (pod.record.namespace(), pod.name.clone());
         Draft::new(namespace, name, move || Some(pod.json(snapshot))).stamped(inputs)
     };
     Pod::all(snapshot).into_iter().filter(|it| it.record.kind() != "Pod").map(draft).collect()
+}
+
+fn grace_ms(task: &Task) -> u64 {
+    task.amendment.as_ref().and_then(|it| it.stop_grace_ms).unwrap_or(task.template.stop_grace_ms)
 }
 
 impl<'a> Pod<'a> {
@@ -62,7 +72,11 @@ impl<'a> Pod<'a> {
     pub(super) fn new(record: &'a Record, entry: &'a TaskEntry) -> Self {
         let (task, template) = (&entry.task, stored(&pod_name(record.kind(), record.name())));
         let name = expand(&template, &Context::of(task.service, "", task.id, task.slot));
-        Self { record, name: name.unwrap_or_default(), task: entry, earlier: Vec::new() }
+        let name = name
+            .ok()
+            .filter(|_| record.kind() != "Pod")
+            .unwrap_or_else(|| record.name().to_owned());
+        Self { record, name, task: entry, earlier: Vec::new() }
     }
 
     pub(crate) fn uid(&self) -> String {
@@ -89,6 +103,22 @@ impl<'a> Pod<'a> {
                 let task = &entry.task;
                 // Jobs keep their ended pods. Other workloads keep an ended pod only if nothing has replaced it.
                 let is_kept = match task.slot.run() {
+                    Some(own)
+                        if snapshot
+                            .view
+                            .runs
+                            .get(&(service.id, own))
+                            .is_none_or(|it| it.is_dismissed) =>
+                    {
+                        false
+                    }
+                    Some(_)
+                        if task.has_timed_out(
+                            service.spec.run_rules.as_ref().and_then(|it| it.task_deadline_ms),
+                        ) =>
+                    {
+                        true
+                    }
                     // A pod that was deleted or evicted is gone as soon as its task has stopped.
                     Some(_) if was_stopped(entry) && record.kind() != "Pod" => false,
                     Some(own) => service.spec.schedule.is_some() || Some(own) == run,
@@ -96,13 +126,19 @@ impl<'a> Pod<'a> {
                 };
                 let is_gone =
                     has_ended(entry) && (!is_kept || task.desired == DesiredState::Remove);
-                if is_gone || snapshot.is_abandoned(task) {
+                let is_forced = task.desired > DesiredState::Running
+                    && grace_ms(task) == 0
+                    && task.template.stop_grace_ms > 0;
+                // The pod of a StatefulSet stays until a user deletes it by force.
+                let is_lost = snapshot.is_abandoned(task) && !service.spec.has_identity();
+                if (is_gone || is_forced || is_lost) && !task.is_pinned() {
                     continue;
                 }
                 let is_earlier = |it: &&TaskEntry| {
                     has_ended(it)
                         && !was_stopped(it)
                         && it.task.template_version == task.template_version
+                        && task.status.containers.is_empty()
                 };
                 let earlier = tasks[at + 1..].iter().copied().filter(is_earlier).collect();
                 let pod = Self { earlier, ..Self::new(record, entry) };
@@ -143,8 +179,11 @@ impl<'a> Pod<'a> {
 
     /// An object of the kind Pod, with the status of its task.
     pub(super) fn bare(snapshot: &Snapshot, record: &Record, mut object: Value) -> Value {
-        object["status"] = json!({"phase": "Pending"});
-        pod_defaults::add(&mut object);
+        crate::defaults::add(&mut object);
+        object["status"] = pod_status::pending(&object["spec"]);
+        if object["metadata"]["deletionTimestamp"].is_string() {
+            object["status"]["phase"] = "Failed".into();
+        }
         if let Some(pod) = Pod::of(snapshot, record).first() {
             pod.add_status(snapshot, &mut object);
         }
@@ -164,19 +203,16 @@ impl<'a> Pod<'a> {
         let (template, mut metadata) = (&revision.template, metadata(task.id, &task.meta));
         (metadata["name"], metadata["namespace"]) =
             (self.name.as_str().into(), self.record.namespace().into());
+        let own = self.amendment(&revision.hash);
         for field in ["labels", "annotations"] {
-            metadata[field] = template["metadata"][field].clone();
+            metadata[field] =
+                template["metadata"][field].as_object().cloned().unwrap_or_default().into();
         }
-        if let Some(label) = revisions::hash_label(self.record.kind()) {
-            metadata["labels"][label] = revision.hash.as_str().into();
-        } else if owner.kind == "Job" {
-            metadata["labels"][jobs::NAME_LABEL] = owner.name.as_str().into();
+        if owner.kind == "Job" {
+            jobs::add_labels(&mut metadata["labels"], &owner);
         }
-        if self.record.kind() == "StatefulSet" {
-            let index = self.name.rsplit('-').next();
-            metadata["labels"]["statefulset.kubernetes.io/pod-name"] = self.name.as_str().into();
-            metadata["labels"]["apps.kubernetes.io/pod-index"] = index.into();
-        }
+        (metadata["generateName"], metadata["generation"]) =
+            (format!("{}-", owner.name).into(), 1.into());
         if let Some(added) = self.added(snapshot) {
             for field in ["labels", "annotations"] {
                 for (key, value) in added[field].as_object().into_iter().flatten() {
@@ -186,6 +222,10 @@ impl<'a> Pod<'a> {
             let version = added["version"].as_u64().unwrap_or_default().max(task.meta.version.0);
             metadata["resourceVersion"] = version.to_string().into();
         }
+        for (field, overrides) in [("labels", own.labels), ("annotations", own.annotations)] {
+            crate::patch::merge(&mut metadata[field], &json!(overrides), false);
+        }
+        super::cluster::omit_empty(&mut metadata, &[]);
         metadata["ownerReferences"] = owner.references();
         let mut object = json!({
             "kind": "Pod", "apiVersion": "v1", "metadata": metadata, "spec": template["spec"],
@@ -197,24 +237,64 @@ impl<'a> Pod<'a> {
             volumes.push(json!({"name": name, "persistentVolumeClaim": {"claimName": claim}}));
             object["spec"]["volumes"] = volumes.into();
         }
-        pod_defaults::add(&mut object);
+        if self.record.kind() == "StatefulSet" {
+            object["spec"]["hostname"] = self.name.as_str().into();
+            object["spec"]["subdomain"] = self.record.text("/spec/serviceName").into();
+        }
+        crate::defaults::add(&mut object);
         self.add_status(snapshot, &mut object);
         object
     }
 
+    /// The task's labels and annotations, including those that Kubernetes' controllers would set. An older task
+    /// lacks them.
+    fn amendment(&self, hash: &str) -> Amendment {
+        let (task, mut all) = (&self.task.task, Amendment::default());
+        if let Some(own) = &task.amendment {
+            (all.labels, all.annotations) = (own.labels.clone(), own.annotations.clone());
+        }
+        let implied = implied_metadata(self.record.kind(), self.record.name(), hash, false);
+        all.follow(&TaskMetadata::default(), &implied, task.slot);
+        all
+    }
+
+    fn node_name(&self, snapshot: &Snapshot) -> Option<String> {
+        Some(snapshot.view.unique_name(snapshot.view.nodes.get(&self.task.task.node?)?))
+    }
+
+    /// Whether the pod was stopped at its deadline.
+    pub(super) fn is_late(&self, snapshot: &Snapshot, deadline_ms: Option<u64>) -> bool {
+        let task = &self.task.task;
+        let run = snapshot.view.current_run(task.service).filter(|_| self.record.kind() == "Pod");
+        task.has_timed_out(deadline_ms)
+            || run.is_some_and(|it| jobs::reason_of(it).0 == "DeadlineExceeded")
+    }
+
+    /// Adds the status, and what clients have written to the running pod.
     fn add_status(&self, snapshot: &Snapshot, object: &mut Value) {
-        let (task, status) = (&self.task.task, &self.task.task.status);
+        let (task, notes) = (&self.task.task, Self::notes(&self.task.task));
+        for part in ["metadata", "spec"].into_iter().filter(|it| notes[it].is_object()) {
+            crate::patch::merge(&mut object[part], &notes[part], false);
+        }
         object["status"] = pod_status::status(snapshot, self, &object["spec"]);
-        object["spec"]["nodeName"] = self.task.node_hostname.as_str().into();
+        crate::stored::merge_status(object, &notes);
+        if let Some(name) = self.node_name(snapshot) {
+            object["spec"]["nodeName"] = name.into();
+        }
         if self.record.kind() == "Pod" {
             let version = task.meta.version.max(self.record.meta.version);
             object["metadata"]["resourceVersion"] = version.0.to_string().into();
+        } else if task.desired > DesiredState::Running && (task.holds_node() || task.is_pinned()) {
+            let grace = std::time::Duration::from_millis(grace_ms(task));
+            object["metadata"]["deletionTimestamp"] =
+                task.meta.updated_at.after(grace).to_string().into();
+            object["metadata"]["deletionGracePeriodSeconds"] = grace.as_secs().into();
         }
-        if task.desired > DesiredState::Running && !status.state.is_terminal() {
-            object["metadata"]["deletionTimestamp"] = task.meta.updated_at.to_string().into();
-            // Without this field, `kubectl describe` panics.
-            object["metadata"]["deletionGracePeriodSeconds"] =
-                task.template.stop_grace_ms.div_ceil(1000).into();
-        }
+    }
+
+    /// The parts of a Pod that clients have written, and that only they read.
+    pub(crate) fn notes(task: &Task) -> Value {
+        let notes = task.amendment.as_ref().and_then(|it| serde_json::from_str(&it.notes).ok());
+        Value::Object(notes.unwrap_or_default())
     }
 }

@@ -1,81 +1,109 @@
-//! The status of a pod. A task reports only one state for all its containers, plus a list of its crashing
-//! companions. The task does not report which init container is running.
+//! The status of a pod, from the statuses of its containers.
 
 use std::net::SocketAddr;
 
 use serde_json::{Value, json};
-use swarm_model::lifecycle::PRE_RUNS;
-use swarm_model::task::{Task, TaskStatus};
+use swarm_model::container_status::{ContainerEnd, ContainerPhase, ContainerStatus, WaitReason};
+use swarm_model::pod::ContainerRole;
+use swarm_model::task::Task;
 use swarm_model::task_state::ObservedState;
-use swarm_node::agent::companion_health::crashing_companions;
-use swarm_runtime::Failure;
 
-use super::cluster::condition;
+use super::cluster::{condition, explained};
 use super::pod::Pod;
+use super::task_states::{self, INITIALIZING, waiting};
 use crate::snapshot::Snapshot;
 
-/// The `reason` of a waiting container while init containers have not completed.
-pub(super) const INITIALIZING: &str = "PodInitializing";
-
-/// The address of the node of a task.
+/// The address of the task's node.
 pub(super) fn host(snapshot: &Snapshot, task: &Task) -> Option<String> {
     let address: SocketAddr = snapshot.view.nodes.get(&task.node?)?.status.addr.parse().ok()?;
     Some(address.ip().to_string())
 }
 
-/// The status of `pod`. `spec` is the pod's Kubernetes spec.
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+/// The status of a pod that has no task.
+pub(super) fn pending(spec: &Value) -> Value {
+    let all =
+        items(&spec["containers"]).chain(items(&spec["initContainers"])).map(|it| &it["resources"]);
+    let amounts: Vec<_> = all
+        .flat_map(|it| ["cpu", "memory"].map(|name| (&it["requests"][name], &it["limits"][name])))
+        .collect();
+    let is_fixed = |(request, limit): &(&Value, &Value)| {
+        !limit.is_null()
+            && (request.is_null()
+                || swarm_kube::is_equivalent(
+                    &json!({"resources": request}),
+                    &json!({"resources": limit}),
+                ))
+    };
+    let class = if amounts.iter().all(|it| it.0.is_null() && it.1.is_null()) {
+        "BestEffort"
+    } else if amounts.iter().all(is_fixed) {
+        "Guaranteed"
+    } else {
+        "Burstable"
+    };
+    json!({"phase": "Pending", "qosClass": class})
+}
+
+/// The status of `pod`, whose spec is `spec`.
 pub(super) fn status(snapshot: &Snapshot, pod: &Pod<'_>, spec: &Value) -> Value {
-    let (task, status) = (&pod.task.task, &pod.task.task.status);
-    // With `restartPolicy: Never`, each attempt of a job is a separate pod, so earlier attempts do not count as
-    // restarts of this pod.
-    let earlier = if spec["restartPolicy"] == "Never" { &[][..] } else { &pod.earlier[..] };
-    let previous = earlier.first().map(|it| &it.task.status);
-    let items = |list| spec[list].as_array().into_iter().flatten();
-    let is_sidecar = |it: &&Value| it["restartPolicy"] == "Always";
-    let inits = items("initContainers").filter(|it| !is_sidecar(it)).count();
-    let states = States::of(task, previous, inits);
-    let is_ready = snapshot.is_ready(task);
-    let restarts = earlier.len() as u64 + status.restarts.map_or(0, |it| u64::from(it.count));
-    let entry = |it: &Value, state: &Value, ready: bool, is_init: bool| {
-        let last = previous.filter(|it| has_failed_init(it) == is_init);
-        json!({
-            "name": it["name"], "image": it["image"], "imageID": "", "ready": ready,
-            "restartCount": restarts, "state": state, "lastState": last.map_or(json!({}), terminated),
-        })
-    };
-    let crashing = if task.holds_node() { crashing_companions(status) } else { Vec::new() };
-    let others_run =
-        !crashing.is_empty() && status.health.as_ref().is_some_and(|it| it.status.is_passing());
-    let main = |it: &Value| match crashing.iter().any(|name| it["name"] == *name) {
-        true => {
-            let why = "has crashed or cannot start: see its logs";
-            entry(
-                it,
-                &json!({"waiting": {"reason": "CrashLoopBackOff", "message": why}}),
-                false,
-                false,
-            )
-        }
-        false => entry(it, &states.main, is_ready || others_run, false),
-    };
-    let init = |it: &Value| match is_sidecar(&it) {
-        true => main(it),
-        false => entry(it, &states.init, states.is_initialized, true),
-    };
-    let mut result = json!({
-        "phase": states.phase, "startTime": task.meta.created_at.to_string(),
-        "containerStatuses": items("containers").map(main).collect::<Value>(),
-        "conditions": [
-            condition("Ready", is_ready, "", status.since),
-            condition("PodScheduled", task.node.is_some(), "", task.meta.created_at),
-            condition("Initialized", states.is_initialized, "", status.since),
-            condition("ContainersReady", is_ready, "", status.since),
-        ],
-    });
-    if items("initContainers").next().is_some() {
-        result["initContainerStatuses"] = items("initContainers").map(init).collect();
+    let (task, mut result) = (&pod.task.task, pending(spec));
+    if task.node.is_none() && task.is_active() {
+        let scheduled = condition("PodScheduled", false, "Unschedulable", task.meta.created_at);
+        result["conditions"] = json!([explained(scheduled, &task.status.error)]);
+        return result;
     }
-    for (field, address) in [("podIP", pod.address()), ("hostIP", host(snapshot, task))] {
+    // With `restartPolicy: Never`, each attempt of a job is a separate pod.
+    let earlier = if spec["restartPolicy"] == "Never" { &[][..] } else { &pod.earlier[..] };
+    let inits = items(&spec["initContainers"]).filter(|it| it["restartPolicy"] != "Always").count();
+    for (list, field) in [
+        ("initContainers", "initContainerStatuses"),
+        ("containers", "containerStatuses"),
+        ("ephemeralContainers", "ephemeralContainerStatuses"),
+    ] {
+        let entry = |it: &Value| {
+            let name = it["name"].as_str().unwrap_or_default();
+            let is_init = list == "initContainers" && it["restartPolicy"] != "Always";
+            let mut entry = match task.status.container(name) {
+                Some((_, status)) => container(task, status),
+                None if list == "ephemeralContainers" => container(
+                    task,
+                    &ContainerStatus::new(name.to_owned(), ContainerRole::Ephemeral),
+                ),
+                None => task_states::container(task, earlier, inits, name, is_init),
+            };
+            (entry["name"], entry["image"]) = (name.into(), it["image"].clone());
+            if !is_init && snapshot.down_node(task).is_some() {
+                entry["ready"] = false.into();
+            }
+            entry
+        };
+        if items(&spec[list]).next().is_some() {
+            result[field] = items(&spec[list]).map(entry).collect();
+        }
+    }
+    let (phase, is_initialized) = match task.status.containers.is_empty() {
+        true => task_states::phase(task, earlier, inits),
+        false => phase(task),
+    };
+    result["phase"] = phase.into();
+    result["startTime"] = task.meta.created_at.to_string().into();
+    result["conditions"] = conditions(snapshot, task, &result, is_initialized);
+    let deadline = spec["activeDeadlineSeconds"].as_u64().map(|it| it.saturating_mul(1000));
+    if task.status.state.is_terminal() && pod.is_late(snapshot, deadline) {
+        (result["phase"], result["reason"]) = ("Failed".into(), "DeadlineExceeded".into());
+        result["message"] = "Pod was active on the node longer than the specified deadline".into();
+    }
+    if task.status.state.is_terminal() && task.status.message == "evicted" {
+        (result["reason"], result["message"]) =
+            ("Evicted".into(), task.status.error.as_str().into());
+    }
+    let host = host(snapshot, task);
+    let own = if spec["hostNetwork"] == true { host.clone() } else { pod.address() };
+    for (field, address) in [("podIP", own), ("hostIP", host)] {
         if let Some(address) = address {
             result[format!("{field}s")] = json!([{"ip": address}]);
             result[field] = address.into();
@@ -84,114 +112,164 @@ pub(super) fn status(snapshot: &Snapshot, pod: &Pod<'_>, spec: &Value) -> Value 
     result
 }
 
-/// The phase of a pod, and the states of its containers.
-struct States {
-    phase: &'static str,
-    main: Value,
-    /// The state of each init container that is not a sidecar.
-    init: Value,
-    is_initialized: bool,
+/// The phase of a pod that reports its containers, and whether it is initialized.
+fn phase(task: &Task) -> (&'static str, bool) {
+    let mains = || task.status.containers.iter().filter(|it| it.role == ContainerRole::Main);
+    let has_run =
+        |it: &ContainerStatus| it.last.is_some() || !matches!(it.state, ContainerPhase::Waiting(_));
+    let is_through = |it: &ContainerStatus| match it.role {
+        ContainerRole::Init => it.end().is_some_and(ContainerEnd::is_success),
+        ContainerRole::Sidecar => it.started,
+        ContainerRole::Main | ContainerRole::Post | ContainerRole::Ephemeral => true,
+    };
+    let phase = match task.status.state {
+        ObservedState::Complete => "Succeeded",
+        ObservedState::Shutdown
+            if mains().all(|it| it.end().is_some_and(ContainerEnd::is_success)) =>
+        {
+            "Succeeded"
+        }
+        state if state.is_terminal() => "Failed",
+        _ if mains().all(has_run) => "Running",
+        _ => "Pending",
+    };
+    (phase, mains().any(has_run) || task.status.containers.iter().all(is_through))
 }
 
-impl States {
-    /// `previous` is the final status of the previous attempt. `inits` is the number of init containers that are
-    /// not sidecars.
-    fn of(task: &Task, previous: Option<&TaskStatus>, inits: usize) -> Self {
-        let status = &task.status;
-        let running = json!({"running": {"startedAt": status.since.to_string()}});
-        let waiting =
-            |reason: &str, why: &str| json!({"waiting": {"reason": reason, "message": why}});
-        let done = |phase, main| Self {
-            phase,
-            main,
-            init: json!({"terminated": {"reason": "Completed", "exitCode": 0}}),
-            is_initialized: true,
+fn conditions(snapshot: &Snapshot, task: &Task, status: &Value, is_initialized: bool) -> Value {
+    let (created, since) = (task.meta.created_at, task.status.since);
+    let is_ready = snapshot.is_ready(task);
+    let are_ready =
+        task.is_active() && task.status.is_ready() && snapshot.down_node(task).is_none();
+    let unready = items(&status["containerStatuses"]).filter(|it| it["ready"] != true);
+    let unready: Vec<&str> = unready.filter_map(|it| it["name"].as_str()).collect();
+    let (reason, message) = match status["phase"].as_str() {
+        Some("Succeeded") => ("PodCompleted", String::new()),
+        Some("Failed") => ("PodFailed", String::new()),
+        _ if are_ready => ("ReadinessGatesNotReady", "a readiness gate is not \"True\"".to_owned()),
+        _ => (
+            "ContainersNotReady",
+            format!("containers with unready status: [{}]", unready.join(" ")),
+        ),
+    };
+    let readiness = |kind, holds| match holds {
+        true => condition(kind, true, "", task.ran_at.unwrap_or(since)),
+        false => explained(condition(kind, false, reason, since), &message),
+    };
+    let has_sandbox = task.holds_node() && task.status.state >= ObservedState::Starting;
+    let reason = if is_initialized { "" } else { "ContainersNotInitialized" };
+    Value::from(vec![
+        condition("PodReadyToStartContainers", has_sandbox, "", created),
+        condition("Initialized", is_initialized, reason, created),
+        readiness("Ready", is_ready),
+        readiness("ContainersReady", are_ready),
+        condition("PodScheduled", task.node.is_some(), "", created),
+    ])
+}
+
+fn container(task: &Task, status: &ContainerStatus) -> Value {
+    // Log followers take a new id as the sign of a restart.
+    let id = |run: u32| format!("swarm://{}-{}-{run}", task.id, status.name);
+    let terminated = |end: &ContainerEnd, run| {
+        let reason = match end.exit {
+            None => "StartError",
+            Some(exit) if exit.oom_killed => "OOMKilled",
+            Some(exit) if exit.success() => "Completed",
+            Some(_) => "Error",
         };
-        let initializing = |phase, init| Self {
-            phase,
-            main: waiting(INITIALIZING, ""),
-            init,
-            is_initialized: false,
-        };
-        let before = |phase, main| Self {
-            is_initialized: inits == 0,
-            init: waiting(INITIALIZING, ""),
-            ..done(phase, main)
-        };
-        let is_starting = status.state == ObservedState::Starting;
-        match (status.state, previous) {
-            _ if status.is_restarting() && status.pid.is_none() => {
-                done("Running", waiting("CrashLoopBackOff", outcome(status)))
-            }
-            (ObservedState::Running, _) => done("Running", running),
-            // The program runs, but its probe has not succeeded yet.
-            _ if is_starting && status.health.is_some() => done("Running", running),
-            _ if is_starting && status.message == PRE_RUNS && inits > 0 => match inits {
-                1 => initializing("Pending", running),
-                _ => initializing(
-                    "Pending",
-                    waiting(INITIALIZING, "an init container is running: see its logs"),
-                ),
-            },
-            (ObservedState::Complete, _) => done("Succeeded", terminated(status)),
-            _ if has_failed_init(status) && inits > 0 => initializing("Failed", terminated(status)),
-            (state, _) if state.is_terminal() && status.exit.is_some() => {
-                done("Failed", terminated(status))
-            }
-            (state, _) if state.is_terminal() => before("Failed", terminated(status)),
-            _ if task.node.is_none() => before("Pending", waiting("Pending", outcome(status))),
-            (_, Some(last)) => {
-                let state =
-                    waiting("CrashLoopBackOff", &format!("restarts after: {}", outcome(last)));
-                match last.exit {
-                    _ if has_failed_init(last) && inits > 0 => initializing("Pending", state),
-                    Some(_) => before("Running", state),
-                    None => before("Pending", state),
+        let state = json!({
+            "reason": reason, "exitCode": end.exit.map_or(128, |it| it.shell_code()), "containerID": id(run),
+            "startedAt": end.started_at.to_string(), "finishedAt": end.ended_at.to_string(),
+        });
+        json!({"terminated": explained(state, &end.message)})
+    };
+    let state = match &status.state {
+        ContainerPhase::Running(since) => json!({"running": {"startedAt": since.to_string()}}),
+        ContainerPhase::Ended(end) => terminated(end, status.restarts),
+        ContainerPhase::Waiting(reason) => {
+            let reason = match reason {
+                WaitReason::Turn | WaitReason::Creating | WaitReason::Files if !phase(task).1 => {
+                    INITIALIZING
                 }
+                WaitReason::Turn | WaitReason::Creating | WaitReason::Files => "ContainerCreating",
+                WaitReason::Image => "ImagePullBackOff",
+                WaitReason::Config => "CreateContainerConfigError",
+                WaitReason::BackOff => "CrashLoopBackOff",
+            };
+            waiting(reason, &status.message)
+        }
+    };
+    let waits = matches!(status.state, ContainerPhase::Waiting(_));
+    let last = status
+        .last
+        .as_ref()
+        .map(|it| terminated(it, status.restarts.saturating_sub(u32::from(!waits))));
+    let mut entry = json!({
+        "imageID": status.image_id, "ready": status.ready, "started": status.started,
+        "restartCount": status.restarts, "state": state, "lastState": last.unwrap_or(json!({})),
+    });
+    if !waits || status.last.is_some() {
+        entry["containerID"] = id(status.restarts).into();
+    }
+    entry
+}
+
+/// The column `STATUS` of `kubectl get pods`.
+pub(super) fn summary(status: &Value, spec: &Value) -> String {
+    let reason = |it: &Value| {
+        let state = &it["state"];
+        state["waiting"]["reason"]
+            .as_str()
+            .or(state["terminated"]["reason"].as_str())
+            .map(str::to_owned)
+    };
+    let mains = || items(&status["containerStatuses"]);
+    if mains().any(|it| it["state"]["waiting"]["reason"] == INITIALIZING) {
+        for (at, init) in items(&status["initContainerStatuses"]).enumerate() {
+            let is_sidecar = spec["initContainers"][at]["restartPolicy"] == "Always";
+            if init["state"]["terminated"]["exitCode"] != 0
+                && !(is_sidecar && init["started"] == true)
+            {
+                let count = format!("{at}/{}", items(&spec["initContainers"]).count());
+                return format!(
+                    "Init:{}",
+                    reason(init).filter(|it| it != INITIALIZING).unwrap_or(count)
+                );
             }
-            (_, None) => before("Pending", waiting("ContainerCreating", outcome(status))),
         }
     }
-}
-
-fn has_failed_init(status: &TaskStatus) -> bool {
-    status.state.is_terminal() && Failure::is_text_of_init(&status.error)
-}
-
-fn outcome(status: &TaskStatus) -> &str {
-    if status.error.is_empty() { &status.message } else { &status.error }
-}
-
-/// The state of a container whose task has ended.
-fn terminated(status: &TaskStatus) -> Value {
-    let reason = match status.exit {
-        Some(exit) if exit.oom_killed => "OOMKilled",
-        _ if status.state == ObservedState::Complete => "Completed",
-        _ => "Error",
-    };
-    let code = status.exit.and_then(|it| it.code.or(it.signal.map(|signal| 128 + signal)));
-    let code = code.or_else(|| Failure::init_exit_code(&status.error));
-    json!({
-        "terminated": {
-            "reason": reason, "message": outcome(status), "exitCode": code.unwrap_or(1),
-            "finishedAt": status.since.to_string(),
-        },
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use swarm_model::units::Timestamp;
-    use swarm_runtime::HookEnd;
-
-    use super::*;
-
-    #[test]
-    fn a_failed_init_container_shows_its_exit_code() {
-        let failure =
-            Failure::InitContainer { command: "setup 3".to_owned(), end: HookEnd::Code(7) };
-        let failed = TaskStatus::new(ObservedState::Failed, Timestamp::default(), "");
-        let status = TaskStatus { error: failure.to_line(), ..failed };
-        assert_eq!(terminated(&status)["terminated"]["exitCode"], 7);
+    let sidecar = items(&status["initContainerStatuses"])
+        .find_map(|it| it["state"]["waiting"]["reason"].as_str());
+    let worst = mains().filter_map(reason).min_by_key(|it| it == "Completed");
+    match status["reason"].as_str().map(str::to_owned).or(worst) {
+        Some(it) if it == "Completed" && mains().any(|it| it["state"]["running"].is_object()) => {
+            "NotReady".to_owned()
+        }
+        Some(it) => it,
+        None => sidecar.map_or_else(
+            || status["phase"].as_str().unwrap_or_default().to_owned(),
+            |it| format!("Init:{it}"),
+        ),
     }
+}
+
+/// The column `READY`, which counts sidecars too.
+pub(super) fn readiness(pod: &Value) -> String {
+    let (spec, status) = (&pod["spec"], &pod["status"]);
+    let sidecars =
+        items(&spec["initContainers"]).enumerate().filter(|it| it.1["restartPolicy"] == "Always");
+    let mains = items(&spec["containers"]).enumerate().map(|it| &status["containerStatuses"][it.0]);
+    let all: Vec<&Value> =
+        mains.chain(sidecars.map(|it| &status["initContainerStatuses"][it.0])).collect();
+    format!("{}/{}", all.iter().filter(|it| it["ready"] == true).count(), all.len())
+}
+
+/// The column `RESTARTS`. An init container counts until it has succeeded.
+pub(super) fn restarts(status: &Value) -> u64 {
+    let inits = items(&status["initContainerStatuses"])
+        .filter(|it| it["state"]["terminated"]["exitCode"] != 0);
+    inits
+        .chain(items(&status["containerStatuses"]))
+        .filter_map(|it| it["restartCount"].as_u64())
+        .sum()
 }

@@ -7,11 +7,12 @@ use swarm_model::task::Task;
 
 use super::draft::Draft;
 use super::owner::Owner;
+use super::workload::{Counts, counts};
 use crate::snapshot::{Record, Snapshot};
 
 /// The name of the label that holds the hash of a pod's template. The name depends on the kind of the pod's
 /// workload.
-pub(super) fn hash_label(kind: &str) -> Option<&'static str> {
+fn hash_label(kind: &str) -> Option<&'static str> {
     match kind {
         "Deployment" => Some("pod-template-hash"),
         "StatefulSet" | "DaemonSet" => Some("controller-revision-hash"),
@@ -86,7 +87,6 @@ fn replica_set(
     let tasks: Vec<&Task> = tasks.filter(|it| rollout.of_task(it).hash == revision.hash).collect();
     let mut object = common(snapshot, record, revision, owner, &tasks)?;
     let active = tasks.iter().filter(|it| it.is_active()).count();
-    let ready = tasks.iter().filter(|it| it.takes_work()).count();
     let desired = match revision.hash == rollout.current().hash {
         true => snapshot.service(record)?.service_status.desired_tasks as usize,
         false => active,
@@ -98,12 +98,12 @@ fn replica_set(
     if revision.number > 0 {
         object["metadata"]["annotations"][REVISION_ANNOTATION] = revision.number.to_string().into();
     }
-    let generation = record.meta.version.0;
+    let generation = crate::stored::generation(&record.object.json, &record.meta);
     object["metadata"]["generation"] = generation.into();
     object["spec"] = json!({"replicas": desired, "selector": selector, "template": template});
-    object["status"] = json!({
-        "observedGeneration": generation, "replicas": active, "fullyLabeledReplicas": active,
-        "readyReplicas": ready, "availableReplicas": ready,
-    });
+    let pods = Counts::of(snapshot, &snapshot.service(record)?.service, &tasks);
+    object["status"] = counts("ReplicaSet", &pods);
+    object["status"]["observedGeneration"] = generation.into();
+    crate::defaults::add(&mut object);
     Some(object)
 }

@@ -32,13 +32,18 @@ pub(super) fn complete_autoscaler(snapshot: &Snapshot, record: &Record, object: 
 /// Adds the status to a budget. The budget applies to each selected workload separately, so each number in the
 /// status is the sum over these workloads.
 pub(super) fn complete_budget(snapshot: &Snapshot, record: &Record, object: &mut Value) {
-    let counted = |it| Some((it, Count::of(snapshot, record, it)?));
-    let (workloads, counts): (Vec<&Record>, Vec<Count>) =
-        snapshot.workloads().filter_map(counted).unzip();
-    let sum = |number: fn(Count) -> usize| counts.iter().copied().map(number).sum::<usize>();
+    let (count, workloads) = Count::of(snapshot, record);
+    let reason = if count.spare() > 0 { "SufficientPods" } else { "InsufficientPods" };
+    let mut allowed = super::cluster::condition(
+        "DisruptionAllowed",
+        count.spare() > 0,
+        reason,
+        record.meta.updated_at,
+    );
+    allowed["message"] = "".into();
     let status = json!({
-        "expectedPods": sum(|it| it.wanted), "currentHealthy": sum(|it| it.ready),
-        "desiredHealthy": sum(|it| it.least), "disruptionsAllowed": sum(Count::spare),
+        "expectedPods": count.wanted, "currentHealthy": count.ready, "desiredHealthy": count.least,
+        "disruptionsAllowed": count.spare(), "conditions": [allowed],
     });
     set_status(snapshot, record, &workloads, status, object);
 }
@@ -55,6 +60,7 @@ fn set_status(
     let tasks = workloads.iter().flat_map(|it| snapshot.tasks_of(it)).map(|it| it.task.meta);
     let version = services.chain(tasks).map(|it| it.version).fold(record.meta.version, Ord::max);
     object["metadata"]["resourceVersion"] = version.0.to_string().into();
-    status["observedGeneration"] = record.meta.version.0.into();
+    status["observedGeneration"] =
+        crate::stored::generation(&record.object.json, &record.meta).into();
     object["status"] = status;
 }

@@ -5,7 +5,8 @@ use swarm_model::clock::Clock as _;
 use swarm_model::units::Timestamp;
 use swarm_node::clock::SystemClock;
 
-use super::pod_status::INITIALIZING;
+use super::pod_status;
+use crate::age::{age, time_until};
 use crate::versions;
 
 /// The column names of a kind; [`cell`] computes their values. Columns after `Age` are only for `-o wide`.
@@ -27,8 +28,20 @@ fn columns(kind: &str) -> &'static str {
         "PodDisruptionBudget" => "Name Min_Available Max_Unavailable Allowed_Disruptions Age",
         "ConfigMap" => "Name Data Age",
         "Secret" => "Name Type Data Age",
-        "Namespace" | "PersistentVolumeClaim" => "Name Status Age",
+        "Namespace" => "Name Status Age",
+        "PersistentVolumeClaim" => "Name Status Volume Capacity Access_Modes StorageClass Age",
+        "PersistentVolume" => {
+            "Name Capacity Access_Modes Reclaim_Policy Status Claim StorageClass Age"
+        }
+        "StorageClass" => "Name Provisioner ReclaimPolicy VolumeBindingMode Age",
+        "NetworkPolicy" => "Name Pod-Selector Age",
         "Node" => "Name Status Roles Version Age IP",
+        "Lease" => "Name Holder Age",
+        "IngressClass" => "Name Controller Parameters Age",
+        "PriorityClass" => "Name Value Global-Default Age",
+        "RuntimeClass" => "Name Handler Age",
+        "CustomResourceDefinition" => "Name Created_At",
+        "MutatingWebhookConfiguration" | "ValidatingWebhookConfiguration" => "Name Webhooks Age",
         "Site" => "Name Status Version Age",
         "Fleet" => "Name Status Release Sites Age",
         _ => "Name Age",
@@ -37,21 +50,22 @@ fn columns(kind: &str) -> &'static str {
 
 /// The table of some objects of a kind.
 pub(crate) fn table(kind: &str, objects: Vec<Value>, metadata: Value) -> Value {
-    let mut table = table_head(kind, metadata);
-    table["rows"] = objects.into_iter().map(|it| table_row(kind, it)).collect();
-    table
+    let row = |it: Value| Value::from_iter([("cells", cells(kind, &it)), ("object", it)]);
+    json!({
+        "kind": "Table", "apiVersion": "meta.k8s.io/v1", "metadata": metadata,
+        "columnDefinitions": column_definitions(kind), "rows": objects.into_iter().map(row).collect::<Value>(),
+    })
 }
 
-/// The row of an object.
-pub(crate) fn table_row(kind: &str, object: Value) -> Value {
-    let cells: Value = columns(kind).split(' ').map(|name| cell(kind, name, &object)).collect();
-    let mut row = json!({"cells": cells});
-    row["object"] = object;
-    row
+/// The cells of an object's row.
+pub(crate) fn cells(kind: &str, object: &Value) -> Value {
+    columns(kind)
+        .split(' ')
+        .map(|name| storage_cell(name, object).unwrap_or_else(|| cell(kind, name, object)))
+        .collect()
 }
 
-/// A table without its rows.
-pub(crate) fn table_head(kind: &str, metadata: Value) -> Value {
+pub(crate) fn column_definitions(kind: &str) -> Value {
     let names: Vec<&str> = columns(kind).split(' ').collect();
     let age = names.iter().position(|name| *name == "Age");
     let column = |(at, name): (usize, &&str)| {
@@ -61,11 +75,7 @@ pub(crate) fn table_head(kind: &str, metadata: Value) -> Value {
             "priority": u8::from(age.is_some_and(|age| at > age)),
         })
     };
-    let columns: Value = names.iter().enumerate().map(column).collect();
-    let mut table =
-        json!({"kind": "Table", "apiVersion": "meta.k8s.io/v1", "columnDefinitions": columns});
-    table["metadata"] = metadata;
-    table
+    names.iter().enumerate().map(column).collect()
 }
 
 fn text(value: &Value) -> String {
@@ -90,10 +100,7 @@ fn cell(kind: &str, column: &str, object: &Value) -> String {
         ("Status", "Site" | "Fleet") => text(field("/status/phase")),
         ("Version" | "Release", "Site" | "Fleet") => text(field("/status/version /status/release")),
         ("Sites", _) => text(field("/spec/sites")),
-        ("Ready", "Pod") => {
-            let ready = items("/status/containerStatuses").filter(|it| it["ready"] == true);
-            format!("{}/{}", ready.count(), items("/spec/containers").count())
-        }
+        ("Ready", "Pod") => pod_status::readiness(object),
         ("Ready", "ReplicaSet" | "ReplicationController") => {
             number("/status/readyReplicas").to_string()
         }
@@ -103,12 +110,13 @@ fn cell(kind: &str, column: &str, object: &Value) -> String {
         }
         ("Status", _) if !field("/metadata/deletionTimestamp").is_null() => "Terminating".into(),
         ("Status", "Node") => node_status(object),
-        ("Status", "Job") => {
-            field("/status/conditions/0/type").as_str().unwrap_or("Running").to_owned()
-        }
-        ("Status", "Pod") => pod_status(&object["status"]),
+        ("Status", "Job") => field("/status/conditions/1/type /status/conditions/0/type")
+            .as_str()
+            .unwrap_or("Running")
+            .to_owned(),
+        ("Status", "Pod") => pod_status::summary(&object["status"], &object["spec"]),
         ("Status", _) => text(field("/status/phase")),
-        ("Restarts", _) => number("/status/containerStatuses/0/restartCount").to_string(),
+        ("Restarts", _) => pod_status::restarts(&object["status"]).to_string(),
         ("IP", _) => text(field("/status/podIP /status/addresses/0/address")),
         ("Node", _) => text(field("/spec/nodeName")),
         ("Up-to-date", _) => {
@@ -120,8 +128,10 @@ fn cell(kind: &str, column: &str, object: &Value) -> String {
         }
         ("Type", _) => text(field("/spec/type /type")),
         ("Port(s)", _) => joined(items("/spec/ports").map(port).collect()),
-        ("Selector", _) => joined(
-            entries("/spec/selector").map(|(key, it)| format!("{key}={}", text(it))).collect(),
+        ("Selector" | "Pod-Selector", _) => joined(
+            entries("/spec/selector /spec/podSelector/matchLabels")
+                .map(|(key, it)| format!("{key}={}", text(it)))
+                .collect(),
         ),
         ("Completions", _) => format!(
             "{}/{}",
@@ -143,6 +153,38 @@ fn cell(kind: &str, column: &str, object: &Value) -> String {
     if shown.is_empty() { "<none>".to_owned() } else { shown }
 }
 
+/// The value of a column of a claim, a PersistentVolume or a StorageClass, or of a Service without an address.
+fn storage_cell(column: &str, object: &Value) -> Option<String> {
+    let (spec, status, own) = (&object["spec"], &object["status"], &object["metadata"]);
+    Some(match column {
+        "Name" if own["annotations"]["storageclass.kubernetes.io/is-default-class"] == "true" => {
+            text(&own["name"]) + " (default)"
+        }
+        "External-IP" if spec["type"] == "ExternalName" => text(&spec["externalName"]),
+        "External-IP"
+            if spec["type"] == "LoadBalancer" && status["loadBalancer"]["ingress"].is_null() =>
+        {
+            "<pending>".to_owned()
+        }
+        "Volume" => text(&spec["volumeName"]),
+        "Capacity" => text(&spec.get("capacity").unwrap_or(&status["capacity"])["storage"]),
+        "Access_Modes" => text(&spec["accessModes"])
+            .replace("Many", "X")
+            .replace(|it: char| !it.is_ascii_uppercase() && it != ',', ""),
+        "StorageClass" => text(&spec["storageClassName"]),
+        "Reclaim_Policy" => text(&spec["persistentVolumeReclaimPolicy"]),
+        "Claim" => ["namespace", "name"]
+            .map(|it| text(&spec["claimRef"][it]))
+            .join("/")
+            .trim_matches('/')
+            .to_owned(),
+        "Provisioner" => text(&object["provisioner"]),
+        "ReclaimPolicy" => text(&object["reclaimPolicy"]),
+        "VolumeBindingMode" => text(&object["volumeBindingMode"]),
+        _ => return None,
+    })
+}
+
 /// The value of a column of Endpoints, an EndpointSlice or an Ingress.
 fn network_cell(kind: &str, column: &str, object: &Value) -> String {
     let items = |pointer| object.pointer(pointer).and_then(Value::as_array).into_iter().flatten();
@@ -158,6 +200,10 @@ fn network_cell(kind: &str, column: &str, object: &Value) -> String {
         }
         ("Endpoints", _) => first_few(items("/endpoints").map(|it| text(&it["addresses"][0]))),
         ("AddressType", _) => text(&object["addressType"]),
+        ("Address", _) => first_few(
+            items("/status/loadBalancer/ingress")
+                .map(|it| text(it.get("ip").unwrap_or(&it["hostname"]))),
+        ),
         ("Class", _) => text(&object["spec"]["ingressClassName"]),
         ("Hosts", _) if items("/spec/rules").next().is_none() => "*".to_owned(),
         ("Hosts", _) => {
@@ -200,6 +246,14 @@ fn plain_cell(column: &str, object: &Value) -> String {
     match column {
         "Desired" => field("/spec/replicas"),
         "Current" => field("/status/replicas"),
+        "Holder" => field("/spec/holderIdentity"),
+        "Parameters" => field("/spec/parameters/name"),
+        "Value" => field("/value"),
+        "Global-Default" => (object["globalDefault"] == true).to_string(),
+        "Handler" => field("/handler"),
+        "Created_At" => field("/metadata/creationTimestamp"),
+        "Webhooks" => object["webhooks"].as_array().map_or(0, Vec::len).to_string(),
+        "Controller" if object["kind"] == "IngressClass" => field("/spec/controller"),
         "Controller" => reference(&object["metadata"]["ownerReferences"][0]),
         "Suspend" => if object["spec"]["suspend"] == true { "True" } else { "False" }.to_owned(),
         "Revision" => field("/revision"),
@@ -209,7 +263,13 @@ fn plain_cell(column: &str, object: &Value) -> String {
         "Active" => object["status"]["active"].as_array().map_or(0, Vec::len).to_string(),
         "Last_Schedule" => age(&object["status"]["lastScheduleTime"]),
         "Duration" => duration(&object["status"]),
-        "Last_Seen" => age(&object["lastTimestamp"]),
+        "Last_Seen" => {
+            let times =
+                ["/series/lastObservedTime", "/lastTimestamp", "/firstTimestamp", "/eventTime"];
+            let time =
+                times.into_iter().find_map(|it| object.pointer(it).filter(|it| it.is_string()));
+            time.map_or_else(|| "<unknown>".to_owned(), age)
+        }
         "Reason" => field("/reason"),
         "Object" => reference(&object["involvedObject"]),
         "Message" => field("/message"),
@@ -226,29 +286,6 @@ fn plain_cell(column: &str, object: &Value) -> String {
     }
 }
 
-fn pod_status(status: &Value) -> String {
-    let reason = |container: &Value| {
-        let state = &container["state"];
-        state["waiting"]["reason"]
-            .as_str()
-            .or(state["terminated"]["reason"].as_str())
-            .map(str::to_owned)
-    };
-    let inits = &status["initContainerStatuses"];
-    match status["containerStatuses"].as_array().into_iter().flatten().find_map(reason) {
-        Some(main) if main == INITIALIZING => match reason(&inits[0]) {
-            Some(init) if init != INITIALIZING => format!("Init:{init}"),
-            Some(_) | None => format!("Init:0/{}", inits.as_array().map_or(0, Vec::len)),
-        },
-        Some(main) => main,
-        None => {
-            let mut inits = inits.as_array().into_iter().flatten();
-            let sidecar = inits.find_map(|it| it["state"]["waiting"]["reason"].as_str());
-            sidecar.map_or_else(|| text(&status["phase"]), |it| format!("Init:{it}"))
-        }
-    }
-}
-
 fn node_status(node: &Value) -> String {
     let is_ready = node["status"]["conditions"][0]["status"] == "True";
     let more = if node["spec"]["unschedulable"] == true { ",SchedulingDisabled" } else { "" };
@@ -258,18 +295,4 @@ fn node_status(node: &Value) -> String {
 fn port(port: &Value) -> String {
     let published = port.get("nodePort").map(|it| format!(":{it}")).unwrap_or_default();
     format!("{}{published}/{}", port["port"], text(&port["protocol"]))
-}
-
-fn age(created: &Value) -> String {
-    time_until(created, SystemClock.now())
-}
-
-fn time_until(start: &Value, end: Timestamp) -> String {
-    let Ok(start) = Timestamp::parse_rfc3339(&text(start)) else { return String::new() };
-    match end.since(start).as_secs() {
-        seconds @ ..120 => format!("{seconds}s"),
-        seconds @ ..10_800 => format!("{}m", seconds / 60),
-        seconds @ ..172_800 => format!("{}h", seconds / 3600),
-        seconds => format!("{}d", seconds / 86_400),
-    }
 }

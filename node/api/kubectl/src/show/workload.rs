@@ -1,13 +1,17 @@
 //! The status of workloads, from their services and tasks.
 
 use serde_json::{Value, json};
+use swarm_control::availability::{is_available, stalled_by};
 use swarm_control::holds::is_overdue;
 use swarm_control::taints::admits;
+use swarm_model::rollout::Replacement;
+use swarm_model::service::Service;
 use swarm_model::task::Task;
 use swarm_native::types::ServiceEntry;
 
-use super::cluster::condition;
+use super::cluster::{condition, explained};
 use super::jobs;
+use super::owner::Owner;
 use crate::snapshot::{Record, Snapshot};
 
 /// The advice for a rollout that has paused by itself.
@@ -17,28 +21,10 @@ pub(super) const CONTINUE: &str =
 /// Adds the status to the workload `object`. Returns default values for the fields that clients expect to be set,
 /// or `None` if the workload's service was removed.
 pub(super) fn complete(snapshot: &Snapshot, record: &Record, object: &mut Value) -> Option<Value> {
-    let rolling = |field: &str, limits: Value| match object["spec"][field]["type"].as_str() {
-        None | Some("RollingUpdate") => json!({"type": "RollingUpdate", "rollingUpdate": limits}),
-        Some(_) => json!({}),
-    };
-    let defaults = match record.kind() {
-        "Deployment" => {
-            let limits = json!({"maxSurge": "25%", "maxUnavailable": "25%"});
-            json!({"replicas": 1, "strategy": rolling("strategy", limits)})
-        }
-        "StatefulSet" => json!({"replicas": 1, "updateStrategy": {"type": "RollingUpdate"}}),
-        "DaemonSet" => {
-            let limits = json!({"maxSurge": 0, "maxUnavailable": 1});
-            json!({"updateStrategy": rolling("updateStrategy", limits)})
-        }
-        "Job" => {
-            let selector = json!({"matchLabels": {"job-name": record.name()}});
-            json!({"parallelism": 1, "suspend": false, "selector": selector})
-        }
-        "CronJob" => json!({"concurrencyPolicy": "Allow", "suspend": false}),
-        _ => json!({"replicas": 1}),
-    };
-    let defaults = json!({"spec": defaults, "status": {}});
+    if record.kind() == "Job" {
+        jobs::add_selector(object, &Owner::of(record));
+    }
+    let defaults = json!({"status": counts(record.kind(), &Counts::default())});
     let Some(entry) = snapshot.service(record) else {
         return record.object.waits.then_some(defaults);
     };
@@ -71,47 +57,163 @@ fn of_service(snapshot: &Snapshot, record: &Record, entry: &ServiceEntry) -> Val
     };
     let (misscheduled, tasks): (Vec<&Task>, Vec<&Task>) =
         tasks.into_iter().partition(is_misscheduled);
-    let desired = desired.saturating_sub(misscheduled.len());
-    let updated = tasks.iter().filter(|it| it.template_version == service.template_version).count();
-    let (all, ready) = (tasks.len(), tasks.iter().filter(|it| snapshot.is_ready(it)).count());
-    let generation = record.meta.version.0 - u64::from(snapshot.is_behind(record));
-    let since = service.meta.updated_at;
-    if record.kind() == "DaemonSet" {
-        return json!({
-            "observedGeneration": generation, "desiredNumberScheduled": desired, "currentNumberScheduled": all,
-            "updatedNumberScheduled": updated, "numberReady": ready, "numberAvailable": ready,
-            "numberMisscheduled": misscheduled.len() + stranded.len(),
-        });
-    }
-    let is_late = service.is_paused() || tasks.iter().any(|it| is_overdue(service, it));
-    let progress = match (is_late, updated == all && ready >= desired) {
-        (true, _) => "ProgressDeadlineExceeded",
-        (false, true) => "NewReplicaSetAvailable",
-        (false, false) => "ReplicaSetUpdated",
+    let count = |is_meant: &dyn Fn(&Task) -> bool| tasks.iter().filter(|it| is_meant(it)).count();
+    let pods = Counts {
+        desired: desired.saturating_sub(misscheduled.len()),
+        updated: count(&|it| it.template_version == service.template_version),
+        misscheduled: misscheduled.len() + stranded.len(),
+        ..Counts::of(snapshot, service, &tasks)
     };
-    let mut progress = condition("Progressing", !is_late, progress, since);
-    if let Some(update) = service.update.as_ref().filter(|_| service.is_paused()) {
-        progress["message"] = format!("{}; {CONTINUE}", update.reason).into();
-    }
-    if record.object.json["spec"]["paused"] == true {
-        (progress["status"], progress["reason"]) = ("Unknown".into(), "DeploymentPaused".into());
-    }
-    let mut status = json!({
-        "observedGeneration": generation, "replicas": all, "updatedReplicas": updated, "readyReplicas": ready,
-        "availableReplicas": ready, "unavailableReplicas": desired.saturating_sub(ready),
-        "conditions": [
-            condition("Available", ready >= desired, "", since),
-            progress,
-        ],
-    });
-    if record.kind() == "StatefulSet" {
-        let oldest =
-            tasks.iter().map(|it| it.template_version).min().unwrap_or(service.template_version);
-        status["currentRevision"] = oldest.0.to_string().into();
-        status["updateRevision"] = service.template_version.0.to_string().into();
-        status["currentReplicas"] = all.into();
+    let mut status = counts(record.kind(), &pods);
+    let generation = crate::stored::generation(&record.object.json, &record.meta);
+    status["observedGeneration"] =
+        generation.saturating_sub(u64::from(snapshot.is_behind(record))).into();
+    if record.kind() == "Deployment" {
+        status["conditions"] = conditions(snapshot, record, service, &pods);
+    } else if record.kind() == "StatefulSet" {
+        let rollout = snapshot.rollout(record);
+        let new = &rollout.current().hash;
+        let old =
+            tasks.iter().map(|it| &rollout.of_task(it).hash).find(|it| *it != new).unwrap_or(new);
+        status["currentRevision"] = format!("{}-{old}", record.name()).into();
+        status["updateRevision"] = format!("{}-{new}", record.name()).into();
+        status["collisionCount"] = 0.into();
+        if !tasks.is_empty() {
+            status["currentReplicas"] = count(&|it| rollout.of_task(it).hash == *old).into();
+        }
     }
     status
+}
+
+/// The pods of a workload, by state.
+#[derive(Default)]
+pub(super) struct Counts {
+    desired: usize,
+    all: usize,
+    updated: usize,
+    ready: usize,
+    available: usize,
+    misscheduled: usize,
+}
+
+impl Counts {
+    /// Counts the active ones of `tasks`. The pods of a DaemonSet count once for each node.
+    pub(super) fn of(snapshot: &Snapshot, service: &Service, tasks: &[&Task]) -> Self {
+        let count = |is_meant: &dyn Fn(&Task) -> bool| {
+            let mut slots: Vec<_> =
+                tasks.iter().filter(|it| is_meant(it)).map(|it| it.slot).collect();
+            slots.dedup_by(|one, other| one == other && one.ordinal().is_none());
+            slots.len()
+        };
+        // Clients take a DaemonSet as rolled out once its pods are updated and available.
+        let is_superseded = |task: &Task| {
+            task.slot.ordinal().is_none()
+                && task.template_version != service.template_version
+                && snapshot
+                    .view
+                    .tasks_in(service.id, task.slot)
+                    .any(|it| it.is_active() && it.id != task.id)
+        };
+        Self {
+            all: count(&Task::is_active),
+            ready: count(&|it| snapshot.is_ready(it)),
+            available: count(&|it| is_available(&snapshot.view, service, it) && !is_superseded(it)),
+            ..Self::default()
+        }
+    }
+}
+
+/// The numbers in the status of a `kind`.
+pub(super) fn counts(kind: &str, pods: &Counts) -> Value {
+    let Counts { desired, all, updated, ready, available, misscheduled } = *pods;
+    let missing = desired.saturating_sub(available);
+    let mut fields =
+        vec![("replicas", all), ("availableReplicas", available), ("readyReplicas", ready)];
+    // This many fields, from the first one on, are present even if they are zero.
+    let required = match kind {
+        "Job" | "CronJob" => 0,
+        "Deployment" => {
+            fields.extend([("updatedReplicas", updated), ("unavailableReplicas", missing)]);
+            0
+        }
+        "StatefulSet" => {
+            fields.push(("updatedReplicas", updated));
+            2
+        }
+        "DaemonSet" => {
+            fields = vec![
+                ("desiredNumberScheduled", desired),
+                ("currentNumberScheduled", all),
+                ("numberReady", ready),
+                ("numberMisscheduled", misscheduled),
+                ("updatedNumberScheduled", updated),
+                ("numberAvailable", available),
+                ("numberUnavailable", missing),
+            ];
+            4
+        }
+        _ => {
+            fields.push(("fullyLabeledReplicas", all));
+            1
+        }
+    };
+    fields
+        .into_iter()
+        .enumerate()
+        .filter(|(at, it)| *at < required || it.1 > 0)
+        .map(|it| it.1)
+        .collect()
+}
+
+/// The conditions of a Deployment.
+fn conditions(snapshot: &Snapshot, record: &Record, service: &Service, pods: &Counts) -> Value {
+    let since = service.meta.updated_at;
+    let rules = service.spec.rollout.as_ref().filter(|it| it.replacement == Replacement::Rolling);
+    let available = match pods.available + rules.map_or(0, |it| it.limits(pods.desired, false).1)
+        >= pods.desired
+    {
+        true => (
+            "Available",
+            true,
+            "MinimumReplicasAvailable",
+            "Deployment has minimum availability.".to_owned(),
+        ),
+        false => (
+            "Available",
+            false,
+            "MinimumReplicasUnavailable",
+            "Deployment does not have minimum availability.".to_owned(),
+        ),
+    };
+    let is_late = stalled_by(&snapshot.view, service).is_some()
+        || snapshot.tasks_of(record).iter().any(|it| is_overdue(service, &it.task));
+    let set =
+        format!("ReplicaSet \"{}-{}\"", record.name(), snapshot.rollout(record).current().hash);
+    let is_paused = record.object.json["spec"]["paused"] == true;
+    let (holds, reason, message) = match service.update.as_ref().filter(|_| service.is_paused()) {
+        _ if is_paused => (true, "DeploymentPaused", "Deployment is paused".to_owned()),
+        Some(update) => {
+            (false, "ProgressDeadlineExceeded", format!("{}; {CONTINUE}", update.reason))
+        }
+        None if is_late => {
+            (false, "ProgressDeadlineExceeded", format!("{set} has timed out progressing."))
+        }
+        None if pods.updated == pods.all && pods.available >= pods.desired => {
+            (true, "NewReplicaSetAvailable", format!("{set} has successfully progressed."))
+        }
+        None => (true, "ReplicaSetUpdated", format!("{set} is progressing.")),
+    };
+    let mut both = [available, ("Progressing", holds, reason, message)].map(
+        |(kind, holds, reason, message)| {
+            let mut condition = explained(condition(kind, holds, reason, since), &message);
+            condition["lastUpdateTime"] = since.to_string().into();
+            condition
+        },
+    );
+    if is_paused {
+        both[1]["status"] = "Unknown".into();
+    }
+    both.to_vec().into()
 }
 
 #[cfg(test)]

@@ -30,8 +30,7 @@ const PROTOCOLS: [Protocol; 3] = [
 ];
 /// How long the start of a program waits for the size of the client's terminal.
 const FIRST_SIZE: Duration = Duration::from_millis(500);
-const NO_INPUT: &str = "only the first container of a pod takes input, and only with `stdin: true`: \
-    use `kubectl exec -it`";
+const NO_INPUT: &str = "a container takes input only with `stdin: true`: use `kubectl exec -it`";
 
 /// Runs a program in a container of a pod.
 ///
@@ -124,13 +123,15 @@ pub(crate) async fn attach(call: &Call, target: &Target) -> Result<Reply, Error>
     let pod = Located::require(&call.node, target).await?;
     let (container, wanted) = (pod.container(call.get("container"))?, Wanted::of(call)?);
     let is_set = |name: &str| {
-        container == Container::First && pod.object["spec"]["containers"][0][name] == true
+        (container == Container::First || pod.task.template.pod().is_some())
+            && pod.spec_of(&container)[name] == true
     };
     let protocol = handshake::choose(call, &PROTOCOLS)?;
     if wanted.stdin && is_set("stdin") {
-        let (task, node) = (pod.running()?, call.node.clone());
+        let (mut path, node) = (format!("/v1/tasks/{}/attach", pod.running()?), call.node.clone());
+        path.extend(container.name().map(|it| format!("?container={it}")));
         return handshake::accept(call, protocol, move |from| {
-            console::serve(from, protocol.0, wanted, move |it| join(it, node, task).boxed()).boxed()
+            console::serve(from, protocol.0, wanted, move |it| join(it, node, path).boxed()).boxed()
         });
     }
     if wanted.stdin && (wanted.tty || is_set("tty")) {
@@ -145,8 +146,8 @@ pub(crate) async fn attach(call: &Call, target: &Target) -> Result<Reply, Error>
 
 /// Attaches a client to the task's program. As in Kubernetes, the result is not the program's exit code: kubectl
 /// reads that code from the pod.
-async fn join(console: &mut Console, node: Node, task: TaskId) -> Result<u8, Error> {
-    let session = session::open(&node, &format!("/v1/tasks/{task}/attach"), Bytes::new()).await?;
+async fn join(console: &mut Console, node: Node, path: String) -> Result<u8, Error> {
+    let session = session::open(&node, &path, Bytes::new()).await?;
     match relay(console, None, session).await? {
         Ended { code: 0, .. } => Ok(0),
         Ended { message, .. } => Err(Error::bad(message)),
