@@ -77,10 +77,12 @@ fn the_runs_of_a_cron_job_are_shown_as_jobs() -> Result<()> {
         let pods = "pods?labelSelector=job-name=report-2";
         node.has(pods, &format!("{owner}/kind {owner}/name"), "Job report-2")?;
         matches(&node.field("cronjobs/report", "/status/lastSuccessfulTime")?, "^20")?;
-        node.refuses("kubectl delete job report-1", "a finished run of the CronJob report")?;
+
         node.says("kubectl describe cronjob report", "Created job report-2")?;
         node.says("kubectl events --for job/report-1", "Completed +Job/report-1")?;
+        node.delete("job report-2")?;
+        node.has("pods", "/items/*/metadata/labels/job-name", "report-1")?;
         node.delete("cronjob --all")?;
-        node.soon_says("kubectl get all", "No resources found")
+        node.soon_says("kubectl get cronjobs,jobs,pods", "No resources found")
     })
 }

@@ -57,6 +57,8 @@ fn changes_take_effect(node: &Node) -> Result<()> {
     node.write("shop.yaml", changed.replace("swordfish, SPARE: x", "goldfish"))?;
     node.refuses("kubectl diff -f shop.yaml", r"^\+ +value: bye")?;
     node.says("kubectl apply -f shop.yaml", "front configured")?;
+    // The Secret comes later in the file, so the first new pod may have its old value.
+    node.says("kubectl rollout restart deploy/front", "restarted")?;
     node.rolled_out("deploy/front")?;
     node.soon_says("curl -sS http://127.0.0.1:30080/", "bye goldfish")?;
     node.has("deployments/front", "/spec/template/spec/containers/0/env/*/name", "GREETING")?;
@@ -75,7 +77,10 @@ fn changes_take_effect(node: &Node) -> Result<()> {
 fn wrong_changes_are_refused(node: &Node) -> Result<()> {
     for (patch, why) in [
         (r#"{"spec":{"replica":1}}"#, "spec.replica: unknown field: did you mean replicas"),
-        (r#"{"spec":{"template":{"spec":{"hostPID":true}}}}"#, "hostPID: not supported"),
+        (
+            r#"{"spec":{"template":{"spec":{"schedulerName":"other"}}}}"#,
+            "schedulerName: not supported",
+        ),
         (r#"{"metadata":{"resourceVersion":"1"}}"#, "Conflict"),
     ] {
         node.refuses(&format!("kubectl patch deploy front -p '{patch}'"), why)?;
@@ -94,6 +99,7 @@ fn deletion_leaves_nothing(node: &Node) -> Result<()> {
     node.delete("namespace shop")?;
     node.says("kubectl delete -f shop.yaml --timeout 60s", r#"job.batch "once" deleted"#)?;
     node.shows("pods", "^$")?;
-    node.soon_says("kubectl get all,secrets,configmaps -A", "No resources found")?;
+    let own = "--field-selector metadata.name!=kubernetes,metadata.name!=kube-root-ca.crt";
+    node.soon_says(&format!("kubectl get all,secrets,configmaps -A {own}"), "No resources found")?;
     ["secret", "config", "balancer"].into_iter().try_for_each(|noun| node.has_no_native(noun))
 }

@@ -34,7 +34,10 @@ fn native_services_are_shown_and_scaled_but_not_changed() -> Result<()> {
         node.refuses("kubectl delete ds everywhere", "swarm service rm everywhere")?;
         node.run("swarm service rm plain everywhere once nightly")?;
         an_object_from_swarm_apply_equals_its_file(node)?;
-        node.soon_says("kubectl get all,controllerrevisions", "No resources found")
+        node.soon_says(
+            "kubectl get all,controllerrevisions --field-selector metadata.name!=kubernetes",
+            "No resources found",
+        )
     })
 }
 

@@ -34,7 +34,9 @@ fn unchanged_objects_and_new_labels_replace_no_pod() -> Result<()> {
         node.has("pods", "/items/*/status/phase", "Running Running Running")?;
         let before = templates(node)?;
         for verb in ["replace", "apply", "apply --server-side", "replace"] {
-            let send_back = format!("kubectl get pods,deploy,svc -o yaml | kubectl {verb} -f -");
+            let own = "--field-selector metadata.name!=kubernetes";
+            let send_back =
+                format!("kubectl get pods,deploy,svc {own} -o yaml | kubectl {verb} -f -");
             node.soon_says(&send_back, "^pod/bare ")?;
             ensure!(templates(node)? == before, "kubectl {verb} replaces pods");
         }
@@ -45,7 +47,8 @@ fn unchanged_objects_and_new_labels_replace_no_pod() -> Result<()> {
         node.says("kubectl get pods -l 'tier=back,!a' -o name", "^pod/bare$")?;
         ensure!(templates(node)? == before, "a label or an annotation replaces pods");
         let join = "kubectl label pod bare track=canary";
-        node.says(join, "replaced, because Service/canary selects")?;
+        node.says(join, "labeled")?;
+        ensure!(templates(node)? == before, "a label that a Service selects replaces the pod");
         node.has("endpoints/canary", "/subsets/0/addresses/0/targetRef/name", "bare")?;
         node.says("kubectl scale deploy/web --replicas 3", "scaled")?;
         node.delete("deploy/web pod/bare svc/canary svc/late")
@@ -70,9 +73,9 @@ fn one_pod_of_a_workload_has_its_own_metadata(node: &Node) -> Result<()> {
     node.refuses("kubectl replace -f stale.yaml", "Conflict")?;
     let advice = "has app from its workload.*kubectl edit -n default deployment/web";
     node.refuses(&label("app-"), advice)?;
-    node.refuses(&label("track=canary"), "label by which Service/canary selects")?;
     node.refuses(&format!("kubectl set image {one} main=app:2"), "only its metadata can change")?;
-    node.apply(&service("late", "debug: 'no'"), "add it to their template")?;
+    node.apply(&service("late", "debug: 'no'"), "created")?;
+    node.has("endpoints/late", "/subsets/0/addresses/*/targetRef/name", &name)?;
     node.says(&label("debug-"), "unlabeled")?;
     node.has(&one, metadata, "mine")
 }
@@ -116,9 +119,11 @@ fn the_pods_of_a_deleted_workload_are_shown_until_they_end(node: &Node) -> Resul
     node.apply(&slow, "created")?;
     let labels = "statefulset.kubernetes.io/pod-name=slow-0,apps.kubernetes.io/pod-index=0";
     node.shows(&format!("pods?labelSelector={labels}"), "^slow-0 1/1")?;
-    node.refuses("kubectl expose pod slow-0 --port 80", "below a headless Service")?;
+    node.says("kubectl expose pod slow-0 --port 80", "exposed")?;
+    node.shows("endpoints", r"^slow-0 10\.[0-9.]+:80 ")?;
+    node.delete("svc slow-0")?;
     node.delete("sts slow")?;
-    node.shows("pods?labelSelector=app=slow", "^slow-0 0/1 Terminating")?;
+    node.shows("pods?labelSelector=app=slow", "^slow-0 ./1 Terminating")?;
     node.run("kubectl wait --for delete pod/slow-0 --timeout 60s")?;
     node.soon_says("kubectl get pods", "No resources found")
 }

@@ -58,7 +58,7 @@ fn stateful_pods_find_unready_peers_and_their_rollout_stops_at_an_unready_pod() 
             "spec: {clusterIP: None, publishNotReadyAddresses: true, selector: {app: quorum}}";
         let lookup = "busybox nslookup -type=a quorum-1.quorum.default.svc.cluster.local";
         let ready = probe("readiness", &format!("test $WORD = one && exec {lookup}"));
-        let fields = "replicas: 2, serviceName: quorum";
+        let fields = "replicas: 2, serviceName: quorum, podManagementPolicy: Parallel";
         let quorum = workload("StatefulSet", "quorum", &format!("{SERVER}, {ready}"), fields);
         node.apply(&(object("v1", "Service", "quorum", headless) + &quorum), "created")?;
         node.rolled_out("sts/quorum")?;

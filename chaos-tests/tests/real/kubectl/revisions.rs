@@ -40,7 +40,10 @@ fn a_deployment_returns_to_any_of_its_revisions() -> Result<()> {
         native_changes_are_shown_and_survive_a_patch(node)?;
         node.soon_says("kubectl describe deploy web", "Normal +RolloutCompleted")?;
         node.delete("deploy --all")?;
-        node.soon_says("kubectl get all", "No resources found")
+        node.soon_says(
+            "kubectl get all --field-selector metadata.name!=kubernetes",
+            "No resources found",
+        )
     })
 }
 
@@ -88,6 +91,9 @@ fn stateful_sets_and_daemon_sets_return_to_their_last_revision() -> Result<()> {
             node.says(&history, "CAUSE 2 says two 3 says ")?;
             node.delete(&workload)?;
         }
-        node.soon_says("kubectl get all,controllerrevisions", "No resources found")
+        node.soon_says(
+            "kubectl get all,controllerrevisions --field-selector metadata.name!=kubernetes",
+            "No resources found",
+        )
     })
 }

@@ -36,7 +36,7 @@ fn a_rollout_stops_at_its_partition_and_waits_for_a_key() -> Result<()> {
             "created",
         )?;
         let change = r#"kubectl patch configmap fixed -p '{"data": {"a": "c"}}'"#;
-        node.refuses(change, "data: field is immutable")?;
+        node.refuses(change, "data: Forbidden: field is immutable")?;
 
         node.patch(
             "sts db",
@@ -108,7 +108,8 @@ fn a_workload_waits_for_a_key_and_keeps_its_value(node: &Node) -> Result<()> {
         json!({"name": "KEY", "valueFrom": {"secretKeyRef": {"name": "keys", "key": "word"}}});
     let patch = template_patch(&json!({"containers": [{"name": "main", "env": [key]}]}));
     let change = format!("kubectl patch deploy late -p '{patch}'");
-    node.says(&change, "needs the key word of Secret/keys")?;
+    node.says(&change, "patched")?;
+    node.shows("pods", "^late-[a-z0-9]+ 0/1 CreateContainerConfigError")?;
     for patch in [r#"{"stringData": {"word": "secret"}}"#, r#"{"data": {"word": null}}"#] {
         node.patch("secret keys", patch)?;
         node.soon_says("kubectl exec deploy/late -- sh -c 'echo $KEY'", "^secret$")?;
