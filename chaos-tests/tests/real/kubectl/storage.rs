@@ -2,7 +2,8 @@
 
 use anyhow::Result;
 
-use super::node::{Node, with_node};
+use super::node::Node;
+use super::tools::with_tools;
 use super::traffic::object;
 
 const SIZE: &str = "accessModes: [ReadWriteOnce], resources: {requests: {storage: 2Gi}}";
@@ -41,7 +42,7 @@ pub(super) fn replicas_share_a_claim(node: &Node) -> Result<()> {
 
 #[test]
 fn claims_bind_volumes_and_keep_their_data() -> Result<()> {
-    with_node(&[], |node| {
+    with_tools(|node| {
         node.web_image()?;
         let fixed = |name| claim(name, "storageClassName: ''");
         node.apply(&(fixed("files") + &user("files", 1)), "needs a free PersistentVolume")?;
