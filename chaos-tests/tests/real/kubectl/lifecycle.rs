@@ -75,8 +75,9 @@ fn changes_take_effect(node: &Node) -> Result<()> {
 }
 
 fn wrong_changes_are_refused(node: &Node) -> Result<()> {
+    let typo = r#"kubectl patch deploy front -p '{"spec":{"replica":1}}'"#;
+    node.says_all(typo, &["unknown field .spec.replica.*did you mean replicas", "no change"])?;
     for (patch, why) in [
-        (r#"{"spec":{"replica":1}}"#, "spec.replica: unknown field: did you mean replicas"),
         (
             r#"{"spec":{"template":{"spec":{"schedulerName":"other"}}}}"#,
             "schedulerName: not supported",
