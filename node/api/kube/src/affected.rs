@@ -14,7 +14,8 @@ const CLAIM: &str = "PersistentVolumeClaim";
 
 /// The objects that depend on the object `key`, as it is in `world`.
 pub(crate) fn by(world: &ObjectIndex<'_>, key: &Key) -> BTreeSet<Key> {
-    let Some(root) = world.get(key) else { return BTreeSet::new() };
+    let root = world.get(key).filter(|_| !key.kind.contains('.'));
+    let Some(root) = root else { return BTreeSet::new() };
     let users = |it: &Cursor<'_>| world.linked(&links::uses(it.key()));
     let named = |is_meant: fn(&Key) -> bool| {
         links::references(&root).into_iter().filter(is_meant).filter_map(|it| world.get(&it))
@@ -34,6 +35,11 @@ pub(crate) fn by(world: &ObjectIndex<'_>, key: &Key) -> BTreeSet<Key> {
         "PersistentVolume" => {
             let claims = world.of_kind(CLAIM, None);
             found.extend(claims.iter().flat_map(users));
+            // A StatefulSet may mount a declared claim that it does not name.
+            let stems = claims.iter().filter_map(|it| {
+                Some(links::claims(&it.key().namespace, links::stem(&it.key().name)?))
+            });
+            found.extend(stems.flat_map(|it| world.linked(&it)));
             found.extend(claims);
         }
         CLAIM if !world.of_kind("PersistentVolume", None).is_empty() => {
@@ -51,6 +57,12 @@ pub(crate) fn by(world: &ObjectIndex<'_>, key: &Key) -> BTreeSet<Key> {
             found.extend(links::of_claim_templates(&root).iter().flat_map(|it| world.linked(it)));
         }
         _ => {}
+    }
+    // A pending LoadBalancer takes over the ports that another one gives up.
+    if root.get("spec.type").str() == "LoadBalancer" {
+        let ports =
+            root.get("spec.ports").items().into_iter().filter_map(|it| it.get("port").port());
+        found.extend(ports.flat_map(|it| world.linked(&links::publishes(it))));
     }
     found.retain(|it| !world.view.separates(&key.home(), &it.key().home()));
     // A claim declares its volume again if the volume was removed, before a service makes one without an owner.

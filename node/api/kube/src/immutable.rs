@@ -26,6 +26,12 @@ pub(crate) fn check(old: &Cursor<'_>, new: &Cursor<'_>) {
         let (was, at) = (value(old, field), new.get("spec").get(field));
         // A missing selector is reported as required.
         let is_missing = *field == "selector" && kind != "Job" && at.node.is_none();
+        // Clients write back the class and the volume that are shown for a provisioned claim.
+        let is_missing = is_missing
+            || kind == "PersistentVolumeClaim"
+                && at.node.is_none()
+                && (old.get("spec").get(field).str() == "local-path"
+                    || crate::binding::provisioned_for(old.get("spec").get(field).str()).is_some());
         if (!was.is_empty() || *field == "selector") && was != value(new, field) && !is_missing {
             at.refuse(REASON);
         }

@@ -66,10 +66,7 @@ impl Ownership {
 /// sets share this network. An existing network is otherwise not declared again, so that it stays in the set
 /// that first created it.
 pub(crate) fn add_network(request: &Request, view: &View, changes: &mut Changes) {
-    let mut programs = changes.services.iter().map(|it| it.task_template.runtime.program());
-    if changes.objects.iter().all(|it| it.kind() != Kind::Balancer)
-        && programs.all(|it| it.networks.is_empty())
-    {
+    if changes.objects.iter().all(|it| it.kind() != Kind::Balancer) && changes.services.is_empty() {
         return;
     }
     let homes = changes.services.iter().map(|it| &it.namespace);

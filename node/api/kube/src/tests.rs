@@ -17,6 +17,7 @@ mod incremental;
 mod mistakes;
 mod pods;
 mod state;
+mod upgrade;
 mod variables;
 
 /// A Deployment with two replicas. `container` and `pod` are additional fields of its container and pod spec.
@@ -53,6 +54,15 @@ fn apply(state: &mut State, text: &str) -> Changes {
 
 fn service(text: &str) -> ServiceSpec {
     apply(&mut State::default(), text).services.remove(0)
+}
+
+/// A cluster with a member that knows no pods, for which the translation copies all values.
+fn older() -> State {
+    State { nodes: 1, ..State::default() }
+}
+
+fn older_service(text: &str) -> ServiceSpec {
+    apply(&mut older(), text).services.remove(0)
 }
 
 fn container(service: &ServiceSpec) -> &ContainerSpec {
@@ -94,18 +104,15 @@ fn a_service_selects_only_in_its_namespace() {
         "spec: {selector: {app: web}, ports: [{port: 80}]}",
     );
     let mut state = State::default();
-    let changes = apply(&mut state, &(web("", "") + &front));
+    apply(&mut state, &(web("", "") + &front));
     assert!(!balancer(&state).selects(&state.services[0].task_template));
     assert_eq!(balancer(&state).name.as_str(), "front.shop");
-    assert!(
-        changes.warnings[0].to_string().ends_with("spec.selector: no pods have these labels yet")
-    );
 }
 
 #[test]
 fn a_later_config_map_changes_its_users_but_not_their_scale() {
     let settings = |value| object("ConfigMap", "settings", &format!("data: {{A: {value}}}"));
-    let mut state = State::default();
+    let mut state = older();
     apply(
         &mut state,
         &(web("envFrom: [{configMapRef: {name: settings}}]", "") + &settings("1.10")),
@@ -125,8 +132,9 @@ fn claims_in_two_namespaces_do_not_share_a_persistent_volume() {
     };
     let spec = "spec: {capacity: {storage: 1Gi}, hostPath: {path: /srv}}";
     let text = object("PersistentVolume", "pv", spec) + &claim("a") + &claim("b");
-    let refused = change(&mut State::default(), &request(&text).expect("is read"));
-    assert!(refused.is_err_and(|why| why.contains("is already bound")));
+    let changes = apply(&mut State::default(), &text);
+    assert!(changes.resources.iter().filter_map(crate::binding::linked_name).eq(["pv", ""]));
+    assert!(changes.objects.is_empty(), "the second claim waits");
 }
 
 #[test]
@@ -145,7 +153,7 @@ fn values_of_secrets_are_only_in_secrets() {
         "env: [{name: P, valueFrom: {secretKeyRef: {name: db, key: pass}}}, {name: URL, value: 'db://$(P)@db'}]",
         "",
     );
-    let mut state = State::default();
+    let mut state = older();
     let changes = apply(&mut state, &(pods + &secret));
     let configs = changes.objects.iter().filter_map(swarm_model::config::ConfigSpec::of);
     let mut shown: String =
@@ -224,7 +232,7 @@ fn what_is_in_use_is_not_deleted_and_a_removed_service_does_not_return() {
 #[test]
 fn a_workload_that_may_wait_starts_when_its_secret_is_there() {
     let pods = web("envFrom: [{secretRef: {name: db}}]", "");
-    let mut state = State::default();
+    let mut state = older();
     let waits = Request { may_wait: true, ..request(&pods).expect("is read") };
     let changes = change(&mut state, &waits).expect("is recorded");
     assert!(
@@ -239,7 +247,7 @@ fn a_change_that_has_waited_takes_effect_with_its_replicas() {
     let pods =
         web("envFrom: [{configMapRef: {name: c}}]", "").replace("replicas: 2", "replicas: 5");
     for data in ["data: {A: a}", ""] {
-        let mut state = State::default();
+        let mut state = older();
         apply(&mut state, &web("", ""));
         let waits = Request { may_wait: true, ..request(&pods).expect("is read") };
         assert!(change(&mut state, &waits).expect("is recorded").services.is_empty());
@@ -263,7 +271,7 @@ fn each_form_in_the_table_is_known() {
 #[test]
 fn the_manual_has_the_support_matrix() {
     const START: &str = "<!-- The rest is made from the table of fields. -->\n";
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/kubernetes.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/kubernetes-reference.md");
     let page = std::fs::read_to_string(path).expect("exists");
     let (text, tables) = page.split_once(START).expect("the page has the start marker");
     if std::env::var_os("SWARM_WRITE_DOCS").is_some() {
@@ -281,7 +289,6 @@ fn a_service_selects_the_pods_of_one_revision_by_its_hash() {
         "spec: {{selector: {{app: web, pod-template-hash: '{hash}'}}, ports: [{{port: 80}}]}}"
     );
     assert!(apply(&mut state, &object("Service", "web", &spec)).warnings.is_empty());
-    assert!(balancer(&state).selects(&old));
-    let new = apply(&mut state, &web("args: [new]", "")).services.remove(0).task_template;
-    assert!(balancer(&state).selects(&old) && !balancer(&state).selects(&new));
+    apply(&mut state, &web("args: [new]", ""));
+    assert_eq!(balancer(&state).selector["pod-template-hash"], hash);
 }

@@ -88,7 +88,9 @@ fn hosts(spec: &Container, interface: Option<&Interface>, of_host: &str, name: &
         words.flat_map(str::split_whitespace).any(|word| word == name)
     };
     for address in interface.iter().flat_map(|it| it.addresses.values()) {
-        write!(text, "{address} {name}").unwrap_or_default();
+        let full =
+            spec.dns.domain.as_ref().map(|it| format!("{name}.{} ", field(it))).unwrap_or_default();
+        write!(text, "{address} {full}{name}").unwrap_or_default();
         // As in Docker, a host name that includes a domain also resolves without the domain.
         if let Some((short, _domain)) = name.split_once('.') {
             write!(text, " {short}").unwrap_or_default();
@@ -123,7 +125,7 @@ fn in_network(dns: &Dns) -> Dns {
 
 /// The resolver file for the settings `dns`. Settings that `dns` lacks come from the host's file.
 pub(super) fn resolver(dns: &Dns, of_host: &str) -> String {
-    let Dns { servers, search, options } = dns;
+    let Dns { servers, search, options, domain: _ } = dns;
     let is_own = |line: &&str| match line.split_whitespace().next() {
         Some("nameserver") => servers.is_empty(),
         Some("search" | "domain") => search.is_empty(),
@@ -199,6 +201,7 @@ mod tests {
             servers: vec!["10.0.0.4".parse().unwrap()],
             search: vec!["site".to_owned()],
             options: vec!["ndots:2".to_owned()],
+            domain: None,
         };
         assert_eq!(text(dns), "nameserver 127.0.0.11\nsearch site\noptions ndots:2\n");
     }
