@@ -172,6 +172,7 @@ async fn start_parts(mut parts: Parts) -> Result<Node, AssemblyError> {
         mounts: Arc::new(VolumeMounts::new(&parts.data_dir)),
         storage: storage_quota::Ledger::default(),
         board: Late::new(),
+        catalog: Late::new(),
         problem_source: Default::default(),
         shipping: swarm_shipping::Shipper::new(parts.logs.clone(), parts.clock.clone(), parts.work),
         data_dir: parts.data_dir,
@@ -408,6 +409,7 @@ async fn start_agent(
         runtimes: core.runtimes.clone(),
         proxy: core.proxy.clone(),
         identities: crate::identity::Identities::of(core),
+        catalog: core.catalog.clone(),
         publisher: crate::network::publisher(core),
         images: match &core.images {
             Some(images) => Arc::new(images.clone()),

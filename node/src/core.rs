@@ -112,6 +112,8 @@ pub struct Core {
     pub(crate) storage: crate::storage_quota::Ledger,
     /// The statuses of this node's tasks. Set once the agent runs.
     pub(crate) board: Late<Arc<StatusTable>>,
+    /// Reads the sources of inputs, once the APIs are there.
+    pub(crate) catalog: Late<swarm_model::catalog::Catalog>,
     /// Replaces the program of this node; `None` if nothing can restart the node.
     pub upgrader: Option<Arc<dyn Upgrader>>,
     /// The leader's state, while this node leads.

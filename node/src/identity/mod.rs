@@ -11,3 +11,6 @@ pub(crate) use entrances::Entrances;
 pub use entrances::{Arrival, INSIDE, Share, on_host};
 pub use presence::Identities;
 pub(crate) use presence::Presence;
+
+/// The start of the names of the variables that tell a task where the API is.
+pub(crate) const VARIABLE_PREFIX: &str = "KUBERNETES_";

@@ -10,6 +10,7 @@
 //! programs without `SYS_PTRACE` from accessing the process.
 
 use std::convert::Infallible;
+use std::ffi::{OsStr, OsString};
 use std::fs::File;
 use std::io::{self, Read as _, Write as _};
 use std::os::fd::{AsFd as _, OwnedFd};
@@ -206,6 +207,7 @@ fn begin(
         let home = identity.variables().find(|(name, _)| *name == "HOME");
         env.extend(home.map(|(name, value)| (name.to_owned(), value)));
     }
+    let (arguments, env) = container::with_values(&inside.spec.mounts, arguments, env)?;
     if copy.is_none() {
         give_streams(account.uid, terminal);
     }
@@ -236,8 +238,7 @@ fn begin(
         let place = copy::Place::Container { ids_of };
         leave(copy.map_or_else(|| idle(), |transfer| copy::run(&transfer, place)))
     }
-    let program = program(launch, &env)?;
-    let mut command = Command::new(program);
+    let mut command = Command::new(program(launch, &arguments, env.get(OsStr::new("PATH")))?);
     command.arg0(&arguments[0]).args(&arguments[1..]).env_clear().envs(env);
     container::refuse_set_id(&inside.spec, false)?;
     last.load()?;
@@ -412,8 +413,14 @@ fn enter(program: &OwnedFd, first: bool) -> Result<(), Errno> {
 }
 
 /// The file to execute.
-fn program(launch: &LaunchRecord, env: &[(String, String)]) -> Result<PathBuf, StartError> {
-    let name = launch.arguments.first().map_or("", String::as_str);
+fn program(
+    launch: &LaunchRecord,
+    arguments: &[OsString],
+    path: Option<&OsString>,
+) -> Result<PathBuf, StartError> {
+    let name = arguments.first().and_then(|it| it.to_str()).unwrap_or_default();
+    let env =
+        &Vec::from_iter(path.map(|it| ("PATH".to_owned(), it.to_string_lossy().into_owned())));
     let found = resolve::in_task(name, env, &launch.workdir).map_err(|failure| {
         let errno = match failure {
             Failure::NotFound { .. } => libc::ENOENT,

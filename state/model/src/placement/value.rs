@@ -2,36 +2,33 @@
 
 use core::net::IpAddr;
 
-use super::NodeAttribute;
-
 /// The brackets around an IPv6 address that is followed by a port.
 pub(super) const BRACKETS: [char; 2] = ['[', ']'];
 
 /// Whether a node's value equals the rule's value, or is an address in the rule's network.
-pub(super) fn is_same(attribute: &NodeAttribute, actual: &str, value: &str) -> bool {
+pub(super) fn is_same(is_address: bool, actual: &str, value: &str) -> bool {
     let within = || {
         let address = actual.parse().ok();
-        network(attribute, value).zip(address).is_some_and(|(network, it)| is_within(it, network))
+        network(is_address, value).zip(address).is_some_and(|(network, it)| is_within(it, network))
     };
-    is_equal(attribute, actual, value) || within()
+    is_equal(is_address, actual, value) || within()
 }
 
 /// Whether two texts are the same value. Case is ignored, as in Docker, and an address may be written in several
 /// ways.
-fn is_equal(attribute: &NodeAttribute, one: &str, other: &str) -> bool {
+fn is_equal(is_address: bool, one: &str, other: &str) -> bool {
     let address = |text: &str| text.trim_matches(BRACKETS).parse::<IpAddr>().ok();
     one.eq_ignore_ascii_case(other)
-        || *attribute == NodeAttribute::Ip
-            && address(one).is_some_and(|one| address(other) == Some(one))
+        || is_address && address(one).is_some_and(|one| address(other) == Some(one))
 }
 
-/// Parses `value` as a subnet such as `10.0.0.0/8`. Returns `None` if it is not one, or if `attribute` is not
+/// Parses `value` as a subnet such as `10.0.0.0/8`. Returns `None` if it is not one, or if the attribute is not
 /// `node.ip`.
-pub(super) fn network(attribute: &NodeAttribute, value: &str) -> Option<(IpAddr, u32)> {
+pub(super) fn network(is_address: bool, value: &str) -> Option<(IpAddr, u32)> {
     let (base, bits) = value.split_once('/')?;
     let (base, bits): (IpAddr, u32) = (base.parse().ok()?, bits.parse().ok()?);
     let most = if base.is_ipv4() { 32 } else { 128 };
-    (*attribute == NodeAttribute::Ip && bits <= most).then_some((base, bits))
+    (is_address && bits <= most).then_some((base, bits))
 }
 
 /// Whether the first `bits` bits of both addresses are equal.
