@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use swarm_model::access::hub::{HubGrant, HubRights, HubRole, HubTerms, HubUser};
-use swarm_model::access::{ADMIN, Rule};
+use swarm_model::access::{ADMIN, RoleName, Rule};
 use swarm_model::namespace::Namespace;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
@@ -29,6 +29,18 @@ pub(crate) struct Limit {
 
 fn role(name: &str) -> Arc<[Rule]> {
     roles::built_in(name).cloned().unwrap_or_default()
+}
+
+/// Adds the rules by which the site extends its built-in roles in a namespace, usually to custom resources.
+pub(crate) fn extended(view: &View, Granted(mut all): Granted) -> Granted {
+    for (place, rules) in all.clone().into_iter().filter(|it| it.0.is_some()) {
+        if let Some((name, _)) = roles::all().iter().find(|it| it.1 == rules) {
+            let role = RoleName { namespace: None, name: (*name).to_owned() };
+            let more = roles::extensions(&view.access, &role);
+            all.extend(more.map(|it| (place.clone(), it.clone())));
+        }
+    }
+    Granted(all)
 }
 
 impl Limit {
@@ -88,7 +100,7 @@ impl Limit {
                 }
             }
         }
-        Ok((Self { is_admin: wanted.is_admin(), ..limit }, granted, home))
+        Ok((Self { is_admin: wanted.is_admin(), ..limit }, extended(view, granted), home))
     }
 
     /// The grants and the default namespace of `user` in the site's terms. A grant in a namespace of the hub never

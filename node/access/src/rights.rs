@@ -16,7 +16,7 @@ use crate::action::Action;
 use crate::caller::{Caller, credential_of};
 use crate::denial::Denial;
 use crate::granted::Granted;
-use crate::hub::Limit;
+use crate::hub::{Limit, extended};
 use crate::resources::{
     ATTACH, BACKUPS, BUILDS, CLUSTER, CONFIGS, CREATE, DELETE, EXEC, FORWARD, GET, IMAGES,
     JOIN_TOKENS, LIST, LOGINS, NODES, OF_FEDERATION, PATCH, PROGRAMS, PULL, PUSH, RECOVERY,
@@ -68,7 +68,10 @@ impl Rights {
             // The serving node has applied the hub's rules. The leader knows only the site's limit.
             Caller::Account(User {
                 signed: Some(it @ (Signed::Hub | Signed::Release)), ..
-            }) => (hub.insert(Limit::of(view, *it == Signed::Release)?).most.clone(), None),
+            }) => {
+                let limit = hub.insert(Limit::of(view, *it == Signed::Release)?);
+                (extended(view, limit.most.clone()), None)
+            }
             Caller::Account(user) => {
                 let mut found = credential_of(view, user, now)?;
                 let mut granted = Granted::of(access, Grantee::Account(found.account));

@@ -20,6 +20,8 @@ const MANIFESTS: &str = "
 ---
 {apiVersion: v1, kind: Secret, metadata: {name: word}, stringData: {WORD: '${site.name}'}}
 ---
+{apiVersion: a.example/v1, kind: Note, metadata: {name: site}, text: '${site.name}'}
+---
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: shop, namespace: default}
@@ -34,6 +36,16 @@ spec:
       containers:
       - {name: shop, image: 'app:1', command: [/bin/app], envFrom: [{secretRef: {name: word}}],
          volumeMounts: [{name: data, mountPath: /data}]}
+";
+/// A custom kind, which editors may write.
+const NOTES: &str = "
+{apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition, metadata: {name: notes.a.example},
+ spec: {group: a.example, scope: Namespaced, names: {plural: notes, kind: Note}, versions: [{name: v1,
+  served: true, storage: true, schema: {openAPIV3Schema: {type: object, properties: {text: {type: string}}}}}]}}
+---
+{apiVersion: rbac.authorization.k8s.io/v1, kind: ClusterRole,
+ metadata: {name: notes, labels: {rbac.authorization.k8s.io/aggregate-to-edit: 'true'}},
+ rules: [{apiGroups: [a.example], resources: [notes], verbs: ['*']}]}
 ";
 const SLEEP: &str = "exec sleep 9999";
 /// Longer than the agent's pause between two looks.
@@ -124,11 +136,17 @@ async fn the_example_runs_and_follows_labels(lab: &Lab, site: &Place) -> Result<
 
 async fn manifests_keep_their_claims(lab: &Lab, site: &Place) -> Result<()> {
     lab.file("shop.yaml", MANIFESTS)?;
+    lab.file("notes.yaml", NOTES)?;
+    site.run("swarm apply -f notes.yaml").await?;
+    site.shows("swarm role ls", "system:aggregate-to-edit").await?;
     lab.hub.run("swarm fleet deploy shop -f shop.yaml --sites kind==store").await?;
     site.shows("swarm -n hub service logs shop", "says berlin-7").await?;
     fails(&site.output("swarm -n hub service scale -d shop=0").await?, 0, "swarm hub hold")?;
     has_replicas(site, "-n hub shop", 1).await?;
     reaches(site, "shop", "1 healthy 1 done").await?;
+    lab.file("shop.yaml", MANIFESTS.replace("text:", "other:"))?;
+    lab.hub.run("swarm fleet deploy shop -d -f shop.yaml --sites kind==store").await?;
+    lab.hub.shows("swarm fleet status shop", "unknown field").await?;
     lab.hub.run("swarm fleet rm shop").await?;
     site.shows("swarm -n hub service ls | grep -c shop", "0").await?;
     ensure!(site.run("swarm -n hub volume ls").await?.contains("data"));
