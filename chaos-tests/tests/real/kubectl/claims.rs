@@ -98,7 +98,7 @@ fn the_claims_of_a_stateful_set_are_deleted_one_by_one_and_outlive_it() -> Resul
             || node.soon_says(FILES, "^db-0 db-1$").and_then(|()| db_is_ready(node, "shop"));
         node.run("kubectl apply -n shop -f db.yaml")?;
         both_run()?;
-        let table = r"AGE data-db-0 Bound \S+ data-db-1 Bound \S+$";
+        let table = r"AGE data-db-0 Bound( \S+){4} data-db-1 Bound( \S+){4}$";
         node.says("kubectl get -n shop pvc -l app=db | xargs", table)?;
         let claim = "/api/v1/namespaces/shop/persistentvolumeclaims/data-db-1";
         node.has(claim, "/spec/resources/requests/storage", "1Gi")?;
@@ -169,7 +169,7 @@ fn a_new_claim_never_gets_data_that_are_being_deleted(node: &Node) -> Result<()>
     db_is_ready(node, "slow")?;
     node.soon_says(FILES, "^db-0 db-1$")?;
     node.delete("namespace slow --wait=false")?;
-    node.refuses("kubectl apply -n slow -f db.yaml", "still being deleted")?;
+    node.refuses("kubectl apply -n slow -f db.yaml", "because it is being terminated")?;
     node.says("kubectl get namespaces", "slow +Terminating")?;
     node.says(FILES, "^db-0 db-1$")?;
     let mut delete = node.spawn("kubectl delete --timeout 60s namespace slow", "said")?;

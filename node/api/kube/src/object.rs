@@ -165,6 +165,9 @@ fn key(tree: &Node, namespace: &str) -> Result<Key, Fault> {
     };
     let version = text(tree, "apiVersion").ok_or_else(|| missing("apiVersion"))?;
     let kind = text(tree, "kind").ok_or_else(|| missing("kind"))?;
+    if kind.contains('.') {
+        return Err(Fault::new(tree.line, "a kind cannot have a dot: its group is in apiVersion"));
+    }
     let meta = |name| text(&field(tree, "metadata")?.node, name);
     // The node replaces this key of a custom resource with the one that follows from its definition.
     let custom = custom_group(version).map(|group| format!("{kind}.{group}"));

@@ -157,6 +157,10 @@ async fn delete(
     }
     if !is_held {
         warnings.extend(remove(node, current.view(), target, options.is_dry).boxed().await?);
+        if current.record.is_none() {
+            // The claim of a StatefulSet's pod comes back, empty, with the same uid.
+            stored::set_meta(&mut answer, "uid", store::new_id(node).to_string().into());
+        }
         let is_echoed = ECHOED.split(' ').any(|it| it == key.kind);
         return Ok(if is_echoed { answer } else { success(target, &answer) });
     }
