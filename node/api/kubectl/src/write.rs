@@ -125,13 +125,6 @@ impl Write<'_> {
     async fn attempt(&self) -> Result<Reply, Error> {
         let Self { node, target, edit, is_dry } = *self;
         let (mut current, key) = (Current::read(node, target).boxed().await?, target.key());
-        // A list that a client sends back includes derived objects, such as the Service `kubernetes`.
-        if let Some(old) =
-            current.shown().filter(|_| current.record.is_none() && edit.verb == Verb::Replace)
-            && crate::server_fields::differ_only_in(old, &edit.body, &IDENTITY)
-        {
-            return Ok(reply::ok(&node.shown(&key.kind, old.clone())));
-        }
         if edit.verb != Verb::Create
             && current.record.is_none()
             && !matches!(&*key.kind, "Namespace" | "PersistentVolume")
