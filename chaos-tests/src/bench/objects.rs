@@ -143,7 +143,7 @@ async fn measure(server: &Server, pids: &dyn Fn() -> Result<Vec<i32>>) -> Result
     tokio::time::sleep(Duration::from_secs(5)).await;
     let mut watches = Vec::new();
     for plural in ["pods", "secrets", "services", "nodes"].into_iter().cycle().take(BYSTANDERS) {
-        let path = format!("/api/v1/{plural}?watch=true");
+        let path = format!("/api/v1/{plural}?watch=true&resourceVersion=0");
         watches.push(server.connect().await?.open(Method::GET, &path, &Value::Null).await?);
     }
     for (kind, version, count) in KINDS {
