@@ -24,10 +24,13 @@ use crate::reply::{Error, Reply};
 use crate::resource::Target;
 
 const CHANNELS: Protocol = (Transport::WebSocket, "v4.channel.k8s.io");
-const PROTOCOLS: [Protocol; 3] = [
+/// The same channels, for clients like kr8s.
+const UNNAMED: Protocol = (Transport::WebSocket, "");
+const PROTOCOLS: [Protocol; 4] = [
     (Transport::WebSocket, "SPDY/3.1+portforward.k8s.io"),
     (Transport::Spdy, "portforward.k8s.io"),
     CHANNELS,
+    UNNAMED,
 ];
 /// Maximum number of concurrent connections of one client. Further connections are refused.
 const CONNECTIONS_MAX: usize = 256;
@@ -64,7 +67,7 @@ pub(crate) async fn forward(call: &Call, target: &Target) -> Result<Reply, Error
     let found = Located::require(&call.node, target).await?;
     let pod = Pod { node: call.node.clone(), task: found.running()? };
     let protocol = handshake::choose(call, &PROTOCOLS)?;
-    if protocol != CHANNELS {
+    if ![CHANNELS, UNNAMED].contains(&protocol) {
         return handshake::accept(call, protocol, move |from| over_spdy(from, pod).boxed());
     }
     let ports: Option<Vec<u16>> = call.all("ports").join(",").split(',').map(port).collect();

@@ -11,7 +11,7 @@ use super::link::{self, Reader, Transport};
 use crate::call::Call;
 use crate::reply::{Error, Reply};
 
-/// A transport, and the name of a protocol on it.
+/// A transport, and the name of a protocol on it. The empty name is for clients that name no protocol.
 pub(super) type Protocol = (Transport, &'static str);
 
 /// The value of `Upgrade` for a transport, and the name of the header that lists the protocols for that transport.
@@ -30,11 +30,12 @@ pub(super) fn choose(call: &Call, known: &[Protocol]) -> Result<Protocol, Error>
     let headers = &call.head.headers;
     let is_offered = |(transport, protocol): &Protocol| {
         let (upgrade, header) = names(*transport);
-        lists(headers, "upgrade", upgrade) && lists(headers, header, protocol)
+        let is_default = protocol.is_empty() && !headers.contains_key(header);
+        lists(headers, "upgrade", upgrade) && (is_default || lists(headers, header, protocol))
     };
     known.iter().copied().find(is_offered).ok_or_else(|| {
-        let all: Vec<_> =
-            known.iter().map(|it| format!("{} over {}", it.1, names(it.0).0)).collect();
+        let named = known.iter().filter(|it| !it.1.is_empty());
+        let all: Vec<_> = named.map(|it| format!("{} over {}", it.1, names(it.0).0)).collect();
         Error::bad(format!("the request has to upgrade to one of: {}", all.join(", ")))
     })
 }
@@ -53,8 +54,10 @@ pub(super) fn accept(
     let mut reply = Response::builder()
         .status(StatusCode::SWITCHING_PROTOCOLS)
         .header(header::CONNECTION, "Upgrade")
-        .header(header::UPGRADE, upgrade)
-        .header(header, protocol);
+        .header(header::UPGRADE, upgrade);
+    if !protocol.is_empty() {
+        reply = reply.header(header, protocol);
+    }
     if transport == Transport::WebSocket {
         let proof = proof(headers).map_err(Error::bad)?;
         reply = reply.header(header::SEC_WEBSOCKET_ACCEPT, proof);
