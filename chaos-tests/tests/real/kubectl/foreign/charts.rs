@@ -13,6 +13,8 @@ use crate::kubectl::tools::{fetched, python_without, selected};
 
 /// Most of the time goes into the initial delays of probes, so several clusters share the charts.
 const CLUSTERS: usize = 5;
+/// A rolling update of these charts needs a second node, as in Kubernetes: for a host port, or for anti-affinity.
+const ON_THREE_NODES: [&str; 2] = ["metallb", "vault"];
 const PLUGIN: &str = "{apiVersion: v1, type: postrenderer/v1, name: stand-in, version: 1.0.0,
   runtime: subprocess, runtimeConfig: {platformCommand: [{command: python, args: [stand_in.py, render]}]}}";
 /// Shows why a chart has failed.
@@ -45,13 +47,14 @@ fn helm(node: &Node, chart: &str, words: &str) -> Result<()> {
 
 /// Requires that each workload has ready pods with the image, none of which has crashed.
 fn runs(node: &Node, chart: &str, image: &str) -> Result<()> {
+    let nodes = select(&node.object("/api/v1/nodes")?, "/items/*/metadata/name").len();
     let mut pods = 0;
     for kind in ["deployments", "statefulsets", "daemonsets"] {
         let list = format!("/apis/apps/v1/namespaces/{chart}/{kind}");
         for name in select(&node.object(&list)?, "/items/*/metadata/name") {
             let target = format!("{list}/{name}");
             let workload = node.object(&target)?;
-            let count = workload["spec"]["replicas"].as_u64().unwrap_or(1);
+            let count = workload["spec"]["replicas"].as_u64().unwrap_or(nodes as u64);
             node.has(&target, "/status/readyReplicas /status/numberReady", &count.to_string())?;
             if workload["spec"]["updateStrategy"]["type"] != "OnDelete" {
                 pods += usize::try_from(count)?;
@@ -85,6 +88,10 @@ fn common_charts_are_installed_upgraded_and_uninstalled() -> Result<()> {
     let until_failure = |node: &mut Node| {
         prepare(node)?;
         while let Some(chart) = charts.get(next.fetch_add(1, Ordering::Relaxed)) {
+            let has_three = ON_THREE_NODES.contains(&chart.as_str());
+            let three = has_three.then(Node::on_three_machines).transpose()?;
+            three.iter().try_for_each(prepare)?;
+            let node = three.as_ref().unwrap_or(node);
             if let Err(error) = release(node, chart) {
                 let state = node.run(&format!("k='kubectl -n {chart}'; {STATE}"))?;
                 println!("{chart}: FAILED: {error:#}\n{state}");

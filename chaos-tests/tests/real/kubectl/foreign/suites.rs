@@ -31,7 +31,7 @@ fn add_images(node: &Node) -> Result<()> {
 fn pytest(node: &Node, suite: &str, words: &str, wanted: usize) -> Result<()> {
     let only = std::env::var("SWARM_ONLY").unwrap_or_default();
     let (_, said) = node.attempt(&format!(
-        r#"env -C "$SWARM_KUBERNETES/suites/{suite}" PYTHONPATH="$HOME" COLUMNS=200 python -m pytest \
+        r#"env -C "$SWARM_KUBERNETES/suites/{suite}" PYTHONPATH="$HOME" COLUMNS=200 timeout 25m python -m pytest \
             -o addopts= -p no:cacheprovider --timeout 80 --tb short -v -ra -k '{only}' {words}"#
     ))?;
     let (passed, rest): (Vec<_>, Vec<_>) = said.lines().partition(|it| it.contains(" PASSED "));
