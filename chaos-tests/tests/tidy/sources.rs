@@ -15,7 +15,7 @@ const OWNED: [(&[&str], &[&str]); 11] = [
     (&["openraft::", "openraft_rt_tokio::"], &["raft/"]),
     (
         &["quinn::", "quinn_proto::", "rustls::", "rcgen::", "x509_parser::"],
-        &["net/src/", "net/link/src/", "node/images/src/registry/"],
+        &["net/src/", "net/link/src/", "node/images/src/registry/", "chaos-tests/tests/real/"],
     ),
     (&["foca::"], &["net/src/gossip/"]),
     // sled does not detect corruption, so it must not hold the only copy of any data. A benchmark uses sled for
