@@ -65,12 +65,15 @@ async fn the_processes_of_all_tasks_are_shown_with_their_resource_use() -> Resul
         .context("no task of another node is listed")?;
     let number = cluster.number_of(lost.node_id).await?;
     cluster.node(number).kill()?;
-    let shown = Swarm::at(&dir, &["top", "--stale", "busy", "--format", "{{.Name}}"]).run().await?;
+    let line = ["top", "--stale", "busy", "--format", "{{.Name}} {{.NodeID}}"];
+    let shown = Swarm::at(&dir, &line).run().await?;
     ensure!(
         shown.code == 0 && shown.stderr.contains(&lost.name),
         "the message is {}",
         shown.stderr
     );
-    ensure!(!shown.stdout.contains(&lost.name) && shown.stdout.contains("busy."), "{shown:?}");
+    // A replacement with the same name may already run elsewhere.
+    let silent = lost.node_id.to_string();
+    ensure!(!shown.stdout.contains(&silent) && shown.stdout.contains("busy."), "{shown:?}");
     Ok(())
 }
