@@ -206,8 +206,8 @@ impl Judge<'_> {
         self.rights.check_files(self.view, id)
     }
 
-    /// Judges a change of a resource that tasks read. A service account that has its rights from a binding is a
-    /// controller, whose job may be to fill the Secrets of others.
+    /// Judges a change of a resource that tasks read. A service account with a cluster-wide binding is a
+    /// controller, whose job may be to fill the Secrets of others. A namespace's owner cannot make one.
     fn source(&self, key: &ResourceKey) -> Verdict {
         let (view, feature) = (self.view, Feature::Reads(&key.kind, &key.name));
         let is_controller = || {
@@ -216,7 +216,8 @@ impl Judge<'_> {
                 .filter(|it| it.namespace.is_some())
                 .and_then(|it| Some(view.access.account_named(&it)?.id));
             account.is_some_and(|it| {
-                view.access.grants_of(Grantee::Account(it)).all(|it| it.binding.is_some())
+                let grants = || view.access.grants_of(Grantee::Account(it));
+                grants().all(|it| it.binding.is_some()) && grants().any(|it| it.namespace.is_none())
             })
         };
         let of_services = view.services_with(feature).map(|it| (it.id, &it.spec.task_template));

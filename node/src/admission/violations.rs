@@ -13,6 +13,7 @@ use swarm_model::feature::Feature;
 use swarm_model::id::{ObjectId, ServiceId};
 use swarm_model::ingress::INGRESS_ID;
 use swarm_model::kind::{Kind, ObjectSpec};
+use swarm_model::resource::ResourceKey;
 use swarm_model::service::{Service, ServiceSpec};
 use swarm_model::spec_error::SpecError;
 use swarm_model::task::Task;
@@ -167,25 +168,48 @@ impl<'a> Touched<'a> {
                 all.join("\n  ")
             ));
         }
-        written.into_iter().filter(|_| !is_admin).try_for_each(|id| check_users(before, id))
+        if is_admin {
+            return Ok(());
+        }
+        for object in written.iter().filter_map(|id| after.objects.get(id)) {
+            object.spec.owner().resource.iter().try_for_each(|it| check_readers(before, it))?;
+        }
+        for record in after.resources.changed_since(&before.resources) {
+            let key = &record.spec.key;
+            let [old, new] = [before, after].map(|it| Some(&it.resources.get(key)?.spec.body));
+            if new.is_some() && new != old {
+                check_readers(before, key)?;
+            }
+        }
+        written.into_iter().try_for_each(|id| check_users(before, id))
     }
+}
+
+/// Like [`check_users`], for a ConfigMap or Secret that pods read by its name.
+fn check_readers(view: &View, key: &ResourceKey) -> Result<(), String> {
+    let feature = Feature::Reads(&key.kind, &key.name);
+    let mut ids: BTreeSet<_> = view.services_with(feature).map(|it| it.id).collect();
+    ids.extend(view.tasks_with(feature).map(|it| it.service));
+    ids.iter()
+        .filter_map(|id| view.services.get(id))
+        .filter(|it| it.spec.namespace.as_str() == key.namespace)
+        .try_for_each(|it| check_user(view, it))
 }
 
 /// Refuses a write to an object that a service with violations mounts.
 pub(crate) fn check_users(view: &View, id: ObjectId) -> Result<(), String> {
-    for user in view.services_with(Feature::Uses(id)) {
-        let older = view
-            .tasks_of(user.id)
-            .filter(|it| it.holds_node() && it.template_version != user.template_version);
-        let mut found = of_service(view, &user.spec)
-            .into_iter()
-            .chain(of_earlier(view, user))
-            .chain(older.flat_map(|it| of_task(view, it)));
-        if let Some(first) = found.next() {
-            return Err(frozen(&user.spec, &first, "change what it mounts"));
-        }
-    }
-    Ok(())
+    view.services_with(Feature::Uses(id)).try_for_each(|it| check_user(view, it))
+}
+
+fn check_user(view: &View, user: &Service) -> Result<(), String> {
+    let older = view
+        .tasks_of(user.id)
+        .filter(|it| it.holds_node() && it.template_version != user.template_version);
+    let mut found = of_service(view, &user.spec)
+        .into_iter()
+        .chain(of_earlier(view, user))
+        .chain(older.flat_map(|it| of_task(view, it)));
+    found.next().map_or(Ok(()), |first| Err(frozen(&user.spec, &first, "change what it mounts")))
 }
 
 /// The refusal of an action on a service that has violations.

@@ -186,6 +186,10 @@ impl Lifecycle {
         if self.message_path.as_ref().is_some_and(|it| !it.starts_with('/') || it.contains("/..")) {
             return refuse("MessagePath", "must be an absolute path without \"..\"");
         }
+        // The node copies such a path into the target of each mount, config and secret.
+        if self.borrowed.keys().any(|it| it.len() > 512 || it.split('/').any(|it| it == "..")) {
+            return refuse("Borrowed", "a path has at most 512 bytes, and no \"..\"");
+        }
         if self.borrowed.len() > BORROWED_MAX {
             return refuse("Borrowed", &format!("at most {BORROWED_MAX} paths are allowed"));
         }

@@ -137,7 +137,7 @@ fn socket(sh: &Shell, cluster: &mut Cluster) -> Result<()> {
     sh.run("swarm -n shop service ps -q proxy robot | cmp tasks").map(drop)
 }
 
-/// An account may change the files of stronger pods only while all its rights come from bindings.
+/// An account may change the files of stronger pods only with a cluster-wide binding, and without a direct grant.
 fn controllers_fill_the_files_of_others(sh: &Shell) -> Result<()> {
     sh.run(
         "kubectl -n shop create serviceaccount filler; grep -v client- eve >filler
@@ -145,6 +145,10 @@ fn controllers_fill_the_files_of_others(sh: &Shell) -> Result<()> {
     )?;
     let change = "kubectl --kubeconfig filler --token $(kubectl -n shop create token filler) -n shop \
         patch configmap script -p";
+    sh.refuses(&format!(r#"{change} '{{"data": {{"a": "b"}}}}'"#), "has more rights")?;
+    sh.run(
+        "kubectl create clusterrolebinding filler --clusterrole view --serviceaccount shop:filler",
+    )?;
     sh.says(&format!(r#"{change} '{{"data": {{"a": "b"}}}}'"#), "patched")?;
     sh.run("swarm -n shop grant add editor --to account:shop/filler")?;
     sh.refuses(&format!(r#"{change} '{{"data": {{"a": "c"}}}}'"#), "has more rights")

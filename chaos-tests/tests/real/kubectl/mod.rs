@@ -12,6 +12,7 @@ mod custom;
 mod edge;
 mod events;
 mod foreign;
+mod guards;
 mod helm;
 mod identity;
 mod inputs;
