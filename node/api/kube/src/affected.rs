@@ -22,7 +22,15 @@ pub(crate) fn by(world: &ObjectIndex<'_>, key: &Key) -> BTreeSet<Key> {
     };
     let mut found = users(&root);
     match key.kind.as_str() {
-        AUTOSCALER => found.extend(named(|_| true)),
+        AUTOSCALER => {
+            for target in named(|_| true) {
+                // A declared claim refuses the change if its StatefulSet would stop mounting it.
+                let stems = links::of_claim_templates(&target);
+                let linked = stems.iter().flat_map(|it| world.linked(it));
+                found.extend(linked.filter(|it| it.key().kind == CLAIM));
+                found.push(target);
+            }
+        }
         BUDGET => found.extend(world.selectable_by(&root)),
         // Only a bare Pod changes with the Services that select it.
         "Service" => {
@@ -54,6 +62,9 @@ pub(crate) fn by(world: &ObjectIndex<'_>, key: &Key) -> BTreeSet<Key> {
                     .all(|(key, value)| labels.get(key) == Some(value))
             };
             found.extend(world.selecting(&key.namespace, &labels).into_iter().filter(may_select));
+            // A budget that is shared no longer applies to each workload alone.
+            let budgets = found.iter().filter(|it| it.key().kind == BUDGET);
+            found.extend(budgets.flat_map(|it| world.selectable_by(it)).collect::<Vec<_>>());
             found.extend(links::of_claim_templates(&root).iter().flat_map(|it| world.linked(it)));
         }
         _ => {}

@@ -56,6 +56,8 @@ impl Pod<'_> {
         // A DaemonSet leaves the nodes that no longer match.
         let mut placement = Placement {
             only_at_start: self.root.key().kind != "DaemonSet",
+            // `swarm service scale` must not put a second writer beside the claim.
+            max_replicas_per_node: self.adopts_claim().into(),
             ..Placement::default()
         };
         for (label, at) in self.spread(&mut placement) {

@@ -36,6 +36,14 @@ impl<'a> Pod<'a> {
         Some(self.template_volume(template, how))
     }
 
+    /// Whether the only pod of a StatefulSet mounts a declared claim in place of its own.
+    pub(super) fn adopts_claim(&self) -> bool {
+        self.root.get("spec.volumeClaimTemplates").items().iter().any(|it| {
+            claim_template::may_adopt(self.world, &self.root, it)
+                && self.world.get(&claim_template::first_claim(it)).is_some()
+        })
+    }
+
     /// The volume of a StatefulSet's claim template. Each pod has a directory in this volume. The labels of the
     /// claims are stored on the volume, because the claims outlive the StatefulSet.
     fn template_volume(&self, template: &Cursor<'a>, how: MountOptions<'a>) -> MountSource {

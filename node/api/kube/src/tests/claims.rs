@@ -201,7 +201,7 @@ fn an_nfs_volume_is_a_share_with_its_options() {
             &format!("spec: {{{nfs}, mountOptions: [hard, nfsvers=3]}}"),
         );
     for (text, options) in [(pods(nfs), "vers=auto"), (bound, "hard,nfsvers=3")] {
-        let service = super::service(&text);
+        let service = service(&text);
         let volume = service.task_template.runtime.program().volumes().next().expect("is mounted");
         let share = volume.file_system.as_ref().expect("is a share");
         assert_eq!(
@@ -226,4 +226,18 @@ fn a_claim_of_an_earlier_release_keeps_its_volume_when_a_better_one_comes() {
     state.resources.put(record.into());
     apply(&mut state, &volume("new", 1));
     assert_eq!(crate::binding::volume_of(&state.view(), &key).as_deref(), Some("old"));
+}
+
+#[test]
+fn a_stateful_set_with_a_declared_claim_gets_no_second_writer() {
+    let set =
+        web("volumeMounts: [{name: data, mountPath: /d}]", "").replace("Deployment", "StatefulSet");
+    let set =
+        set.replace("replicas: 2", "volumeClaimTemplates: [{metadata: {name: data}, spec: {}}]");
+    let mut state = State::default();
+    apply(&mut state, &(object("PersistentVolumeClaim", "data-web-0", "spec: {}") + &set));
+    assert_eq!(state.services[0].task_template.placement.max_replicas_per_node, 1);
+    let scaler = "spec: {maxReplicas: 4, scaleTargetRef: {kind: StatefulSet, name: web}}";
+    let scaler = object("HorizontalPodAutoscaler", "web", scaler).replace("v1", "autoscaling/v1");
+    assert!(translate(&request(&scaler).expect("is read"), &state.view()).is_err());
 }

@@ -91,6 +91,11 @@ fn marked_owners<'a>(view: &'a View, dependent: &Resource) -> Vec<&'a Arc<Resour
 
 fn owner(node: &Node, view: &View, dependent: &ResourceKey, reference: &Value) -> Owner {
     let uid = text(&reference["uid"]);
+    // A UUID was copied from another cluster. Earlier releases ignored such an owner, so applying the same
+    // manifest again must not delete the object and its data.
+    if uid.split('-').map(str::len).eq([8, 4, 4, 4, 12]) {
+        return Owner::Stored;
+    }
     let Some(target) = target_of(view, dependent, reference) else {
         // A uid of this cluster with an unknown group: the owner has gone with its definition.
         let group = text(&reference["apiVersion"]).split('/').next().unwrap_or_default();
