@@ -254,7 +254,8 @@ fn move_in(
     first: bool,
     terminal: Option<&Path>,
 ) -> Result<Option<OwnedFd>, StartError> {
-    let peer = inside.peers.pid.filter(|_peer| inside.spec.sandbox.first_id.is_some());
+    let sandbox = inside.peers.ipc.filter(|_peer| inside.spec.pod.is_some());
+    let peer = inside.peers.pid.or(sandbox).filter(|_peer| inside.spec.sandbox.first_id.is_some());
     let of_peer = peer.map(|it| it.namespace("user")).transpose().of(Part::UserNamespace)?;
     let new = match &beside {
         None => settle(launch, inside, None, terminal)?,
