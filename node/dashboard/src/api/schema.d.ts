@@ -60,6 +60,19 @@ export interface components {
         } | {
             Fleet: components["schemas"]["ObjectId"];
         };
+        Amendment: {
+            Annotations?: {
+                [key: string]: string | null;
+            };
+            GateIsOpen?: boolean;
+            Guests?: components["schemas"]["CompanionSpec"][];
+            IsPinned?: boolean;
+            Labels?: {
+                [key: string]: string | null;
+            };
+            Notes?: string;
+            StopGraceMs?: number | null;
+        };
         Amounts: {
             CPUMilli?: number;
             MemoryBytes?: number;
@@ -157,6 +170,8 @@ export interface components {
             Tcp: {
                 Port: number;
             };
+        } | {
+            Request: components["schemas"]["ProbeRequest"];
         };
         Cluster: {
             Authority?: components["schemas"]["Authority"];
@@ -213,6 +228,7 @@ export interface components {
                 [key: string]: string;
             };
             Image: string;
+            Lifecycle?: components["schemas"]["Lifecycle"];
             Name: components["schemas"]["Name"];
             NewPrivileges?: boolean;
             Privileged?: boolean;
@@ -244,6 +260,21 @@ export interface components {
             Name: components["schemas"]["Name"];
             Namespace?: components["schemas"]["Namespace"];
         };
+        Consequence: "count" | "ignore" | "fail-slot" | "fail-run";
+        ContainerEnd: {
+            EndedAt?: components["schemas"]["Timestamp"];
+            Exit?: components["schemas"]["ExitStatus"] | null;
+            Message?: string;
+            StartedAt?: components["schemas"]["Timestamp"];
+        };
+        ContainerPhase: {
+            Waiting: components["schemas"]["WaitReason"];
+        } | {
+            Running: components["schemas"]["Timestamp"];
+        } | {
+            Ended: components["schemas"]["ContainerEnd"];
+        };
+        ContainerRole: "main" | "init" | "sidecar" | "post" | "ephemeral";
         ContainerSpec: {
             AppArmorProfile?: string | null;
             CapabilityAdd?: string[];
@@ -257,6 +288,7 @@ export interface components {
             Identity?: components["schemas"]["IdentitySpec"] | null;
             Image?: string;
             Init?: boolean;
+            Inputs?: components["schemas"]["InputsSpec"] | null;
             Labels?: {
                 [key: string]: string;
             };
@@ -266,6 +298,7 @@ export interface components {
             NoHealthcheck?: boolean;
             OomScoreAdj?: number | null;
             OwnUsers?: boolean;
+            Pod?: components["schemas"]["PodSpec"] | null;
             Privileged?: boolean;
             Program?: components["schemas"]["ProcessSpec"];
             ReadOnly?: boolean;
@@ -279,6 +312,18 @@ export interface components {
             Ulimits?: {
                 [key: string]: components["schemas"]["Ulimit"];
             };
+        };
+        ContainerStatus: {
+            ImageID: string;
+            Last?: components["schemas"]["ContainerEnd"] | null;
+            Message: string;
+            Name: string;
+            Ready: boolean;
+            Restarts: number;
+            Role: components["schemas"]["ContainerRole"];
+            Started: boolean;
+            State: components["schemas"]["ContainerPhase"];
+            Streak: number;
         };
         CredentialEntry: {
             CreatedAt: components["schemas"]["Timestamp"];
@@ -319,7 +364,13 @@ export interface components {
             From: Record<string, unknown> | null;
             To: Record<string, unknown> | null;
         };
+        DirectorySpec: {
+            Files?: components["schemas"]["ItemSpec"][] | null;
+            InMemory?: boolean;
+            SizeBytes?: components["schemas"]["Bytes"] | null;
+        };
         Dns: {
+            Domain?: string | null;
             Options?: string[];
             Search?: string[];
             Servers?: string[];
@@ -333,6 +384,16 @@ export interface components {
         EndpointSpec: {
             Balance?: components["schemas"]["Balance"];
             Mode?: components["schemas"]["EndpointMode"];
+        };
+        EnvironmentSpec: {
+            Defaults?: components["schemas"]["ItemSpec"][];
+            Kinds?: {
+                [key: string]: components["schemas"]["FileKind"];
+            };
+            Subpaths?: {
+                [key: string]: string;
+            };
+            Variables?: components["schemas"]["ItemSpec"][];
         };
         Epoch: {
             Mark: number;
@@ -382,7 +443,15 @@ export interface components {
             Identity?: boolean;
         };
         FailureAction: "pause" | "continue" | "rollback";
+        FailureRule: {
+            Codes?: number[];
+            Consequence?: components["schemas"]["Consequence"];
+            Container?: string | null;
+            IsNegated?: boolean;
+            OnDisruption?: boolean;
+        };
         FileFormat: "compose" | "kubernetes" | "native";
+        FileKind: "directory" | "file" | "new-file" | "socket" | "character-device" | "block-device";
         FileSystem: {
             Device?: string;
             Options?: string;
@@ -472,6 +541,11 @@ export interface components {
             Subject: string;
         };
         GrantId: string;
+        Handler: {
+            Run: components["schemas"]["Check"];
+        } | {
+            SleepMs: number;
+        };
         Health: {
             Message: string;
             Ready: boolean;
@@ -554,12 +628,64 @@ export interface components {
             Voter: boolean;
         };
         Input: "closed" | "open" | "once";
+        InputsSpec: {
+            Annotations?: {
+                [key: string]: string;
+            };
+            Containers?: {
+                [key: string]: components["schemas"]["EnvironmentSpec"];
+            };
+            Directories?: {
+                [key: string]: components["schemas"]["DirectorySpec"];
+            };
+            DiskLimitBytes?: components["schemas"]["Bytes"] | null;
+            Group?: number | null;
+            Logins?: components["schemas"]["SourceSpec"][];
+            Pull?: {
+                [key: string]: components["schemas"]["PullPolicy"];
+            };
+            TrustsRoot?: boolean;
+        };
+        ItemSpec: {
+            Key?: string | null;
+            Mode?: number;
+            Name?: string;
+            Optional?: boolean;
+            Source?: components["schemas"]["SourceSpec"] | null;
+            Text?: string;
+        };
         JobPolicy: {
             DeadlineMs?: number | null;
             KeepRuns?: number;
             Suspend?: boolean;
         };
+        LabelTestSpec: {
+            Key?: string;
+            Negated?: boolean;
+            Values?: string[];
+        };
         Level: "privileged" | "baseline" | "restricted";
+        Lifecycle: {
+            AppArmorProfile?: string | null;
+            Borrowed?: {
+                [key: string]: string;
+            };
+            Input?: components["schemas"]["Input"];
+            Limits?: components["schemas"]["Limits"];
+            Liveness?: components["schemas"]["Probe"] | null;
+            MessageFromLog?: boolean;
+            MessagePath?: string | null;
+            NonRoot?: boolean;
+            PostStart?: components["schemas"]["Handler"] | null;
+            PreStop?: components["schemas"]["Handler"] | null;
+            ProcessesOf?: components["schemas"]["Name"] | null;
+            Readiness?: components["schemas"]["Probe"] | null;
+            Role?: components["schemas"]["ContainerRole"];
+            Startup?: components["schemas"]["Probe"] | null;
+            StopSignal?: components["schemas"]["Signal"] | null;
+            TimeoutMs?: number | null;
+            Tty?: boolean;
+        };
         LimitedToken: {
             ExpiresAt?: components["schemas"]["Timestamp"] | null;
             Role: components["schemas"]["Role"];
@@ -670,6 +796,16 @@ export interface components {
             Quota?: components["schemas"]["Quota"];
             Sites?: string | null;
         };
+        NeighbourSpec: {
+            CountsAllNodes?: boolean;
+            Domain?: string;
+            MaxSkew?: number;
+            MinDomains?: number;
+            Namespaces?: string[];
+            Relation?: components["schemas"]["Relation"];
+            Selector?: components["schemas"]["LabelTestSpec"][];
+            Weight?: number;
+        };
         Network: {
             Addresses?: components["schemas"]["NetworkAddresses"];
             ID: components["schemas"]["ObjectId"];
@@ -706,6 +842,7 @@ export interface components {
             Drain?: components["schemas"]["Drain"] | null;
             ID: components["schemas"]["NodeId"];
             Meta: components["schemas"]["Meta"];
+            Notes?: string;
             Spec: components["schemas"]["NodeSpec"];
             Status: components["schemas"]["NodeStatus"];
         };
@@ -805,6 +942,8 @@ export interface components {
         Placement: {
             Constraints?: string[];
             MaxReplicasPerNode?: number;
+            Neighbours?: components["schemas"]["NeighbourSpec"][];
+            OnlyAtStart?: boolean;
             Preferences?: string[];
         };
         Planned: {
@@ -831,6 +970,13 @@ export interface components {
                 Node: string;
                 Update: components["schemas"]["NodeUpdate"];
             };
+        };
+        PodSpec: {
+            HostIPC?: boolean;
+            Lifecycle?: components["schemas"]["Lifecycle"];
+            Name?: components["schemas"]["Name"] | null;
+            Processes?: components["schemas"]["Processes"];
+            Restart?: components["schemas"]["RestartCondition"] | null;
         };
         Port: {
             Protocol?: components["schemas"]["Protocol"];
@@ -865,13 +1011,24 @@ export interface components {
         Priority: number;
         Probe: {
             Check: components["schemas"]["Check"];
+            DelayMs?: number | null;
             DockerTiming?: boolean;
+            GraceMs?: number | null;
             IntervalMs?: number;
             Retries?: number;
             StartIntervalMs?: number;
             StartPeriodMs?: number;
+            Successes?: number | null;
             TimeoutMs?: number;
         };
+        ProbeRequest: {
+            Headers?: string[];
+            Host?: string | null;
+            Path?: string;
+            Port?: number;
+            Scheme?: components["schemas"]["ProbeScheme"];
+        };
+        ProbeScheme: "http" | "https" | "grpc" | "tcp";
         ProbeTiming: {
             IntervalMs?: number;
             Retries?: number;
@@ -897,6 +1054,7 @@ export interface components {
             User?: string | null;
             Workdir?: string | null;
         };
+        Processes: "own" | "shared" | "host";
         ProgressEntry: {
             Code: string;
             DesiredTasks: number;
@@ -925,6 +1083,7 @@ export interface components {
         Protocol: "tcp" | "udp";
         PublicKey: string;
         PublishMode: "host" | "ingress";
+        PullPolicy: "missing" | "always" | "never";
         QuarantinedNode: {
             Hostname: string;
             NodeID: components["schemas"]["NodeId"];
@@ -938,7 +1097,12 @@ export interface components {
             StorageBytes?: components["schemas"]["Bytes"] | null;
             Tasks?: number | null;
         };
+        Ranges: [
+            number,
+            number
+        ][];
         Reachability: "unknown" | "ready" | "down";
+        Relation: "near" | "apart" | "spread";
         ReleaseEntry: {
             Author: string;
             Created: components["schemas"]["Timestamp"];
@@ -950,6 +1114,7 @@ export interface components {
         };
         ReleaseKind: "files" | "programs" | "removal";
         ReleaseStage: "downloading" | "waiting" | "ready" | "applying" | "soaking" | "done" | "restoring" | "failed" | "refused" | "skipped";
+        Replacement: "rolling" | "recreate" | "manual";
         ReplicaStatus: {
             Hostname: string;
             Lag?: number | null;
@@ -1005,6 +1170,15 @@ export interface components {
             Namespace?: components["schemas"]["Namespace"] | null;
             Rules: components["schemas"]["Rule"][];
         };
+        RolloutSpec: {
+            DeadlineMs?: number | null;
+            IsOrdered?: boolean;
+            MaxSurge?: components["schemas"]["Share"] | null;
+            MaxUnavailable?: components["schemas"]["Share"] | null;
+            MinReadyMs?: number;
+            Replacement?: components["schemas"]["Replacement"];
+            SlotOffset?: number;
+        };
         RolloutState: "done" | "soaking" | "applying" | "downloading" | "waiting" | "queued" | "failed" | "silent" | "refused" | "skipped" | "ahead" | "held" | "offline" | "never-reported";
         RolloutStatus: {
             Completed?: number | null;
@@ -1044,6 +1218,18 @@ export interface components {
             Reason: string;
             State: string;
             Succeeded: number;
+        };
+        RunRules: {
+            KeepComplete?: number | null;
+            KeepFailed?: number | null;
+            MaxFailedSlots?: number | null;
+            MaxFailures?: number | null;
+            MaxSlotFailures?: number | null;
+            OnFailure?: components["schemas"]["FailureRule"][];
+            OnSuccess?: components["schemas"]["SuccessRule"][];
+            SharesQueue?: boolean;
+            StartWithinMs?: number | null;
+            TaskDeadlineMs?: number | null;
         };
         RuntimeSpec: {
             Process: components["schemas"]["ProcessSpec"];
@@ -1166,7 +1352,10 @@ export interface components {
             Namespace?: components["schemas"]["Namespace"];
             Priority?: components["schemas"]["Priority"];
             RollbackConfig?: components["schemas"]["UpdatePolicy"];
+            Rollout?: components["schemas"]["RolloutSpec"] | null;
+            RunRules?: components["schemas"]["RunRules"] | null;
             Schedule?: components["schemas"]["ScheduleSpec"] | null;
+            TaskMetadata?: components["schemas"]["TaskMetadata"];
             TaskTemplate: components["schemas"]["TaskTemplate"];
             UpdateConfig?: components["schemas"]["UpdatePolicy"];
         };
@@ -1303,6 +1492,10 @@ export interface components {
                 Run: number;
             };
         };
+        SourceSpec: {
+            Kind?: string;
+            Name?: string;
+        };
         Split: {
             FailoverMs?: number | null;
             Replicas?: {
@@ -1332,6 +1525,10 @@ export interface components {
             To?: components["schemas"]["Place"] | null;
         };
         StepKind: "preempt" | "stop" | "start" | "replace" | "move" | "wait";
+        SuccessRule: {
+            Count?: number;
+            Slots?: components["schemas"]["Ranges"] | null;
+        };
         Summary: {
             Nodes: components["schemas"]["NodeSummary"][];
             Quorum: boolean;
@@ -1339,6 +1536,7 @@ export interface components {
             Tasks: components["schemas"]["TaskSummary"][];
         };
         Task: {
+            Amendment?: components["schemas"]["Amendment"] | null;
             Desired: components["schemas"]["DesiredState"];
             Eviction?: components["schemas"]["Eviction"] | null;
             ID: components["schemas"]["TaskId"];
@@ -1367,7 +1565,16 @@ export interface components {
             ServiceName: string;
         };
         TaskId: string;
+        TaskMetadata: {
+            Annotations?: {
+                [key: string]: string | null;
+            };
+            Labels?: {
+                [key: string]: string | null;
+            };
+        };
         TaskStatus: {
+            Containers?: components["schemas"]["ContainerStatus"][];
             Error: string;
             Exit?: components["schemas"]["ExitStatus"] | null;
             Health?: components["schemas"]["Health"] | null;
@@ -1391,6 +1598,7 @@ export interface components {
             DrainDelayMs?: number;
             ForceUpdate?: number;
             HealthCheck?: components["schemas"]["Probe"] | null;
+            IsGated?: boolean;
             ListenAddresses?: components["schemas"]["ListenAddress"][];
             OnChange?: components["schemas"]["OnChange"];
             Placement?: components["schemas"]["Placement"];
@@ -1546,6 +1754,7 @@ export interface components {
             Removing: boolean;
             Services: string[];
         };
+        WaitReason: "turn" | "creating" | "image" | "files" | "config" | "backoff";
         Waiting: {
             Reason: string;
             Since: components["schemas"]["Timestamp"];
