@@ -41,12 +41,20 @@ impl Item {
         let Some(rest) = member(text, "metadata").filter(|it| it.starts_with("{\"")) else {
             return Self::of(view, "", crate::stored::object(resource));
         };
-        let (id, created) = (resource.id, crate::protobuf::time(resource.meta.created_at));
+        let (metadata, mut text) = (text.len() - rest.len(), text.clone());
+        // Before 0.10.0, each object has its version as its generation: see show/former.rs.
+        if ["managedFields", "generation"].iter().all(|it| member(rest, it).is_none())
+            && !swarm_kube::links::is_provided(&resource.spec)
+        {
+            let (head, tail) = text.split_at(metadata + 1);
+            text = format!(r#"{head}"generation":{},{tail}"#, resource.meta.version.0).into();
+        }
+        let (id, created) = (resource.id, resource.meta.created_at.to_string());
         Some(Self {
             key: Self::key(&key.namespace, &key.name),
             version: resource.meta.version.0,
-            text: text.clone(),
-            metadata: text.len() - rest.len(),
+            text,
+            metadata,
             identity: format!(r#""uid":"{id}","creationTimestamp":"{created}","#).into(),
             stored: Some(resource.clone()),
             secrets: Box::default(),

@@ -24,7 +24,7 @@ pub(crate) fn object(resource: &Resource) -> Value {
 pub(crate) fn identify(object: &mut Value, uid: &str, meta: &Meta) {
     set_meta(object, "uid", uid.into());
     set_meta(object, "resourceVersion", meta.version.to_string().into());
-    set_meta(object, "creationTimestamp", crate::protobuf::time(meta.created_at).into());
+    set_meta(object, "creationTimestamp", meta.created_at.to_string().into());
 }
 
 /// The generation of a workload. Versions before 0.10.0 store none, and show the version instead.

@@ -16,7 +16,7 @@ pub(super) const NAME_LABEL: &str = "kubernetes.io/metadata.name";
 pub(super) fn metadata(uid: impl ToString, meta: &Meta) -> Value {
     json!({
         "uid": uid.to_string(), "resourceVersion": meta.version.0.to_string(),
-        "creationTimestamp": crate::protobuf::time(meta.created_at),
+        "creationTimestamp": meta.created_at.to_string(),
     })
 }
 

@@ -8,6 +8,7 @@ mod cluster;
 mod draft;
 mod endpoints;
 mod events;
+mod former;
 mod jobs;
 mod owner;
 mod pod;
@@ -154,7 +155,8 @@ fn selector_text(selector: &Value) -> String {
     let labels = selector.get("matchLabels").unwrap_or(selector).as_object().into_iter().flatten();
     let labels = labels.filter_map(|(key, value)| Some(format!("{key}={}", value.as_str()?)));
     let expressions = items(&selector["matchExpressions"]).iter().map(|it| {
-        let (key, values) = (text(&it["key"]), Vec::from_iter(items(&it["values"]).iter().map(text)));
+        let (key, values) =
+            (text(&it["key"]), Vec::from_iter(items(&it["values"]).iter().map(text)));
         match text(&it["operator"]) {
             "Exists" => key.to_owned(),
             "DoesNotExist" => format!("!{key}"),
@@ -206,6 +208,7 @@ fn shown(snapshot: &Snapshot, record: &Record) -> Option<Value> {
     };
     let given = std::mem::replace(&mut object, defaults);
     merge(&mut object, &given, false);
+    former::restore(snapshot, record, &mut object);
     crate::stored::merge_status(&mut object, &record.object.json);
     Some(object)
 }

@@ -216,6 +216,16 @@ fn conditions(snapshot: &Snapshot, record: &Record, service: &Service, pods: &Co
     both.to_vec().into()
 }
 
+/// The conditions that a Deployment would have with the counters in `status`.
+pub(super) fn conditions_of(snapshot: &Snapshot, record: &Record, status: &Value) -> Option<Value> {
+    let entry = snapshot.service(record)?;
+    let [all, updated, available] = ["replicas", "updatedReplicas", "availableReplicas"]
+        .map(|name| status[name].as_u64().and_then(|it| it.try_into().ok()).unwrap_or(0));
+    let desired = entry.service_status.desired_tasks as usize;
+    let pods = Counts { desired, all, updated, available, ..Counts::default() };
+    Some(conditions(snapshot, record, &entry.service, &pods))
+}
+
 #[cfg(test)]
 mod tests {
     use swarm_model::service::ServiceMode;
