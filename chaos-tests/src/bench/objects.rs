@@ -155,7 +155,7 @@ async fn measure(server: &Server, pids: &dyn Fn() -> Result<Vec<i32>>) -> Result
             }
             anyhow::Ok(())
         };
-        try_join_all(writers.into_iter().enumerate().map(|it| write(it))).await?;
+        try_join_all(writers.into_iter().enumerate().map(write)).await?;
         figures
             .times
             .push((format!("{kind}: create {count} with {WRITERS} clients"), began.elapsed()));

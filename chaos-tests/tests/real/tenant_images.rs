@@ -272,7 +272,9 @@ async fn logins_are_apart(it: &mut Office) -> Result<()> {
         it.fails(&format!("{client} image pull $PRIVATE/app:2"), "requires a login").await?;
     }
     it.write("pod.yaml", POD)?;
-    it.fails("blog kubectl apply -f pod.yaml", "requires a login").await?;
+    it.run("blog kubectl apply -f pod.yaml").await?;
+    it.soon("blog kubectl get pod private -o json", "requires a login").await?;
+    it.run("blog kubectl delete -f pod.yaml").await?;
     it.run(
         "blog kubectl create secret docker-registry login --from-file .dockerconfigjson=config.json \
             --dry-run=client -o yaml >login.yaml
@@ -335,9 +337,12 @@ async fn nodes_are_out_of_reach(it: &mut Office) -> Result<()> {
     it.registry(0, "").await?;
     it.registry(LAPTOP, "auth: {silly: {realm: 'https://10.66.0.1:80/', service: test}}").await?;
     it.run("root image tag base:1 localhost:5000/app; root image push localhost:5000/app").await?;
-    for client in ["swarm image pull", "docker pull", "kubectl run app --image"] {
+    for client in ["swarm image pull", "docker pull"] {
         it.fails(&format!("shop {client} localhost:5000/app"), FENCED).await?;
     }
+    it.run("shop kubectl run app --image localhost:5000/app").await?;
+    it.soon("shop kubectl get pod app -o json", FENCED).await?;
+    it.run("shop kubectl delete pod app").await?;
     it.fails(
         "root registry mirror $PRIVATE http://$PRIVATE; shop swarm image pull $PRIVATE/app",
         FENCED,

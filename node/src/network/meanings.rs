@@ -13,12 +13,14 @@ use swarm_model::traffic::{Backend, Meaning, Peer, Policy, Reader};
 const FIRST: ObjectId = ObjectId::from_raw(0);
 const LAST: ObjectId = ObjectId::from_raw(u128::MAX);
 
+type PlacedPolicy = Arc<(Namespace, Policy)>;
+
 /// Cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Meanings {
     /// Each policy with its own namespace, under each namespace whose tasks it concerns. `None` stands for all
     /// namespaces on the same side of the tenants' borders.
-    pub(super) policies: OrdMap<(Option<Namespace>, ObjectId), Arc<(Namespace, Policy)>>,
+    pub(super) policies: OrdMap<(Option<Namespace>, ObjectId), PlacedPolicy>,
     pub(super) labels: OrdMap<Namespace, Arc<Labels>>,
     /// By the owner of their balancer.
     pub(super) backends: OrdMap<(ResourceKey, ObjectId), Arc<Vec<Backend>>>,

@@ -212,9 +212,7 @@ fn edit(view: &mut View, heard: &mut BTreeSet<NodeId>, (kind, number, choices): 
 fn check_index(view: &View) {
     let live = || view.tasks.values().filter(|it| !it.status.state.is_terminal());
     for (_, balancer) in view.balancers() {
-        assert!(
-            live().filter(|it| balancer.selects(&it.template)).eq(view.tasks_selected_by(balancer))
-        );
+        assert!(live().filter(|it| balancer.selects(it)).eq(view.tasks_selected_by(balancer)));
     }
     for number in 0..5 {
         let has = |ports: &[Port]| ports.iter().any(|it| it.published == number);

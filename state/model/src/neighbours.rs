@@ -74,4 +74,3 @@ impl NeighbourSpec {
         texts.chain(&self.namespaces).chain([&self.domain]).map(|it| it.len() + 8).sum()
     }
 }
-

@@ -141,6 +141,7 @@ mod tests {
     use super::*;
     use crate::fuzz::sample;
     use crate::lifecycle::{Hook, Sidecar};
+    use crate::probe::Check;
     use crate::probe::Probe;
 
     #[test]

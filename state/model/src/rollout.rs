@@ -21,7 +21,7 @@ pub enum Replacement {
     Manual,
 }
 
-/// The rules of a paced rollout. Of the service's `UpdateConfig`, only `Hold` and `Order` apply.
+/// The rules of a paced rollout. Of the service's `UpdateConfig`, only `Hold`, `Order` and `MonitorMs` apply.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase", default)]

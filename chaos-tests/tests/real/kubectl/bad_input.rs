@@ -46,7 +46,11 @@ fn bad_manifests_are_refused(node: &Node, web: &str) -> Result<()> {
     check("kubectl apply", &custom, "no aggregated APIs: use a CustomResourceDefinition")?;
     let driver = object("storage.k8s.io/v1", "CSIDriver", "a", "");
     check("kubectl create", &driver, "no CSI plug-ins: use the default StorageClass")?;
-    let plugin = super::manifests::pod("net", IDLE, "volumes: [{name: a, hostPath: {path: /etc/cni/net.d}}]");
+    let plugin = super::manifests::pod(
+        "net",
+        IDLE,
+        "volumes: [{name: a, hostPath: {path: /etc/cni/net.d}}]",
+    );
     check("swarm apply", &plugin, "no CNI plug-ins: the pod network")?;
     let old = web.replace("apps/v1", "extensions/v1beta1");
     check(

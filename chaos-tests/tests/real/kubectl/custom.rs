@@ -141,7 +141,7 @@ fn bad_input_is_refused(node: &Node) -> Result<()> {
 }
 
 /// The account `default/robot` has the role editor in its namespace.
-fn rights_hold(node: &Node) -> Result<()> {
+fn add_rights(node: &Node) -> Result<()> {
     for (name, kind, scope) in
         [("nodes", "Node", "Namespaced"), ("selfsubjectreviews", "Own", "Cluster")]
     {
@@ -176,7 +176,11 @@ fn rights_hold(node: &Node) -> Result<()> {
         binding("ClusterRoleBinding", "author"),
         binding("ClusterRoleBinding", "'system:auth-delegator'"),
     ];
-    node.apply(&all.concat(), "created")?;
+    node.apply(&all.concat(), "created")
+}
+
+fn rights_hold(node: &Node) -> Result<()> {
+    add_rights(node)?;
     node.run("swarm update --api-listen on")?;
     let token = node.run("kubectl create token robot")?;
     let get = |path: &str| format!("curl -sk --oauth2-bearer {token} https://127.0.0.1:2377{path}");

@@ -197,57 +197,62 @@ fn a_guest_passes_the_policy_of_a_tenant(node: &Node) -> Result<()> {
     node.has(own, "/status/ephemeralContainerStatuses/0/started", "true")
 }
 
+/// Jobs that end in every way. One of them and a Deployment have the name `long`.
+fn ending_jobs(long: &str) -> String {
+    let (never, indexed) =
+        ("restartPolicy: Never", "completionMode: Indexed, completions: 3, parallelism: 3");
+    let fatal = "podFailurePolicy: {rules: [{action: FailJob, \
+            onExitCodes: {containerName: main, operator: In, values: [42]}}]}";
+    let second =
+        "containers: [{name: other, image: 'app:1', args: [sh, -c, 'sleep 1; echo other']}, ";
+    let cron = |name, fields| {
+        object(
+            "batch/v1",
+            "CronJob",
+            name,
+            &format!("spec: {{{fields}, jobTemplate: {{spec: {{{JOB_TEMPLATE}}}}}}}"),
+        )
+    };
+    let all = [
+        workload("Deployment", long, IDLE, ""),
+        job(long, "echo main", never, "").replace("containers: [", second),
+        job("limit", "exit 1", never, "backoffLimit: 1, completions: 5, parallelism: 2"),
+        job("in-place", "echo ran; exit 1", "restartPolicy: OnFailure", "backoffLimit: 1"),
+        job("fatal", "exit 42", never, fatal),
+        job(
+            "partial",
+            "exit $((JOB_COMPLETION_INDEX % 2))",
+            never,
+            &format!("{indexed}, backoffLimitPerIndex: 0"),
+        ),
+        job(
+            "leader",
+            "sleep ${JOB_COMPLETION_INDEX}000",
+            never,
+            &format!("{indexed}, successPolicy: {{rules: [{{succeededIndexes: '0'}}]}}"),
+        ),
+        job("late", "sleep 1000", never, "activeDeadlineSeconds: 1"),
+        job(
+            "late-pod",
+            "sleep 1000",
+            &format!("{never}, activeDeadlineSeconds: 1"),
+            "backoffLimit: 0",
+        ),
+        job("brief", "true", never, "ttlSecondsAfterFinished: 0"),
+        cron("steps", "schedule: '5/15 0 29 2 *'"),
+        cron(
+            "period",
+            "schedule: '@every 2s', concurrencyPolicy: Forbid, successfulJobsHistoryLimit: 0",
+        ),
+    ];
+    all.concat()
+}
+
 #[test]
 fn jobs_end_by_their_rules() -> Result<()> {
     with_node(&[], |node| {
-        let (never, indexed) =
-            ("restartPolicy: Never", "completionMode: Indexed, completions: 3, parallelism: 3");
-        let fatal = "podFailurePolicy: {rules: [{action: FailJob, \
-            onExitCodes: {containerName: main, operator: In, values: [42]}}]}";
-        let second =
-            "containers: [{name: other, image: 'app:1', args: [sh, -c, 'sleep 1; echo other']}, ";
         let long = format!("{}-job", "release-of-a-chart-".repeat(3));
-        let cron = |name, fields| {
-            object(
-                "batch/v1",
-                "CronJob",
-                name,
-                &format!("spec: {{{fields}, jobTemplate: {{spec: {{{JOB_TEMPLATE}}}}}}}"),
-            )
-        };
-        let all = [
-            workload("Deployment", &long, IDLE, ""),
-            job(&long, "echo main", never, "").replace("containers: [", second),
-            job("limit", "exit 1", never, "backoffLimit: 1, completions: 5, parallelism: 2"),
-            job("in-place", "echo ran; exit 1", "restartPolicy: OnFailure", "backoffLimit: 1"),
-            job("fatal", "exit 42", never, fatal),
-            job(
-                "partial",
-                "exit $((JOB_COMPLETION_INDEX % 2))",
-                never,
-                &format!("{indexed}, backoffLimitPerIndex: 0"),
-            ),
-            job(
-                "leader",
-                "sleep ${JOB_COMPLETION_INDEX}000",
-                never,
-                &format!("{indexed}, successPolicy: {{rules: [{{succeededIndexes: '0'}}]}}"),
-            ),
-            job("late", "sleep 1000", never, "activeDeadlineSeconds: 1"),
-            job(
-                "late-pod",
-                "sleep 1000",
-                &format!("{never}, activeDeadlineSeconds: 1"),
-                "backoffLimit: 0",
-            ),
-            job("brief", "true", never, "ttlSecondsAfterFinished: 0"),
-            cron("steps", "schedule: '5/15 0 29 2 *'"),
-            cron(
-                "period",
-                "schedule: '@every 2s', concurrencyPolicy: Forbid, successfulJobsHistoryLimit: 0",
-            ),
-        ];
-        node.apply(&all.concat(), "created")?;
+        node.apply(&ending_jobs(&long), "created")?;
         for (name, fields, expected) in [
             (&*long, "/status/succeeded", "CompletionsReached 1"),
             ("limit", "/status/failed", "BackoffLimitExceeded 2"),

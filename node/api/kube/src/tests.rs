@@ -20,6 +20,13 @@ mod state;
 mod upgrade;
 mod variables;
 
+/// Whether the balancer selects the tasks of a service.
+fn selects(state: &State, service: &ServiceSpec) -> bool {
+    let labels = &service.task_template.runtime.container().expect("a container").labels;
+    let label = |key| service.task_metadata.labels.get(key).map_or(labels.get(key), Option::as_ref);
+    balancer(state).selector.iter().all(|(key, value)| label(key) == Some(value))
+}
+
 /// A Deployment with two replicas. `container` and `pod` are additional fields of its container and pod spec.
 fn web(container: &str, pod: &str) -> String {
     format!(
@@ -88,7 +95,7 @@ fn a_service_finds_its_pods_and_their_named_port_in_either_order() {
         let second = apply(&mut state, order[1]);
         assert_eq!(second.services.is_empty(), order[1] == &front, "a Service replaces no pods");
         let balancer = balancer(&state);
-        assert!(balancer.selects(&state.services[0].task_template));
+        assert!(selects(&state, &state.services[0]));
         assert_eq!(balancer.hostname.as_deref(), Some("front.default.svc"));
         assert_eq!((balancer.ports[0].port, balancer.ports[0].target_port), (80, 8080));
         published.push(balancer.ports[0].published_port.expect("has a node port"));
@@ -105,7 +112,7 @@ fn a_service_selects_only_in_its_namespace() {
     );
     let mut state = State::default();
     apply(&mut state, &(web("", "") + &front));
-    assert!(!balancer(&state).selects(&state.services[0].task_template));
+    assert!(!selects(&state, &state.services[0]));
     assert_eq!(balancer(&state).name.as_str(), "front.shop");
 }
 

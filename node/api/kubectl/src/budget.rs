@@ -70,8 +70,7 @@ mod tests {
     #[test]
     fn a_pod_on_a_down_node_uses_up_the_budget() {
         let snapshot = with_down_node("StatefulSet", ServiceMode::Replicated { replicas: 3 });
-        let (workload, budget) = (&snapshot.records[0], &snapshot.records[1]);
-        let count = Count::of(&snapshot, budget, workload).expect("the budget applies");
+        let (count, _) = Count::of(&snapshot, &snapshot.records[1]);
         assert_eq!((count.wanted, count.ready, count.least, count.spare()), (3, 2, 2, 0));
     }
 

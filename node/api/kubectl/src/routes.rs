@@ -10,6 +10,7 @@ use swarm_native::Native;
 use crate::call::Call;
 use crate::node::Node;
 use crate::reply::{self, Error, Reply};
+use crate::resource::Target;
 use crate::{
     claim_deletion, collection, discovery, eviction, logs, node_change, streams, virtual_groups,
     write,
@@ -71,17 +72,20 @@ async fn route(call: Call) -> Result<Reply, Error> {
         ["api" | "apis", ..] => discovery::target(&call).await,
         _ => None,
     };
-    let unknown = || discovery::not_found(&path);
-    let target = target.ok_or_else(unknown)?;
+    let target = target.ok_or_else(|| discovery::not_found(&path))?;
+    dispatch(call, target).await
+}
+
+async fn dispatch(call: Call, target: Target) -> Result<Reply, Error> {
     if let Some(kind) = target.resource.of_hub().filter(|_| target.part.is_empty()) {
         return crate::hub_kinds::answer(&call, kind, target).boxed().await;
     }
-    crate::admission::check_action(&call, &target).boxed().await?;
     let is_read = call.method == Method::GET;
     crate::provided::prepare(&call.node, &target).boxed().await;
     if !is_read {
         crate::throttle::check(&call, &target)?;
     }
+    crate::admission::check_action(&call, &target).boxed().await?;
     match (target.resource.kind(), target.part.as_str()) {
         ("Pod", "log") if is_read => return logs::of_pod(&call, &target).boxed().await,
         ("Pod", "exec") => return streams::exec(&call, &target).boxed().await,
@@ -112,7 +116,9 @@ async fn route(call: Call) -> Result<Reply, Error> {
         (_, "scale") if target.resource.has_scale() => {}
         (_, "status") if target.resource.has_status() => {}
         (_, "") | ("Namespace", "finalize") => {}
-        _ => return Err(unknown()),
+        _ => {
+            return Err(discovery::not_found(&Vec::from_iter(call.path.iter().map(String::as_str))));
+        }
     }
     if is_read {
         return crate::read::answer(call, target).boxed().await;

@@ -25,7 +25,10 @@ pub(super) struct Route {
 type Erased = Arc<dyn Fn(Request, Api) -> BoxFuture<'static, Response> + Send + Sync>;
 
 /// A function that axum accepts as a handler.
-pub(super) trait Function<T>: Handler<T, Api, Future = BoxFuture<'static, Response>> {}
+pub(super) trait Function<T>:
+    Handler<T, Api, Future = BoxFuture<'static, Response>>
+{
+}
 
 impl<T, F: Handler<T, Api, Future = BoxFuture<'static, Response>>> Function<T> for F {}
 

@@ -18,6 +18,8 @@ const FILES_MAX: usize = 4096;
 
 const TOO_LONG: &str = "its variables and arguments have more than 2 MiB";
 
+type Resolved = BTreeMap<String, Vec<u8>>;
+
 /// What a container's template says about its variables.
 #[derive(Debug, Default)]
 pub(super) struct Declared {
@@ -78,7 +80,7 @@ impl Declared {
         &self,
         tables: &Tables,
         given: &[(String, String)],
-    ) -> Result<(BTreeMap<String, Vec<u8>>, Vec<u8>), String> {
+    ) -> Result<(Resolved, Vec<u8>), String> {
         let mut all: BTreeMap<_, _> =
             given.iter().map(|(name, it)| (name.clone(), it.clone().into_bytes())).collect();
         all.extend(self.env.iter().map(|(name, it)| (name.clone(), it.clone().into_bytes())));

@@ -110,7 +110,6 @@ fn generic(item: &Item) -> Result<BTreeMap<String, u64>, Fault> {
 }
 
 /// Where tasks run.
-#[expect(clippy::needless_update, reason = "new fields keep their defaults")]
 pub(super) fn placement(
     service: &Section<'_>,
     deploy: &Section<'_>,

@@ -101,7 +101,6 @@ pub fn description() -> NodeDescription {
 }
 
 /// A task template.
-#[expect(clippy::needless_update, reason = "new fields keep their defaults")]
 pub fn template() -> TaskTemplate {
     TaskTemplate {
         runtime: RuntimeSpec::Process(Program {

@@ -70,6 +70,10 @@ impl Pod<'_> {
                 container.labels.entry(port_label(name)).or_insert_with(|| number.to_string());
             }
         }
+        self.publish(task, is_on_host);
+    }
+
+    fn publish(&self, task: &mut TaskTemplate, is_on_host: bool) {
         for port in self.containers().iter().flat_map(|it| it.get("ports").items()) {
             let (published, address) = (port.get("hostPort"), port.get("hostIP"));
             let Some(target) = port.get("containerPort").port() else { continue };

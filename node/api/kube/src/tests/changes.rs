@@ -3,7 +3,7 @@
 use swarm_model::update::Hold;
 
 use super::State;
-use super::{apply, balancer, change, object, request, service, web};
+use super::{apply, balancer, change, object, request, selects, service, web};
 use crate::Request;
 
 const POD: &str = "template: {spec: {restartPolicy: Never, containers: [{name: a, image: a}]}}";
@@ -98,14 +98,12 @@ fn a_new_paused_deployment_has_no_service_until_it_is_resumed() {
 }
 
 #[test]
-fn fields_that_only_apply_to_updates_get_a_warning_at_creation() {
-    for field in ["minReadySeconds", "progressDeadlineSeconds"] {
-        let (text, mut state) = (with_spec(&web("", ""), &format!("{field}: 8")), State::default());
-        assert_eq!(apply(&mut state, &text).warnings[0].path, format!("spec.{field}"));
-        assert_eq!(apply(&mut state, &text).warnings, []);
+fn the_pace_of_a_first_rollout_needs_no_warning() {
+    let fields =
+        ["minReadySeconds: 8", "progressDeadlineSeconds: 8"].map(|it| with_spec(&web("", ""), it));
+    for text in fields.into_iter().chain([web("", "").replace("Deployment", "StatefulSet")]) {
+        assert_eq!(apply(&mut State::default(), &text).warnings, []);
     }
-    let defaults = with_spec(&web("", ""), "progressDeadlineSeconds: 600");
-    assert_eq!(apply(&mut State::default(), &defaults).warnings, []);
 }
 
 #[test]
@@ -195,21 +193,24 @@ fn a_service_leaves_out_the_pods_without_its_named_port() {
     apply(&mut state, &(pods + &object("Service", "front", front)));
     let changes = apply(&mut state, &object("Pod", "test, labels: {app: web}", test));
     assert_eq!(changes.services.len(), 1, "the Deployment is not declared again");
-    let selected = state.services.iter().filter(|it| balancer(&state).selects(&it.task_template));
-    assert_eq!(selected.map(|it| it.name.as_str()).collect::<Vec<_>>(), ["web"]);
-    assert_eq!(balancer(&state).ports[0].target_port, 8080);
+    let label = balancer(&state).ports[0].target_label.clone().expect("the port has a name");
+    let ports = state
+        .services
+        .iter()
+        .map(|it| it.task_template.runtime.container()?.labels.get(&label).cloned());
+    assert_eq!(ports.collect::<Vec<_>>(), [Some("8080".to_owned()), None]);
 }
 
 #[test]
 fn a_service_without_a_selector_selects_nothing() {
     let mut state = State::default();
     let text = web("", "") + &object("Service", "a", "spec: {ports: [{port: 1}]}");
-    assert_eq!(apply(&mut state, &text).warnings[0].path, "spec.selector");
-    assert!(!balancer(&state).selects(&state.services[0].task_template));
+    assert_eq!(apply(&mut state, &text).warnings, []);
+    assert!(!selects(&state, &state.services[0]));
 }
 
 #[test]
-fn new_metadata_only_replaces_a_pod_if_a_service_selects_by_it() {
+fn new_metadata_moves_a_service_and_replaces_no_pod() {
     let pod = |metadata: &str| {
         object("Pod", &format!("a, {metadata}"), "spec: {containers: [{name: a, image: a}]}")
     };
@@ -218,11 +219,11 @@ fn new_metadata_only_replaces_a_pod_if_a_service_selects_by_it() {
     apply(&mut state, &pod("labels: {new: x}, annotations: {note: x}"));
     assert_eq!(state.services[0].task_template, first);
     let front = object("Service", "front", "spec: {selector: {new: x}, ports: [{port: 80}]}");
-    let changes = apply(&mut state, &front);
-    assert!(balancer(&state).selects(&state.services[0].task_template));
-    assert!(changes.warnings[0].to_string().contains("replaced, because Service/front"));
+    apply(&mut state, &front);
+    assert!(selects(&state, &state.services[0]));
+    assert_eq!(state.services[0].task_template, first);
     apply(&mut state, &pod("labels: {old: x}"));
-    assert!(!balancer(&state).selects(&state.services[0].task_template));
+    assert!(!selects(&state, &state.services[0]));
 }
 
 #[test]
@@ -237,13 +238,6 @@ fn a_changed_config_map_or_secret_does_not_run_a_job_again() {
         apply(&mut state, &(values("one") + &job.replace("image: a", uses)));
         assert_eq!(apply(&mut state, &values("two")).services.len(), changed);
     }
-}
-
-#[test]
-fn a_stateful_set_is_warned_about_its_start_order_only_once() {
-    let (set, mut state) = (web("", "").replace("Deployment", "StatefulSet"), State::default());
-    assert_eq!(apply(&mut state, &set).warnings[0].path, "spec.podManagementPolicy");
-    assert_eq!(apply(&mut state, &with_spec(&set, "replicas: 3")).warnings, []);
 }
 
 #[test]

@@ -100,7 +100,7 @@ fn native_changes_are_shown_and_can_be_applied_without_new_pods() {
     container.program.env.extend(["SET", "NEW"].map(|it| (it.to_owned(), "z".to_owned())));
     let (live, shown) = (task.clone(), revisions(&state).remove(1).template);
     let want = json!({
-        "name": "main", "image": "app:2", "args": ["b", "$$$$"], "envFrom": [{"configMapRef": {"name": "map"}}],
+        "name": "main", "image": "app:2", "args": ["b", "$$"], "envFrom": [{"configMapRef": {"name": "map"}}],
         "env": [{"name": "KEPT", "value": "$(A)"}, {"name": "SET", "value": "z"}, {"name": "NEW", "value": "z"}],
         "resources": {"limits": {"memory": "64Mi"}, "requests": {"cpu": "250m", "memory": "0"}},
     });

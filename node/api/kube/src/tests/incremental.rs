@@ -65,7 +65,7 @@ fn a_write_is_outdated_only_by_what_it_depends_on() {
         !holds(&pods, &pods.replace("Deployment", "ReplicaSet")),
         "both need the service `shop`"
     );
-    assert!(!holds(&pods, &settings.replace("A: a", "A: b")));
+    assert!(holds(&pods, &settings.replace("A: a", "A: b")), "the node reads the values");
     assert!(
         !holds(&pods, &front) && !holds(&front, &pods),
         "each would miss the other's named port"

@@ -32,7 +32,7 @@ pub(crate) fn prepare(kind: &str, object: &mut Value) -> Result<(), Error> {
         check(hook, &path, &mut causes);
         causes.extend(check_client(&hook["clientConfig"], &format!("{path}.clientConfig")));
         if names.contains(&hook["name"]) {
-            causes.push(Cause::duplicate(&format!("{path}.name"), &hook["name"]));
+            causes.push(Cause::duplicate(format!("{path}.name"), &hook["name"]));
         }
         names.push(hook["name"].clone());
     }
@@ -75,7 +75,7 @@ fn choice(path: &str, value: &Value, all: &[&str]) -> Option<Cause> {
 
 fn check(hook: &Value, path: &str, causes: &mut Vec<Cause>) {
     let at = |field: &str| format!("{path}.{field}");
-    let invalid = |field: &str, why: &str| Cause::invalid(&at(field), &hook[field], why);
+    let invalid = |field: &str, why: &str| Cause::invalid(at(field), &hook[field], why);
     if hook["name"].as_str().is_none_or(|it| it.split('.').count() < 3) {
         let why = "should be a domain with at least three segments separated by dots";
         causes.push(invalid("name", why));
@@ -83,7 +83,7 @@ fn check(hook: &Value, path: &str, causes: &mut Vec<Cause>) {
     for (index, rule) in items(&hook["rules"]).iter().enumerate() {
         let at = |field: &str| at(&format!("rules[{index}].{field}"));
         for field in ["operations", "apiGroups", "apiVersions", "resources"] {
-            causes.extend(items(&rule[field]).is_empty().then(|| Cause::required(&at(field), "")));
+            causes.extend(items(&rule[field]).is_empty().then(|| Cause::required(at(field), "")));
         }
         for (index, it) in items(&rule["operations"]).iter().enumerate() {
             causes.extend(choice(&at(&format!("operations[{index}]")), it, OPERATIONS));
@@ -94,7 +94,7 @@ fn check(hook: &Value, path: &str, causes: &mut Vec<Cause>) {
         causes.extend(choice(&at(field), &hook[field], all));
     }
     if hook["sideEffects"].is_null() {
-        causes.push(Cause::required(&at("sideEffects"), "must specify one of None, NoneOnDryRun"));
+        causes.push(Cause::required(at("sideEffects"), "must specify one of None, NoneOnDryRun"));
     }
     if !matches!(hook["timeoutSeconds"].as_u64(), Some(1..=30)) {
         causes
@@ -117,7 +117,7 @@ fn check(hook: &Value, path: &str, causes: &mut Vec<Cause>) {
     }
     let field = "admissionReviewVersions";
     if !items(&hook[field]).iter().any(|it| VERSIONS.iter().any(|known| it == known)) {
-        causes.push(Cause::required(&at(field), "must specify one of v1, v1beta1"));
+        causes.push(Cause::required(at(field), "must specify one of v1, v1beta1"));
     }
 }
 
@@ -137,5 +137,5 @@ fn check_client(config: &Value, path: &str) -> Option<Cause> {
         }
         Ok(_) => return None,
     };
-    Some(Cause::invalid(&format!("{path}.{field}"), &config[field], why))
+    Some(Cause::invalid(format!("{path}.{field}"), &config[field], why))
 }

@@ -17,6 +17,7 @@ use swarm_model::id::TaskId;
 use swarm_model::node::Reachability;
 use swarm_model::task_state::ObservedState;
 use swarm_model::units::Timestamp;
+use swarm_model::view::View;
 use swarm_native::types::{LogEntry, TaskEntry};
 use swarm_node::clock::SystemClock;
 use tokio::time::sleep;
@@ -136,7 +137,7 @@ pub(crate) async fn read(
     path.extend(window.since.map(|since| format!("&since={since}")));
     let all = if query.follow {
         // The first line may never come, so the response cannot wait for it.
-        check_node(node, task)?;
+        check_node(&node.0.backend().view(), task)?;
         entries(node, &path).await?
     } else {
         let all = entries(node, &path).await?;
@@ -161,7 +162,7 @@ async fn of_container(
     if pod.task.node.is_none() {
         return Ok(futures::stream::empty().boxed());
     }
-    check_node(node, task)?;
+    check_node(&node.0.backend().view(), task)?;
     let mut path =
         format!("/v1/tasks/{task}/logs?container={name}&follow={follow}&previous={previous}");
     path.extend(tail.map(|it| format!("&tail={it}")));
@@ -177,8 +178,7 @@ async fn entries(node: &Node, path: &str) -> Result<BoxStream<'static, LogEntry>
 }
 
 /// Fails if the node of `task` is down.
-fn check_node(node: &Node, task: TaskId) -> Result<(), Error> {
-    let view = node.0.backend().view();
+fn check_node(view: &View, task: TaskId) -> Result<(), Error> {
     let host = view.tasks.get(&task).and_then(|it| view.nodes.get(&it.node?));
     let down = host.filter(|it| it.status.reachability == Reachability::Down);
     down.map_or(Ok(()), |it| Err(unreadable(&it.description.hostname, "it is down")))
@@ -278,7 +278,7 @@ mod tests {
     #[test]
     fn a_log_on_a_down_node_cannot_be_followed() {
         let snapshot = with_down_node("DaemonSet", ServiceMode::Global {});
-        assert!(check_node(&snapshot, snapshot.tasks[0].task.id).is_err());
-        assert!(check_node(&snapshot, snapshot.tasks[1].task.id).is_ok());
+        assert!(check_node(&snapshot.view, snapshot.tasks[0].task.id).is_err());
+        assert!(check_node(&snapshot.view, snapshot.tasks[1].task.id).is_ok());
     }
 }

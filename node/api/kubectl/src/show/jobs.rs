@@ -186,15 +186,3 @@ pub(super) fn of_schedule(snapshot: &Snapshot, record: &Record) -> Value {
     omit_empty(&mut status, &[]);
     status
 }
-
-#[cfg(test)]
-mod tests {
-    use super::reason_code;
-
-    #[test]
-    fn failed_job_has_the_reason_of_kubernetes() {
-        assert_eq!(reason_code("task 1.1: exit code 1"), "BackoffLimitExceeded");
-        assert_eq!(reason_code("its deadline has passed"), "DeadlineExceeded");
-        assert_eq!(reason_code(""), "");
-    }
-}

@@ -34,7 +34,7 @@ pub(super) fn container(
         !crashing.is_empty() && status.health.as_ref().is_some_and(|it| it.status.is_passing());
     let (state, ready) = if is_init {
         (states.init, states.is_initialized)
-    } else if crashing.iter().any(|it| *it == name) {
+    } else if crashing.contains(&name) {
         (waiting("CrashLoopBackOff", "has crashed or cannot start: see its logs"), false)
     } else {
         (states.main, task.takes_work() || others_run)

@@ -44,6 +44,7 @@ pub(crate) fn with_down_node(kind: &str, mode: ServiceMode) -> Snapshot {
         node.status.reachability =
             if number == 1 { Reachability::Down } else { Reachability::Ready };
         tasks.push(task(&service, node.id));
+        view.put_task(task(&service, node.id).task);
         view.nodes.insert(node.id, Arc::new(node));
     }
     let record = |json: Value, index: Option<usize>| {

@@ -5,10 +5,8 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::kubernetes::{config_map, deployment};
+use super::kubernetes::deployment;
 use super::world::{User, service};
-
-const MAPS: &str = "POST /api/v1/namespaces/shop/configmaps";
 
 /// Root, and an editor of the tenant `shop`. The tenant `blog` has the object `private` of each kind.
 async fn tenants() -> (User, User) {
@@ -67,9 +65,15 @@ async fn a_workload_that_waits_gets_no_rights_from_the_user_who_releases_it() {
     let mut workload = deployment("web");
     let container = &mut workload["spec"]["template"]["spec"]["containers"][0];
     container["securityContext"] = json!({"privileged": true});
-    container["envFrom"] = json!([{"configMapRef": {"name": "later"}}]);
+    container["volumeMounts"] = json!([{"name": "v", "mountPath": "/v"}]);
+    workload["spec"]["template"]["spec"]["volumes"] =
+        json!([{"name": "v", "persistentVolumeClaim": {"claimName": "later"}}]);
     editor.ok("POST /apis/apps/v1/namespaces/shop/deployments", &workload).await;
-    root.refused(MAPS, &config_map("later"), "Privileged").await;
+    let claim = json!({
+        "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "later"},
+        "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}},
+    });
+    root.refused("POST /api/v1/namespaces/shop/persistentvolumeclaims", &claim, "Privileged").await;
     assert_eq!(editor.get("/v1/services").await, json!([]));
 }
 
@@ -88,9 +92,13 @@ async fn state_writes_and_streams_are_limited() {
     }
     editor.refused("POST /v1/configs/create", &config(316, 333_000), "exceeded quota").await;
     let mut streams = Vec::new();
+    let watch = "GET /api/v1/namespaces/shop/pods?watch=true";
+    for _ in 0..384 {
+        streams.push(editor.open(watch, &Value::Null).await);
+    }
+    editor.refused(watch, &Value::Null, "429").await;
     for _ in 0..128 {
-        streams
-            .push(editor.open("GET /api/v1/namespaces/shop/pods?watch=true", &Value::Null).await);
+        streams.push(editor.open("GET /v1/events", &Value::Null).await);
     }
     editor.refused("GET /v1/services", &Value::Null, "429").await;
     root.user("other", &["editor blog"]).await.get("/v1/services").await;
