@@ -37,6 +37,7 @@ pub fn of_json(key: &Key, object: &serde_json::Value) -> BTreeSet<String> {
         owners.filter_map(|it| Some([OWNED_BY, it["uid"].as_str()?].concat())).collect();
     links.extend(metadata["deletionTimestamp"].is_string().then(|| TERMINATING.to_owned()));
     links.insert(inside(&key.namespace));
+    links.extend(object.is_object().then(|| ADMITTED.to_owned()));
     links
 }
 
@@ -173,4 +174,12 @@ pub(crate) fn of(root: &Cursor<'_>, resources: &Resources) -> BTreeSet<String> {
         _ => {}
     }
     links
+}
+
+/// The link of the records that have passed the write pipeline of version 0.10.0 or later.
+const ADMITTED: &str = "admitted";
+
+/// Whether a version before 0.10.0 has stored the record.
+pub fn is_former(spec: &swarm_model::resource::ResourceSpec) -> bool {
+    !spec.links.iter().any(|it| it == ADMITTED || it == PROVIDED)
 }

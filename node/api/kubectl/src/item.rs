@@ -43,9 +43,7 @@ impl Item {
         };
         let (metadata, mut text) = (text.len() - rest.len(), text.clone());
         // Before 0.10.0, each object has its version as its generation: see show/former.rs.
-        if ["managedFields", "generation"].iter().all(|it| member(rest, it).is_none())
-            && !swarm_kube::links::is_provided(&resource.spec)
-        {
+        if swarm_kube::links::is_former(&resource.spec) && member(rest, "generation").is_none() {
             let (head, tail) = text.split_at(metadata + 1);
             text = format!(r#"{head}"generation":{},{tail}"#, resource.meta.version.0).into();
         }

@@ -6,12 +6,12 @@ use super::{jobs, workload};
 use crate::snapshot::{Record, Snapshot};
 use crate::stored::{items, set, set_meta};
 
-/// Gives the rendered `object` its former fields, if `record` has none of the metadata that later versions store.
+/// Gives the rendered `object` its former fields, if `record` is that old.
 pub(super) fn restore(snapshot: &Snapshot, record: &Record, object: &mut Value) -> Option<()> {
-    let metadata = &record.object.json["metadata"];
-    let is_provided =
-        swarm_kube::links::is_provided(&snapshot.view.resources.get(&record.key())?.spec);
-    if is_provided || !metadata["generation"].is_null() || !metadata["managedFields"].is_null() {
+    let stored = &snapshot.view.resources.get(&record.key())?.spec;
+    if !swarm_kube::links::is_former(stored)
+        || !record.object.json["metadata"]["generation"].is_null()
+    {
         return None;
     }
     set_meta(object, "generation", record.meta.version.0.into());
