@@ -117,7 +117,9 @@ async fn dispatch(call: Call, target: Target) -> Result<Reply, Error> {
         (_, "status") if target.resource.has_status() => {}
         (_, "") | ("Namespace", "finalize") => {}
         _ => {
-            return Err(discovery::not_found(&Vec::from_iter(call.path.iter().map(String::as_str))));
+            return Err(discovery::not_found(&Vec::from_iter(
+                call.path.iter().map(String::as_str),
+            )));
         }
     }
     if is_read {
