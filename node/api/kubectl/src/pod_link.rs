@@ -22,6 +22,7 @@ use crate::reply::Error;
 use crate::resource::Target;
 use crate::show;
 use crate::snapshot::Snapshot;
+use crate::stored::items;
 
 /// The number of pods that are tried for one connection, and the time that each has to accept it.
 const TRIES_MAX: usize = 3;
@@ -44,10 +45,6 @@ async fn object(node: &Node, target: Target) -> Result<Value, Error> {
     show::find(&snapshot, &target).ok_or_else(|| target.not_found())
 }
 
-fn list(value: &Value) -> &[Value] {
-    value.as_array().map_or(&[], Vec::as_slice)
-}
-
 /// Connects to a ready pod of a Service. `port` is the number or the name of a port of the Service.
 pub(crate) async fn to_service(
     node: &Node,
@@ -59,15 +56,15 @@ pub(crate) async fn to_service(
     let endpoints = object(node, target(namespace, "endpoints", name)).boxed().await;
     let endpoints = endpoints.unwrap_or_default();
     let name_of = |port: &Value| port["name"].as_str().unwrap_or_default().to_owned();
-    let mut ports = list(&service["spec"]["ports"]).iter();
+    let mut ports = items(&service["spec"]["ports"]).iter();
     let port =
         ports.find(|it| it["port"].as_u64() == port.parse().ok()).map_or(port.into(), name_of);
     let mut pods = Vec::new();
-    for subset in list(&endpoints["subsets"]) {
-        let number = list(&subset["ports"]).iter().find(|it| name_of(it) == port);
+    for subset in items(&endpoints["subsets"]) {
+        let number = items(&subset["ports"]).iter().find(|it| name_of(it) == port);
         let number = number.and_then(|it| u16::try_from(it["port"].as_u64()?).ok());
         // Only pods of the Service's namespace count, so written Endpoints lead nowhere else.
-        let names = list(&subset["addresses"]).iter().map(|it| it["targetRef"]["name"].as_str());
+        let names = items(&subset["addresses"]).iter().map(|it| it["targetRef"]["name"].as_str());
         pods.extend(names.filter_map(|it| it.zip(number)));
     }
     let mut failure = unavailable(format!("no endpoints available for service {name:?}"));
@@ -88,7 +85,7 @@ pub(crate) async fn to_pod(
     port: Option<u16>,
 ) -> Result<Link, Error> {
     let pod = Located::require(node, &target(namespace, "pods", name)).await?;
-    let first = list(&pod.object["spec"]["containers"])
+    let first = items(&pod.object["spec"]["containers"])
         .iter()
         .find_map(|it| u16::try_from(it["ports"][0]["containerPort"].as_u64()?).ok());
     let ask = ForwardAsk { task: pod.running()?, port: port.or(first).unwrap_or(80) };

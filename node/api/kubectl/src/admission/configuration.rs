@@ -3,12 +3,13 @@
 use serde_json::{Value, json};
 
 use super::client::url_of;
-use super::hook::{MUTATING, VALIDATING, items};
+use super::hook::{MUTATING, VALIDATING};
 use super::question::VERSIONS;
 use crate::cel::{Program, Unusable};
 use crate::invalid::{self, Cause};
 use crate::reply::Error;
 use crate::resource::{Resource, Target};
+use crate::stored::items;
 
 /// Fields of a webhook, and their possible values.
 const CHOICES: [(&str, &[&str]); 4] = [

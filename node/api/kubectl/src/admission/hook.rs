@@ -11,6 +11,7 @@ use swarm_model::view::View;
 
 use super::review::Review;
 use crate::resource::Resource;
+use crate::stored::items;
 
 pub(super) const MUTATING: &str = "MutatingWebhookConfiguration";
 pub(super) const VALIDATING: &str = "ValidatingWebhookConfiguration";
@@ -24,11 +25,6 @@ pub(super) struct Hook {
     /// The entry of the configuration, with its defaults.
     pub(super) settings: Arc<Value>,
     pub(super) is_mutating: bool,
-}
-
-/// The items of a list; none for any other value.
-pub(super) fn items(list: &Value) -> &[Value] {
-    list.as_array().map_or(&[], Vec::as_slice)
 }
 
 /// The whole state: webhooks also apply to callers who cannot see them.

@@ -9,9 +9,10 @@ use ring::rand::{SecureRandom as _, SystemRandom};
 use serde_json::{Value, json};
 
 use super::client::call;
-use super::hook::{Hook, items};
+use super::hook::Hook;
 use super::review::Review;
 use crate::reply::Error;
+use crate::stored::items;
 use crate::versions::convert_all;
 
 /// The versions of `AdmissionReview`.
