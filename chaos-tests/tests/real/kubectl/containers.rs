@@ -102,6 +102,8 @@ fn a_native_pod_of_a_tenant_restarts_in_place(node: &Node) -> Result<()> {
         "^pre run run$",
     )?;
     node.says("swarm -n shop exec -c side own.1 busybox cat /proc/self/uid_map", " 65536$")?;
+    // A rollback needs a version that the leader has seen running.
+    node.soon_says("swarm -n shop service ls", " 1/1")?;
     node.refuses("swarm -n shop service update --entrypoint /missing own", "roll")?;
     for (settings, reason) in [
         ("Processes: host", "the node's processes"),
