@@ -129,11 +129,11 @@ mod tests {
     use swarm_model::autoscale::Autoscale;
     use swarm_model::cluster::LimitedToken;
     use swarm_model::command::Op;
+    use swarm_model::companion::CompanionSpec;
     use swarm_model::edit::Edit;
     use swarm_model::fuzz::sample;
     use swarm_model::id::{NodeId, ObjectId, RequestId, SealingKeyId, ServiceId, TokenId};
     use swarm_model::kind::Kind;
-    use swarm_model::lifecycle::{Hook, Sidecar};
     use swarm_model::meta::Version;
     use swarm_model::node::Role;
     use swarm_model::plan::Change;
@@ -311,7 +311,7 @@ mod tests {
     #[test]
     fn hooks_sidecars_and_dependencies_use_format_2() {
         assert_eq!(create(&|spec| spec.depends_on = "db".parse().into_iter().collect()), 2);
-        let scale = Autoscale { min: 1, max: 9, cpu_percent: 70, window_ms: 0 };
+        let scale = Autoscale { min: 1, max: 9, cpu_percent: 70, window_ms: 0, rules: None };
         assert_eq!(create(&|spec| spec.autoscale = Some(scale)), 2);
         let around = |change: &dyn Fn(&mut Program)| {
             create(&move |spec| {
@@ -319,13 +319,16 @@ mod tests {
                 change(process);
             })
         };
-        let hook = || Some(Hook::new(vec!["x".to_owned()], 1));
-        assert_eq!(around(&|process| process.pre = hook()), 2);
-        assert_eq!(around(&|process| process.post = hook()), 2);
+        let words = || vec!["x".to_owned()];
+        assert_eq!(around(&|process| process.pre = Some(CompanionSpec::pre(words(), 1).into())), 2);
+        assert_eq!(
+            around(&|process| process.post = Some(CompanionSpec::post(words(), 1).into())),
+            2
+        );
         assert_eq!(
             around(&|process| {
                 let (name, command) = ("a".parse().expect("a valid name"), vec!["x".to_owned()]);
-                process.sidecars = vec![Sidecar::new(name, command)];
+                process.sidecars = vec![CompanionSpec::sidecar(name, command)];
             }),
             2
         );

@@ -8,7 +8,8 @@ use std::path::PathBuf;
 use anyhow::{Context as _, Result, ensure};
 use swarm_chaos::invariants::{no_orphans, programs, removed_services_are_gone, sidecars};
 use swarm_chaos::real::{Cluster, Output, Swarm, processes, spec, wait_until};
-use swarm_model::lifecycle::{Hook, PRE_RUNS};
+use swarm_model::companion::CompanionSpec;
+use swarm_model::lifecycle::PRE_RUNS;
 use swarm_model::service::ServiceSpec;
 use swarm_model::task_state::ObservedState;
 use swarm_model::update::{FailureAction, UpdatePolicy};
@@ -16,16 +17,17 @@ use swarm_native::types::TaskEntry;
 
 use crate::support::{SOON, create, fails, runs, sees, turns_back};
 
-fn shell(script: &str) -> Option<Hook> {
+fn shell(script: &str) -> Option<Vec<String>> {
     let command = ["/bin/sh", "-c", script].map(str::to_owned).to_vec();
-    Some(Hook::new(command, 60_000))
+    Some(command)
 }
 
 /// A service with one program that keeps running, and hooks.
-fn hooked(pre: Option<Hook>, post: Option<Hook>) -> Result<ServiceSpec> {
+fn hooked(pre: Option<Vec<String>>, post: Option<Vec<String>>) -> Result<ServiceSpec> {
     let mut spec = spec::service("web", 1, &spec::STAYS)?;
     let process = spec.task_template.runtime.program_mut();
-    (process.pre, process.post) = (pre, post);
+    process.pre = pre.map(|it| CompanionSpec::pre(it, 60_000).into());
+    process.post = post.map(|it| CompanionSpec::post(it, 60_000).into());
     Ok(spec)
 }
 
@@ -63,7 +65,7 @@ async fn a_version_whose_hook_fails_is_rolled_back_while_the_old_one_runs() -> R
 
 /// A hook that creates a file when it starts, and exits once a second file exists. Returns the hook and both
 /// paths.
-fn gate(cluster: &Cluster) -> (Option<Hook>, PathBuf, PathBuf) {
+fn gate(cluster: &Cluster) -> (Option<Vec<String>>, PathBuf, PathBuf) {
     let [begun, go] = ["begun", "go"].map(|name| cluster.scratch().join(name));
     let script = format!(
         "echo x >> {}; while ! [ -e {} ]; do sleep 0.05; done",

@@ -2,15 +2,14 @@
 //!
 //! Nothing here is checked against this machine. [`TaskRuntime::prepare`](super::TaskRuntime) makes those checks.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::Bytes;
 use swarm_model::id::TaskId;
-use swarm_model::lifecycle::{Hook, Sidecar};
-use swarm_model::name::Name;
+use swarm_model::lifecycle::HOOK_TIME_MAX_MS;
 use swarm_model::port::Port;
 use swarm_model::resources::Limits;
 use swarm_model::runtime::{Namespace, Signal};
@@ -65,13 +64,13 @@ pub struct Launch {
     /// compares it.
     pub files_version: String,
     /// Init containers. They run one after the other, before the pre hook. Each init container has to succeed.
-    pub inits: Vec<Sidecar>,
+    pub inits: Vec<Companion>,
     /// Runs before the program.
-    pub pre: Option<Hook>,
+    pub pre: Option<Companion>,
     /// Runs after the program.
-    pub post: Option<Hook>,
+    pub post: Option<Companion>,
     /// Programs that run beside the main program, and are restarted when they exit.
-    pub sidecars: Vec<Sidecar>,
+    pub sidecars: Vec<Companion>,
     /// The signal that stops the program.
     pub stop_signal: Signal,
     /// Time between the stop signal and SIGKILL.
@@ -85,36 +84,44 @@ pub struct Launch {
     /// inside it: users, programs and directories are looked up in the image. Configs with a relative path are
     /// placed below `/`, and secrets with a relative path below `/run/secrets`.
     pub container: Option<Container>,
-    /// The containers of hooks and sidecars that have their own images.
-    pub companions: BTreeMap<Beside, Companion>,
 }
 
-/// A program that runs in addition to the task's main program.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Beside {
-    /// The pre hook.
-    Pre,
-    /// The post hook.
-    Post,
-    /// A sidecar, or one of [`Launch::inits`].
-    Sidecar(Name),
+/// A program that shares the supervisor of its task's first program: an init container, a hook or a sidecar.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Companion {
+    /// The name under which a sidecar or an init container logs and is entered. It must be a valid file name.
+    pub name: String,
+    /// Program and arguments.
+    pub command: Vec<String>,
+    /// Time limit of a hook or an init container.
+    pub timeout_ms: u64,
+    /// Its own container. With `None`, it runs where the first program does.
+    pub container: Option<Box<CompanionContainer>>,
 }
 
-impl fmt::Display for Beside {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Pre => f.pad("pre"),
-            Self::Post => f.pad("post"),
-            Self::Sidecar(name) => write!(f, "sidecar-{name}"),
-        }
+impl Companion {
+    /// A companion with the longest time limit.
+    pub fn new(name: &str, command: Vec<String>) -> Self {
+        Self { name: name.to_owned(), command, timeout_ms: HOOK_TIME_MAX_MS, container: None }
+    }
+
+    /// A hook, which needs no name.
+    pub fn hook(command: Vec<String>, timeout_ms: u64) -> Self {
+        Self { timeout_ms, ..Self::new("", command) }
+    }
+
+    /// This companion in its own container.
+    #[must_use]
+    pub fn inside(self, container: CompanionContainer) -> Self {
+        Self { container: Some(Box::new(container)), ..self }
     }
 }
 
-/// The container of a hook or sidecar that has its own image. A companion has the same isolation as the task's
+/// The container of a companion that has its own image. The companion has the same isolation as the task's
 /// container, and shares that container's host name, network, IPC namespace, configs, secrets, bind mounts and
 /// volumes. A companion has its own root file system, processes and tmpfs mounts, but shares `/dev/shm`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Companion {
+pub struct CompanionContainer {
     /// The name of the image, as in [`Container::image`].
     pub image: Option<String>,
     /// Directories with the unpacked layers of the image, the top layer first.
@@ -155,6 +162,23 @@ impl Launch {
             confinement.tenant.filter(|_| !has_host_ids).map(|it| it.first_id());
     }
 
+    /// The containers of the companions.
+    pub fn other_containers(&self) -> impl Iterator<Item = &CompanionContainer> {
+        let all = self.inits.iter().chain(&self.pre).chain(&self.sidecars).chain(&self.post);
+        all.filter_map(|it| it.container.as_deref())
+    }
+
+    /// The same as [`Self::other_containers`], but mutable.
+    pub fn other_containers_mut(&mut self) -> impl Iterator<Item = &mut CompanionContainer> {
+        let all = self
+            .inits
+            .iter_mut()
+            .chain(&mut self.pre)
+            .chain(&mut self.sidecars)
+            .chain(&mut self.post);
+        all.filter_map(|it| it.container.as_deref_mut())
+    }
+
     /// Whether anything runs before the program.
     pub fn has_pre(&self) -> bool {
         self.pre.is_some() || !self.inits.is_empty()
@@ -189,7 +213,6 @@ impl Launch {
             log: LogLimits::default(),
             input: Input::Closed,
             container: None,
-            companions: BTreeMap::new(),
         }
     }
 }

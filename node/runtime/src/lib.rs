@@ -55,10 +55,11 @@ pub use exec::{Entrance, Errand, ExecInput, ExecOutput, ExecRequest, ExecSession
 pub use failure::Failure;
 pub use fallback::Fallback;
 pub use interface::{Interface, MAC_VARIABLE, parse_mac};
-pub use launch::{Beside, Companion, ConfigFile, FileDirs, Launch};
+pub use launch::{Companion, CompanionContainer, ConfigFile, FileDirs, Launch};
 pub use mock::{Behaviour, Condition, MockEvent, MockEventKind, MockRuntime};
 pub use outcome::{Adopted, AdoptedState, Exit, HookEnd, PodRecord, SidecarRun, Started};
 pub use probe::{Answer, ProbeStream, probe_over};
+pub use process::freeze::{Freeze, Writer};
 pub use process::{ProcessConfig, ProcessRuntime};
 pub use registry::Registry;
 pub use sample::{Counters, Detail, MemoryUse, ProcessSample, Samples, TaskCounters};
@@ -163,6 +164,18 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
     ) -> BoxFuture<'static, Result<bool, Failure>> {
         let (_wanted, runtime) = ((task, is_paused), self.name());
         Box::pin(async move { Err(Failure::Unsupported { what: "pause", runtime }) })
+    }
+
+    /// The runs that can write to one of `dirs`.
+    ///
+    /// # Errors
+    /// When the record of a run cannot be read.
+    fn writers(
+        &self,
+        dirs: Vec<std::path::PathBuf>,
+    ) -> BoxFuture<'static, Result<Vec<Writer>, Failure>> {
+        let _unused = dirs;
+        Box::pin(async { Ok(Vec::new()) })
     }
 
     /// The subset of `tasks` that is paused.

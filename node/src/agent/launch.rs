@@ -9,7 +9,6 @@ use swarm_model::companion::CompanionSpec;
 use swarm_model::config::Data;
 use swarm_model::container::ContainerSpec;
 use swarm_model::id::{NodeId, ObjectId};
-use swarm_model::lifecycle::{Hook, Sidecar};
 use swarm_model::mount::{Mount, MountSource};
 use swarm_model::port::Protocol;
 use swarm_model::probe::{Check, Probe};
@@ -24,7 +23,7 @@ use super::probe::Probes;
 use super::record::Record;
 use crate::proxy;
 use crate::standalone_options::{MAC_ADDRESS, StandaloneOptions};
-use swarm_runtime::{ConfigFile, FileDirs, Interface, Launch, Source, TaskRuntime};
+use swarm_runtime::{Companion, ConfigFile, FileDirs, Interface, Launch, Source, TaskRuntime};
 use swarm_state::store::SecretVersion;
 
 /// The contents of an assignment's configs.
@@ -169,12 +168,14 @@ pub(super) fn launch(record: &Record, here: &Here<'_>) -> Result<Launch, templat
     let context = context(assignment, here);
     let expand = |text: &String| template::expand(text, &context);
     let words = |command: &Vec<String>| command.iter().map(expand).collect::<Result<Vec<_>, _>>();
-    let hook = |hook: &Option<Hook>| {
-        let expanded = |hook: &Hook| Ok(Hook { command: words(&hook.command)?, ..hook.clone() });
-        hook.as_ref().map(expanded).transpose()
+    // The other companions are added together with their images.
+    let companion = |it: &CompanionSpec| {
+        let new = Companion::new(it.name.as_str(), words(&it.command)?);
+        Ok::<_, template::Error>(Companion {
+            timeout_ms: it.lifecycle.timeout_ms.unwrap_or(new.timeout_ms),
+            ..new
+        })
     };
-    let sidecar =
-        |sidecar: &Sidecar| Ok(Sidecar { command: words(&sidecar.command)?, ..sidecar.clone() });
     let files = process.configs.iter().map(|reference| ConfigFile {
         path: reference.target.clone(),
         content: configs
@@ -211,16 +212,15 @@ pub(super) fn launch(record: &Record, here: &Here<'_>) -> Result<Launch, templat
         secrets: Vec::new(),
         files_version: files_version(assignment),
         inits: Vec::new(),
-        pre: hook(&process.pre)?,
-        post: hook(&process.post)?,
-        sidecars: process.sidecars.iter().map(sidecar).collect::<Result<_, _>>()?,
+        pre: process.pre.as_deref().map(companion).transpose()?,
+        post: process.post.as_deref().map(companion).transpose()?,
+        sidecars: process.sidecars.iter().map(companion).collect::<Result<_, _>>()?,
         stop_signal: assignment.template.stop_signal,
         stop_grace: Duration::from_millis(assignment.template.stop_grace_ms),
         is_restart: false,
         log: log_limits(&assignment.template),
         input: input(&assignment.template),
         container: container.transpose()?,
-        companions: BTreeMap::new(),
     })
 }
 
@@ -538,18 +538,17 @@ mod tests {
     #[test]
     fn templates_in_commands_of_hooks_and_sidecars_are_expanded() {
         let command = words(&["tell", "{{.Service.Name}}.{{.Task.Slot}}"]);
-        let hook = Some(Hook::new(command.clone(), 7));
-        let sidecar = Sidecar::new("tail".parse().expect("a valid name"), command);
         let process = Program {
-            pre: hook.clone(),
-            post: hook,
-            sidecars: vec![sidecar],
+            pre: Some(CompanionSpec::pre(command.clone(), 7).into()),
+            post: Some(CompanionSpec::post(command.clone(), 7).into()),
+            sidecars: vec![CompanionSpec::sidecar("tail".parse().expect("a valid name"), command)],
             ..Program::default()
         };
         let made = launch(&record(process), &here()).expect("valid");
         let expect = words(&["tell", "web.3"]);
-        let hook = Some(Hook::new(expect.clone(), 7));
-        assert_eq!((&made.pre, &made.post), (&hook, &hook));
+        for hook in [made.pre, made.post] {
+            assert_eq!(hook.map(|it| (it.command, it.timeout_ms)), Some((expect.clone(), 7)));
+        }
         assert_eq!((made.sidecars[0].name.as_str(), &made.sidecars[0].command), ("tail", &expect));
     }
 

@@ -132,7 +132,7 @@ impl TaskActor {
             && container.pod.is_none()
             && matches!(end.state, ObservedState::Failed | ObservedState::Rejected)
         {
-            let beside = self.launch.companions.values().flat_map(|companion| &companion.layers);
+            let beside = self.launch.other_containers().flat_map(|companion| &companion.layers);
             images.suspect(container.layers.iter().chain(beside).cloned().collect());
         }
         let end = self.with_quota_reason(end);

@@ -129,7 +129,7 @@ impl Files {
 pub(super) fn advertise(address: SocketAddrV4, launch: &mut Launch) {
     let (host, port) = (address.ip().to_string(), address.port().to_string());
     let (url, protocol) = (format!("tcp://{address}"), "tcp".to_owned());
-    for env in launch.companions.values_mut().map(|it| &mut it.env).chain([&mut launch.env]) {
+    let complete = |env: &mut Vec<(String, String)>| {
         for (end, value) in [
             ("SERVICE_HOST", &host),
             ("SERVICE_PORT", &port),
@@ -145,12 +145,13 @@ pub(super) fn advertise(address: SocketAddrV4, launch: &mut Launch) {
                 env.push((name, value.clone()));
             }
         }
-    }
+    };
+    complete(&mut launch.env);
+    launch.other_containers_mut().for_each(|it| complete(&mut it.env));
     let hosts = HOSTS.map(|name| (name.to_owned(), (*address.ip()).into()));
     launch.container.iter_mut().for_each(|it| it.hosts.extend(hosts.clone()));
     launch
-        .companions
-        .values_mut()
+        .other_containers_mut()
         .flat_map(|it| &mut it.own)
         .for_each(|it| it.hosts.extend(hosts.clone()));
 }

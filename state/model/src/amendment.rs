@@ -9,6 +9,7 @@ use crate::encoding::{Format, encode};
 use crate::id::{NodeId, ServiceId, TaskId};
 use crate::meta::Version;
 use crate::slot::Slot;
+use crate::slot_volume::SlotVolumeSpec;
 
 /// Size limit for the amendment of a task, and for the notes of a node, in bytes.
 pub const AMENDMENT_BYTES_MAX: usize = 256 * 1024;
@@ -20,7 +21,7 @@ pub const RUN: &str = "{{.Task.Run}}";
 /// Values that replace those of the template. `None` removes a key.
 pub type Overrides = BTreeMap<String, Option<String>>;
 
-/// The labels and annotations that a service gives to its current tasks. A change replaces no task.
+/// The labels, annotations and images that a service gives to its current tasks. A change replaces no task.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase", default)]
@@ -29,18 +30,23 @@ pub struct TaskMetadata {
     pub labels: BTreeMap<String, Option<String>>,
     /// Annotations, which the task can read.
     pub annotations: BTreeMap<String, Option<String>>,
+    /// Images that replace those of a pod's template, by container. A change restarts that container in place.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub images: BTreeMap<String, String>,
 }
 
 impl TaskMetadata {
     /// Whether it changes nothing.
     pub fn is_empty(&self) -> bool {
-        self.labels.is_empty() && self.annotations.is_empty()
+        self.labels.is_empty() && self.annotations.is_empty() && self.images.is_empty()
     }
 
     /// The estimated size in bytes.
     pub(crate) fn weight(&self) -> usize {
         let all = self.labels.iter().chain(&self.annotations);
-        all.map(|(key, value)| 48 + key.len() + value.as_ref().map_or(0, String::len)).sum()
+        all.map(|(key, value)| 48 + key.len() + value.as_ref().map_or(0, String::len))
+            .sum::<usize>()
+            + crate::labels::weight(&self.images)
     }
 }
 
@@ -63,6 +69,11 @@ pub struct Amendment {
     pub notes: String,
     /// Containers that were added to the running task. Each runs once.
     pub guests: Vec<CompanionSpec>,
+    /// The storage that the task's slot had when the task got its node.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub volumes: Vec<SlotVolumeSpec>,
+    /// Images that replace those of a pod's template, by container.
+    pub images: BTreeMap<String, String>,
 }
 
 impl Amendment {
@@ -75,6 +86,9 @@ impl Amendment {
     pub fn follow(&mut self, old: &TaskMetadata, new: &TaskMetadata, slot: Slot) {
         let index = slot.number().saturating_sub(1).to_string();
         let run = slot.run().unwrap_or_default().to_string();
+        if old.images != new.images {
+            self.images.clone_from(&new.images);
+        }
         for (own, old, new) in [
             (&mut self.labels, &old.labels, &new.labels),
             (&mut self.annotations, &old.annotations, &new.annotations),

@@ -1,4 +1,5 @@
-//! Companions: additional containers of a task, each with its own image, environment, user and mounts.
+//! Companions: all programs of a task besides the first one. Hooks and sidecars are companions that inherit the
+//! settings of the first program. The others have their own image, environment, user and mounts.
 //!
 //! The mounts, configs and secrets of companions are in the same lists as the mounts, configs and secrets of the
 //! task's main program, so that the cluster tracks them in one place. An entry whose target path is below a
@@ -12,9 +13,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::image_name::validate_image;
 use crate::labels::weight;
-use crate::lifecycle::Sidecar;
+use crate::lifecycle::{HOOK_TIME_MAX_MS, SIDECARS_MAX, validate_command};
 use crate::name::Name;
-use crate::pod::Lifecycle;
+use crate::pod::{ContainerRole, Lifecycle};
 use crate::seccomp::Seccomp;
 use crate::spec_error::SpecError;
 use crate::template;
@@ -83,9 +84,105 @@ pub struct CompanionSpec {
     /// Role, probes, handlers and limits. Only for the containers of a pod.
     #[serde(default, skip_serializing_if = "Lifecycle::is_default")]
     pub lifecycle: Lifecycle,
+    /// Whether it is a hook or sidecar, which has the environment, privileges and mounts of the first program. Its
+    /// `command` replaces the entrypoint too, and an empty `image` stands for that of the task.
+    #[serde(skip)]
+    pub inherits: bool,
 }
 
 impl CompanionSpec {
+    /// A sidecar without an image of its own.
+    pub fn sidecar(name: Name, command: Vec<String>) -> Self {
+        Self {
+            name,
+            runs_first: false,
+            image: String::new(),
+            entrypoint: None,
+            command,
+            env: BTreeMap::new(),
+            user: None,
+            workdir: None,
+            read_only: false,
+            privileged: false,
+            capability_add: BTreeSet::new(),
+            capability_drop: BTreeSet::new(),
+            new_privileges: false,
+            seccomp: None,
+            lifecycle: Lifecycle { role: ContainerRole::Sidecar, ..Lifecycle::default() },
+            inherits: true,
+        }
+    }
+
+    /// A hook that has to succeed before the first program starts.
+    pub fn pre(command: Vec<String>, timeout_ms: u64) -> Self {
+        Self::hook("pre", ContainerRole::Init, command, timeout_ms)
+    }
+
+    /// A hook that runs after the first program has ended.
+    pub fn post(command: Vec<String>, timeout_ms: u64) -> Self {
+        Self::hook("post", ContainerRole::Post, command, timeout_ms)
+    }
+
+    fn hook(name: &str, role: ContainerRole, command: Vec<String>, timeout_ms: u64) -> Self {
+        let lifecycle = Lifecycle { role, timeout_ms: Some(timeout_ms), ..Lifecycle::default() };
+        Self {
+            lifecycle,
+            ..Self::sidecar(name.parse().expect("the names of hooks are valid"), command)
+        }
+    }
+
+    /// When the companion runs.
+    pub fn role(&self) -> ContainerRole {
+        if self.runs_first { ContainerRole::Init } else { self.lifecycle.role }
+    }
+
+    /// The image, unless the companion runs from that of its task.
+    pub fn own_image(&self) -> Option<&String> {
+        (!self.inherits || !self.image.is_empty()).then_some(&self.image)
+    }
+
+    /// The part of the life cycle that only a pod supports, if any of it is set.
+    pub(crate) fn pod_settings(&self) -> Option<Lifecycle> {
+        let mut own = self.lifecycle.clone();
+        if self.inherits {
+            (own.role, own.timeout_ms) = Default::default();
+        }
+        (!own.is_default()).then_some(own)
+    }
+
+    /// Checks the rules that the types cannot express. `field` is the API's name for this companion.
+    pub(crate) fn validate(&self, field: &str) -> Result<(), SpecError> {
+        let refuse = |reason: String| Err(SpecError::new(field, reason));
+        if self.inherits
+            && self.lifecycle.timeout_ms.is_some_and(|it| !(1..=HOOK_TIME_MAX_MS).contains(&it))
+        {
+            return Err(SpecError::new(
+                &format!("{field}.TimeoutMs"),
+                "must be above 0 and at most 24h",
+            ));
+        }
+        if let Some(image) = self.own_image() {
+            validate_image(&format!("{field}.Image"), image)?;
+        }
+        if self.inherits && (self.image.is_empty() || !self.command.is_empty()) {
+            validate_command(&format!("{field}.Command"), &self.command)?;
+        }
+        self.lifecycle.validate(&format!("{field}.Lifecycle"))?;
+        for text in self.clone().texts_mut() {
+            if text.contains('\0') {
+                return refuse("must not contain a NUL byte".to_owned());
+            }
+            template::check(text).or_else(|error| refuse(error.to_string()))?;
+        }
+        if let Some(name) = self.env.keys().find(|it| it.is_empty() || it.contains(['=', '\0'])) {
+            return refuse(format!("\"{name}\" is not the name of an environment variable"));
+        }
+        if self.workdir.as_ref().is_some_and(|dir| !dir.starts_with('/')) {
+            return refuse("its working directory must be an absolute path".to_owned());
+        }
+        Ok(())
+    }
+
     /// The texts in which templates are expanded.
     pub fn texts_mut(&mut self) -> impl Iterator<Item = &mut String> {
         self.entrypoint
@@ -105,7 +202,9 @@ impl CompanionSpec {
             Some(Seccomp::Unconfined {}) | None => None,
         };
         let words = words.chain(&self.capability_drop).chain(profile);
-        self.image.len()
+        // Replicas of all versions must get the same size, and older ones omit the images of hooks and sidecars.
+        let image = if self.inherits { 0 } else { self.image.len() };
+        image
             + self.lifecycle.weight()
             + weight(&self.env)
             + words.map(|word| word.len() + 1).sum::<usize>()
@@ -118,7 +217,7 @@ impl CompanionSpec {
 /// The first invalid field.
 pub(crate) fn validate(
     companions: &[CompanionSpec],
-    sidecars: &[Sidecar],
+    sidecars: &[CompanionSpec],
 ) -> Result<(), SpecError> {
     const FIELD: &str = "TaskTemplate.Runtime.Container.Companions";
     if companions.len() > COMPANIONS_MAX {
@@ -127,26 +226,68 @@ pub(crate) fn validate(
     let mut names: BTreeSet<&Name> = sidecars.iter().map(|sidecar| &sidecar.name).collect();
     for companion in companions {
         let field = format!("{FIELD}.{}", companion.name);
-        let refuse = |reason: String| Err(SpecError::new(&field, reason));
         if !names.insert(&companion.name) {
-            return refuse("another companion or sidecar has this name".to_owned());
+            return Err(SpecError::new(&field, "another companion or sidecar has this name"));
         }
-        validate_image(&format!("{field}.Image"), &companion.image)?;
-        companion.lifecycle.validate(&format!("{field}.Lifecycle"))?;
-        for text in companion.clone().texts_mut() {
-            if text.contains('\0') {
-                return refuse("must not contain a NUL byte".to_owned());
-            }
-            template::check(text).or_else(|error| refuse(error.to_string()))?;
-        }
-        if let Some(name) =
-            companion.env.keys().find(|it| it.is_empty() || it.contains(['=', '\0']))
-        {
-            return refuse(format!("\"{name}\" is not the name of an environment variable"));
-        }
-        if companion.workdir.as_ref().is_some_and(|dir| !dir.starts_with('/')) {
-            return refuse("its working directory must be an absolute path".to_owned());
-        }
+        companion.validate(&field)?;
     }
     Ok(())
+}
+
+/// Checks the sidecars of one task.
+pub(crate) fn validate_sidecars(field: &str, sidecars: &[CompanionSpec]) -> Result<(), SpecError> {
+    if sidecars.len() > SIDECARS_MAX {
+        let reason =
+            format!("{} sidecars are more than the {SIDECARS_MAX} allowed", sidecars.len());
+        return Err(SpecError::new(field, reason));
+    }
+    let mut names = BTreeSet::new();
+    for sidecar in sidecars {
+        if !names.insert(&sidecar.name) {
+            return Err(SpecError::new(
+                field,
+                format!("two sidecars have the name \"{}\"", sidecar.name),
+            ));
+        }
+        sidecar.validate(&format!("{field}.{}", sidecar.name))?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn words(texts: &[&str]) -> Vec<String> {
+        texts.iter().map(|text| (*text).to_owned()).collect()
+    }
+
+    #[test]
+    fn a_hook_needs_a_program_and_time() {
+        let refused = |command: &[&str], timeout_ms| {
+            let hook = CompanionSpec::pre(words(command), timeout_ms);
+            hook.validate("Pre").err().map(|error| error.field)
+        };
+        assert_eq!(refused(&["/bin/true", "{{.Task.Slot}}"], 1), None);
+        assert_eq!(refused(&[], 1).as_deref(), Some("Pre.Command"));
+        assert_eq!(refused(&["x", "{{.Nope}}"], 1).as_deref(), Some("Pre.Command"));
+        assert_eq!(refused(&["x", "a\0b"], 1).as_deref(), Some("Pre.Command"));
+        assert_eq!(refused(&["x"], 0).as_deref(), Some("Pre.TimeoutMs"));
+        assert_eq!(refused(&["x"], HOOK_TIME_MAX_MS + 1).as_deref(), Some("Pre.TimeoutMs"));
+    }
+
+    #[test]
+    fn sidecars_have_unique_names_and_a_maximum_number() {
+        let sidecar = |name: &str| {
+            CompanionSpec::sidecar(name.parse().expect("is a name"), words(&["/bin/tail"]))
+        };
+        let check =
+            |all: &[CompanionSpec]| validate_sidecars("Sidecars", all).map_err(|it| it.reason);
+        assert_eq!(check(&[sidecar("a"), sidecar("b")]), Ok(()));
+        assert!(check(&[sidecar("a"), sidecar("a")]).is_err_and(|it| it.contains("\"a\"")));
+        let many: Vec<_> =
+            (0..=SIDECARS_MAX).map(|number| sidecar(&format!("s{number}"))).collect();
+        assert!(check(&many).is_err());
+        assert_eq!(check(&many[1..]), Ok(()));
+    }
 }

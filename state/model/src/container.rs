@@ -224,7 +224,7 @@ impl ContainerSpec {
         self.privileged || self.companions.iter().any(|it| it.privileged)
     }
 
-    /// Total size of the spec's strings in bytes, excluding the strings of `program`.
+    /// Total size of the spec's strings in bytes, excluding those of `program` and `companions`.
     pub(crate) fn weight(&self) -> usize {
         let pairs = self.sysctls.iter().map(|(name, value)| name.len() + value.len());
         let devices = self.devices.iter().map(|device| device.path.len() + device.target.len());
@@ -246,7 +246,6 @@ impl ContainerSpec {
             + self.identity.as_ref().map_or(0, IdentitySpec::weight)
             + weight(&self.all_labels())
             + self.standalone.as_ref().map_or(0, |it| weight(&it.annotations))
-            + self.companions.iter().map(CompanionSpec::weight).sum::<usize>()
             + counted.chain(dns.map(String::len)).sum::<usize>()
     }
 

@@ -38,6 +38,9 @@ pub struct ContainerStatus {
     pub image_id: String,
     /// Why it waits, or which probe or handler has failed.
     pub message: String,
+    /// The image of the newest run, if an amendment has replaced that of the template.
+    #[serde(default)]
+    pub new_image: Option<String>,
 }
 
 /// The state of a container.
@@ -110,6 +113,7 @@ impl ContainerStatus {
             ready: false,
             image_id,
             message,
+            new_image: None,
         }
     }
 
@@ -138,7 +142,10 @@ impl ContainerStatus {
     /// Total size of the strings, in bytes.
     pub fn weight(&self) -> usize {
         let ends = self.end().into_iter().chain(&self.last).map(|it| &it.message);
-        ends.chain([&self.name, &self.image_id, &self.message]).map(String::len).sum()
+        ends.chain([&self.name, &self.image_id, &self.message])
+            .chain(&self.new_image)
+            .map(String::len)
+            .sum()
     }
 
     /// Shortens the messages to `most` bytes together. Newer messages take precedence.

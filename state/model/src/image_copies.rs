@@ -27,8 +27,9 @@ pub struct LoadedImage<'a> {
 /// its node, so it has none.
 pub fn images_of(service: &Service) -> impl Iterator<Item = (&str, &str)> {
     let can_move = !service.removing && service.template.standalone().is_none();
-    let images = service.template.runtime.images().filter(move |_| can_move);
-    images.filter_map(|image| image.rsplit_once('@'))
+    let images =
+        service.template.runtime.images().chain(service.spec.task_metadata.images.values());
+    images.filter(move |_| can_move).filter_map(|image| image.rsplit_once('@'))
 }
 
 /// The key of an image in [`ImageCopies`]. The copies of one tenant are of no use to another.

@@ -103,8 +103,8 @@ pub fn texts(template: &mut TaskTemplate) -> impl Iterator<Item = &mut String> {
             spec.pod.as_mut(),
         ),
     };
-    let hooks = program.pre.iter_mut().chain(&mut program.post).map(|hook| &mut hook.command);
-    let sidecars = program.sidecars.iter_mut().map(|sidecar| &mut sidecar.command);
+    let hooks = program.pre.iter_mut().chain(&mut program.post).map(Box::as_mut);
+    let companions = hooks.chain(&mut program.sidecars).chain(companions);
     let probes = template.health.iter_mut().chain(&mut template.ready);
     let probes = probes.filter_map(|probe| probe.check.command_mut());
     let mounts = program.mounts.iter_mut().filter_map(|mount| match &mut mount.source {
@@ -112,9 +112,9 @@ pub fn texts(template: &mut TaskTemplate) -> impl Iterator<Item = &mut String> {
         MountSource::Volume(volume) => volume.subpath.as_mut(),
         MountSource::Tmpfs(_) => None,
     });
-    let commands = [&mut program.command].into_iter().chain(entrypoint).chain(hooks);
-    let texts = commands.chain(sidecars).chain(probes).flatten().chain(mounts);
-    let texts = texts.chain(companions.iter_mut().flat_map(CompanionSpec::texts_mut));
+    let commands = [&mut program.command].into_iter().chain(entrypoint);
+    let texts = commands.chain(probes).flatten().chain(mounts);
+    let texts = texts.chain(companions.flat_map(CompanionSpec::texts_mut));
     let texts = texts.chain(pod.into_iter().flat_map(|it| it.lifecycle.texts_mut()));
     texts.chain(program.env.values_mut()).chain(&mut program.hostname)
 }
@@ -140,7 +140,6 @@ pub fn check_hostname(text: &str) -> Result<(), SpecError> {
 mod tests {
     use super::*;
     use crate::fuzz::sample;
-    use crate::lifecycle::{Hook, Sidecar};
     use crate::probe::Check;
     use crate::probe::Probe;
 
@@ -153,9 +152,9 @@ mod tests {
         process.command = command();
         process.env = [("A".to_owned(), WRITTEN.to_owned())].into();
         process.hostname = Some(WRITTEN.to_owned());
-        process.pre = Some(Hook::new(command(), 1));
-        process.post = Some(Hook::new(command(), 1));
-        process.sidecars = vec![Sidecar::new("s".parse().expect("a name"), command())];
+        process.pre = Some(CompanionSpec::pre(command(), 1).into());
+        process.post = Some(CompanionSpec::post(command(), 1).into());
+        process.sidecars = vec![CompanionSpec::sidecar("s".parse().expect("a name"), command())];
         process.namespaces.clear();
         spec.task_template.health = Some(Probe::new(Check::Command(command())));
         spec.task_template.ready = Some(Probe::new(Check::Command(command())));

@@ -1,13 +1,10 @@
-//! The containers of a pod as one list of one type.
-//!
-//! A spec has four notations for them: the first container, companions, hooks and sidecars. This is the only
-//! module that converts them.
+//! The containers of a pod as one list: the first container, and the companions with all that they inherit.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::companion::{self, COMPANIONS, CompanionSpec};
 use crate::container::ContainerSpec;
-use crate::lifecycle::Hook;
+use crate::image_name::validate_image;
 use crate::mount::MountSource;
 use crate::name::Name;
 use crate::pod::{ContainerRole, Lifecycle, PodSpec};
@@ -28,44 +25,9 @@ impl TaskTemplate {
     pub fn containers(&self) -> Vec<CompanionSpec> {
         let Some((spec, pod)) = self.runtime.container().zip(self.pod()) else { return Vec::new() };
         let first = self.first_container(spec, pod);
-        let like_first =
-            |name: Name, role, command: &Vec<String>, image: &Option<String>, timeout_ms| {
-                CompanionSpec {
-                    name,
-                    image: image.clone().unwrap_or_else(|| first.image.clone()),
-                    entrypoint: Some(command.clone()).filter(|it| !it.is_empty()),
-                    command: Vec::new(),
-                    user: first.user.clone().filter(|_| image.is_none()),
-                    workdir: first.workdir.clone().filter(|_| image.is_none()),
-                    lifecycle: Lifecycle {
-                        role,
-                        timeout_ms,
-                        borrowed: all_of_first(),
-                        ..Lifecycle::default()
-                    },
-                    ..first.clone()
-                }
-            };
-        let hook = |it: &Hook, name, role| {
-            like_first(named(name), role, &it.command, &it.image, Some(it.timeout_ms))
-        };
-        let mut all = vec![first.clone()];
-        all.extend(spec.companions.iter().cloned());
-        all.iter_mut()
-            .filter(|it| it.runs_first)
-            .for_each(|it| it.lifecycle.role = ContainerRole::Init);
-        all.extend(spec.program.pre.iter().map(|it| hook(it, "pre", ContainerRole::Init)));
-        for it in &spec.program.sidecars {
-            all.push(like_first(
-                it.name.clone(),
-                ContainerRole::Sidecar,
-                &it.command,
-                &it.image,
-                None,
-            ));
-        }
-        all.extend(spec.program.post.iter().map(|it| hook(it, "post", ContainerRole::Post)));
-        all
+        let mut others = Vec::from_iter(self.runtime.companions());
+        others.sort_by_key(|it| it.inherits.then(|| it.role() == ContainerRole::Post));
+        [first.clone()].into_iter().chain(others.into_iter().map(|it| it.beside(&first))).collect()
     }
 
     fn first_container(&self, spec: &ContainerSpec, pod: &PodSpec) -> CompanionSpec {
@@ -96,6 +58,7 @@ impl TaskTemplate {
             new_privileges: spec.new_privileges,
             seccomp: spec.seccomp,
             lifecycle,
+            inherits: false,
         }
     }
 
@@ -137,8 +100,7 @@ impl TaskTemplate {
         const FIELD: &str = "TaskTemplate.Runtime.Container.Pod";
         let refuse = |reason: &str| Err(SpecError::new(FIELD, reason));
         let Some(pod) = self.pod() else {
-            let mut companions = self.runtime.container().into_iter().flat_map(|it| &it.companions);
-            let is_used = companions.any(|it| !it.lifecycle.is_default())
+            let is_used = self.runtime.companions().any(|it| it.pod_settings().is_some())
                 || self.health.iter().chain(&self.ready).any(Probe::needs_pod);
             let reason =
                 "must be set for Lifecycle, and for a probe's DelayMs, Successes and GraceMs";
@@ -150,15 +112,75 @@ impl TaskTemplate {
         if pod.lifecycle.role != ContainerRole::Main {
             return refuse("the first container must have the role main");
         }
+        pod.lifecycle.validate(&format!("{FIELD}.Lifecycle"))?;
         let mut names = BTreeSet::new();
-        if let Some(second) = self.containers().iter().find(|it| !names.insert(it.name.clone())) {
-            return refuse(&format!("two containers have the name {}", second.name));
+        for container in self.containers() {
+            let name = &container.name;
+            if !names.insert(name.clone()) {
+                return refuse(&format!("two containers have the name {name}"));
+            }
+            // A node finds the spec of a mount by its path, so a second mount there would escape its checks.
+            let mut taken = BTreeMap::new();
+            for (position, mount) in self.runtime.program().mounts.iter().enumerate() {
+                for path in container.paths(&mount.target) {
+                    let parts =
+                        Vec::from_iter(path.split('/').filter(|it| !matches!(*it, "" | ".")));
+                    if taken.insert(parts.join("/"), position).is_some_and(|it| it != position) {
+                        return refuse(&format!(
+                            "two mounts of container {name} have the target {path}"
+                        ));
+                    }
+                }
+            }
         }
-        pod.lifecycle.validate(&format!("{FIELD}.Lifecycle"))
+        Ok(())
+    }
+
+    /// Checks images that replace those of a pod's containers.
+    ///
+    /// # Errors
+    /// When an image is invalid, or the pod has no such container.
+    pub fn validate_images(
+        &self,
+        field: &str,
+        images: &BTreeMap<String, String>,
+    ) -> Result<(), SpecError> {
+        let all = if images.is_empty() { Vec::new() } else { self.containers() };
+        images.iter().try_for_each(|(name, image)| {
+            match all.iter().any(|it| it.name.as_str() == name) {
+                true => validate_image(field, image),
+                false => Err(SpecError::new(
+                    field,
+                    format!("the task is not a pod with a container {name:?}"),
+                )),
+            }
+        })
     }
 }
 
 impl CompanionSpec {
+    /// This companion with all that it inherits from the `first` container of its pod.
+    fn beside(&self, first: &Self) -> Self {
+        let mut own = self.clone();
+        own.lifecycle.role = self.role();
+        if !self.inherits {
+            return own;
+        }
+        own.lifecycle.borrowed.extend(all_of_first());
+        let Self { image, user, workdir, .. } =
+            if self.own_image().is_some() { self } else { first };
+        Self {
+            name: own.name,
+            image: image.clone(),
+            entrypoint: Some(own.command).filter(|it| !it.is_empty()),
+            command: Vec::new(),
+            user: user.clone(),
+            workdir: workdir.clone(),
+            lifecycle: own.lifecycle,
+            ..first.clone()
+        }
+    }
+
     /// The entries of one of a pod's lists that this container gets, with their paths in the container.
     pub fn own<T: Clone>(&self, list: &[T], target: fn(&mut T) -> &mut String) -> Vec<T> {
         let mut found = Vec::new();

@@ -6,16 +6,20 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::companion::{CompanionSpec, validate_sidecars};
 use crate::container::{ContainerSpec, Network};
 use crate::id::ObjectId;
 use crate::kind::Kind;
-use crate::lifecycle::{Hook, Sidecar, validate_command, validate_sidecars};
+use crate::lifecycle::validate_command;
 use crate::meta::Version;
 use crate::mount::{Mount, VolumeSource};
 use crate::object::Use;
 pub use crate::reference::{
     ConfigReference, NETWORKS_MAX, NetworkReference, Reference, SecretReference,
 };
+#[cfg(feature = "schema")]
+use crate::released_hooks::{Hook, Sidecar};
+use crate::released_hooks::{read_post, read_pre, read_sidecars, write_hook, write_sidecars};
 pub use crate::signal::{ParseSignalError, Signal};
 use crate::spec_error::SpecError;
 use crate::template;
@@ -59,14 +63,17 @@ impl RuntimeSpec {
         }
     }
 
+    /// All programs besides the first one: hooks, sidecars, and then the containers with their own settings.
+    pub fn companions(&self) -> impl Iterator<Item = &CompanionSpec> {
+        self.program()
+            .companions()
+            .chain(self.container().into_iter().flat_map(|it| &it.companions))
+    }
+
     /// The images of all programs of the task, the task's own image first. Empty for programs of the host.
     pub fn images(&self) -> impl Iterator<Item = &String> {
-        let program = self.program();
-        let hooks = program.pre.iter().chain(&program.post).filter_map(|hook| hook.image.as_ref());
-        let sidecars = program.sidecars.iter().filter_map(|sidecar| sidecar.image.as_ref());
-        let companions = self.container().into_iter().flat_map(|it| &it.companions);
         let own = self.container().map(|container| &container.image).into_iter();
-        own.chain(hooks).chain(sidecars).chain(companions.map(|it| &it.image))
+        own.chain(self.companions().filter_map(CompanionSpec::own_image))
     }
 
     /// The same as [`Self::images`], but mutable.
@@ -75,11 +82,9 @@ impl RuntimeSpec {
             Self::Process(program) => (None, program, &mut [][..]),
             Self::Container(it) => (Some(&mut it.image), &mut it.program, &mut it.companions[..]),
         };
-        let hooks = program.pre.iter_mut().chain(&mut program.post);
-        let hooks = hooks.filter_map(|hook| hook.image.as_mut());
-        let sidecars = program.sidecars.iter_mut().filter_map(|sidecar| sidecar.image.as_mut());
-        let companions = companions.iter_mut().map(|it| &mut it.image);
-        own.into_iter().chain(hooks).chain(sidecars).chain(companions).collect()
+        let others =
+            program.companions_mut().chain(companions).filter(|it| it.own_image().is_some());
+        own.into_iter().chain(others.map(|it| &mut it.image)).collect()
     }
 
     /// Whether the task has an isolated network namespace, which makes the task unreachable from its node.
@@ -192,11 +197,17 @@ pub struct Program {
     /// The program's own namespaces.
     pub namespaces: BTreeSet<Namespace>,
     /// Runs before the program starts. If it fails, the task fails.
-    pub pre: Option<Hook>,
+    #[serde(serialize_with = "write_hook", deserialize_with = "read_pre")]
+    #[cfg_attr(feature = "schema", schema(value_type = Option<Hook>))]
+    pub pre: Option<Box<CompanionSpec>>,
     /// Runs after the program has ended, regardless of the result.
-    pub post: Option<Hook>,
+    #[serde(serialize_with = "write_hook", deserialize_with = "read_post")]
+    #[cfg_attr(feature = "schema", schema(value_type = Option<Hook>))]
+    pub post: Option<Box<CompanionSpec>>,
     /// Programs that run alongside the main program.
-    pub sidecars: Vec<Sidecar>,
+    #[serde(serialize_with = "write_sidecars", deserialize_with = "read_sidecars")]
+    #[cfg_attr(feature = "schema", schema(value_type = Vec<Sidecar>))]
+    pub sidecars: Vec<CompanionSpec>,
     /// The program's mounts. Containers only.
     pub mounts: Vec<Mount>,
     /// Secrets that are provided as files.
@@ -254,6 +265,16 @@ impl FromStr for Namespace {
 }
 
 impl Program {
+    /// The hooks and sidecars.
+    pub fn companions(&self) -> impl Iterator<Item = &CompanionSpec> {
+        self.pre.iter().chain(&self.post).map(Box::as_ref).chain(&self.sidecars)
+    }
+
+    /// The same as [`Self::companions`], but mutable.
+    pub fn companions_mut(&mut self) -> impl Iterator<Item = &mut CompanionSpec> {
+        self.pre.iter_mut().chain(&mut self.post).map(Box::as_mut).chain(&mut self.sidecars)
+    }
+
     /// The objects that the program uses.
     pub fn uses(&self) -> impl Iterator<Item = Use<'_>> {
         let configs = self.configs.iter().map(|it| Use {

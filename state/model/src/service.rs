@@ -29,6 +29,7 @@ use crate::run_rules::RunRules;
 use crate::schedule::{ScheduleSpec, ScheduleState};
 use crate::share::Share;
 use crate::slot::REPLICAS_MAX;
+use crate::slot_volume::SlotVolumeSpec;
 use crate::spec_error::SpecError;
 use crate::task_template::TaskTemplate;
 use crate::update::{Order, UpdateKind, UpdatePhase, UpdatePolicy, UpdateState};
@@ -165,6 +166,9 @@ pub struct ServiceSpec {
     /// Labels and annotations that change in running tasks.
     #[serde(default, skip_serializing_if = "TaskMetadata::is_empty")]
     pub task_metadata: TaskMetadata,
+    /// What single slots mount in place of their directories in volumes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub slot_volumes: Vec<SlotVolumeSpec>,
 }
 
 impl ServiceSpec {
@@ -202,6 +206,7 @@ impl ServiceSpec {
             rollout: None,
             run_rules: None,
             task_metadata: TaskMetadata::default(),
+            slot_volumes: Vec::new(),
         }
     }
 
@@ -218,6 +223,7 @@ impl ServiceSpec {
         }
         self.validate_job()?;
         self.validate_pacing()?;
+        self.slot_volumes.iter().try_for_each(SlotVolumeSpec::validate)?;
         self.validate_standalone()?;
         self.validate_autoscale()?;
         self.validate_dependencies()?;
@@ -255,6 +261,7 @@ impl ServiceSpec {
         if self.run_rules.is_some() && !matches!(self.mode, ServiceMode::ReplicatedJob { .. }) {
             return Err(SpecError::new("RunRules", "only replicated jobs have this field"));
         }
+        self.task_template.validate_images("TaskMetadata.Images", &self.task_metadata.images)?;
         // Each task stores a copy.
         let is_single = matches!(
             self.mode,
@@ -268,19 +275,19 @@ impl ServiceSpec {
         self.rollout.as_ref().map_or(Ok(()), |it| it.validate())
     }
 
+    /// The images that the tasks need: those that replace images of the template, and then the template's.
+    pub fn images(&self) -> impl Iterator<Item = &String> {
+        self.task_metadata.images.values().chain(self.task_template.runtime.images())
+    }
+
     fn validate_standalone(&self) -> Result<(), SpecError> {
         let template = &self.task_template;
         let Some(standalone) = template.standalone() else { return Ok(()) };
-        let program = template.runtime.program();
         let is_single = matches!(self.mode, ServiceMode::ReplicatedJob { completions: 1, .. });
         let restarts = template.restart_policy.condition != RestartCondition::None;
         let reason = if !is_single || self.schedule.is_some() {
             "a standalone container is a job with one task and no schedule"
-        } else if program.pre.is_some()
-            || program.post.is_some()
-            || !program.sidecars.is_empty()
-            || template.runtime.container().is_some_and(|it| !it.companions.is_empty())
-        {
+        } else if template.runtime.companions().next().is_some() {
             "a standalone container has no hooks, sidecars or companions"
         } else if standalone.auto_remove && restarts {
             "a container that is removed when it exits cannot have a restart policy"
@@ -373,6 +380,7 @@ impl ServiceSpec {
         let dependencies = self.depends_on.iter().map(|name| name.as_str().len() + 1);
         let folders = self.failover.folders.iter().flatten().map(|target| target.len() + 1);
         let rules = self.run_rules.as_ref().map(|it| it.weight());
+        let rules = self.slot_volumes.iter().map(SlotVolumeSpec::weight).chain(rules);
         let lists =
             dependencies.chain(folders).chain(rules).sum::<usize>() + self.task_metadata.weight();
         weight(&self.all_labels()) + self.task_template.weight() + lists

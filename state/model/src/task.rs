@@ -283,6 +283,15 @@ impl Task {
         template
     }
 
+    /// The images of the template, and those that an amendment has added.
+    pub fn images(&self) -> impl Iterator<Item = &String> {
+        let added = self
+            .amendment
+            .iter()
+            .flat_map(|it| it.guests.iter().map(|it| &it.image).chain(it.images.values()));
+        self.template.runtime.images().chain(added)
+    }
+
     /// Whether the task's record must stay.
     pub fn is_pinned(&self) -> bool {
         self.amendment.as_ref().is_some_and(|it| it.is_pinned)

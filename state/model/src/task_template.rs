@@ -161,9 +161,7 @@ impl TaskTemplate {
     /// Total size of the template's strings in bytes, including separators.
     pub(crate) fn weight(&self) -> usize {
         let process = self.runtime.program();
-        let hooks = process.pre.iter().chain(&process.post).map(|hook| &hook.command);
-        let around = hooks.chain(process.sidecars.iter().map(|sidecar| &sidecar.command)).flatten();
-        let texts = process.command.iter().chain(around).chain(&process.groups);
+        let texts = process.command.iter().chain(&process.groups);
         let texts = texts.chain(&process.user).chain(&process.workdir).chain(&process.hostname);
         let configs = process.configs.iter().map(|file| 32 + file.name.len() + file.target.len());
         let secrets = process.secrets.iter().map(|file| 32 + file.name.len() + file.target.len());
@@ -179,6 +177,7 @@ impl TaskTemplate {
         let others = configs.chain(placement).chain(preferences).chain(probes);
         texts.map(|text| text.len() + 1).sum::<usize>()
             + weight(&process.env)
+            + self.runtime.companions().map(|it| it.weight()).sum::<usize>()
             + 64 * self.listen_addresses.len()
             + self.placement.neighbours.iter().map(|it| it.size()).sum::<usize>()
             + others.chain(mounts).chain(container).sum::<usize>()

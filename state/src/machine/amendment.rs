@@ -59,6 +59,20 @@ impl Change<'_> {
         })
     }
 
+    /// Gives `task`, which has just got its node, the storage of its slot. `None` if the slot has to wait.
+    pub(super) fn pass_volumes(&self, task: &mut Task) -> Option<()> {
+        let service = self.view.services.get(&task.service).filter(|_| task.node.is_some());
+        let all = service.map(|it| it.spec.volumes_of(task.slot)).unwrap_or_default();
+        for own in all {
+            let node = self.view.nodes.get(&task.node?)?;
+            if own.waits() || !own.constraints.iter().all(|it| it.allows(node)) {
+                return None;
+            }
+            Arc::make_mut(task.amendment.get_or_insert_default()).volumes.push(own.clone());
+        }
+        Some(())
+    }
+
     /// Gives the current tasks the metadata of `service`, which is about to be stored.
     pub(super) fn pass_metadata(&mut self, service: &Service) {
         let new = &service.spec.task_metadata;
@@ -94,6 +108,10 @@ fn check(task: &Task, before: &Amendment, new: &Amendment) -> Result<(), SpecErr
         return Err(SpecError::new("StopGraceMs", "must be at most 24h"));
     }
     check_size(new.size())?;
+    task.template.validate_images("Images", &new.images)?;
+    if new.volumes != before.volumes {
+        return Err(SpecError::new("Volumes", "cannot change"));
+    }
     if new.guests == before.guests {
         return Ok(());
     }

@@ -39,8 +39,7 @@ fn a_borrowed_mount_cannot_hide_behind_another_one() -> Result<()> {
         spec["TaskTemplate"]["Runtime"]["Container"]["Pod"] =
             json!({"Lifecycle": {"Borrowed": {"/a": "/b"}}});
         node.write("b.json", json!({"Services": [spec]}).to_string())?;
-        node.run("swarm apply --detach -f b.json")?;
-        node.soon_says("swarm service ps b --format json", "two mounts have the target /a")
+        node.says("! swarm apply -f b.json 2>&1", "two mounts of container main have the target /a")
     })
 }
 

@@ -237,7 +237,7 @@ mod tests {
     use super::*;
     use crate::commands::fake_node;
     use clap::Parser as _;
-    use swarm_model::lifecycle::Hook;
+    use swarm_model::companion::CompanionSpec;
     use swarm_model::probe::{Check, Probe};
     use swarm_model::restart::Reschedule;
     use swarm_model::schedule::{CatchUp, Overlap};
@@ -442,12 +442,15 @@ mod tests {
         let spec = spec_of(words).expect("is valid");
         assert_eq!(spec.validate(), Ok(()));
         let process = spec.task_template.runtime.program().clone();
-        let hook = |words: &[&str], timeout_ms| {
-            let command = words.iter().map(|word| (*word).to_owned()).collect();
-            Some(Hook::new(command, timeout_ms))
-        };
-        assert_eq!(process.pre, hook(&["/bin/sh", "-c", "a && b"], 3_600_000));
-        assert_eq!(process.post, hook(&["tell", "it ended"], 30_000));
+        let words = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect();
+        assert_eq!(
+            process.pre,
+            Some(CompanionSpec::pre(words(&["/bin/sh", "-c", "a && b"]), 3_600_000).into())
+        );
+        assert_eq!(
+            process.post,
+            Some(CompanionSpec::post(words(&["tell", "it ended"]), 30_000).into())
+        );
         let alone =
             spec_of(line.split_whitespace().take(7).chain(["--", "x"])).expect_err("no --pre");
         assert!(alone.to_string().contains("also give --pre"), "{alone}");

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use clap::Args;
 use swarm_manifest::duration;
-use swarm_model::lifecycle::{DEFAULT_POST_TIMEOUT_MS, DEFAULT_PRE_TIMEOUT_MS, Hook, Sidecar};
+use swarm_model::companion::CompanionSpec;
+use swarm_model::lifecycle::{DEFAULT_POST_TIMEOUT_MS, DEFAULT_PRE_TIMEOUT_MS};
 use swarm_model::name::Name;
 use swarm_model::runtime::Program;
 use swarm_model::task_template::TaskTemplate;
@@ -21,7 +22,7 @@ fn parse(text: &str) -> Result<Command, String> {
 }
 
 /// Parses `NAME=COMMAND`.
-pub(super) fn sidecar(text: &str) -> Result<Sidecar, String> {
+pub(super) fn sidecar(text: &str) -> Result<CompanionSpec, String> {
     let hint =
         || format!("\"{text}\" is not NAME=COMMAND: write it like proxy='/bin/proxy --port 1'");
     let (name, command) = text.split_once('=').ok_or_else(hint)?;
@@ -30,7 +31,7 @@ pub(super) fn sidecar(text: &str) -> Result<Sidecar, String> {
         return Err(hint());
     }
     let name = name.parse().map_err(|error| format!("{name}: {error}"))?;
-    Ok(Sidecar::new(name, command))
+    Ok(CompanionSpec::sidecar(name, command))
 }
 
 /// Options for hooks. An absent option changes nothing.
@@ -68,34 +69,27 @@ fn sidecar_image(text: &str) -> Result<(Name, String), String> {
     Ok((name.parse().map_err(|error| format!("{name}: {error}"))?, image.to_owned()))
 }
 
-/// Returns `image`, or `None` if it is empty, which selects the task's own image.
-fn own(image: String) -> Option<String> {
-    (!image.is_empty()).then_some(image)
-}
-
-/// Applies the options for one hook.
+/// Applies the options for one hook. `blank` is that hook with its defaults.
 fn apply(
-    name: &str,
-    hook: &mut Option<Hook>,
+    hook: &mut Option<Box<CompanionSpec>>,
     (command, timeout, image): (Option<Command>, Option<Duration>, Option<String>),
-    default_ms: u64,
+    blank: CompanionSpec,
 ) -> Result<(), Failure> {
-    if let (None, Some(image)) = (&hook, image.as_ref().filter(|_| command.is_none())) {
+    let name = blank.name.clone();
+    match command {
+        Some(Command(command)) if command.is_empty() => *hook = None,
+        Some(Command(command)) => hook.get_or_insert(blank.into()).command = command,
         // Without a command, the image's own program runs.
-        *hook = own(image.clone())
-            .map(|image| Hook { image: Some(image), ..Hook::new(Vec::new(), default_ms) });
-    }
-    if let Some(Command(command)) = command {
-        let timeout_ms = hook.as_ref().map_or(default_ms, |hook| hook.timeout_ms);
-        let image = hook.as_ref().and_then(|hook| hook.image.clone());
-        let made = Hook { image, ..Hook::new(command, timeout_ms) };
-        *hook = (!made.command.is_empty()).then_some(made);
+        None if hook.is_none() && image.as_ref().is_some_and(|it| !it.is_empty()) => {
+            *hook = Some(blank.into())
+        }
+        None => {}
     }
     if let (Some(hook), Some(image)) = (hook.as_mut(), image) {
-        hook.image = own(image);
+        hook.image = image;
     }
     match (hook, timeout) {
-        (Some(hook), Some(timeout)) => hook.timeout_ms = duration::millis(timeout),
+        (Some(hook), Some(timeout)) => hook.lifecycle.timeout_ms = Some(duration::millis(timeout)),
         (Some(_), None) | (None, None) => {}
         (None, Some(_)) => {
             let message = format!("--{name}-timeout needs a hook: also give --{name}");
@@ -114,15 +108,16 @@ impl HookOptions {
         let Program { pre, post, sidecars, .. } = template.runtime.program_mut();
         for (name, image) in self.sidecar_images {
             match sidecars.iter_mut().find(|sidecar| sidecar.name == name) {
-                Some(sidecar) => sidecar.image = own(image),
+                Some(sidecar) => sidecar.image = image,
                 None => {
-                    sidecars.push(Sidecar { image: own(image), ..Sidecar::new(name, Vec::new()) });
+                    sidecars
+                        .push(CompanionSpec { image, ..CompanionSpec::sidecar(name, Vec::new()) });
                 }
             }
         }
         let options = (self.pre, self.pre_timeout, self.pre_image);
-        apply("pre", pre, options, DEFAULT_PRE_TIMEOUT_MS)?;
+        apply(pre, options, CompanionSpec::pre(Vec::new(), DEFAULT_PRE_TIMEOUT_MS))?;
         let options = (self.post, self.post_timeout, self.post_image);
-        apply("post", post, options, DEFAULT_POST_TIMEOUT_MS)
+        apply(post, options, CompanionSpec::post(Vec::new(), DEFAULT_POST_TIMEOUT_MS))
     }
 }

@@ -3,8 +3,8 @@
 //! The options for containers and for files are in separate modules, which this module includes.
 
 use clap::Args;
+use swarm_model::companion::CompanionSpec;
 use swarm_model::labels::Labelled as _;
-use swarm_model::lifecycle::Sidecar;
 use swarm_model::name::Name;
 use swarm_model::placement::{
     Affinity, AffinityTarget, Constraint, NodeAttribute, Placement, Preference,
@@ -47,7 +47,7 @@ pub(super) struct Lists {
     /// Run an additional program in each task, and restart it whenever it ends; may be repeated
     #[arg(long = "sidecar", value_name = "NAME=COMMAND", value_parser = sidecar)]
     #[arg(help_heading = "Hooks")]
-    sidecars: Vec<Sidecar>,
+    sidecars: Vec<CompanionSpec>,
     /// Publish a port on every node; the program listens on port TARGET; may be repeated
     #[arg(
         short = 'p',
@@ -237,7 +237,7 @@ impl Removed {
         let program = template.runtime.program_mut();
         remove_keys("environment variable", &mut program.env, &self.env_rm);
         remove("group", &mut program.groups, &self.group_rm, String::eq);
-        let is_called = |sidecar: &Sidecar, name: &Name| sidecar.name == *name;
+        let is_called = |sidecar: &CompanionSpec, name: &Name| sidecar.name == *name;
         remove("sidecar", &mut program.sidecars, &self.sidecar_rm, is_called);
         self.files.apply(program);
         self.container.apply(&mut template.runtime)

@@ -600,7 +600,10 @@ mod tests {
     fn hooks_are_changed_and_removed() {
         let first = changed(&["--pre", "migrate", "--pre-timeout", "1m"]).expect("is valid");
         let hook = process(&first).pre.clone().expect("was given");
-        assert_eq!((&hook.command[..], hook.timeout_ms), (&["migrate".to_owned()][..], 60_000));
+        assert_eq!(
+            (&hook.command[..], hook.lifecycle.timeout_ms),
+            (&["migrate".to_owned()][..], Some(60_000))
+        );
         let line = ["swarm", "service", "update", "--pre", "migrate -v", "web"];
         let cli = crate::args::Cli::try_parse_from(line).expect("parses");
         let crate::args::Command::Service(super::super::Service::Update(update)) = cli.command
@@ -609,7 +612,7 @@ mod tests {
         };
         let other = update.options.changed(&first).expect("is valid");
         let hook = process(&other).pre.clone().expect("is kept");
-        assert_eq!((hook.command.len(), hook.timeout_ms), (2, 60_000));
+        assert_eq!((hook.command.len(), hook.lifecycle.timeout_ms), (2, Some(60_000)));
         assert_eq!(changed(&["--pre", "", "--post", ""]), Ok(old()));
         let refused = changed(&["--post-timeout", "1s"]).expect_err("has no hook");
         assert_eq!(refused.exit, Exit::Usage);

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_model::companion::CompanionSpec;
 use swarm_model::container::{ContainerSpec, Network, Seccomp, Ulimit};
-use swarm_model::lifecycle::{Hook, Sidecar};
 use swarm_model::pod::{Lifecycle, PodSpec, Processes};
 use swarm_model::probe::Check;
 use swarm_model::runtime::Program;
@@ -118,7 +117,7 @@ pub(super) fn check(review: &mut Review<'_>, spec: &ContainerSpec) {
     let user = &program.user;
     Privileges { privileged, capability_add, capability_drop, new_privileges, seccomp, user }
         .check(review, "");
-    companions.iter().for_each(|it| companion(review, it));
+    program.companions().chain(companions).for_each(|it| companion(review, it));
     pod.iter().for_each(|it| of_pod(review, it));
     // Only a tenant's container has a network of its own without asking.
     let is_implied =
@@ -162,9 +161,10 @@ fn tolerated(review: &mut Review<'_>, tolerations: &Tolerations) {
 fn of_program(review: &mut Review<'_>, program: &Program) {
     let Program {
         mounts,
-        pre,
-        post,
-        sidecars,
+        // They are judged as companions.
+        pre: _,
+        post: _,
+        sidecars: _,
         // The gate keeps references inside the namespace.
         configs: _,
         secrets: _,
@@ -178,9 +178,6 @@ fn of_program(review: &mut Review<'_>, program: &Program) {
         hostname: _,
         namespaces: _,
     } = program;
-    // Hooks and sidecars have no privileges of their own.
-    for Hook { command: _, timeout_ms: _, image: _ } in pre.iter().chain(post) {}
-    for Sidecar { name: _, command: _, image: _ } in sidecars {}
     mounts.iter().for_each(|it| storage::mount(review, it));
 }
 
@@ -194,6 +191,7 @@ fn companion(review: &mut Review<'_>, spec: &CompanionSpec) {
         seccomp,
         user,
         lifecycle,
+        inherits,
         runs_first: _,
         image: _,
         entrypoint: _,
@@ -202,8 +200,11 @@ fn companion(review: &mut Review<'_>, spec: &CompanionSpec) {
         workdir: _,
         read_only: _,
     } = spec;
-    Privileges { privileged, capability_add, capability_drop, new_privileges, seccomp, user }
-        .check(review, &format!("Companions.{name}."));
+    // Hooks and sidecars have no privileges of their own.
+    if !inherits {
+        Privileges { privileged, capability_add, capability_drop, new_privileges, seccomp, user }
+            .check(review, &format!("Companions.{name}."));
+    }
     of_lifecycle(review, &format!("Companions.{name}.Lifecycle"), lifecycle);
 }
 

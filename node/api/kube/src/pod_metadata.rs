@@ -47,7 +47,7 @@ pub fn implied_metadata(kind: &str, name: &str, hash: &str, is_indexed: bool) ->
     labels.extend(annotations.clone());
     let [labels, annotations] = [labels, annotations]
         .map(|all| all.into_iter().map(|(key, value)| (key.to_owned(), Some(value))).collect());
-    TaskMetadata { labels, annotations }
+    TaskMetadata { labels, annotations, ..TaskMetadata::default() }
 }
 
 /// [`implied_metadata`] for the tasks with the template `task`.

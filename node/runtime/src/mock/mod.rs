@@ -16,7 +16,6 @@ use std::time::Duration;
 use futures::future::{BoxFuture, FutureExt};
 use swarm_model::clock::Clock;
 use swarm_model::id::TaskId;
-use swarm_model::lifecycle::Hook;
 use swarm_model::port::HostPort;
 use swarm_model::probe::Check;
 use swarm_model::runtime::Signal;
@@ -167,7 +166,7 @@ impl MockRuntime {
             None | Some(State::Prepared) => {}
             Some(_) => return Err(Failure::AlreadyStarted { task: launch.task }),
         }
-        let hook = |hook: &Option<Hook>| {
+        let hook = |hook: &Option<crate::Companion>| {
             let program = hook.as_ref()?.command.first()?;
             let well = Behaviour::Exits { after: Duration::ZERO, code: 0 };
             Some((program.clone(), machine.programs.get(program).cloned().unwrap_or(well)))

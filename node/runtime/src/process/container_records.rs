@@ -8,18 +8,16 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use swarm_model::companion::{self, COMPANIONS};
-use swarm_model::lifecycle::{HOOK_TIME_MAX_MS, Hook, Sidecar};
 use swarm_model::standalone::Input;
 
-use super::launch_record::{
-    Apart, HookRecord, Inside, LaunchRecord, Peers, SidecarRecord, StopRecord,
-};
+use super::launch_record::{Apart, CompanionRecord, Inside, LaunchRecord, Peers, StopRecord};
 use super::record::RunDir;
 use super::{Inner, files, pod, prepare, resolve, scratch, search_permission, secrets};
+use crate::cgroup::Group;
 use crate::container::{self, CONFIGS, Part, SECRETS};
 use crate::{
-    Beside, Companion, Container, Content, Errand, ExecRequest, Failure, Launch, Mount, Source,
-    ports,
+    Companion, CompanionContainer, Container, Content, Errand, ExecRequest, Failure, Launch, Mount,
+    Source, ports,
 };
 
 /// The default terminal type of a program on a terminal.
@@ -34,22 +32,18 @@ pub(super) fn prepare(inner: &Inner, launch: &Launch, spec: &Container) -> Resul
     super::container_dirs::place(&inner.config.root, &mut spec)?;
     let sandbox = pod::place(inner, launch.task, &mut spec)?;
     let is_sandbox = spec.pod.is_some() && sandbox.is_none();
-    let mut own = launch.companions.values().filter_map(|it| it.own.as_deref());
+    let mut own = launch.other_containers().filter_map(|it| it.own.as_deref());
     let checked = container::check(&spec).and_then(|()| own.try_for_each(container::check_names));
     checked.map_err(|why| Failure::Container { why })?;
     let env = environment(launch.env.clone(), launch, &spec);
-    let Others { inits, pre, post, sidecars } = others(launch, &spec, &env)?;
+    let records = |all: &[Companion], dir| companions(launch, &spec, all, dir);
+    let (inits, sidecars) = (records(&launch.inits, None)?, records(&launch.sidecars, None)?);
+    let pre = records(launch.pre.as_slice(), Some("pre"))?.pop();
+    let post = records(launch.post.as_slice(), Some("post"))?.pop();
     let (program, arguments) = program(&launch.command, &env)?;
     spec.mounts.extend(pod::message_mount(&dir, &spec));
     let group = pod::group(inner, launch, &spec, sandbox.as_ref())?;
-    // The rules of a sandbox would also bind its privileged containers.
-    let has_device_rules = !is_sandbox && container::rule_devices(&spec, group.unified.as_deref());
-    if !has_device_rules && container::devices_need_rules(&spec) {
-        group.remove().ok();
-        let why = "this node cannot restrict a device to reading or writing, which needs cgroup v2 and BPF: use \
-            the permissions rw";
-        return Err(Failure::Container { why: why.to_owned() });
-    }
+    let has_device_rules = rule_devices(&spec, &group, is_sandbox)?;
     let record = LaunchRecord {
         ports: ports::translated(launch, &group),
         task: launch.task,
@@ -95,49 +89,47 @@ pub(super) fn prepare(inner: &Inner, launch: &Launch, spec: &Container) -> Resul
     })
 }
 
-/// The init containers, hooks and sidecars of a task.
-struct Others {
-    inits: Vec<HookRecord>,
-    pre: Option<HookRecord>,
-    post: Option<HookRecord>,
-    sidecars: Vec<SidecarRecord>,
+/// Restricts the devices of a container, and returns whether the kernel enforces that. A failure removes `group`.
+fn rule_devices(spec: &Container, group: &Group, is_sandbox: bool) -> Result<bool, Failure> {
+    // The rules of a sandbox would also bind its privileged containers.
+    let has_rules = !is_sandbox && container::rule_devices(spec, group.unified.as_deref());
+    if !has_rules && container::devices_need_rules(spec) {
+        group.remove().ok();
+        let why = "this node cannot restrict a device to reading or writing, which needs cgroup v2 and BPF: use \
+            the permissions rw";
+        return Err(Failure::Container { why: why.to_owned() });
+    }
+    Ok(has_rules)
 }
 
-fn others(launch: &Launch, spec: &Container, env: &[(String, String)]) -> Result<Others, Failure> {
-    let apart = |which: &Beside| apart(launch, spec, which);
-    let hook = |hook: &Hook, which| {
-        let (program, arguments) = program(&hook.command, env)?;
-        let apart = apart(&which);
-        Ok(HookRecord { program, arguments, timeout_ms: hook.timeout_ms, apart })
+/// The records of some companions of `launch`. Without `dir`, each container gets a directory by its name.
+fn companions(
+    launch: &Launch,
+    spec: &Container,
+    all: &[Companion],
+    dir: Option<&str>,
+) -> Result<Vec<CompanionRecord>, Failure> {
+    let record = |it: &Companion| {
+        let apart = it.container.clone().map(|container| {
+            let CompanionContainer {
+                image,
+                layers,
+                root,
+                env,
+                user,
+                workdir,
+                unnamed_volumes,
+                own,
+            } = *container;
+            let own = own.map(|own| (own, companion::directory(&it.name)));
+            let env = environment(env, launch, spec);
+            let workdir = workdir.as_deref().unwrap_or("/").into();
+            let dir = dir.map_or_else(|| format!("sidecar-{}", it.name), str::to_owned);
+            Apart { image, layers, root, env, user, workdir, dir, unnamed_volumes, own }
+        });
+        Ok(CompanionRecord::new(it, program(&it.command, &[])?.0, apart))
     };
-    let sidecar = |sidecar: &Sidecar| {
-        let (program, arguments) = program(&sidecar.command, env)?;
-        let apart = apart(&Beside::Sidecar(sidecar.name.clone()));
-        Ok(SidecarRecord { name: sidecar.name.to_string(), program, arguments, apart })
-    };
-    let init = |it: &Sidecar| {
-        hook(&Hook::new(it.command.clone(), HOOK_TIME_MAX_MS), Beside::Sidecar(it.name.clone()))
-    };
-    let inits = launch.inits.iter().map(init).collect::<Result<_, Failure>>()?;
-    let pre = launch.pre.as_ref().map(|it| hook(it, Beside::Pre));
-    let post = launch.post.as_ref().map(|it| hook(it, Beside::Post));
-    let (pre, post) = (pre.transpose()?, post.transpose()?);
-    let sidecars = launch.sidecars.iter().map(sidecar).collect::<Result<_, Failure>>()?;
-    Ok(Others { inits, pre, post, sidecars })
-}
-
-/// The container of a hook or sidecar, if the hook or sidecar runs in a separate container.
-fn apart(launch: &Launch, spec: &Container, which: &Beside) -> Option<Apart> {
-    let companion = launch.companions.get(which)?.clone();
-    let Companion { image, layers, root, env, user, workdir, unnamed_volumes, own } = companion;
-    let own = match which {
-        Beside::Sidecar(name) => own.map(|own| (own, companion::directory(name.as_str()))),
-        Beside::Pre | Beside::Post => None,
-    };
-    let env = environment(env, launch, spec);
-    let workdir = workdir.as_deref().unwrap_or("/").into();
-    let dir = which.to_string();
-    Some(Apart { image, layers, root, env, user, workdir, dir, unnamed_volumes, own })
+    all.iter().map(record).collect()
 }
 
 fn write(root: &Path, dir: &RunDir, record: &LaunchRecord, input: Input) -> io::Result<()> {

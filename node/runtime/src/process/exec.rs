@@ -101,7 +101,7 @@ fn entered(
              version of swarm"
         ))
     })?;
-    Ok((own.with(&own.program, &own.arguments, apart, &[]), process))
+    Ok((apart.map_or_else(|| own.clone(), |it| it.of(&own)), process))
 }
 
 /// Checks the request against this machine and the task.

@@ -4,7 +4,7 @@
 //! fields are a disk format.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -17,7 +17,7 @@ use super::processes::ProcessRef;
 use crate::cgroup::Group;
 use crate::launch::STOP_GRACE;
 use crate::logs::LogLimits;
-use crate::{Access, Container, Interface, Launch, Mount, Source, container, path_text};
+use crate::{Access, Companion, Container, Interface, Launch, Mount, Source, container, path_text};
 
 /// Grace period of sidecars after the program has ended.
 const SIDECAR_GRACE: Duration = Duration::from_secs(5);
@@ -56,14 +56,14 @@ pub(super) struct LaunchRecord {
     pub(super) log: LogLimits,
     /// The pre hook. This and the following fields are missing in records of older daemons.
     #[serde(default)]
-    pub(super) pre: Option<HookRecord>,
+    pub(super) pre: Option<CompanionRecord>,
     /// The init containers, which run before the pre hook.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(super) inits: Vec<HookRecord>,
+    pub(super) inits: Vec<CompanionRecord>,
     #[serde(default)]
-    pub(super) post: Option<HookRecord>,
+    pub(super) post: Option<CompanionRecord>,
     #[serde(default)]
-    pub(super) sidecars: Vec<SidecarRecord>,
+    pub(super) sidecars: Vec<CompanionRecord>,
     /// How the task is stopped if no daemon is running.
     #[serde(default)]
     pub(super) stop: Option<StopRecord>,
@@ -119,7 +119,7 @@ impl LaunchRecord {
     }
 
     /// Whether a user has paused the task. Only standalone containers can be paused. Any other task is frozen only
-    /// while it is being killed.
+    /// while it is being killed, or for a snapshot.
     pub(super) fn is_paused(&self) -> bool {
         self.kept().is_some() && self.group.is_frozen()
     }
@@ -131,18 +131,15 @@ impl LaunchRecord {
 
     /// All containers of the task: its own, and those of hooks and sidecars that have their own images.
     pub(super) fn containers(&self) -> impl Iterator<Item = Container> {
-        let hooks = self.inits.iter().chain(&self.pre).chain(&self.post);
-        let hooks = hooks.filter_map(|hook| hook.apart.as_ref());
-        let sidecars = self.sidecars.iter().filter_map(|sidecar| sidecar.apart.as_ref());
-        let beside = hooks.chain(sidecars).filter_map(|apart| apart.of(self).inside);
+        let all = self.inits.iter().chain(&self.pre).chain(&self.post).chain(&self.sidecars);
+        let beside = all.filter_map(|it| it.apart.as_ref()?.of(self).inside);
         self.inside.iter().cloned().chain(beside).map(|inside| inside.spec)
     }
 
     /// The sidecars and init containers by name, each with its container settings if it runs in a separate
     /// container.
     pub(super) fn companions(&self) -> impl Iterator<Item = (&str, Option<&Apart>)> {
-        let sidecars = self.sidecars.iter().map(|it| (it.name.as_str(), it.apart.as_ref()));
-        sidecars.chain(self.inits.iter().map(|it| (it.init_name(), it.apart.as_ref())))
+        self.sidecars.iter().chain(&self.inits).map(|it| (it.name(), it.apart.as_ref()))
     }
 
     /// The node port that a program really gets when it listens on this TCP port.
@@ -177,7 +174,7 @@ impl LaunchRecord {
 
     /// Time between SIGTERM and SIGKILL for a sidecar. A companion is a workload like the program, so it gets the
     /// program's grace period if that is longer.
-    pub(super) fn grace_of(&self, sidecar: &SidecarRecord) -> Duration {
+    pub(super) fn grace_of(&self, sidecar: &CompanionRecord) -> Duration {
         if sidecar.apart.as_ref().is_some_and(|apart| apart.own.is_some()) {
             self.stop.unwrap_or_default().grace().max(SIDECAR_GRACE)
         } else {
@@ -185,23 +182,12 @@ impl LaunchRecord {
         }
     }
 
-    /// A copy of this record for another program, with additional `variables`. `apart` is that program's
-    /// container, if the program has its own container.
-    pub(super) fn with(
-        &self,
-        program: &Path,
-        arguments: &[String],
-        apart: Option<&Apart>,
-        variables: &[(&str, String)],
-    ) -> Self {
-        if let Some(apart) = apart {
-            return apart.of(self).with(program, arguments, None, variables);
-        }
-        let mut env = self.env.clone();
-        env.retain(|(name, _)| variables.iter().all(|(own, _)| own != name));
-        env.extend(variables.iter().map(|(name, value)| ((*name).to_owned(), value.clone())));
-        let (program, arguments) = (program.to_owned(), arguments.to_vec());
-        Self { program, arguments, env, ..self.clone() }
+    /// A copy of this record for a companion, with additional `variables`.
+    pub(super) fn with(&self, companion: &CompanionRecord, variables: &[(&str, String)]) -> Self {
+        let mut own = companion.apart.as_ref().map_or_else(|| self.clone(), |it| it.of(self));
+        own.env.retain(|(name, _)| variables.iter().all(|(added, _)| added != name));
+        own.env.extend(variables.iter().map(|(name, value)| ((*name).to_owned(), value.clone())));
+        Self { program: companion.program.clone(), arguments: companion.arguments.clone(), ..own }
     }
 }
 
@@ -231,35 +217,37 @@ impl Default for StopRecord {
     }
 }
 
-/// A sidecar. On the host, `program` is already resolved; in a container, it is looked up at the start.
+/// A [`Companion`]. On the host, `program` is already resolved; in a container, it is looked up at the start.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct SidecarRecord {
-    pub(super) name: String,
+pub(super) struct CompanionRecord {
+    /// Older daemons have stored only the names of sidecars.
+    #[serde(default)]
+    name: String,
     #[serde(with = "path_text")]
-    pub(super) program: PathBuf,
+    program: PathBuf,
     pub(super) arguments: Vec<String>,
-    /// The container of the sidecar, if it has its own.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) apart: Option<Apart>,
-}
-
-/// A hook or an init container. On the host, `program` is already resolved; in a container, it is looked up at the
-/// start.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct HookRecord {
-    #[serde(with = "path_text")]
-    pub(super) program: PathBuf,
-    pub(super) arguments: Vec<String>,
+    #[serde(default)]
     pub(super) timeout_ms: u64,
-    /// The container of the hook, if it has its own.
+    /// The companion's container, if it has its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) apart: Option<Apart>,
+    apart: Option<Apart>,
 }
 
-impl HookRecord {
-    /// The name of an init container, which also marks its lines in the log.
-    pub(super) fn init_name(&self) -> &str {
-        self.apart.as_ref().and_then(|it| it.dir.strip_prefix("sidecar-")).unwrap_or("init")
+impl CompanionRecord {
+    pub(super) fn new(companion: &Companion, program: PathBuf, apart: Option<Apart>) -> Self {
+        let Companion { name, command, timeout_ms, container: _ } = companion;
+        Self {
+            name: name.clone(),
+            program,
+            arguments: command.clone(),
+            timeout_ms: *timeout_ms,
+            apart,
+        }
+    }
+
+    /// The name of a sidecar or an init container, which also marks its lines in the log.
+    pub(super) fn name(&self) -> &str {
+        self.apart.as_ref().and_then(|it| it.dir.strip_prefix("sidecar-")).unwrap_or(&self.name)
     }
 }
 
@@ -332,7 +320,7 @@ pub(super) struct Apart {
     pub(super) workdir: PathBuf,
     /// Its directory, relative to the task's run directory.
     pub(super) dir: String,
-    /// As in [`crate::Companion::unnamed_volumes`].
+    /// As in [`crate::CompanionContainer::unnamed_volumes`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) unnamed_volumes: Vec<String>,
     /// The container's own isolation settings, and a path prefix. The container gets those mounts of the task

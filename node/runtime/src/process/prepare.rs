@@ -7,14 +7,13 @@ use std::os::unix::fs::{DirBuilderExt, chown};
 use std::path::{Path, PathBuf};
 
 use rustix::process::{getegid, geteuid, getgroups};
-use swarm_model::lifecycle::{Hook, Sidecar};
 use swarm_model::runtime::Namespace;
 
 use super::account::{self, Identity};
-use super::launch_record::{Account, HookRecord, LaunchRecord, Secrets, SidecarRecord, StopRecord};
+use super::launch_record::{Account, CompanionRecord, LaunchRecord, Secrets, StopRecord};
 use super::record::RunDir;
 use super::{Inner, container_records, files, network, resolve, scratch, search_permission};
-use crate::{Failure, Launch, ports};
+use crate::{Companion, Failure, Launch, ports};
 
 /// Creates the task's run directory. Blocking. On failure nothing is left.
 pub(super) fn prepare(inner: &Inner, launch: &Launch) -> Result<(), Failure> {
@@ -45,10 +44,10 @@ pub(super) fn prepare(inner: &Inner, launch: &Launch) -> Result<(), Failure> {
     let (files, secrets) = (inner.files_dir(launch.task), inner.secrets_dir(launch.task));
     let env = environment(launch, identity, &files, &secrets);
     let finder = Finder { env: &env, workdir: &workdir };
-    let pre = launch.pre.as_ref().map(|hook| finder.hook(hook, false)).transpose()?;
+    let pre = launch.pre.as_ref().map(|hook| finder.companion(hook, false)).transpose()?;
     let has_pre = pre.is_some();
-    let post = launch.post.as_ref().map(|hook| finder.hook(hook, has_pre)).transpose()?;
-    let sidecars = launch.sidecars.iter().map(|sidecar| finder.sidecar(sidecar, has_pre));
+    let post = launch.post.as_ref().map(|hook| finder.companion(hook, has_pre)).transpose()?;
+    let sidecars = launch.sidecars.iter().map(|sidecar| finder.companion(sidecar, has_pre));
     let sidecars = sidecars.collect::<Result<_, _>>()?;
     let program = finder.find(&launch.command, has_pre)?;
     let secrets = Secrets::of(launch, secrets, account.as_ref())?;
@@ -112,18 +111,8 @@ impl Finder<'_> {
         }
     }
 
-    fn hook(&self, hook: &Hook, behind_hook: bool) -> Result<HookRecord, Failure> {
-        let Hook { command, timeout_ms, image: _none_on_the_host } = hook;
-        let program = self.find(command, behind_hook)?;
-        let (arguments, timeout_ms) = (command.clone(), *timeout_ms);
-        Ok(HookRecord { program, arguments, timeout_ms, apart: None })
-    }
-
-    fn sidecar(&self, sidecar: &Sidecar, behind_hook: bool) -> Result<SidecarRecord, Failure> {
-        let Sidecar { name, command, image: _none_on_the_host } = sidecar;
-        let program = self.find(command, behind_hook)?;
-        let (name, arguments) = (name.to_string(), command.clone());
-        Ok(SidecarRecord { name, program, arguments, apart: None })
+    fn companion(&self, it: &Companion, behind_hook: bool) -> Result<CompanionRecord, Failure> {
+        Ok(CompanionRecord::new(it, self.find(&it.command, behind_hook)?, None))
     }
 }
 

@@ -7,7 +7,7 @@ use swarm_model::normalization::TASK_HOSTNAME_MAX;
 use swarm_model::runtime::Namespace;
 use swarm_model::units::Timestamp;
 
-use super::launch_record::{HookRecord, LaunchRecord};
+use super::launch_record::LaunchRecord;
 use super::resolve;
 use crate::container::{Part, SetupError};
 use crate::{Failure, HookEnd};
@@ -169,10 +169,7 @@ impl NotStarted {
                 found.err().unwrap_or(Failure::NotFound { program, hint })
             }
             Self::PreHook(error) | Self::Init(_, error) => {
-                let as_hook = |hook: &HookRecord| {
-                    launch.with(&hook.program, &hook.arguments, hook.apart.as_ref(), &[])
-                };
-                error.into_failure(&hook.map_or_else(|| launch.clone(), as_hook))
+                error.into_failure(&hook.map_or_else(|| launch.clone(), |it| launch.with(it, &[])))
             }
             Self::PreFailed(end) => Failure::PreHook { command: command(), end },
             Self::InitFailed(_, end) => Failure::InitContainer { command: command(), end },

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_model::id::TaskId;
-use swarm_model::lifecycle::Hook;
 use swarm_model::probe::Check;
 use swarm_model::runtime::Signal;
+use swarm_runtime::Companion;
 use swarm_runtime::{AdoptedState, Answer, Failure, HookEnd, Launch, TaskRuntime};
 
 /// Time limit for each step of a test.
@@ -173,8 +173,8 @@ pub(crate) async fn a_running_task_is_probed_even_after_a_restart_of_its_daemon(
     assert_ne!(answer, Answer::Passed, "the task has ended");
 }
 
-fn hook(command: Vec<String>) -> Option<Hook> {
-    Some(Hook::new(command, 60_000))
+fn hook(command: Vec<String>) -> Option<Companion> {
+    Some(Companion::hook(command, 60_000))
 }
 
 pub(crate) async fn a_program_starts_when_the_hook_before_it_has_ended_well(bench: impl Bench) {

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use conformance::{begin, within};
 use swarm_model::id::TaskId;
-use swarm_model::lifecycle::Hook;
 use swarm_model::runtime::{Namespace, Signal};
+use swarm_runtime::Companion;
 use swarm_runtime::logs::LogStream;
 use swarm_runtime::{
     AdoptedState, Exit, Failure, HookEnd, Launch, ProcessRuntime, Started, TaskRuntime,
@@ -23,9 +23,9 @@ use super::{
 /// A time limit that is long enough for every hook that ends by itself.
 const LONG: Duration = Duration::from_secs(60);
 
-pub(super) fn hook(script: &str, timeout: Duration) -> Option<Hook> {
+pub(super) fn hook(script: &str, timeout: Duration) -> Option<Companion> {
     let command = ["/bin/sh", "-c", script].map(str::to_owned).to_vec();
-    Some(Hook::new(command, u64::try_from(timeout.as_millis()).unwrap()))
+    Some(Companion::hook(command, u64::try_from(timeout.as_millis()).unwrap()))
 }
 
 /// Prepares a task whose start is expected to fail, starts and removes it, and returns the failure.
@@ -132,13 +132,13 @@ async fn a_hook_that_fails_ends_the_start_and_is_named() {
 #[tokio::test]
 async fn a_missing_hook_is_refused_permanently() {
     let bench = ProcessBench::new();
-    let missing = || Some(Hook::new(vec!["/no/such/hook".to_owned()], 1000));
+    let missing = || Some(Companion::hook(vec!["/no/such/hook".to_owned()], 1000));
     for (pre, post) in [(missing(), None), (None, missing())] {
         let failure = bench.refusal(Launch { pre, post, ..shell("true") }).await;
         assert!(failure.is_permanent() && failure.to_line().contains("/no/such/hook"), "{failure}");
     }
     let orphan = script(&bench, "orphan", "#!/no/such/interpreter\n");
-    let pre = Some(Hook::new(vec![orphan.display().to_string()], 1000));
+    let pre = Some(Companion::hook(vec![orphan.display().to_string()], 1000));
     let failure = refused(&bench, Launch { pre, ..shell("true") }).await;
     let line = failure.to_line();
     assert!(failure.is_permanent() && line.contains("orphan") && line.contains("interpreter"));

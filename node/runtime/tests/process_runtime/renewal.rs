@@ -1,16 +1,14 @@
 //! New configs and secrets for running tasks.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use conformance::{Bench as _, DEADLINE, begin, within};
 use swarm_model::id::TaskId;
-use swarm_model::lifecycle::{Hook, Sidecar};
 use swarm_model::runtime::{Namespace, Signal};
 use swarm_runtime::logs::LogStream;
 use swarm_runtime::{
-    Beside, Companion, ConfigFile, Launch, Mount, Propagation, Source, TaskRuntime,
+    Companion, CompanionContainer, ConfigFile, Launch, Mount, Propagation, Source, TaskRuntime,
 };
 
 use super::containers::{Image, can_run};
@@ -132,16 +130,12 @@ async fn hooks_and_sidecars_with_an_image_of_their_own_have_the_same_files() {
         "{tell}; [ $(cut -c 5 /run/secrets/key) = 2 ] && exec sleep 1000; \
          while grep -q 1 /run/secrets/key; do sleep 0.01; done; {tell}; exit 7"
     );
-    let companion = || Companion { layers: vec![other.layer()], ..Companion::default() };
+    let companion =
+        || CompanionContainer { layers: vec![other.layer()], ..CompanionContainer::default() };
     let launch = Launch {
-        pre: Some(Hook::new(words(tell), 20_000)),
-        post: Some(Hook::new(words(tell), 20_000)),
-        sidecars: vec![Sidecar::new(name.clone(), words(&beside))],
-        companions: BTreeMap::from([
-            (Beside::Pre, companion()),
-            (Beside::Post, companion()),
-            (Beside::Sidecar(name), companion()),
-        ]),
+        pre: Some(Companion::hook(words(tell), 20_000).inside(companion())),
+        post: Some(Companion::hook(words(tell), 20_000).inside(companion())),
+        sidecars: vec![Companion::new(name.as_str(), words(&beside)).inside(companion())],
         ..image.shell("trap '' HUP; while :; do sleep 1; done")
     };
     let task = launch.task;
@@ -179,9 +173,9 @@ async fn a_sidecar_that_starts_while_files_are_replaced_has_the_new_ones() {
     let name: swarm_model::name::Name = "side".parse().unwrap();
     let mut launch = image.shell("trap '' HUP; while :; do sleep 1; done");
     let words = ["sh", "-c", RESTARTED].map(str::to_owned).to_vec();
-    launch.sidecars = vec![Sidecar::new(name.clone(), words)];
-    let companion = Companion { layers: vec![other.layer()], ..Companion::default() };
-    launch.companions = BTreeMap::from([(Beside::Sidecar(name), companion)]);
+    let companion =
+        CompanionContainer { layers: vec![other.layer()], ..CompanionContainer::default() };
+    launch.sidecars = vec![Companion::new(name.as_str(), words).inside(companion)];
     let mount = |target: &str| {
         let (path, propagation) = (shared.path().to_owned(), Propagation::Private);
         let source = Source::Bind { path, subpath: None, read_only: false, propagation };

@@ -6,10 +6,10 @@ use std::time::Duration;
 use conformance::{begin, within};
 use futures::StreamExt;
 use swarm_model::id::TaskId;
-use swarm_model::lifecycle::Sidecar;
 use swarm_model::resources::Limits;
 use swarm_model::runtime::{Namespace, Signal};
 use swarm_model::units::Bytes;
+use swarm_runtime::Companion;
 use swarm_runtime::logs::{LogQuery, LogStream};
 use swarm_runtime::{Launch, TaskRuntime};
 use tokio::time::Instant;
@@ -21,9 +21,9 @@ use super::{
     wait_until,
 };
 
-fn sidecar(name: &str, script: &str) -> Sidecar {
+fn sidecar(name: &str, script: &str) -> Companion {
     let command = ["/bin/sh", "-c", script].map(str::to_owned).to_vec();
-    Sidecar::new(name.parse().unwrap(), command)
+    Companion::new(name, command)
 }
 
 /// A task that runs the shell script `program`. Each of `sidecars` is a name and a shell script.
@@ -111,7 +111,7 @@ async fn a_sidecar_shares_private_namespaces_also_when_it_is_started_again() {
 async fn a_sidecar_that_crashes_for_ever_is_started_later_and_later_and_is_seen_in_the_log() {
     let bench = ProcessBench::new();
     let mut launch = beside("exec sleep 1000", &[("bad", "printf dying; exit 3")]);
-    let missing = Sidecar::new("none".parse().unwrap(), vec!["./none".to_owned()]);
+    let missing = Companion::new("none", vec!["./none".to_owned()]);
     launch.sidecars.push(missing);
     // A missing program is accepted only if a pre hook could create it.
     launch.pre = hook("true", Duration::from_secs(10));

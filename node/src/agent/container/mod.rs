@@ -21,7 +21,6 @@ use super::hindrance::{Awaited, Hindrance};
 use super::probe::Probes;
 use swarm_runtime::Launch;
 
-use self::companion::{add_companion, add_own, companions};
 pub(super) use self::image_defaults::{Ready, complete};
 pub use self::image_provider::{Image, ImageProvider, NoImages, Progress};
 pub(super) use self::isolation::isolation;
@@ -89,13 +88,13 @@ impl Order {
         let Ready { launch: mut made, probes, lease, fresh } =
             complete(&self.spec, launch, probes, image)?;
         let mut leases = vec![lease];
-        for (which, name) in companions(launch) {
-            let image = get(name.clone()).await?;
-            leases.push(add_companion(&mut made, launch, which, &name, image)?);
-        }
-        for spec in &self.spec.companions {
-            let image = get(spec.image.clone()).await?;
-            leases.push(add_own(&mut made, &self.spec, spec, image)?);
+        let companions =
+            Vec::from_iter(self.spec.program.companions().chain(&self.spec.companions));
+        for spec in companions {
+            if let Some(name) = spec.own_image() {
+                let image = get(name.clone()).await?;
+                leases.push(companion::add(&mut made, launch, &self.spec, spec, image)?);
+            }
         }
         Ok(Ready { launch: made, probes, lease: Box::new(leases), fresh })
     }

@@ -1,6 +1,5 @@
 //! The launches of a pod: one for its sandbox, and a new one for each start of a container.
 
-use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 
@@ -75,13 +74,6 @@ impl Member<'_> {
         let here =
             Here::new(actor.renewer.node, &actor.renewer.hostname, assignment, &*actor.runtime);
         let spec = launch::container(assignment, &here).map_err(invalid)?.unwrap_or_default();
-        // The checks of a mount find its spec by the target, so a second source there would escape them.
-        let mut sources = BTreeMap::new();
-        for mount in &spec.program.mounts {
-            if sources.insert(&mount.target, &mount.source).is_some_and(|it| *it != mount.source) {
-                return Err(format!("two mounts have the target {}", mount.target));
-            }
-        }
         let launch = launch::launch(&record, &here).map_err(invalid)?;
         Ok(Plan {
             launch: Launch { task: self.id, interface: None, ports: Vec::new(), ..launch },

@@ -1,21 +1,27 @@
 //! Tasks with hooks: the statuses that the agent reports, and what happens when the task is stopped or the daemon
 //! restarts.
 
-use swarm_model::lifecycle::{Hook, PRE_RUNS};
+use swarm_model::companion::CompanionSpec;
+use swarm_model::lifecycle::PRE_RUNS;
 
 use super::*;
 
 const STARTING: Option<ObservedState> = Some(ObservedState::Starting);
 
-fn hook(program: &str) -> Option<Hook> {
-    Some(Hook::new(vec![program.to_owned()], 60_000))
+fn hook(program: &str) -> Option<Vec<String>> {
+    Some(vec![program.to_owned()])
 }
 
 /// An assignment of `web` with these hooks.
-fn hooked(pre: Option<Hook>, post: Option<Hook>, desired: DesiredState) -> Assignment {
+fn hooked(
+    pre: Option<Vec<String>>,
+    post: Option<Vec<String>>,
+    desired: DesiredState,
+) -> Assignment {
     let mut asked = assignment(1, "web", desired);
     let process = Arc::make_mut(&mut asked.template).runtime.program_mut();
-    (process.pre, process.post) = (pre, post);
+    process.pre = pre.map(|it| CompanionSpec::pre(it, 60_000).into());
+    process.post = post.map(|it| CompanionSpec::post(it, 60_000).into());
     asked
 }
 

@@ -9,11 +9,11 @@ use crate::authority::Authority;
 use crate::autoscale::{Autoscale, ScaleStep};
 use crate::cluster::{Cluster, ClusterSpec, LimitedToken, TokenRotation};
 use crate::command::{Command, Op, Relocation, StatusReport};
+use crate::companion::CompanionSpec;
 use crate::config::ConfigSpec;
 use crate::epoch::Epoch;
 use crate::id::{ClusterId, Incarnation, NodeId, ObjectId, RequestId, ServiceId, TaskId, TokenId};
 use crate::job::{JobPolicy, RunPhase};
-use crate::lifecycle::{Hook, Sidecar};
 use crate::meta::{Meta, Revision, Term, Version};
 use crate::new_node::NewNode;
 use crate::node::{
@@ -65,6 +65,7 @@ pub fn cluster() -> Cluster {
         left_out: BTreeMap::new(),
         sealing_key: None,
         port_authority: None,
+        floating: Vec::new(),
         authority: Authority::default(),
     }
 }
@@ -79,6 +80,7 @@ pub fn node(id: NodeId, role: Role) -> Node {
             availability: Availability::Active,
             labels: BTreeMap::new(),
             taints: Default::default(),
+            link: Default::default(),
         },
         description: NodeDescription::default(),
         status: NodeStatus::default(),
@@ -120,9 +122,9 @@ pub fn template() -> TaskTemplate {
                 version: None,
             }],
             namespaces: BTreeSet::from([Namespace::Mount, Namespace::Pid]),
-            pre: Some(Hook::new(vec!["/bin/true".to_owned()], 5000)),
-            post: Some(Hook::new(vec!["/bin/false".to_owned()], 600)),
-            sidecars: vec![Sidecar::new(
+            pre: Some(CompanionSpec::pre(vec!["/bin/true".to_owned()], 5000).into()),
+            post: Some(CompanionSpec::post(vec!["/bin/false".to_owned()], 600).into()),
+            sidecars: vec![CompanionSpec::sidecar(
                 "proxy".parse().expect("a valid name"),
                 vec!["/bin/sleep".to_owned(), "9".to_owned()],
             )],
@@ -207,6 +209,7 @@ pub fn service(mode: ServiceMode) -> ServiceSpec {
             max: 10,
             cpu_percent: 70,
             window_ms: 60_000,
+            rules: None,
         }),
         ..ServiceSpec::new(name, mode, template())
     }
@@ -295,6 +298,7 @@ fn new_node(id: NodeId, role: Role) -> NewNode {
         availability: Availability::Active,
         labels: labels(),
         taints: Default::default(),
+        link: Default::default(),
     };
     let addr = "10.0.0.1:2377".to_owned();
     NewNode { id, spec, description: description(), addr, token: None, public_key: None }
@@ -396,6 +400,7 @@ pub fn ops() -> Vec<Op> {
         availability: Availability::Drain,
         labels: labels(),
         taints: Default::default(),
+        link: Default::default(),
     };
     let version = None;
     let mut ops = vec![

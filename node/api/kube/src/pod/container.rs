@@ -63,6 +63,7 @@ impl<'a> Pod<'a> {
             seccomp: seccomp(&self.security(at, "seccompProfile").get("type")),
             env,
             lifecycle: self.lifecycle(at, role),
+            inherits: false,
         }
     }
 

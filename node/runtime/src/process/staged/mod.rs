@@ -23,7 +23,7 @@ use self::sidecars::Sidecar;
 use super::children::{Children, Wake};
 use super::fork::{self, SpawnOptions};
 use super::isolate::{self, Init};
-use super::launch_record::{HookRecord, Inside, LaunchRecord, SidecarRecord};
+use super::launch_record::{CompanionRecord, Inside, LaunchRecord};
 use super::processes::{ProcessRef, end_others, now};
 use super::record::{End, RunDir, Stage, StartRecord};
 use super::report::{NotStarted, Report, StartError, Step};
@@ -99,13 +99,13 @@ impl Staged<'_> {
 
     /// Runs the pre hook or an init container. An init container writes to its own pipes, and its lines are
     /// prefixed with its name in the log. `pipes` is the index of these pipes, or `None` for the pre hook.
-    fn before(&mut self, hook: &HookRecord, pipes: Option<usize>) -> Result<(), NotStarted> {
+    fn before(&mut self, hook: &CompanionRecord, pipes: Option<usize>) -> Result<(), NotStarted> {
         self.check_wanted()?;
-        let launch = self.launch.with(&hook.program, &hook.arguments, hook.apart.as_ref(), &[]);
+        let launch = self.launch.with(hook, &[]);
         let ends = pipes.and_then(|it| self.output.beside(it)).unwrap_or(self.output.own());
         let child = self.spawn(&launch, ends).map_err(NotStarted::PreHook)?;
         if pipes.is_some() {
-            self.record_companion(hook.init_name(), child);
+            self.record_companion(hook.name(), child);
         }
         self.record(child, Stage::Pre)?;
         self.tell(&Report::Starting);
@@ -180,11 +180,11 @@ impl Staged<'_> {
             if sidecar.due().is_none_or(|due| due > now()) {
                 continue;
             }
-            let SidecarRecord { name, program, arguments, apart } = &sidecar.record;
-            let mark = [(sidecars::MARK, name.clone())];
+            let name = sidecar.record.name();
+            let mark = [(sidecars::MARK, name.to_owned())];
             let launch = LaunchRecord {
                 group: sidecar.part.group.clone(),
-                ..self.launch.with(program, arguments, apart.as_ref(), &mark)
+                ..self.launch.with(&sidecar.record, &mark)
             };
             let ends = self.output.beside(place).unwrap_or(self.output.own());
             match self.spawn(&launch, ends) {
@@ -262,7 +262,7 @@ impl Staged<'_> {
         if let Some(ends) = self.output.beside(place) {
             ends.end_lines();
         }
-        let name = &sidecar.record.name;
+        let name = sidecar.record.name();
         self.output.note(&format!("sidecar {name} {how}; it is started again {when}"));
     }
 
@@ -291,10 +291,10 @@ impl Staged<'_> {
     }
 
     /// Runs the post hook.
-    fn after(&mut self, hook: &HookRecord, exit: Exit) -> Result<(), HookEnd> {
+    fn after(&mut self, hook: &CompanionRecord, exit: Exit) -> Result<(), HookEnd> {
         let word = |number: Option<i32>| number.map_or_else(String::new, |it| it.to_string());
         let how = [("SWARM_EXIT_CODE", word(exit.code)), ("SWARM_EXIT_SIGNAL", word(exit.signal))];
-        let launch = self.launch.with(&hook.program, &hook.arguments, hook.apart.as_ref(), &how);
+        let launch = self.launch.with(hook, &how);
         let child = self
             .spawn(&launch, self.output.own())
             .map_err(|StartError { errno, .. }| HookEnd::NotExecuted(errno))?;
@@ -302,7 +302,7 @@ impl Staged<'_> {
     }
 
     /// Waits for a hook to exit, up to the hook's time limit, and kills everything that the hook has started.
-    fn finish(&mut self, child: Pid, hook: &HookRecord) -> Result<(), HookEnd> {
+    fn finish(&mut self, child: Pid, hook: &CompanionRecord) -> Result<(), HookEnd> {
         let until = now() + Duration::from_millis(hook.timeout_ms);
         let status = loop {
             match self.next(Some(until)) {

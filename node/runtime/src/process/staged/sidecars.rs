@@ -12,7 +12,7 @@ use rustix::process::{Pid, Signal, WaitStatus, getpid, kill_process};
 use swarm_model::restart::{DELAY_FIRST, DELAY_MAX, HEALTHY_AFTER};
 
 use crate::cgroup::{Group, Part};
-use crate::process::launch_record::SidecarRecord;
+use crate::process::launch_record::CompanionRecord;
 use crate::process::processes::{Stat, descendants, kill_all};
 
 /// The environment variable that holds a sidecar's name. It also identifies the processes that the sidecar has
@@ -22,7 +22,7 @@ pub(super) const MARK: &str = "SWARM_SIDECAR";
 /// One sidecar.
 #[derive(Debug)]
 pub(super) struct Sidecar {
-    pub(super) record: SidecarRecord,
+    pub(super) record: CompanionRecord,
     /// The cgroups of the sidecar's processes.
     pub(super) part: Part,
     state: State,
@@ -44,8 +44,8 @@ enum State {
 
 impl Sidecar {
     /// A sidecar that is to be started now.
-    pub(super) fn new(record: SidecarRecord, group: &Group, now: Instant) -> io::Result<Self> {
-        let part = group.part(&format!("sidecar-{}", record.name))?;
+    pub(super) fn new(record: CompanionRecord, group: &Group, now: Instant) -> io::Result<Self> {
+        let part = group.part(&format!("sidecar-{}", record.name()))?;
         Ok(Self { record, part, state: State::Waits { until: now }, streak: 0 })
     }
 
@@ -94,7 +94,7 @@ impl Sidecar {
     /// main process.
     pub(super) fn clear(&self, pid: Pid) {
         if !self.part.clear() {
-            kill_all(|| left_by(&self.record.name, pid));
+            kill_all(|| left_by(self.record.name(), pid));
         }
     }
 }
@@ -138,9 +138,10 @@ mod tests {
 
     #[test]
     fn the_restart_delay_grows_and_is_reset_after_a_healthy_run() {
-        let (name, began) = ("tail".to_owned(), now());
+        // The record of an older daemon.
         let record =
-            SidecarRecord { name, program: "/x".into(), arguments: Vec::new(), apart: None };
+            serde_json::from_str(r#"{"name": "tail", "program": "/x", "arguments": []}"#).unwrap();
+        let began = now();
         let mut sidecar = Sidecar::new(record, &Group::default(), began).unwrap();
         assert_eq!(sidecar.due(), Some(began));
         let mut run = |lived: Duration| {

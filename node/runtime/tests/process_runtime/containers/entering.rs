@@ -1,18 +1,17 @@
 //! Sessions that enter the other containers of a task, or attach to the input of the task's own program.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use conformance::{begin, within};
 use swarm_model::id::TaskId;
-use swarm_model::lifecycle::Sidecar;
 use swarm_model::name::Name;
 use swarm_model::runtime::Signal;
 use swarm_model::standalone::Input;
 use swarm_runtime::chunk::Chunk;
 use swarm_runtime::logs::LogStream;
 use swarm_runtime::{
-    Beside, Capabilities, Companion, Container, Entrance, ExecRequest, Launch, Seccomp, TaskRuntime,
+    Capabilities, Companion, CompanionContainer, Container, Entrance, ExecRequest, Launch, Seccomp,
+    TaskRuntime,
 };
 
 use super::super::execs::told;
@@ -43,15 +42,16 @@ async fn a_program_in_a_companion_has_the_isolation_of_that_companion() {
     let script =
         format!("({WALLS}) >/dev/shm/new; mv /dev/shm/new /dev/shm/walls; exec sleep 1000");
     let capabilities = Capabilities { add: Vec::new(), drop: vec!["ALL".to_owned()] };
-    let companion = Companion {
+    let companion = CompanionContainer {
         layers: vec![image.layer()],
         user: Some("web".to_owned()),
         own: Some(Box::new(Container { capabilities, read_only: true, ..image.spec() })),
-        ..Companion::default()
+        ..CompanionContainer::default()
     };
     let launch = Launch {
-        sidecars: vec![Sidecar::new(name.clone(), vec!["sh".into(), "-c".into(), script])],
-        companions: BTreeMap::from([(Beside::Sidecar(name), companion)]),
+        sidecars: vec![
+            Companion::new(name.as_str(), vec!["sh".into(), "-c".into(), script]).inside(companion),
+        ],
         stop_grace: Duration::ZERO,
         ..image.with("exec sleep 1000", |it| it.seccomp = Seccomp::Unconfined)
     };
@@ -77,14 +77,16 @@ async fn a_companion_has_the_grace_period_of_its_task() {
     let (name, grace): (Name, _) = ("side".parse().unwrap(), Duration::from_secs(60));
     // The companion needs more time than a plain sidecar has.
     let script = "trap 'sleep 6; echo flushed; exit' TERM; : >/dev/shm/up; sleep 1000 & wait";
-    let companion = Companion {
+    let companion = CompanionContainer {
         layers: vec![image.layer()],
         own: Some(Box::new(image.spec())),
-        ..Companion::default()
+        ..CompanionContainer::default()
     };
     let launch = Launch {
-        sidecars: vec![Sidecar::new(name.clone(), vec!["sh".into(), "-c".into(), script.into()])],
-        companions: BTreeMap::from([(Beside::Sidecar(name), companion)]),
+        sidecars: vec![
+            Companion::new(name.as_str(), vec!["sh".into(), "-c".into(), script.into()])
+                .inside(companion),
+        ],
         stop_grace: grace,
         ..image.shell("exec sleep 1000")
     };

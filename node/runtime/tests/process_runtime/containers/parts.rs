@@ -1,12 +1,10 @@
 //! Programs that run beside a container's main program: probes, programs of `exec`, hooks and sidecars. Also tests
 //! copying files from and to a container.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::sync::Arc;
 
 use conformance::{DEADLINE, begin, within};
-use swarm_model::lifecycle::{Hook, Sidecar};
 use swarm_model::probe::Check;
 use swarm_model::resources::Limits;
 use swarm_model::runtime::Signal;
@@ -16,8 +14,8 @@ use swarm_runtime::chunk::{Chunk, Size};
 use swarm_runtime::logs::LogStream;
 use swarm_runtime::process::containers;
 use swarm_runtime::{
-    Answer, Beside, Companion, ConfigFile, ExecRequest, ExecSession, Launch, Mount, Source,
-    TaskRuntime,
+    Answer, Companion, CompanionContainer, ConfigFile, ExecRequest, ExecSession, Launch, Mount,
+    Source, TaskRuntime,
 };
 
 use super::super::execs::{copied, told, well};
@@ -121,12 +119,12 @@ async fn hooks_and_sidecars_share_files_network_and_memory_of_the_container() {
     }
     let (bench, image) = (ProcessBench::new(), Image::new());
     let tell = "echo $$ $(readlink /proc/self/ns/net) $(readlink /proc/self/ns/ipc)";
-    let hook = |script: String| Some(Hook::new(words(&script), 20_000));
+    let hook = |script: String| Some(Companion::hook(words(&script), 20_000));
     let beside = format!("{tell} >/dev/shm/beside; exec sleep 1000");
     let launch = Launch {
         pre: hook(format!("{tell} >/made; cp /bin/busybox /bin/new")),
         post: hook("cat /made /last; cat /dev/shm/beside".to_owned()),
-        sidecars: vec![Sidecar::new("side".parse().unwrap(), words(&beside))],
+        sidecars: vec![Companion::new("side", words(&beside))],
         ..image.shell(&format!("while [ ! -s /dev/shm/beside ]; do :; done; {tell} >/last"))
     };
     let task = launch.task;
@@ -144,11 +142,11 @@ async fn a_failed_init_container_is_not_called_a_hook() {
         return;
     }
     let (bench, image) = (ProcessBench::new(), Image::new());
-    let companion = Companion { layers: vec![image.layer()], ..Companion::default() };
+    let companion =
+        CompanionContainer { layers: vec![image.layer()], ..CompanionContainer::default() };
     let name: swarm_model::name::Name = "first".parse().unwrap();
     let launch = Launch {
-        inits: vec![Sidecar::new(name.clone(), words("exit 3"))],
-        companions: BTreeMap::from([(Beside::Sidecar(name), companion)]),
+        inits: vec![Companion::new(name.as_str(), words("exit 3")).inside(companion)],
         ..image.with("true", |_container| {})
     };
     let line = refused(&bench, launch).await.to_line();
@@ -163,23 +161,19 @@ async fn hooks_and_sidecars_with_an_image_of_their_own_share_network_memory_and_
     let (bench, image, other) = (ProcessBench::new(), Image::new(), Image::new());
     other.write("other", "of the other");
     let shared = tempfile::tempdir().unwrap();
-    let companion = || Companion { layers: vec![other.layer()], ..Companion::default() };
+    let companion =
+        || CompanionContainer { layers: vec![other.layer()], ..CompanionContainer::default() };
     let tell = "echo $(cat /other) $$ $(readlink /proc/self/ns/net) $(readlink /proc/self/ns/ipc)";
     // A restart gives the sidecar a new root, without the files that it has created.
     let beside = format!("[ ! -e /again ] && touch /again && {tell} >>/shared/said; exit 7");
-    let hook = Hook::new(words(&format!("{tell} >>/shared/said")), 20_000);
+    let hook = Companion::hook(words(&format!("{tell} >>/shared/said")), 20_000);
     let side: swarm_model::name::Name = "side".parse().unwrap();
     let script = "while [ $(wc -l </shared/said) -lt 3 ]; do :; done; ls / | grep -c other; \
         readlink /proc/self/ns/net; readlink /proc/self/ns/ipc";
     let launch = Launch {
-        pre: Some(hook.clone()),
-        post: Some(hook),
-        sidecars: vec![Sidecar::new(side.clone(), words(&beside))],
-        companions: BTreeMap::from([
-            (Beside::Pre, companion()),
-            (Beside::Post, companion()),
-            (Beside::Sidecar(side), companion()),
-        ]),
+        pre: Some(hook.clone().inside(companion())),
+        post: Some(hook.inside(companion())),
+        sidecars: vec![Companion::new(side.as_str(), words(&beside)).inside(companion())],
         ..image.with(script, |it| {
             let source = Source::Bind {
                 path: shared.path().to_owned(),
@@ -215,10 +209,10 @@ async fn a_hook_with_its_own_image_shares_unnamed_volumes_and_shared_memory_but_
     for (target, expect) in [("/cache", "a b"), ("/dev/shm", "a")] {
         let mounts = vec![mount("/data", Source::Own {}), mount(target, memory.clone())];
         let (layers, unnamed_volumes) = (vec![image.layer()], vec!["/data".to_owned()]);
-        let companion = Companion { layers, unnamed_volumes, ..Companion::default() };
+        let companion =
+            CompanionContainer { layers, unnamed_volumes, ..CompanionContainer::default() };
         let launch = Launch {
-            pre: Some(Hook::new(words("touch /data/a /dev/shm/b"), 20_000)),
-            companions: BTreeMap::from([(Beside::Pre, companion)]),
+            pre: Some(Companion::hook(words("touch /data/a /dev/shm/b"), 20_000).inside(companion)),
             ..image.with("echo $(ls /data) $(ls /dev/shm)", |it| it.mounts = mounts)
         };
         assert_eq!(bench.script(launch).await, [expect], "{target}");
@@ -233,13 +227,15 @@ async fn an_unprivileged_container_in_a_privileged_task_cannot_create_devices() 
     }
     let (bench, image) = (ProcessBench::new(), Image::new());
     let own = Some(Box::new(swarm_runtime::Container::new([image.layer()])));
-    let companion = Companion { layers: vec![image.layer()], own, ..Companion::default() };
+    let companion =
+        CompanionContainer { layers: vec![image.layer()], own, ..CompanionContainer::default() };
     let name: swarm_model::name::Name = "first".parse().unwrap();
     // Bit 27 is CAP_MKNOD.
     let may = "$((0x$(grep CapBnd /proc/self/status | cut -f2) >> 27 & 1))";
     let launch = Launch {
-        inits: vec![Sidecar::new(name.clone(), words(&format!("[ {may} = 0 ]")))],
-        companions: BTreeMap::from([(Beside::Sidecar(name), companion)]),
+        inits: vec![
+            Companion::new(name.as_str(), words(&format!("[ {may} = 0 ]"))).inside(companion),
+        ],
         ..image.with(&format!("[ {may} = 1 ]"), |it| it.privileged = true)
     };
     let exit = bench.run(launch).await;
@@ -261,16 +257,15 @@ async fn hooks_and_sidecars_with_an_image_of_their_own_have_the_task_s_configs_a
     };
     let tell = words("cat /etc/app /run/secrets/key; stat -c '%u %g %a' /etc/app /run/secrets/key");
     let side: swarm_model::name::Name = "side".parse().unwrap();
-    let companion = || Companion { layers: vec![other.layer()], ..Companion::default() };
+    let companion =
+        || CompanionContainer { layers: vec![other.layer()], ..CompanionContainer::default() };
     let launch = Launch {
-        pre: Some(Hook::new(tell.clone(), 20_000)),
-        post: Some(Hook::new(tell.clone(), 20_000)),
-        sidecars: vec![Sidecar::new(side.clone(), words(&format!("{}; sleep 1000", tell[2])))],
-        companions: BTreeMap::from([
-            (Beside::Pre, companion()),
-            (Beside::Post, companion()),
-            (Beside::Sidecar(side), companion()),
-        ]),
+        pre: Some(Companion::hook(tell.clone(), 20_000).inside(companion())),
+        post: Some(Companion::hook(tell.clone(), 20_000).inside(companion())),
+        sidecars: vec![
+            Companion::new(side.as_str(), words(&format!("{}; sleep 1000", tell[2])))
+                .inside(companion()),
+        ],
         configs: vec![file("etc/app", 33)],
         secrets: vec![file("key", 7)],
         ..image.shell("sleep 1")
