@@ -34,7 +34,7 @@ use crate::images::{self, NodeImages};
 use crate::leader::{self, lineage};
 use crate::membership::keys::KeyRing;
 use crate::membership::members::ReplicaMembers;
-use crate::membership::{maintenance, nearest_peers};
+use crate::membership::{maintenance, metered, nearest_peers};
 use crate::network::relay::Relay;
 use crate::node::Node;
 use crate::proxy::Proxy;
@@ -44,7 +44,7 @@ use crate::recovery::quarantine::Quarantine;
 use crate::recovery::{divergence, epoch, incarnation, loss, quarantine, readmission, start_count};
 use crate::remote::upgrader::Upgrader;
 use crate::router::Router;
-use crate::session::{LeaderProbe, MeshSessions, StatusGossip};
+use crate::session::{self, LeaderProbe, StatusGossip};
 use crate::storage_quota;
 use crate::volume_mounts::VolumeMounts;
 use crate::volumes;
@@ -150,6 +150,7 @@ async fn start_parts(mut parts: Parts) -> Result<Node, AssemblyError> {
     let Store { log, vote, meta, snapshots, agent_tasks, fault, .. } = parts.store;
     let consensus = Consensus::start(Options {
         node_id: me,
+        is_witness: parts.identity.role() == Role::Witness,
         snapshot_interval: parts.config.snapshot_interval,
         tables: Tables { log, vote, meta, snapshots },
         transport: parts.transport.clone(),
@@ -194,6 +195,7 @@ async fn start_parts(mut parts: Parts) -> Result<Node, AssemblyError> {
         sandbox: Default::default(),
         entrances: Default::default(),
         topics: Default::default(),
+        backups: Default::default(),
         images: parts.images,
         simulated_images: parts.simulated_images,
         upgrader: parts.upgrader,
@@ -272,10 +274,16 @@ async fn stand_alone(
 fn spawn_loops(core: &Arc<Core>, peers: &Peers) {
     core.tasks.spawn("leader", leader::run(core.clone()));
     core.tasks.spawn("upkeep", maintenance::run(core.clone(), peers.clone()));
-    core.tasks.spawn("alerts", crate::alerts::run(core.clone()));
     core.tasks.spawn("epoch", epoch::run(core.clone()));
     core.tasks.spawn("disk pressure", pressure::run(core.clone()));
+    core.tasks.spawn("metered links", metered::run(core.clone()));
+    if core.is_witness() {
+        return;
+    }
+    core.tasks.spawn("alerts", crate::alerts::run(core.clone()));
     core.tasks.spawn("volumes", volumes::run(core.clone()));
+    core.tasks.spawn("backups", crate::volume_backup::schedule::run(core.clone()));
+    core.tasks.spawn("transfers", crate::transfers::driver::run(core.clone()));
     core.tasks.spawn("log shipping", crate::shipping::run(core.clone()));
     core.tasks.spawn("storage quotas", storage_quota::enforcer::run(core.clone()));
     core.tasks.spawn("folders", crate::folders::run(core.clone()));
@@ -395,6 +403,13 @@ async fn start_agent(
         StatusGossip { gossip: core.gossip.clone(), node: core.id, views: core.consensus.views() };
     let board = Arc::new(StatusTable::new(Arc::new(gossip)));
     core.board.set(board.clone());
+    if core.is_witness() {
+        // The session describes the node to the leader. Its assignments are always empty.
+        let (inputs, mut assignments) = tokio::sync::mpsc::channel(1);
+        core.tasks.spawn("assignments", async move { while assignments.recv().await.is_some() {} });
+        session::start(core, board, inputs);
+        return Ok(());
+    }
     let secrets = Secrets::new(table.secrets(), core.identity.borrow().key(), core.work);
     let volumes =
         VolumeDisk { volumes: core.volumes.clone(), mounts: core.mounts.clone(), work: core.work };
@@ -426,12 +441,8 @@ async fn start_agent(
     })
     .await?;
     let inputs = agent.inputs();
-    let cancel = core.tasks.token();
-    core.tasks.spawn("agent", agent.run(cancel.clone()));
-    let opener = Arc::new(MeshSessions::new(core.clone()));
-    let status = core.consensus.status();
-    let session = agent::session::run(opener, status, board, inputs, cancel);
-    core.tasks.spawn("session", session);
+    core.tasks.spawn("agent", agent.run(core.tasks.token()));
+    session::start(core, board, inputs);
     Ok(())
 }
 
@@ -463,6 +474,7 @@ async fn found_cluster(core: &Arc<Core>, bootstrap: &Bootstrap) -> Result<(), As
                 availability,
                 labels,
                 taints: Default::default(),
+                link: Default::default(),
             },
             description: core.description.clone(),
             addr: core.addr().to_string(),

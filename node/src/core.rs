@@ -106,6 +106,8 @@ pub struct Core {
     pub simulated_images: Option<Arc<dyn ImageProvider>>,
     /// The volumes that have data on this node.
     pub volumes: Arc<Volumes>,
+    /// The backups that this node makes or stores.
+    pub(crate) backups: crate::volume_backup::state::Backups,
     /// The volumes that are file systems of their own.
     pub mounts: Arc<crate::volume_mounts::VolumeMounts>,
     /// What the namespaces with a storage quota use.
@@ -172,7 +174,17 @@ impl Core {
         self.consensus.status().borrow().leader
     }
 
-    /// The other nodes that gossip can reach.
+    /// Whether this node is a witness.
+    pub fn is_witness(&self) -> bool {
+        self.consensus.is_witness()
+    }
+
+    /// Whether this node's link is metered.
+    pub fn is_metered(&self) -> bool {
+        self.consensus.is_metered()
+    }
+
+    /// The other nodes that gossip can reach. Across a metered link, those that are recorded as ready.
     pub(crate) fn heard(&self) -> BTreeSet<NodeId> {
         let members = self.gossip.members();
         let members = members.borrow();

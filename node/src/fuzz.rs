@@ -47,7 +47,10 @@ pub const TARGETS: &[Target] = &[
     }),
     Target::new("node.status-batch", message::<StatusBatch>, || {
         let states = [ObservedState::Running, ObservedState::Failed];
-        vec![frame_of(&StatusBatch { reports: states.map(sample::report).to_vec() })]
+        vec![frame_of(&StatusBatch {
+            bytes_per_day: None,
+            reports: states.map(sample::report).to_vec(),
+        })]
     }),
     Target::new("node.assignments", message::<AssignmentMessage>, || {
         sample::assignments().iter().map(frame_of).collect()
@@ -128,6 +131,7 @@ fn peers() -> Peers {
 
 fn join() -> JoinRequest {
     JoinRequest {
+        link: Default::default(),
         secret: [7; 16],
         certificate_request: vec![1, 2, 3],
         description: sample::description(),

@@ -142,18 +142,10 @@ async fn serve(
     if core.fence.is_none() {
         tasks.spawn("disk reserve", reserve::run(core.clone()));
     }
-    tasks.spawn("sampler", crate::metrics::sampling::run(core.clone()));
-    let remount = crate::sockets::remount(core.runtimes.clone(), serving.paths);
-    tasks
-        .spawn("sockets of containers", tasks.token().run_until_cancelled_owned(remount).map(drop));
-    let resolver = crate::resolver::follow(core.runtimes.clone());
-    tasks.spawn("resolver", tasks.token().run_until_cancelled_owned(resolver).map(drop));
+    if !core.is_witness() {
+        support_tasks(&core, &**frontend, serving.paths, mesh.is_some().then_some(listen));
+    }
     if let Some(mesh) = mesh.clone() {
-        if rustix::process::geteuid().is_root() {
-            core.tasks.spawn("networks", network::run(core.clone(), listen, frontend.traffic()));
-        }
-        core.tasks.spawn("node addresses", network::node_addresses::run(core.clone()));
-        core.tasks.spawn("proxy", proxy::run(core.clone(), listen));
         core.tasks.spawn("certificate", follow_identity(mesh, core.clone()));
         core.tasks.spawn("address", address::follow(core.clone(), addresses));
     }
@@ -194,6 +186,29 @@ async fn serve(
     }
     drop(pid_file);
     ended
+}
+
+/// Starts the loops that only a node with tasks needs. `listen` is the address of the mesh, if there is one.
+fn support_tasks(
+    core: &Arc<crate::core::Core>,
+    frontend: &dyn Frontend,
+    sockets: Vec<PathBuf>,
+    listen: Option<std::net::SocketAddr>,
+) {
+    let tasks = &core.tasks;
+    tasks.spawn("sampler", crate::metrics::sampling::run(core.clone()));
+    let remount = crate::sockets::remount(core.runtimes.clone(), sockets);
+    tasks
+        .spawn("sockets of containers", tasks.token().run_until_cancelled_owned(remount).map(drop));
+    let resolver = crate::resolver::follow(core.runtimes.clone());
+    tasks.spawn("resolver", tasks.token().run_until_cancelled_owned(resolver).map(drop));
+    if let Some(listen) = listen {
+        if rustix::process::geteuid().is_root() {
+            core.tasks.spawn("networks", network::run(core.clone(), listen, frontend.traffic()));
+        }
+        core.tasks.spawn("node addresses", network::node_addresses::run(core.clone()));
+        core.tasks.spawn("proxy", proxy::run(core.clone(), listen));
+    }
 }
 
 /// Binds the API's socket in `dir`, or in memory if no file can be created there. Also returns whether the socket
@@ -306,19 +321,16 @@ async fn start(
         clock: clock.clone(),
     };
     let mesh = read_only.is_none().then(|| Mesh::bind(mesh)).transpose()?;
+    mesh.iter().for_each(|it| crate::membership::reach::start(it, dir, &config, tasks));
     let logs = LogStore::open(dir.join(LOGS))?.beside(&disk::memory_dir(dir).join(LOGS));
     let alone = peers.is_empty();
-    let has_room = read_only.is_none() && disk::has_room_for_tasks(dir);
-    swarm_runtime::probe_user_namespaces(dir);
-    let runtime = process_runtime(dir, has_room, &clock);
-    if !has_room && read_only.is_none() {
-        return_to_disk(dir, runtime.clone(), tasks);
-    }
+    let runs_tasks = identity.role() != swarm_model::node::Role::Witness;
+    let runtime = runs_tasks.then(|| start_runtime(dir, read_only.is_none(), &clock, tasks));
     let node = assemble(Parts {
         description: resources::describe(&config.offers),
         peers,
-        runtimes: Registry::new([Arc::new(runtime) as Arc<dyn TaskRuntime>]),
-        images: open_images(dir, read_only.as_deref()),
+        runtimes: Registry::new(runtime),
+        images: runs_tasks.then(|| open_images(dir, read_only.as_deref())).flatten(),
         simulated_images: None,
         upgrader: Some(Arc::clone(upgrader)),
         config,
@@ -397,6 +409,22 @@ fn open_images(dir: &Path, read_only: Option<&str>) -> Option<NodeImages> {
         }),
     };
     opened.inspect_err(|error| tracing::error!(%error, "images cannot be used")).ok()
+}
+
+/// The runtime for this node's tasks.
+fn start_runtime(
+    dir: &Path,
+    is_writable: bool,
+    clock: &Arc<dyn Clock>,
+    tasks: &TaskGroup,
+) -> Arc<dyn TaskRuntime> {
+    let has_room = is_writable && disk::has_room_for_tasks(dir);
+    swarm_runtime::probe_user_namespaces(dir);
+    let runtime = process_runtime(dir, has_room, clock);
+    if !has_room && is_writable {
+        return_to_disk(dir, runtime.clone(), tasks);
+    }
+    Arc::new(runtime)
 }
 
 /// The process runtime, with its files in `dir`, or in memory if the disk is not `writable`.

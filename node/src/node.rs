@@ -70,11 +70,12 @@ impl Node {
         Self { core }
     }
 
-    /// The status that each other node publishes by gossip under `key`.
+    /// The status that each other node publishes by gossip under `key`. A metered node has only old copies.
     fn told(&self, key: StatusKey) -> BTreeMap<NodeId, String> {
         let members = self.core.gossip.members();
         let members: Vec<NodeId> = members.borrow().keys().copied().collect();
-        let others = members.into_iter().filter(|id| *id != self.core.id);
+        let others =
+            members.into_iter().filter(|id| *id != self.core.id && !self.core.is_metered());
         let said = |id: NodeId| {
             let status = self.core.gossip.status(id);
             let text = status.get(&key)?;
@@ -191,6 +192,10 @@ impl Backend for Node {
         let mut all = self.told(StatusKey::DiskFull);
         all.extend(self.core.disk.check().err().map(|reason| (self.core.id, reason)));
         all
+    }
+
+    fn bytes_per_day(&self, node: NodeId) -> Option<u64> {
+        crate::membership::metered::bytes_per_day(&self.core, node)
     }
 
     fn taken_ports(&self) -> BTreeMap<NodeId, String> {

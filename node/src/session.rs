@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use swarm_model::assignment::AssignmentMessage;
 use swarm_model::id::{NodeId, TaskId};
+use swarm_model::node::NodeLink;
 use swarm_model::task::TaskStatus;
 use swarm_model::timing::Timing;
 use swarm_model::view::View;
@@ -15,15 +17,15 @@ use swarm_net::gossip::{Gossip, StatusKey};
 use swarm_net::rpc::Method;
 use swarm_net::transport::{CallError, MessageStream};
 
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 
 use crate::agent::restart::LeaderCheck;
 use crate::agent::session::OpenSession;
-use crate::agent::status_table::PublishStatus;
+use crate::agent::status_table::{PublishStatus, StatusTable};
 use crate::core::Core;
 use crate::dispatch;
 use crate::dispatch::wire::Hello;
-use crate::membership::removal_notice;
+use crate::membership::{metered, removal_notice};
 use crate::propose;
 
 /// Time limit for the leader to accept a session.
@@ -33,6 +35,17 @@ const OPEN_DEADLINE: Duration = Duration::from_secs(3);
 const LEADER_PATIENCE: Duration = Duration::from_millis(500);
 /// Maximum number of queued messages between an agent and a leader loop in the same process.
 const LOCAL_MESSAGES: usize = 16;
+
+/// Keeps a session with the leader until the node stops.
+pub(crate) fn start(
+    core: &Arc<Core>,
+    board: Arc<StatusTable>,
+    inputs: mpsc::Sender<AssignmentMessage>,
+) {
+    let opener = Arc::new(MeshSessions::new(core.clone()));
+    let (status, cancel) = (core.consensus.status(), core.tasks.token());
+    core.tasks.spawn("session", crate::agent::session::run(opener, status, board, inputs, cancel));
+}
 
 /// Opens sessions for one node.
 #[derive(Debug)]
@@ -83,6 +96,19 @@ impl OpenSession for MeshSessions {
         .boxed()
     }
 
+    fn heartbeat(&self) -> BoxFuture<'_, Option<u64>> {
+        Box::pin(async {
+            let (core, mut views) = (&self.core, self.core.consensus.cluster_views());
+            drop(views.wait_for(|view| view.nodes.is_metered(core.id)).await);
+            tokio::time::sleep(NodeLink::BEAT).await;
+            metered::bytes_per_day(core, core.id)
+        })
+    }
+
+    fn pause(&self, pause: Duration) -> BoxFuture<'_, ()> {
+        self.core.consensus.pause(pause).boxed()
+    }
+
     fn outdated(&self) -> BoxFuture<'static, ()> {
         let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner).clone();
         async move {
@@ -129,6 +155,9 @@ pub(crate) struct StatusGossip {
 
 impl PublishStatus for StatusGossip {
     fn publish(&self, task: TaskId, status: &TaskStatus) {
+        if self.views.borrow().nodes.is_metered(self.node) {
+            return self.retract(task);
+        }
         let value = frame::encode(status);
         // A full gossip map is harmless: the session reports everything to the leader.
         if let Err(error) = self.gossip.publish(StatusKey::Task(task), value) {

@@ -14,6 +14,7 @@ use swarm_file::blocking::Blocking;
 use swarm_model::event::Event;
 use swarm_model::id::NodeId;
 use swarm_model::meta::Revision;
+use swarm_model::node::NodeLink;
 use swarm_model::timing::Timing;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
@@ -56,6 +57,7 @@ pub struct Consensus {
 
 pub(crate) struct Inner {
     pub(crate) node_id: NodeId,
+    pub(crate) is_witness: bool,
     pub(crate) raft: Raft,
     pub(crate) tuner: Tuner,
     pub(crate) lease: Lease,
@@ -67,7 +69,7 @@ pub(crate) struct Inner {
     pub(crate) records: Records,
     archive: Archive,
     guard: Guard,
-    contact: Contact,
+    pub(crate) contact: Contact,
     gate: Gate,
     /// Cancelled when everything is written and the tables are no longer in use.
     store_closed: CancellationToken,
@@ -149,6 +151,7 @@ impl Consensus {
         Box::pin(Self::restore_and_run(options))
     }
 
+    #[expect(clippy::too_many_lines, reason = "one line for each field of the parts")]
     async fn restore_and_run(options: Options) -> Result<Self, Error> {
         let config = options.config().validate().map_err(start_error)?;
         let work = if options.inline_io { Blocking::Inline } else { Blocking::Threads };
@@ -161,6 +164,7 @@ impl Consensus {
         let lease = Lease::new(raft.clone(), contact.clone(), tuner.clone());
         let status = follow(&raft, published.views(), tuner.clone(), due, &options.tasks);
         let pacemaker = Pacemaker {
+            is_witness: options.is_witness,
             raft: raft.clone(),
             tuner: tuner.clone(),
             lease: lease.clone(),
@@ -173,6 +177,7 @@ impl Consensus {
         let records = Records::new(&raft, &archive, &published, &options.transport);
         let guard = Guard::new(records.clone(), published.views());
         let tail = Tail {
+            views: published.cluster_views(),
             node_id: options.node_id,
             raft: raft.clone(),
             tuner: tuner.clone(),
@@ -201,6 +206,7 @@ impl Consensus {
             calls: Arc::default(),
         };
         let inner = Inner {
+            is_witness: options.is_witness,
             node_id: options.node_id,
             tuner,
             lease,
@@ -299,7 +305,12 @@ impl Consensus {
 
     /// Time since this node last heard from a leader. Meaningless on the leader itself.
     pub fn leader_silent(&self) -> Option<Duration> {
-        Some(self.inner.contact.last().elapsed())
+        let contact = &self.inner.contact;
+        Some(if self.is_metered() {
+            contact.silence(NodeLink::BEAT)
+        } else {
+            contact.last().elapsed()
+        })
     }
 
     /// This node's current step of the timing. It follows the round trips to the voters, unless the cluster's

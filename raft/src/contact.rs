@@ -22,13 +22,25 @@ struct Times {
     led: Option<Instant>,
     /// Until when this node leaves the campaign to another node.
     deferred: Instant,
+    /// When a tailed replica last reported.
+    reported: Instant,
+    /// The leader's silence in that report.
+    standing: Option<Duration>,
 }
 
 impl Contact {
     /// Creates a value whose last contact is the current time.
     pub(crate) fn new() -> Self {
         let now = Instant::now();
-        let times = Times { started: now, last: now, direct: now, led: None, deferred: now };
+        let times = Times {
+            started: now,
+            last: now,
+            direct: now,
+            led: None,
+            deferred: now,
+            reported: now,
+            standing: None,
+        };
         Self(Arc::new(Mutex::new(times)))
     }
 
@@ -60,6 +72,26 @@ impl Contact {
         let Some(then) = Instant::now().checked_sub(ago) else { return };
         let mut times = self.times();
         times.last = times.last.max(then);
+    }
+
+    /// Records a report of a tailed replica, with the leader's silence.
+    pub(crate) fn report(&self, ago: Option<Duration>) {
+        let mut times = self.times();
+        (times.reported, times.standing) = (Instant::now(), ago);
+    }
+
+    /// The leader's silence, if reports come every `interval`. The wait for the next report does not count.
+    pub(crate) fn silence(&self, interval: Duration) -> Duration {
+        let times = self.times();
+        let overdue = times.reported.elapsed().saturating_sub(interval);
+        let reported = times.standing.map_or(Duration::MAX, |ago| ago.saturating_add(overdue));
+        times.last.elapsed().min(reported)
+    }
+
+    /// The time since the last message from any other replica.
+    pub(crate) fn isolation(&self) -> Duration {
+        let times = self.times();
+        times.reported.max(times.direct).elapsed()
     }
 
     pub(crate) fn last(&self) -> Instant {

@@ -127,7 +127,7 @@ impl Consensus {
 
     /// Transfers the leadership to another voter, and waits until this node no longer leads. The successor is the
     /// voter with the newest log among the voters that have [answered recently](Self::answering) and for which
-    /// `fit` returns true.
+    /// `fit` returns true. A witness is never the successor.
     ///
     /// # Errors
     /// [`Error::NotLeader`] if this node does not lead. [`Error::NoSuccessor`] if no voter qualifies: this node
@@ -138,6 +138,8 @@ impl Consensus {
             return Err(Error::NotLeader { leader: status.leader });
         }
         let metrics = self.inner.raft.metrics().borrow_watched().clone();
+        let view = self.view();
+        let fit = |node| fit(node) && !view.nodes.is_witness(node);
         let successor = leader_transfer::successor(&metrics, &self.inner.tuner, fit);
         let successor = successor.ok_or(Error::NoSuccessor)?;
         let asked = self.inner.raft.trigger().transfer_leader(Id(successor)).await;

@@ -5,6 +5,7 @@
 
 pub mod fuzz;
 pub mod membership;
+mod metered;
 
 mod change_feed;
 mod consensus;
@@ -37,6 +38,7 @@ mod timing;
 mod types;
 mod voters;
 mod wire;
+mod witness;
 
 pub use change_feed::{NEWS_KEPT, News};
 pub use consensus::Consensus;

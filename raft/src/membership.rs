@@ -44,7 +44,8 @@ impl Candidate {
     }
 }
 
-/// The nodes that should vote: an odd number of managers, at most `max` (and [`MAX_VOTERS`]).
+/// The nodes that should vote: an odd number of managers, at most `max` (and [`MAX_VOTERS`]). If exactly two
+/// managers can vote, a witness gets the third seat.
 ///
 /// A seat is a place in the voter set. A manager that is the leader keeps its seat. Other voters keep their seats
 /// until they have been unreachable for [`REPLACE_AFTER`] and a reachable manager can take over. An unreachable
@@ -55,7 +56,7 @@ impl Candidate {
 pub fn choose_voters(candidates: &[Candidate], max: usize) -> BTreeSet<NodeId> {
     let managers = candidates.iter().filter(|candidate| match candidate.role {
         Role::Manager => true,
-        Role::Worker => false,
+        Role::Worker | Role::Witness => false,
     });
     let (voters, others): (Vec<_>, Vec<_>) = managers.partition(|manager| manager.is_voter);
     let (gone, steady): (Vec<_>, Vec<_>) = voters.into_iter().partition(|voter| voter.is_gone());
@@ -66,6 +67,10 @@ pub fn choose_voters(candidates: &[Candidate], max: usize) -> BTreeSet<NodeId> {
     let fresh: Vec<_> = others.into_iter().filter(|manager| manager.reachable).collect();
 
     let available = answering.len() + silent.len() + fresh.len() + gone.len();
+    if let Some(witness) = witness(candidates).filter(|_| available == 2 && max >= 3) {
+        let managers = [answering, silent, fresh, gone].into_iter().flatten();
+        return managers.map(|it| it.node).chain([witness]).collect();
+    }
     let mut selection = VoterSelection::new(largest_odd(available.min(max.clamp(1, MAX_VOTERS))));
     for group in [answering, silent, fresh, gone] {
         selection.fill(group);
@@ -76,6 +81,13 @@ pub fn choose_voters(candidates: &[Candidate], max: usize) -> BTreeSet<NodeId> {
         voters.insert(to);
     }
     voters
+}
+
+/// The witness for the third seat. It keeps its seat by the same rules as a manager.
+fn witness(candidates: &[Candidate]) -> Option<NodeId> {
+    let able =
+        candidates.iter().filter(|it| it.role == Role::Witness && (it.is_voter || it.reachable));
+    able.min_by_key(|it| (it.is_gone(), !it.is_voter, it.node)).map(|it| it.node)
 }
 
 /// Finds a voter that should give its seat to a manager in another zone, so that the loss of one zone costs fewer
@@ -183,6 +195,23 @@ mod tests {
     fn check(candidates: &[Candidate], max: usize, expect: &[u128]) {
         let expect: BTreeSet<_> = expect.iter().map(|id| NodeId::from_raw(*id)).collect();
         assert_eq!(choose_voters(candidates, max), expect, "candidates: {candidates:#?}");
+    }
+
+    #[test]
+    fn witness_votes_only_beside_two_managers() {
+        let witness = |it| Candidate { role: Role::Witness, ..it };
+        let chosen = |all: &[Candidate], max| {
+            Vec::from_iter(choose_voters(all, max).iter().map(|id| id.raw()))
+        };
+        assert_eq!(chosen(&[voter(1), witness(voter(9))], 5), [1]);
+        assert_eq!(chosen(&[voter(1), manager(2), witness(manager(9))], 5), [1, 2, 9]);
+        assert_eq!(chosen(&[voter(1), manager(2), witness(manager(9))], 1), [1]);
+        assert_eq!(chosen(&[voter(1), silent(voter(2), 99), witness(voter(9))], 5), [1, 2, 9]);
+        assert_eq!(chosen(&[voter(1), voter(2), manager(3), witness(voter(9))], 5), [1, 2, 3]);
+        for (seconds, seated) in [(5, 9), (99, 8)] {
+            let all = [voter(1), voter(2), witness(manager(8)), witness(silent(voter(9), seconds))];
+            assert_eq!(chosen(&all, 5), [1, 2, seated]);
+        }
     }
 
     #[test]

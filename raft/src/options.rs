@@ -31,6 +31,8 @@ const TAIL_PART: u64 = 4;
 pub struct Options {
     /// This node.
     pub node_id: NodeId,
+    /// A witness campaigns last. As the leader, it accepts no proposals and hands over.
+    pub is_witness: bool,
     /// Number of records between two snapshots. This value applies only until the replicated state contains the
     /// cluster's settings. Each snapshot allows older records to be purged, but the log keeps a quarter of this
     /// number.

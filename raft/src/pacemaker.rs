@@ -30,6 +30,7 @@ const MAX_DOUBLINGS: u32 = 6;
 /// Drives one node's part in elections.
 pub(crate) struct Pacemaker {
     pub(crate) raft: Raft,
+    pub(crate) is_witness: bool,
     pub(crate) tuner: Tuner,
     pub(crate) lease: Lease,
     pub(crate) contact: Contact,
@@ -70,7 +71,7 @@ impl Pacemaker {
             // The gate is shut while this replica may have lost records. Such a replica never leads, so it needs
             // no timers.
             self.gate.opened().await;
-            let duty = duty(&server.borrow_watched());
+            let duty = duty(&server.borrow_watched(), self.is_witness);
             if duty != was {
                 if was == Duty::Lead {
                     // A deposed leader gives the node that deposed it time to win.
@@ -159,7 +160,10 @@ impl Pacemaker {
     }
 }
 
-fn duty(server: &openraft::metrics::RaftServerMetrics<crate::types::Types>) -> Duty {
+fn duty(
+    server: &openraft::metrics::RaftServerMetrics<crate::types::Types>,
+    is_witness: bool,
+) -> Duty {
     let membership = server.membership_config.membership();
     let alone = membership.nodes().all(|(id, ())| *id == server.id);
     let mut voters: Vec<Id> = membership.voter_ids().collect();
@@ -184,7 +188,8 @@ fn duty(server: &openraft::metrics::RaftServerMetrics<crate::types::Types>) -> D
                 return Duty::Rule;
             }
             let before_me = |id: &&Id| **id < server.id && Some(**id) != server.current_leader;
-            let rank = voters.iter().filter(before_me).count();
+            let rank =
+                if is_witness { voters.len() } else { voters.iter().filter(before_me).count() };
             Duty::Watch { rank: u32::try_from(rank).unwrap_or(u32::MAX) }
         }
     }

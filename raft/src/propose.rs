@@ -59,6 +59,9 @@ impl Consensus {
         command: &Command,
         waited: Duration,
     ) -> Result<Applied, Error> {
+        if self.inner.is_witness {
+            return Err(Error::NotLeader { leader: None });
+        }
         let bytes = codec::encode_command(command).map_err(|error| too_large(&error))?;
         let format = codec::format_of_command(&bytes).unwrap_or(Format::NEWEST);
         let own = self.node_id();

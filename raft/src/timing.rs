@@ -38,6 +38,11 @@ const LONGEST_SAVE: Duration = Duration::from_secs(5);
 /// A slow save counts for this many times its own duration, which is enough for two elections.
 const SAVES_REMEMBERED: u32 = 16;
 
+/// The pause between two attempts over a metered link, once an outage has lasted for `outage`.
+pub(crate) fn metered_pause(outage: Duration) -> Duration {
+    (outage / 8).min(Duration::from_secs(300))
+}
+
 /// The time that this node's disk needed for the last vote. An election saves several votes in a row, so the
 /// timing of a LAN elects no leader on slow disks. Clones share the measurement.
 #[derive(Debug, Clone, Default)]

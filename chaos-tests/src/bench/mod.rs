@@ -1,10 +1,12 @@
 //! Benchmarks of the real binary, one per file. Where a baseline exists, it is measured in the same run.
 
+mod addresses;
 mod build;
 mod containers;
 mod crash;
 mod create;
 mod docker;
+mod edge;
 mod endpoints;
 mod etcd;
 mod failover;
@@ -14,6 +16,7 @@ mod load;
 mod lost;
 mod manifests;
 mod metrics;
+mod moves;
 mod objects;
 mod overlay;
 mod processor_time;
@@ -38,7 +41,7 @@ pub use samples::Samples;
 use anyhow::{Result, bail};
 
 /// All benchmarks, in the order in which they run.
-pub const NAMES: [&str; 23] = [
+pub const NAMES: [&str; 26] = [
     "size",
     "view",
     "scheduler",
@@ -58,9 +61,12 @@ pub const NAMES: [&str; 23] = [
     "writes-spread",
     "failover",
     "lost",
+    "addresses",
     "rolling",
+    "moves",
     "metrics",
     "idle",
+    "edge",
     "sites",
 ];
 
@@ -90,8 +96,11 @@ pub async fn run(name: &str, runs: usize, report: &mut Report) -> Result<()> {
         "writes-spread" => Box::pin(writes::run(writes::Aim::Spread, runs, report)).await,
         "failover" => Box::pin(failover::run(runs, report)).await,
         "lost" => Box::pin(lost::run(runs, report)).await,
+        "addresses" => Box::pin(addresses::run(report)).await,
         "rolling" => Box::pin(rolling::run(runs, report)).await,
+        "moves" => Box::pin(moves::run(report)).await,
         "metrics" => Box::pin(metrics::run(report)).await,
+        "edge" => Box::pin(edge::run(report)).await,
         "idle" => Box::pin(idle::run(report)).await,
         "sites" => Box::pin(sites::run(sites::SITES, report)).await,
         _ => bail!("no benchmark is called {name}: choose one of {}", NAMES.join(", ")),

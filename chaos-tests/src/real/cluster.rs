@@ -368,6 +368,8 @@ impl Cluster {
         let managers = nodes.iter().filter(|entry| entry.node.spec.role == Role::Manager).count();
         let voters = nodes.iter().filter(|entry| entry.voter).count();
         let wanted = if managers.is_multiple_of(2) { managers.saturating_sub(1) } else { managers };
+        let wanted =
+            if managers == 2 && nodes.iter().any(|it| it.node.is_witness()) { 3 } else { wanted };
         Ok(if !status.quorum || status.info.leader.is_none() {
             Some("no quorum".to_owned())
         } else if nodes.iter().filter(ready).count() != self.nodes.len() {

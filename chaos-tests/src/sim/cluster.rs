@@ -247,6 +247,7 @@ impl Cluster {
         for _ in 0..JOIN_ATTEMPTS {
             let token: JoinToken = self.node(1)?.join_token(role).await?.parse()?;
             let request = JoinRequest {
+                link: Default::default(),
                 secret: token.secret(),
                 certificate_request: key.request()?,
                 description: describe(number),

@@ -114,7 +114,8 @@ pub fn settled(cluster: &Cluster) -> Result<(), String> {
             }
             Some(_) => {}
         }
-        let has_room = status.learners.len() < node.core().consensus.max_learners();
+        let has_room = status.learners.len() < node.core().consensus.max_learners()
+            && !view.nodes.is_metered(id);
         if has_room && !status.voters.contains(&id) && !status.learners.contains(&id) {
             return Err(format!("n{other} receives no records"));
         }

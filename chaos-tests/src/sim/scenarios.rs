@@ -17,6 +17,7 @@ mod lanes;
 mod links;
 pub(super) mod lost_replicas;
 mod members;
+mod metered;
 mod networks;
 mod reads;
 mod recovery;
@@ -26,6 +27,7 @@ mod snapshots;
 mod standbys;
 mod tailing;
 mod updates;
+mod witness;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -75,7 +77,10 @@ const COMPACTING_FIVE: Shape = shape(5, 0, 100);
 const CROWDED: Shape = Shape { max_learners: 2, ..shape(3, 5, 100) };
 
 /// All scenarios.
-pub const ALL: [Scenario; 72] = [
+pub const ALL: [Scenario; 75] = [
+    Scenario { name: "witness", shape: ONE, body: witness::manager_dies },
+    Scenario { name: "witness-changes-seats", shape: ONE, body: witness::changes_seats },
+    Scenario { name: "metered-link", shape: THREE, body: metered::there_and_back },
     Scenario { name: "state-survives-cuts", shape: THREE, body: anchors::cut_in_turn },
     Scenario {
         name: "leader-killed-placing-200-tasks",

@@ -90,7 +90,7 @@ impl Dashboard {
         }
         let info: Info = client.get("/v1/info", &[]).await?;
         match (self.tls, info.role) {
-            (true, Role::Worker) => {
+            (true, Role::Worker | Role::Witness) => {
                 Err(Failure::failed("a worker has no API port: use a manager, or leave out --tls"))
             }
             (true, Role::Manager) => {
@@ -109,7 +109,7 @@ impl Dashboard {
                 output::note(
                     "Sign out before you end ssh, or the next program on that port gets your session.",
                 );
-                if role == Role::Worker {
+                if role != Role::Manager {
                     output::note("This node is a worker, so its dashboard can only read.");
                 }
                 Ok(())

@@ -103,6 +103,7 @@ fn of_risk(risk: &Risk) -> Finding {
         RiskKind::LostData | RiskKind::UnkeptData => "data",
         RiskKind::LostImage | RiskKind::SingleImage => "images",
         RiskKind::ClosedFirewall => "firewalls",
+        RiskKind::SingleVoter => "managers",
     };
     Finding { check: check.to_owned(), verdict, found: found.to_owned(), fix: fix.to_owned() }
 }

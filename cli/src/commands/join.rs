@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use swarm_net::ca::JoinToken;
+use swarm_net::tunnel::Host;
 use swarm_node::membership::interfaces;
 use swarm_node::setup::{JoinOptions, Prepared};
 use swarm_options::address;
@@ -18,17 +19,21 @@ use crate::output::{line, note};
 
 /// Join this machine to a cluster
 ///
-/// The token decides whether the node becomes a worker or a manager. The token also identifies the cluster's
-/// certificate authority, so this machine sends secrets only to members of that cluster.
+/// The token decides whether the node becomes a worker, a manager or a witness. The token also identifies the
+/// cluster's certificate authority, so this machine sends secrets only to members of that cluster.
 ///
 /// Root on a worker can read everything that the cluster stores. If `swarm update --worker-changes` allows it,
 /// root on a worker can also change services and configs, and so run any program as any user on every node.
 ///
 /// Give the address of any manager. During an election, the command waits for up to 20 s.
+///
+/// If UDP gets no answer, the node uses TCP to a manager with --listen-tcp: at port 443 or the given port, and
+/// through HTTPS_PROXY if that is set.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm join --token SWMTKN-1-... 10.0.0.1:2377\n  \
     swarm join --token SWMTKN-1-... 10.0.0.1 10.0.0.2 10.0.0.3\n  \
+    HTTPS_PROXY=http://proxy:3128 swarm join --token SWMTKN-1-... hub.example.org\n  \
     swarm join --token-file ./token 10.0.0.1\n  \
     swarm join --token SWMTKN-1-... --data-dir /tmp/b --listen-addr 127.0.0.2:2377 127.0.0.1")]
 pub(crate) struct Join {
@@ -42,6 +47,9 @@ pub(crate) struct Join {
     /// Managers of the cluster; one of them has to answer [default port: 2377]
     #[arg(required = true, value_name = "HOST:PORT", value_parser = address::remote)]
     managers: Vec<(String, u16)>,
+    /// Link of a worker: normal, or metered for a few megabytes a day
+    #[arg(long, value_name = "WORD", default_value_t)]
+    link: swarm_model::node::NodeLink,
     #[command(flatten)]
     node: NodeOptions,
 }
@@ -65,15 +73,19 @@ impl Join {
     ///
     /// # Errors
     /// The reason for the failure. A failed attempt leaves nothing behind on this machine.
-    pub(crate) async fn run(self, data_dir: &Path) -> Result<(), Failure> {
+    pub(crate) async fn run(mut self, data_dir: &Path) -> Result<(), Failure> {
         let token = self.read_token()?;
         let managers = resolve(&self.managers).await?;
         let machine = interfaces::list().unwrap_or_default();
-        let source = managers.first().copied().and_then(interfaces::source_towards);
+        let source =
+            managers.iter().flat_map(|it| &it.1).copied().find_map(interfaces::source_towards);
+        self.node.offers.advertise_name =
+            addresses::resolve(self.node.advertise_addr.as_mut(), &machine).await?;
         let (listen, advertise) =
             (self.node.listen_addr.as_ref(), self.node.advertise_addr.as_ref());
         let decided = addresses::decide(listen, advertise, source, &machine)?;
         let prepared = backend::join(&JoinOptions {
+            link: self.link,
             data_dir: data_dir.to_owned(),
             listen: decided.listen,
             advertise: Some(decided.advertise),
@@ -126,17 +138,17 @@ fn text(prepared: &Prepared) -> String {
     format!("This node joined the cluster as a {}: {}", prepared.role, prepared.node_id)
 }
 
-/// Resolves the managers' host names to addresses. Fails only if none of them can be resolved.
-async fn resolve(managers: &[(String, u16)]) -> Result<Vec<SocketAddr>, Failure> {
+/// Resolves the managers' host names to addresses. Fails only if none can be resolved, and no proxy is set.
+async fn resolve(managers: &[(String, u16)]) -> Result<Vec<(Host, Vec<SocketAddr>)>, Failure> {
     let mut found = Vec::new();
     let mut failed = Vec::new();
     for (host, port) in managers {
-        match swarm_images::host_addresses(host, *port).await {
-            Ok(addresses) => found.extend(addresses),
-            Err(error) => failed.push(format!("{host}: {error}")),
-        }
+        let addresses = swarm_images::host_addresses(host, *port).await;
+        let addresses = addresses.inspect_err(|error| failed.push(format!("{host}: {error}")));
+        found.push((Host { name: host.clone(), port: *port }, addresses.unwrap_or_default()));
     }
-    if found.is_empty() {
+    let has_proxy = ["HTTPS_PROXY", "https_proxy"].iter().any(|it| std::env::var_os(it).is_some());
+    if failed.len() == found.len() && !has_proxy {
         let message = format!("no manager address can be resolved: {}", failed.join("; "));
         return Err(Failure::usage(message));
     }

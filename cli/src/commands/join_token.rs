@@ -15,16 +15,19 @@ use crate::output::line;
 ///
 /// Without options, shows the permanent token of a role. --ttl and --uses create a new token with limits.
 ///
+/// A witness is the third vote of a cluster with two managers. It runs no tasks, holds no keys and needs no root.
+///
 /// A removed manager still knows the permanent tokens and the key of the certificate authority. `swarm ca
 /// --rotate` replaces both.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm join-token worker\n  \
     swarm join-token manager -q\n  \
+    swarm join-token witness\n  \
     swarm join-token worker --rotate\n  \
     swarm join-token worker --ttl 1h --uses 3")]
 pub(crate) struct JoinToken {
-    /// Role of the nodes that join with the token: worker or manager
+    /// Role of the nodes that join with the token: worker, manager or witness
     role: Role,
     /// Replace the permanent token; the old one becomes invalid
     #[arg(long, conflicts_with_all = ["ttl", "uses"])]

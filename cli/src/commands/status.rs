@@ -151,7 +151,8 @@ fn screen(status: &ClusterStatus, now: Timestamp) -> String {
         vec![
             replica.node_id.short(),
             replica.hostname.clone(),
-            if replica.voter { "yes" } else { "no" }.to_owned(),
+            if replica.voter { "yes" } else { "no" }.to_owned()
+                + if replica.witness { " (witness)" } else { "" },
             replica.lag.map_or_else(|| "unknown".to_owned(), |lag| lag.to_string()),
         ]
     };

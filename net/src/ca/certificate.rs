@@ -34,6 +34,7 @@ pub(crate) fn role_word(role: Role) -> &'static str {
     match role {
         Role::Worker => "swarm-worker",
         Role::Manager => "swarm-manager",
+        Role::Witness => "swarm-witness",
     }
 }
 
@@ -67,7 +68,7 @@ impl NodeCertificate {
             .map_err(|error| Error::certificate(WHAT, error))?;
         let cluster_id = cluster_of(&certificate)?;
         let word = only(subject.iter_organizational_unit(), "role")?;
-        let role = [Role::Worker, Role::Manager]
+        let role = Role::ALL
             .into_iter()
             .find(|role| role_word(*role) == word)
             .ok_or_else(|| Error::certificate(WHAT, format!("unknown role {word:?}")))?;

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use super::config::GossipConfig;
 use super::identity::Identity;
-use super::members::MemberView;
+use super::members::{MemberInfo, MemberView};
 use super::membership::{Mail, RoundTrips, Swim};
 use super::packet::{Exchange, News, PIECE, Packet};
 use super::status::{Applied, Delta, Head, StatusError, StatusKey, StatusMap, StatusView};
@@ -120,6 +120,11 @@ impl Core {
         self.collect(now);
     }
 
+    pub(crate) fn set_unprobed(&mut self, now: Instant, nodes: &BTreeMap<NodeId, MemberInfo>) {
+        self.swim.set_unprobed(now, nodes);
+        self.collect(now);
+    }
+
     pub(crate) fn relocate(&mut self, now: Instant, addr: SocketAddr) {
         self.swim.relocate(now, addr);
         self.collect(now);
@@ -146,7 +151,7 @@ impl Core {
     }
 
     pub(crate) fn handle_datagram(&mut self, now: Instant, from: NodeId, payload: &[u8]) {
-        if self.swim.members().is_forgotten(from) {
+        if self.swim.members().is_outside(from) {
             return;
         }
         match frame::decode(payload) {
@@ -246,6 +251,10 @@ impl Core {
     /// Moves the pending packets and address changes of the membership protocol to `outputs`.
     fn collect(&mut self, now: Instant) {
         for (to, mail) in self.swim.take_mail() {
+            // A peer that lags can make foca learn of such a node again.
+            if self.swim.members().is_outside(to) {
+                continue;
+            }
             let packet = match mail {
                 Mail::Swim(body) => Packet::Swim { news: self.status.own_head().into(), body },
                 Mail::Superseded { bump } => Packet::Superseded { bump },
@@ -311,7 +320,7 @@ impl Core {
     /// Applies a peer's data; true if the peer has more to send.
     fn absorb(&mut self, now: Instant, from: NodeId, exchange: &Exchange) -> bool {
         let members = &exchange.members[..exchange.members.len().min(MAX_RECORDS)];
-        if !members.is_empty() {
+        if !members.is_empty() && !self.swim.members().is_outside(from) {
             self.swim.merge(now, from, members);
         }
         for delta in &exchange.deltas {

@@ -4,6 +4,7 @@
 //! [`super::core`] makes all decisions while holding one lock for a short time. The core's outputs are sent after
 //! the lock is released.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -17,12 +18,12 @@ use tokio::time::{Instant, sleep_until};
 use super::config::GossipConfig;
 use super::core::{Core, Output};
 use super::identity::Identity;
-use super::members::MemberView;
+use super::members::{MemberInfo, MemberView};
 use super::status::{StatusError, StatusKey, StatusView};
 use crate::frame;
 use crate::rpc::{Method, Refusal, RefusalCode};
 use crate::task::TaskGroup;
-use crate::transport::{Peer, Transport};
+use crate::transport::{CallError, Peer, Transport};
 
 /// Maximum number of peers queued for a push/pull. Further requests are dropped; the peer's next packet triggers a
 /// new request.
@@ -106,6 +107,16 @@ impl Gossip {
             }
         }
         self.shared.with(|core, now| core.seed_peers(now, peers));
+    }
+
+    /// Sets the nodes across a metered link. Gossip exchanges no datagrams with them, and reports the given states.
+    pub fn set_unprobed(&self, nodes: &BTreeMap<NodeId, MemberInfo>) {
+        self.shared.with(|core, now| core.set_unprobed(now, nodes));
+    }
+
+    /// Exchanges the status maps with `peer`, also across a metered link. Returns whether that has succeeded.
+    pub async fn sync(&self, peer: NodeId) -> bool {
+        self.shared.sync(peer).await.is_ok()
     }
 
     /// Changes this node's address to `addr` and announces it.
@@ -241,21 +252,17 @@ impl Shared {
         }
     }
 
-    async fn sync(&self, peer: NodeId) {
+    async fn sync(&self, peer: NodeId) -> Result<(), CallError> {
         let mut request = self.core().sync_request();
         for _round in 0..SYNC_ROUNDS {
             let body = frame::encode(&request);
-            let asked = self.transport.call(peer, Method::GossipSync, body, SYNC_DEADLINE).await;
-            let next = match asked {
-                Ok(answer) => self.with(|core, now| core.sync_answer(now, peer, &answer)),
-                Err(error) => return tracing::debug!(%peer, %error, "gossip sync failed"),
-            };
-            match next {
-                Ok(Some(more)) => request = more,
-                Ok(None) => return,
-                Err(error) => return tracing::debug!(%peer, %error, "malformed gossip sync"),
+            let answer = self.transport.call(peer, Method::GossipSync, body, SYNC_DEADLINE).await?;
+            match self.with(|core, now| core.sync_answer(now, peer, &answer))? {
+                Some(more) => request = more,
+                None => break,
             }
         }
+        Ok(())
     }
 }
 
@@ -276,7 +283,9 @@ async fn keep_time(shared: Arc<Shared>) {
 /// Runs push/pulls one at a time.
 async fn run_syncs(shared: Arc<Shared>, mut wanted: mpsc::Receiver<NodeId>) {
     while let Some(peer) = wanted.recv().await {
-        shared.sync(peer).await;
+        if let Err(error) = shared.sync(peer).await {
+            tracing::debug!(%peer, %error, "gossip sync failed");
+        }
     }
 }
 

@@ -45,6 +45,10 @@ pub type MemberView = Arc<BTreeMap<NodeId, MemberInfo>>;
 pub(crate) struct Members {
     view: BTreeMap<NodeId, MemberInfo>,
     forgotten: BTreeSet<NodeId>,
+    /// The nodes across a metered link. Their entries come from the replicated state.
+    unprobed: BTreeSet<NodeId>,
+    /// Formerly unprobed nodes. They keep their entries until they answer or their time is up.
+    returning: BTreeSet<NodeId>,
     changed: bool,
     moved: Vec<(NodeId, SocketAddr)>,
 }
@@ -65,9 +69,10 @@ impl Members {
 
     /// Marks an expected node as down, because it sent nothing before the deadline.
     pub(crate) fn give_up(&mut self, node: NodeId, now: Instant) {
+        let is_returning = self.returning.remove(&node);
         if let Some(info) = self.view.get_mut(&node)
-            && info.liveness == Liveness::Suspect
-            && info.incarnation == Incarnation::default()
+            && (is_returning
+                || info.liveness == Liveness::Suspect && info.incarnation == Incarnation::default())
         {
             info.liveness = Liveness::Down;
             info.since = now;
@@ -84,9 +89,34 @@ impl Members {
         liveness: Liveness,
         now: Instant,
     ) {
-        if self.forgotten.contains(&node) {
+        if self.is_outside(node) || liveness != Liveness::Alive && self.returning.contains(&node) {
             return;
         }
+        self.returning.remove(&node);
+        self.put(node, MemberInfo { addr, incarnation, liveness, since: now });
+    }
+
+    /// Replaces the unprobed nodes. Returns the nodes that are probed again.
+    pub(crate) fn set_unprobed(&mut self, nodes: &BTreeMap<NodeId, MemberInfo>) -> Vec<NodeId> {
+        let before = std::mem::replace(&mut self.unprobed, nodes.keys().copied().collect());
+        let back: Vec<_> = before.difference(&self.unprobed).copied().collect();
+        self.returning.extend(&back);
+        for (node, info) in nodes {
+            self.returning.remove(node);
+            if !self.is_forgotten(*node) {
+                self.put(*node, *info);
+            }
+        }
+        back
+    }
+
+    /// Whether this node exchanges no datagrams with `node`.
+    pub(crate) fn is_outside(&self, node: NodeId) -> bool {
+        self.is_forgotten(node) || self.unprobed.contains(&node)
+    }
+
+    fn put(&mut self, node: NodeId, new: MemberInfo) {
+        let MemberInfo { addr, incarnation, liveness, since: now } = new;
         let before = self.view.get(&node).copied();
         let since = before.filter(|info| info.liveness == liveness).map_or(now, |info| info.since);
         let info = MemberInfo { addr, incarnation, liveness, since };

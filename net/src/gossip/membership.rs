@@ -176,7 +176,7 @@ impl Swim {
     /// The nodes that are not down.
     pub(crate) fn active(&self) -> impl Iterator<Item = NodeId> {
         let nodes = self.foca.iter_members().map(|member| member.id().node);
-        nodes.filter(|node| !self.members.is_forgotten(*node))
+        nodes.filter(|node| !self.members.is_outside(*node))
     }
 
     fn known(&self, node: NodeId) -> Option<&foca::Member<Identity>> {

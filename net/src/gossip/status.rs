@@ -46,6 +46,8 @@ pub enum StatusKey {
     TakenPorts,
     /// All IP addresses of the node's machine, as text. Only published while the cluster has sandboxed tenants.
     Addresses,
+    /// The bytes per day of a metered node. The leader publishes them for that node.
+    Traffic(NodeId),
 }
 
 /// One map for readers: immutable and cheap to clone.

@@ -121,7 +121,7 @@ impl ManagerCheck {
         match status {
             Some(CallerStatus::Member(role) | CallerStatus::Certified(role)) => match role {
                 Role::Manager => Ok(()),
-                Role::Worker => Err(Error::NotManager { addr }),
+                Role::Worker | Role::Witness => Err(Error::NotManager { addr }),
             },
             Some(CallerStatus::Unlisted | CallerStatus::Unconfirmed | CallerStatus::Anonymous)
             | None => Err(Error::Impostor { addr }),

@@ -41,7 +41,9 @@ impl CallerStatus {
         match self {
             Self::Anonymous | Self::Unconfirmed => false,
             Self::Unlisted => lane == Lane::Gossip,
-            Self::Certified(_) | Self::Member(_) => true,
+            Self::Certified(role) | Self::Member(role) => {
+                role != Role::Witness || lane != Lane::Overlay
+            }
         }
     }
 }
@@ -88,6 +90,22 @@ pub(crate) fn other_key(node: NodeId) -> String {
     )
 }
 
+/// Whether a witness needs this method of members. It gets no images, logs, credentials or access to networks.
+fn is_for_witnesses(method: Method) -> bool {
+    matches!(
+        method,
+        Method::RaftTail
+            | Method::Propose
+            | Method::ReadIndex
+            | Method::Session
+            | Method::RenewCertificate
+            | Method::Leave
+            | Method::NodeStatus
+            | Method::Readmit
+            | Method::Clock
+    )
+}
+
 /// Checks the rule of `method`: the rule must allow `caller`, and must match the call's `kind` and its `lane`
 /// (class of traffic).
 ///
@@ -111,6 +129,7 @@ pub(crate) fn authorise(
         Callers::Certified => {
             !matches!(caller, CallerStatus::Anonymous | CallerStatus::Unconfirmed)
         }
+        Callers::Member if caller.role() == Role::Witness => is_for_witnesses(method),
         Callers::Member => matches!(caller, CallerStatus::Member(_) | CallerStatus::Certified(_)),
         // The certificate alone is not enough, because a removed or demoted manager still has a certificate with
         // the manager role.
@@ -128,6 +147,7 @@ pub(crate) fn authorise(
         }
         CallerStatus::Member(Role::Worker) => "a worker",
         CallerStatus::Member(Role::Manager) => "a manager",
+        CallerStatus::Member(Role::Witness) => "a witness",
     };
     Err(Refusal::new(RefusalCode::NotAllowed, format!("{who} may not call {method:?}")))
 }
@@ -145,6 +165,18 @@ mod tests {
         CallerStatus::Member(Role::Worker),
         CallerStatus::Member(Role::Manager),
     ];
+
+    #[test]
+    fn witness_gets_no_keys_and_no_data_of_tasks() {
+        let may = |method: Method| {
+            let rule = method.rule();
+            authorise(method, rule.kind, rule.lane, CallerStatus::Member(Role::Witness)).is_ok()
+        };
+        assert!([Method::RaftVote, Method::RaftAppend, Method::Session].into_iter().all(may));
+        let of_managers = Method::ALL.iter().filter(|it| it.rule().callers == Callers::Manager);
+        let of_workers = [Method::Seal, Method::TaskLogs, Method::ImageBlob, Method::LogSinkTarget];
+        assert_eq!(of_managers.copied().chain(of_workers).find(|it| may(*it)), None);
+    }
 
     #[test]
     fn each_method_is_open_to_exactly_the_callers_of_its_rule() {

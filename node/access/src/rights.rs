@@ -41,7 +41,7 @@ pub struct Rights {
     worker: Option<WorkerChanges>,
     /// Whether the request comes from a session of the dashboard.
     is_session: bool,
-    namespaces: Namespaces,
+    pub(crate) namespaces: Namespaces,
     /// Set if the caller acts for this site's hub.
     pub(crate) hub: Option<Arc<Limit>>,
 }
@@ -79,12 +79,21 @@ impl Rights {
                 for group in found.login.iter().flat_map(|it| &it.groups) {
                     granted.0.extend(Granted::of(access, Grantee::Group(group.clone())).0);
                 }
+                // A grant to all accounts does not move an account's requests to another namespace.
+                home = granted.only_place().cloned();
+                if let Ok(name) = user.name.parse() {
+                    let groups = found.login.as_ref().map_or(&[][..], |it| &it.groups);
+                    granted.0.extend(Granted::shared(access, &view.namespaces, &name, groups).0);
+                }
                 (granted, Some(Arc::new(found)))
             }
         };
         let is_manager = view.nodes.get(&node).is_some_and(|it| it.spec.role == Role::Manager);
-        let setting =
-            view.cluster.as_ref().map_or(WorkerChanges::Refuse, |it| it.spec.worker_changes);
+        let setting = view
+            .cluster
+            .as_ref()
+            .filter(|_| !view.nodes.is_witness(node))
+            .map_or(WorkerChanges::Refuse, |it| it.spec.worker_changes);
         Ok(Self {
             caller: caller.clone(),
             home: credential.as_ref().and_then(|it| access.home_of(it.account).cloned()).or(home),
@@ -141,6 +150,15 @@ impl Rights {
         granted.0.extend(subjects.flat_map(|it| Granted::of(access, it).0));
         let user = User { name, credential: Default::default(), signed: None };
         Self { caller: Caller::Account(user), granted, ..Self::default() }
+    }
+
+    /// Adds the grants that the account shares with all others, by the tenants that `asker` knows.
+    #[must_use]
+    pub fn with_shared_grants(mut self, access: &Access, asker: &Self, groups: &[String]) -> Self {
+        if let Ok(name) = self.caller.to_string().parse() {
+            self.granted.0.extend(Granted::shared(access, &asker.namespaces, &name, groups).0);
+        }
+        self
     }
 
     /// Makes these rights decide with the tenants that `other` knows.
@@ -206,12 +224,10 @@ impl Rights {
         if self.hub.is_some() {
             return self.home.as_ref().filter(|it| !it.is_default());
         }
-        self.credential().and_then(|it| it.namespace.as_ref()).or(self.home.as_ref()).or_else(
-            || {
-                let ((first, _), others) = self.granted.0.split_first()?;
-                first.as_ref().filter(|_| others.iter().all(|(place, _)| place == first))
-            },
-        )
+        self.credential()
+            .and_then(|it| it.namespace.as_ref())
+            .or(self.home.as_ref())
+            .or_else(|| self.granted.only_place())
     }
 
     /// The rules that apply in `namespace`; for `None`, those that apply in the whole cluster.

@@ -1,10 +1,14 @@
 //! Creates problems, and has those of the cluster and of unreachable nodes.
 
+use swarm_control::backups::{Standing, standing};
 use swarm_control::node_names::NodeNames;
 use swarm_model::alert::{AlertProblem, AlertRule, AlertTarget, Alerts, HOUR, TEXT_MAX};
+use swarm_model::backup::BackupPlan;
+use swarm_model::id::ObjectId;
 use swarm_model::name::Name;
 use swarm_model::node::{Availability, Node, Reachability};
 use swarm_model::units::Timestamp;
+use swarm_model::view::View;
 
 use crate::policy::Policy;
 
@@ -61,7 +65,7 @@ pub fn no_quorum(observer: &str, voters: usize, silent: &[String]) -> AlertProbl
 /// A drained node is expected to be turned off.
 pub(crate) fn node_down(node: &Node, names: &NodeNames<'_>) -> Option<AlertProblem> {
     if node.status.reachability != Reachability::Down
-        || node.spec.availability == Availability::Drain
+        || node.spec.availability == Availability::Drain && !node.is_witness()
     {
         return None;
     }
@@ -74,6 +78,49 @@ pub(crate) fn node_down(node: &Node, names: &NodeNames<'_>) -> Option<AlertProbl
     let command = format!("swarm node ps {reference}");
     let texts: [&str; _] = [&summary, "its daemon does not answer the other nodes", step, &command];
     Some(new(AlertRule::NodeDown, AlertTarget::Node(node.id), name, texts))
+}
+
+/// The problem with the scheduled backups of a volume or of the cluster.
+pub(crate) fn of_plan(
+    view: &View,
+    id: ObjectId,
+    plan: &BackupPlan,
+    now: Timestamp,
+) -> Option<AlertProblem> {
+    let Standing { good_at, overdue_at, error } = standing(view, id, plan);
+    let is_on = |rule| Policy(&view.alerts).rule(rule, None).enabled;
+    let (rule, state) = if overdue_at.is_some_and(|it| it <= now) && is_on(AlertRule::BackupOverdue)
+    {
+        (AlertRule::BackupOverdue, "is overdue")
+    } else if error.is_some() && is_on(AlertRule::BackupFailed) {
+        (AlertRule::BackupFailed, "has a problem")
+    } else {
+        return None;
+    };
+    let last = good_at
+        .map_or("there is none yet".to_owned(), |it| format!("the last good one is of {it}"));
+    let (cause, step) = (error.unwrap_or(&last), "Check the target and the node, then try again.");
+    let Some(spec) = view.objects.get(&id).map(|it| &it.spec) else {
+        let summary = format!("The backup of the cluster {state}");
+        return Some(new(
+            rule,
+            AlertTarget::Cluster,
+            "cluster",
+            [&summary, cause, step, "swarm backup now"],
+        ));
+    };
+    let (name, namespace) = (spec.name(), spec.namespace());
+    // An error names the target, which tenants must not learn.
+    let cause = if view.is_tenant(namespace) { &last } else { cause };
+    let option =
+        if namespace.is_default() { String::new() } else { format!(" --namespace {namespace}") };
+    let (summary, command) = (
+        format!("The backup of volume {name} {state}"),
+        format!("swarm{option} volume backup {name}"),
+    );
+    let problem =
+        new(rule, AlertTarget::Volume(id), name.as_str(), [&summary, cause, step, &command]);
+    Some(AlertProblem { namespace: Some(namespace.clone()), ..problem })
 }
 
 /// A cluster that has never had a backup has no problem with it.

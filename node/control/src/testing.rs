@@ -240,6 +240,7 @@ impl Cluster {
                 availability: Availability::Active,
                 labels,
                 taints: Default::default(),
+                link: Default::default(),
             },
             description: description.clone(),
             addr: format!("127.0.0.{number}:2377"),

@@ -37,6 +37,16 @@ pub trait OpenSession: Send + Sync + 'static {
     fn outdated(&self) -> BoxFuture<'static, ()> {
         Box::pin(std::future::pending())
     }
+
+    /// Completes when an idle session on a metered link needs a heartbeat. Returns the node's bytes per day.
+    fn heartbeat(&self) -> BoxFuture<'_, Option<u64>> {
+        Box::pin(std::future::pending())
+    }
+
+    /// Sleeps for at least `pause` before the next session.
+    fn pause(&self, pause: Duration) -> BoxFuture<'_, ()> {
+        Box::pin(tokio::time::sleep(pause))
+    }
 }
 
 /// Keeps a session with the current leader open until cancelled.
@@ -58,7 +68,7 @@ pub async fn run(
                     board.report_all();
                     let (up, down) = stream.split();
                     tokio::select! {
-                        () = tell(&board, up) => {}
+                        () = tell(&board, up, &*opener) => {}
                         () = listen(down, &inputs) => {}
                         () = opener.outdated() => {}
                         _ = status.wait_for(|status| status.leader != Some(now)) => {}
@@ -74,7 +84,7 @@ pub async fn run(
                     pause = (pause * 2).min(RETRY_MAX);
                 }
             }
-            tokio::time::sleep(pause).await;
+            opener.pause(pause).await;
         }
     };
     tokio::select! {
@@ -84,18 +94,21 @@ pub async fn run(
 }
 
 /// Reports statuses to the leader, until the session breaks.
-async fn tell(board: &StatusTable, mut up: MessageSender) {
+async fn tell(board: &StatusTable, mut up: MessageSender, opener: &dyn OpenSession) {
+    let mut heartbeat = opener.heartbeat();
     loop {
+        let mut bytes_per_day = None;
         match board.urgency() {
-            Urgency::Idle => {
-                board.changed().await;
-                continue;
-            }
+            Urgency::Idle => tokio::select! {
+                biased;
+                () = board.changed() => continue,
+                bytes = &mut heartbeat => (bytes_per_day, heartbeat) = (bytes, opener.heartbeat()),
+            },
             Urgency::Soon => wait_for_more(board).await,
             Urgency::Now => {}
         }
         let reports = board.take(REPORTS_PER_MESSAGE);
-        if up.send(frame::encode(&StatusBatch { reports })).await.is_err() {
+        if up.send(frame::encode(&StatusBatch { reports, bytes_per_day })).await.is_err() {
             return;
         }
     }

@@ -139,6 +139,11 @@ pub trait Backend: Debug + Send + Sync + 'static {
         BTreeMap::new()
     }
 
+    /// The bytes that a metered node has exchanged with the other daemons in the last day.
+    fn bytes_per_day(&self, _node: NodeId) -> Option<u64> {
+        None
+    }
+
     /// The nodes on which other programs occupy published ports, as far as this node knows. Each node's text has
     /// one line per port.
     fn taken_ports(&self) -> BTreeMap<NodeId, String> {

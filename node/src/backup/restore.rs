@@ -143,12 +143,13 @@ fn begin(
     let key = NodeKey::generate().map_err(SetupError::from)?;
     let public_key = key.public().map_err(SetupError::from)?;
     let before = view.cluster.as_ref().map_or(Epoch::FIRST, |cluster| cluster.epoch);
-    let managers = view.nodes.values().filter(|node| node.spec.role == Role::Manager);
+    let managers = view.nodes.values().filter(|node| node.spec.role != Role::Worker);
     let spec = NodeSpec {
         role: Role::Manager,
         availability: options.availability,
         labels: BTreeMap::new(),
         taints: Default::default(),
+        link: Default::default(),
     };
     let recovery = Recovery {
         epoch: before.founded(node_id, u64::try_from(draw >> 64).unwrap_or_default()),

@@ -24,6 +24,7 @@ fn sample() -> (Machine, ManagerKeys) {
                 availability: Availability::Active,
                 labels: BTreeMap::new(),
                 taints: Default::default(),
+                link: Default::default(),
             },
             description: Default::default(),
             addr: "127.0.0.1:2377".to_owned(),

@@ -70,6 +70,7 @@ pub async fn serve(
         if !introduce(&core, node, hello).await {
             return;
         }
+        leadership.hear(node, None);
         let record_key = async {
             match key {
                 Some(key) => node_key::record(&core, node, key).await,
@@ -251,6 +252,10 @@ async fn collect(node: NodeId, leadership: &Leadership, mut up: MessageReceiver)
             return;
         }
         limiter.wait(batch.reports.len()).await;
+        leadership.hear(node, batch.bytes_per_day);
+        if batch.reports.is_empty() {
+            continue;
+        }
         if leadership.reports.send((node, batch.reports)).await.is_err() {
             return;
         }
@@ -281,7 +286,17 @@ mod tests {
         let (term, ended) = (Term(3), CancellationToken::new());
         let (readmissions, _) = mpsc::channel(1);
         let departures = Default::default();
-        (Leadership { term, reports, readmissions, ended, departures }, reported)
+        (
+            Leadership {
+                term,
+                reports,
+                readmissions,
+                ended,
+                departures,
+                pulses: Default::default(),
+            },
+            reported,
+        )
     }
 
     async fn next(agent: &mut MessageStream) -> AssignmentMessage {
@@ -372,7 +387,10 @@ mod tests {
         let (_down, up) = leader.split();
         let status = TaskStatus::new(ObservedState::Running, Timestamp::default(), "");
         let reports = vec![StatusReport { task: TaskId::from_raw(1), status }];
-        agent.send(frame::encode(&StatusBatch { reports: reports.clone() })).await.expect("sent");
+        agent
+            .send(frame::encode(&StatusBatch { bytes_per_day: None, reports: reports.clone() }))
+            .await
+            .expect("sent");
         agent.send(Bytes::from_static(b"nonsense")).await.expect("sent");
         collect(NODE, &leadership, up).await;
         assert_eq!(reported.recv().await, Some((NODE, reports)));
@@ -384,7 +402,7 @@ mod tests {
     async fn flood(mut agent: MessageSender, until: Instant) -> u64 {
         let status = TaskStatus::new(ObservedState::Running, Timestamp::default(), "");
         let reports = vec![StatusReport { task: TaskId::from_raw(1), status }; REPORTS_PER_MESSAGE];
-        let bytes = frame::encode(&StatusBatch { reports });
+        let bytes = frame::encode(&StatusBatch { bytes_per_day: None, reports });
         let mut sent = 0;
         while let Ok(Ok(())) = timeout_at(until, agent.send(bytes.clone())).await {
             sent += 1;
@@ -420,7 +438,7 @@ mod tests {
             let mut sent = Vec::new();
             let status = TaskStatus::new(ObservedState::Running, Timestamp::default(), "");
             let reports = vec![StatusReport { task: TaskId::from_raw(2), status }];
-            let bytes = frame::encode(&StatusBatch { reports });
+            let bytes = frame::encode(&StatusBatch { bytes_per_day: None, reports });
             for _ in 1..seconds {
                 sleep(Duration::from_secs(1)).await;
                 sent.push(Instant::now());

@@ -28,6 +28,9 @@ pub struct Hello {
 pub struct StatusBatch {
     /// At most [`REPORTS_PER_MESSAGE`].
     pub reports: Vec<StatusReport>,
+    /// The traffic of a metered node. Such a node also sends batches without reports, as heartbeats.
+    #[serde(default)]
+    pub bytes_per_day: Option<u64>,
 }
 
 impl StatusBatch {

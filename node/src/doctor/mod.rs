@@ -16,6 +16,7 @@ mod network;
 mod networks;
 mod node;
 pub mod peer_clocks;
+mod volumes;
 
 use std::path::Path;
 
@@ -26,12 +27,20 @@ pub use finding::{Finding, Inputs, Verdict};
 
 /// Runs all checks, always in the same order. Blocks on the disk for a moment.
 pub fn examine(inputs: &Inputs) -> Vec<Finding> {
-    let mut findings = vec![kernel::check(), kernel::containers()];
-    findings.extend(apparmor::check());
-    findings.extend(cgroups::check());
+    let (mut findings, runs_tasks) = (vec![kernel::check()], !is_witness(&inputs.data_dir));
+    if runs_tasks {
+        findings.push(kernel::containers());
+        findings.extend(apparmor::check());
+        findings.extend(cgroups::check());
+    } else {
+        findings.push(Finding::ok("role", "a witness runs no tasks, and needs no root"));
+    }
     findings.extend(disk::check(&inputs.data_dir));
+    findings.extend(volumes::check(&inputs.data_dir));
     findings.extend(network::check(inputs));
-    findings.extend(networks::check(&inputs.data_dir));
+    if runs_tasks {
+        findings.extend(networks::check(&inputs.data_dir));
+    }
     let certificate = Identity::load(&inputs.data_dir).ok();
     let issued_at = certificate.as_ref().map(Identity::issued_at);
     findings.extend(clock::check(inputs.now, issued_at, &inputs.peers));
@@ -41,12 +50,17 @@ pub fn examine(inputs: &Inputs) -> Vec<Finding> {
     findings
 }
 
+fn is_witness(data_dir: &Path) -> bool {
+    Identity::load(data_dir).is_ok_and(|it| it.role() == swarm_model::node::Role::Witness)
+}
+
 /// The findings that need action on the machine of a new node. Leaves out the checks that take long, and those
 /// that the start of the node has answered.
 pub fn problems_of_new_node(data_dir: &Path, now: Timestamp) -> Vec<Finding> {
-    let mut findings = vec![kernel::check(), kernel::containers()];
+    let (mut findings, runs_tasks) = (vec![kernel::check()], !is_witness(data_dir));
+    findings.extend(runs_tasks.then(kernel::containers));
     // Without root, the finding about containers already says that the node is limited.
-    if rustix::process::geteuid().is_root() {
+    if runs_tasks && rustix::process::geteuid().is_root() {
         findings.extend(apparmor::check());
         findings.extend(cgroups::check());
         findings.extend(networks::of_new_node(data_dir));
@@ -64,6 +78,7 @@ pub(crate) fn first_failure(inputs: &Inputs, issued_at: Timestamp) -> Option<Fin
     findings.extend(clock::check(inputs.now, Some(issued_at), &[]));
     findings.push(kernel::check());
     findings.extend(disk::without_writing(&inputs.data_dir).into_iter().take(1));
+    findings.extend(volumes::check(&inputs.data_dir));
     findings.into_iter().find(|it| it.verdict == Verdict::Bad)
 }
 

@@ -56,6 +56,11 @@ pub(super) fn derived_id(text: &str) -> u128 {
 }
 
 impl Gate {
+    /// Whether the node is a witness, which serves only the native API's socket.
+    pub fn is_witness(&self) -> bool {
+        self.backend.facts().role == swarm_model::node::Role::Witness
+    }
+
     /// The gate of a node.
     pub fn new(backend: Arc<dyn Backend>) -> Self {
         Self { backend, windows: Arc::default(), session: None }

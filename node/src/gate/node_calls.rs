@@ -12,6 +12,7 @@ use swarm_access::resources::{GET, PATCH, SECRETS, UPDATE};
 use swarm_control::subnets::Routes;
 use swarm_model::actor::Actor;
 use swarm_model::alert::AlertChannel;
+use swarm_model::backup::BackupPlan;
 use swarm_model::config::Data;
 use swarm_model::id::{NodeId, ObjectId, RequestId, TaskId};
 use swarm_model::log_sink::LogSinks;
@@ -38,9 +39,10 @@ use crate::propose::READ_PATIENCE;
 use crate::remote::checkup_messages::{Checkup, Question};
 use crate::remote::cpu_use::TaskTop;
 use crate::remote::request::{
-    EnterAsk, ExecAsk, FilesAsk, ForwardAsk, Reach, ReachError, VolumeOperation,
+    EnterAsk, ExecAsk, FilesAsk, ForwardAsk, Reach, ReachError, VolumeAsk, VolumeOperation,
 };
 use crate::standalone::LocalContainers;
+use crate::volume_backup::messages::BackupAsk;
 
 /// A leader that is silent for this long is not just being elected.
 const CUT_OFF: Duration = Duration::from_secs(10);
@@ -68,6 +70,7 @@ impl Pass {
         heard() -> BTreeSet<NodeId>;
         with_own_statuses(view: Arc<View>) -> Arc<View>;
         quarantined() -> BTreeMap<NodeId, String>;
+        bytes_per_day(node: NodeId) -> Option<u64>;
         full_disks() -> BTreeMap<NodeId, String>;
         taken_ports() -> BTreeMap<NodeId, String>;
         first_taken_port(ports: Vec<HostPort>) -> BoxFuture<'_, Option<(HostPort, String)>>;
@@ -113,6 +116,26 @@ impl Pass {
     /// The log sinks. No filtered view has them.
     pub fn log_sinks(&self) -> Arc<LogSinks> {
         self.gate.backend.view().log_sinks.clone()
+    }
+
+    /// The plan for the backups of a volume or of the cluster.
+    pub fn backup_plan(&self, id: ObjectId) -> Option<Arc<BackupPlan>> {
+        self.gate.backend.view().backups.get(&id).cloned()
+    }
+
+    /// Checks that the caller may interrupt the users of a volume and replace its files, as for an import.
+    ///
+    /// # Errors
+    /// The reason.
+    pub fn check_rewrite(&self, volume: ObjectId) -> Result<(), String> {
+        if self.has_hidden_user(volume) {
+            return Err(
+                "the volume is in use by a service that this request does not see".to_owned()
+            );
+        }
+        let ask = VolumeAsk { volume, name: String::new(), transfer: VolumeOperation::Import };
+        self.check_session(&Reach::Volume(ask))?;
+        self.rights().check_files(&self.gate.backend.view(), volume).map_err(|it| it.to_string())
     }
 
     /// Encrypts the content of a secret.
@@ -190,8 +213,8 @@ impl Pass {
             | Reach::Forward(ForwardAsk { task, .. }) => {
                 self.without_hidden(vec![*task]).is_empty()
             }
-            Reach::Volume(ask) => {
-                let has = |view: Arc<View>| view.objects.contains_key(&ask.volume);
+            Reach::Volume(VolumeAsk { volume: id, .. }) | Reach::Backup(BackupAsk { id, .. }) => {
+                let has = |view: Arc<View>| view.objects.contains_key(id);
                 has(self.gate.backend.view()) && !has(self.view())
             }
             Reach::Upgrade(_) => false,
@@ -210,7 +233,7 @@ impl Pass {
             Reach::Volume(ask) if !matches!(ask.transfer, VolumeOperation::Export) => {
                 rights.check_files(&whole, ask.volume)
             }
-            Reach::Volume(_) | Reach::Forward(_) | Reach::Upgrade(_) => Ok(()),
+            Reach::Volume(_) | Reach::Backup(_) | Reach::Forward(_) | Reach::Upgrade(_) => Ok(()),
         };
         entry.map_err(|denial| ReachError::Forbidden { reason: denial.to_string() })?;
         self.gate.backend.reach(node, ask).await

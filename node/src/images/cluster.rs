@@ -40,7 +40,9 @@ impl Cluster for Core {
     }
 
     fn heard(&self) -> BTreeSet<NodeId> {
-        self.heard()
+        let (view, mut heard) = (self.consensus.view(), self.heard());
+        heard.retain(|id| !view.nodes.is_metered(*id) && !view.nodes.is_witness(*id));
+        heard
     }
 
     fn transport(&self) -> &Arc<dyn Transport> {

@@ -16,7 +16,7 @@ const TURN: Duration = Duration::from_secs(60);
 
 /// How long `image` must have lacked copies before `node` makes one; `None` if the node makes none.
 pub(super) fn delay(view: &View, image: &LoadedImage<'_>, node: NodeId) -> Option<Duration> {
-    let is_up = |node: &Node| node.status.reachability == Reachability::Ready;
+    let is_up = |node: &Node| node.status.reachability == Reachability::Ready && !node.is_metered();
     let holders = image.holders.iter().filter_map(|id| view.nodes.get(id));
     let sources: Vec<_> = holders.filter(|it| is_up(it)).collect();
     let missing = COPIES.checked_sub(sources.len()).filter(|missing| *missing > 0)?;

@@ -3,7 +3,7 @@
 //!
 //! swarm-control makes the decisions. This module does nothing if no service uses autoscaling.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures::StreamExt as _;
@@ -25,11 +25,13 @@ use tokio::sync::broadcast::{Receiver, error::RecvError};
 use tokio::time::{Instant, sleep_until};
 
 use crate::core::Core;
-use crate::metrics::load;
 use crate::metrics::meter::{Meter, Times};
+use crate::metrics::{Answer, Question, load, remote};
 
 /// Maximum number of nodes that are asked at the same time.
 const NODES_AT_ONCE: usize = 16;
+/// The pause between two measurements of a service that has a task on a metered node.
+const METERED_PAUSE: std::time::Duration = std::time::Duration::from_secs(300);
 
 type Meters = BTreeMap<ServiceId, Watched>;
 
@@ -37,13 +39,12 @@ type Meters = BTreeMap<ServiceId, Watched>;
 struct Watched {
     /// When the next measurement is due.
     due: Instant,
-    /// A period of low CPU use that is not in the replicated state yet.
-    lull: autoscale::Lull,
+    trend: autoscale::Trend,
     cpu: Meter,
 }
 
 /// Scales services until this leader's term ends.
-pub(super) async fn run(core: &Core, term: Term) {
+pub(super) async fn run(core: &Arc<Core>, term: Term) {
     let mut news = core.consensus.news();
     let mut meters = Meters::new();
     loop {
@@ -53,7 +54,7 @@ pub(super) async fn run(core: &Core, term: Term) {
         for id in view.services_with(Feature::Autoscaled).map(|it| &it.id).filter(|id| scaled(id)) {
             meters.entry(*id).or_insert_with(|| Watched {
                 due: Instant::now(),
-                lull: Default::default(),
+                trend: Default::default(),
                 cpu: Meter::default(),
             });
         }
@@ -98,27 +99,35 @@ async fn until_a_service_changes(news: &mut Receiver<Arc<News>>) -> bool {
 }
 
 /// Measures the services that are due, and proposes their next step.
-async fn look(core: &Core, term: Term, meters: &mut Meters) -> Result<(), Error> {
+async fn look(core: &Arc<Core>, term: Term, meters: &mut Meters) -> Result<(), Error> {
     let now = Instant::now();
     let mut due: Vec<_> = meters.iter_mut().filter(|(_, meter)| meter.due <= now).collect();
     let view = core.consensus.view();
     let asked: BTreeMap<_, _> = due.iter().map(|(id, _)| (**id, working(&view, **id))).collect();
     let seen = ask(core, asked.values().flatten().copied()).await;
+    let watches = |id: &ServiceId| Some(bounds(view.services.get(id)?)?.rules?.watches_memory());
+    let watched = asked.iter().filter(|it| watches(it.0) == Some(true)).flat_map(|it| it.1);
+    let nodes: BTreeSet<NodeId> = watched.map(|it| it.0).collect();
+    let mut used =
+        autoscale::Usage { memory: Box::pin(memory(core, nodes)).await, ..Default::default() };
+    let ready: BTreeSet<TaskId> = asked.values().flatten().map(|it| it.1).collect();
+    used.memory.retain(|task, _| ready.contains(task));
     // Use the newest view, because the state may have changed while the nodes were being asked.
     let view = core.consensus.view();
     let mut changes = Vec::new();
     for (id, meter) in &mut due {
         let tasks: Vec<TaskId> = asked[*id].iter().map(|(_, task)| *task).collect();
-        let used = meter.cpu.read(&tasks, &seen);
+        used.cpu = meter.cpu.read(&tasks, &seen);
         let Some(service) = view.services.get(*id) else { continue };
         let Some(scale) = bounds(service) else { continue };
-        meter.due = now + autoscale::pause(scale);
+        let is_metered = asked[*id].iter().any(|(node, _)| view.nodes.is_metered(*node));
+        meter.due = now + if is_metered { METERED_PAUSE } else { autoscale::pause(scale) };
         let at = core.clock.now();
-        let Some(step) = autoscale::step(&view, service, &used, &mut meter.lull, at) else {
+        let Some(step) = autoscale::step(&view, service, &used, &mut meter.trend, at) else {
             continue;
         };
         if let ScaleStep::Scale { replicas, reason } = &step {
-            tracing::info!(service_id = %id, replicas, reason, "scaling a service by its CPU use");
+            tracing::info!(service_id = %id, replicas, reason, "scaling a service by its load");
         }
         changes.push(Change::Scale { service: **id, version: service.meta.version, step });
     }
@@ -140,6 +149,19 @@ fn working(view: &View, service: ServiceId) -> Vec<(NodeId, TaskId)> {
     let works = |task: &&Arc<Task>| task.is_active() && task.status.is_ready();
     let tasks = view.tasks_of(service).filter(works);
     tasks.filter_map(|task| Some((task.node.filter(heard)?, task.id))).collect()
+}
+
+/// The working sets of the tasks of `nodes`, from their newest samples.
+async fn memory(core: &Arc<Core>, nodes: BTreeSet<NodeId>) -> BTreeMap<TaskId, u64> {
+    let questions = nodes.into_iter().map(|node| remote::ask(core, node, Question::Sample));
+    let (mut answers, mut all) =
+        (stream::iter(questions).buffer_unordered(NODES_AT_ONCE), BTreeMap::new());
+    while let Some(answer) = answers.next().await {
+        if let Ok(Answer::Sample(sample)) = answer {
+            all.extend(sample.tasks.into_iter().map(|(task, it)| (task, it.memory)));
+        }
+    }
+    all
 }
 
 /// Asks the nodes of `tasks` for the tasks' CPU times, a limited number of nodes at a time.

@@ -1,10 +1,14 @@
 //! One term of leadership, as seen by the other parts of the leader's node.
 
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
 use swarm_model::command::StatusReport;
 use swarm_model::id::NodeId;
 use swarm_model::meta::Term;
 use swarm_raft::Readmission;
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::membership::departure_tracker::DepartureTracker;
@@ -22,6 +26,23 @@ pub struct Leadership {
     pub ended: CancellationToken,
     /// Nodes that are leaving.
     pub(crate) departures: DepartureTracker,
+    pub(crate) pulses: Mutex<Pulses>,
+}
+
+/// For each node: the time of the last message in its session, and its bytes per day if it is metered.
+type Pulses = BTreeMap<NodeId, (Instant, Option<u64>)>;
+
+impl Leadership {
+    pub(crate) fn pulses(&self) -> MutexGuard<'_, Pulses> {
+        self.pulses.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Records a message in the session of `node`.
+    pub(crate) fn hear(&self, node: NodeId, bytes_per_day: Option<u64>) {
+        let mut pulses = self.pulses();
+        let known = pulses.get(&node).and_then(|it| it.1);
+        pulses.insert(node, (Instant::now(), bytes_per_day.or(known)));
+    }
 }
 
 /// A request from a node that has lost its replica. The node asks to be removed from the consensus group, so that

@@ -6,7 +6,7 @@ use std::time::Duration;
 use swarm_model::command::{Op, StatusReport};
 use swarm_model::epoch::Epoch;
 use swarm_model::id::{Incarnation, NodeId};
-use swarm_model::node::{Node, Reachability};
+use swarm_model::node::{Node, NodeLink, Reachability};
 use swarm_model::task::TaskStatus;
 use swarm_net::gossip::{Liveness, MemberInfo, MemberView, StatusKey};
 use swarm_net::transport::Members as _;
@@ -15,6 +15,7 @@ use tokio::time::Instant;
 
 use super::Leadership;
 use crate::core::Core;
+use crate::membership::metered;
 
 /// How long a new leader waits for first contact with a node before it declares the node down.
 const FIRST_WORD: Duration = Duration::from_secs(3);
@@ -29,10 +30,11 @@ const LOOK_AGAIN: Duration = Duration::from_secs(1);
 
 /// Monitors the nodes until the term ends.
 pub(super) async fn run(core: &Core, leadership: &Leadership) {
-    tokio::join!(nodes(core), statuses(core, leadership));
+    tokio::join!(nodes(core, leadership), statuses(core, leadership));
 }
 
-async fn nodes(core: &Core) {
+async fn nodes(core: &Core, leadership: &Leadership) {
+    let mut metered = Metered::default();
     // The recorded state of each node, and when this leader first saw that state.
     let mut recorded: BTreeMap<NodeId, (Incarnation, Reachability, Instant)> = BTreeMap::new();
     let mut members = core.gossip.members();
@@ -43,7 +45,7 @@ async fn nodes(core: &Core) {
     loop {
         let heard = members.borrow_and_update().clone();
         let view = views.borrow_and_update().clone();
-        let mut waiting = false;
+        let mut waiting = metered.follow(core, leadership, &view);
         recorded.retain(|id, _| view.nodes.contains_key(id));
         for node in view.nodes.values() {
             if node.id == core.id {
@@ -59,7 +61,8 @@ async fn nodes(core: &Core) {
             }
             // Gossip and a distant node have to dial each other first.
             let link = 2 * allowance::for_exchange(core.transport.round_trip(node.id));
-            match verdict(node, &heard, entry.2.elapsed().saturating_sub(link)) {
+            let by_gossip = || verdict(node, &heard, entry.2.elapsed().saturating_sub(link));
+            match metered.verdict(node, leadership, entry.2).unwrap_or_else(by_gossip) {
                 Verdict::Same => {}
                 Verdict::Wait => waiting = true,
                 Verdict::Set(Reachability::Down, _)
@@ -86,6 +89,56 @@ async fn nodes(core: &Core) {
             changed = node_changed(&mut views, &view) => if !changed { return },
             () = quiet => {}
         }
+    }
+}
+
+/// The nodes that are or were metered, with the first and the last time that this leader saw them so.
+#[derive(Default)]
+struct Metered(BTreeMap<NodeId, (Instant, Instant)>);
+
+impl Metered {
+    /// Takes the links from `view`, and publishes the nodes' traffic. Returns whether any node needs a timer.
+    fn follow(
+        &mut self,
+        core: &Core,
+        leadership: &Leadership,
+        view: &swarm_model::view::View,
+    ) -> bool {
+        let now = Instant::now();
+        for node in view.nodes.values().filter(|node| node.is_metered()) {
+            let seen = self.0.entry(node.id).or_insert((now, now));
+            seen.1 = now;
+        }
+        leadership.pulses().retain(|id, _| view.nodes.contains_key(id));
+        self.0.retain(|id, (first, last)| {
+            let bytes = leadership.pulses().get(id).and_then(|it| it.1);
+            let is_metered = view.nodes.is_metered(*id);
+            metered::publish(core, *id, bytes.filter(|_| is_metered));
+            if !is_metered {
+                *first = now;
+            }
+            last.elapsed() < NodeLink::DOWN_AFTER
+        });
+        !self.0.is_empty()
+    }
+
+    /// The verdict from the node's session; `None` if gossip decides. The node's record is unchanged `since` then.
+    fn verdict(&self, node: &Node, leadership: &Leadership, since: Instant) -> Option<Verdict> {
+        let (first, _) = *self.0.get(&node.id)?;
+        let state = node.status.reachability;
+        if !node.is_metered() {
+            // The node may not know yet that it has to answer gossip again.
+            return (state == Reachability::Ready).then_some(Verdict::Wait);
+        }
+        let heard = leadership.pulses().get(&node.id).map_or(since, |it| it.0.max(since));
+        let is_silent = heard.max(first).elapsed() >= NodeLink::DOWN_AFTER;
+        Some(match state {
+            Reachability::Down if heard > since => Verdict::Set(Reachability::Ready, ""),
+            Reachability::Ready | Reachability::Unknown if is_silent => {
+                Verdict::Set(Reachability::Down, "heartbeat failure: the metered node is silent")
+            }
+            Reachability::Ready | Reachability::Unknown | Reachability::Down => Verdict::Same,
+        })
     }
 }
 

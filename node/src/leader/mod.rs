@@ -13,6 +13,7 @@ mod mistakes;
 mod reconciler;
 mod recorder;
 mod released_volumes;
+mod transfers;
 mod voters;
 
 use std::sync::Arc;
@@ -40,6 +41,10 @@ const PAUSE: Duration = Duration::from_millis(20);
 pub async fn run(core: Arc<Core>) {
     let mut status = core.consensus.status();
     let cancel = core.tasks.token();
+    if core.is_witness() {
+        cancel.run_until_cancelled(core.consensus.keep_handing_over()).await;
+        return;
+    }
     loop {
         let leading = status.wait_for(|status| status.is_leader());
         let term = tokio::select! {
@@ -59,6 +64,7 @@ pub async fn run(core: Arc<Core>) {
             readmissions,
             ended: ended.clone(),
             departures: DepartureTracker::default(),
+            pulses: Default::default(),
         });
         core.leadership.send_replace(Some(leadership.clone()));
         let work = async {
@@ -75,6 +81,7 @@ pub async fn run(core: Arc<Core>) {
                 port_authority::run(&core).boxed(),
                 lineage::run(&core).boxed(),
                 released_volumes::run(&core).boxed(),
+                transfers::run(&core, term).boxed(),
             ];
             FuturesUnordered::from_iter(loops).next().await;
         };

@@ -36,7 +36,7 @@ enum Step {
     Vote(BTreeSet<NodeId>),
     /// Hand over the leadership, because this node should no longer be a voter.
     HandOver,
-    /// Remove a node from the group, because it was removed from the cluster or has to make room for a manager.
+    /// Remove a node from the group, because it was removed, is metered, or has to make room for a manager.
     Drop(NodeId),
     /// Check again shortly, because the new voters do not have a responsive majority.
     Wait,
@@ -52,6 +52,8 @@ struct Leader {
     answering: BTreeSet<NodeId>,
     /// The nodes that recently could not be added as learners.
     left_alone: BTreeSet<NodeId>,
+    /// The nodes that are leaving the cluster.
+    leaving: BTreeSet<NodeId>,
     now: Timestamp,
 }
 
@@ -75,6 +77,7 @@ pub(super) async fn run(core: &Core, mut requests: mpsc::Receiver<ReadmissionReq
             places: core.consensus.max_learners(),
             answering: core.consensus.answering(),
             left_alone: refused.keys().copied().collect(),
+            leaving: core.leadership.borrow().iter().flat_map(|it| it.departures.nodes()).collect(),
             now: core.clock.now(),
         };
         if let Some(step) = next_step(&leader, &view, &group) {
@@ -133,7 +136,7 @@ fn is_caught_up(group: &Status, node: NodeId) -> bool {
 
 /// Whether any manager is a learner that may become a voter once it answers and has caught up.
 fn someone_catches_up(leader: &Leader, view: &View, group: &Status) -> bool {
-    let managers = view.nodes.values().filter(|node| node.spec.role == Role::Manager);
+    let managers = view.nodes.values().filter(|node| node.spec.role != Role::Worker);
     let mut following = managers.filter(|node| group.learners.contains(&node.id));
     following.any(|node| {
         let is_expected = is_ready(node) && !leader.answering.contains(&node.id);
@@ -152,7 +155,7 @@ fn someone_is_gone(view: &View) -> bool {
 /// Whether any learner is a manager. Once such a manager has been reachable for long enough, it may become a
 /// voter, so that the voters are spread more evenly over the zones.
 fn someone_stands_by(view: &View, group: &Status) -> bool {
-    let mut managers = view.nodes.values().filter(|node| node.spec.role == Role::Manager);
+    let mut managers = view.nodes.values().filter(|node| node.spec.role != Role::Worker);
     managers.any(|node| group.learners.contains(&node.id))
 }
 
@@ -172,7 +175,8 @@ fn next_step(leader: &Leader, view: &View, group: &Status) -> Option<Step> {
         return None;
     }
     let known: BTreeSet<NodeId> = group.voters.union(&group.learners).copied().collect();
-    let gone = known.iter().find(|id| **id != me && view.removed_nodes.contains(*id));
+    let is_out = |id: &NodeId| view.removed_nodes.contains(id) || view.nodes.is_metered(*id);
+    let gone = known.iter().find(|id| **id != me && is_out(id));
     if let Some(step) = next_follower(leader, view, group, &known) {
         return Some(step);
     }
@@ -180,6 +184,7 @@ fn next_step(leader: &Leader, view: &View, group: &Status) -> Option<Step> {
         .nodes
         .values()
         .filter(|node| group.voters.contains(&node.id) || is_caught_up(group, node.id))
+        .filter(|node| !(node.is_witness() && leader.leaving.contains(&node.id)))
         .map(|node| candidate(leader, group, node))
         .collect();
     let most = max_voters(view);
@@ -235,7 +240,7 @@ fn next_follower(
     if group.learners.len() > places && worker.is_some() {
         return worker;
     }
-    let nodes = view.nodes.values();
+    let nodes = view.nodes.values().filter(|node| !node.is_metered());
     let strangers =
         nodes.filter(|node| !known.contains(&node.id) && !left_alone.contains(&node.id));
     let stranger = strangers.min_by_key(|node| (is_worker(node), node.id))?;

@@ -17,7 +17,14 @@ fn ids(raw: &[u128]) -> BTreeSet<NodeId> {
 /// Node 1 as the leader, with all nodes answering.
 fn leader() -> Leader {
     let answering = (1..=40).map(NodeId::from_raw).collect();
-    Leader { id: NodeId::from_raw(1), places: 32, answering, left_alone: ids(&[]), now: NOW }
+    Leader {
+        leaving: BTreeSet::new(),
+        id: NodeId::from_raw(1),
+        places: 32,
+        answering,
+        left_alone: ids(&[]),
+        now: NOW,
+    }
 }
 
 /// A view with the given nodes, which are written in short form: `1m` is a manager, `2w` a worker, `3m-40` a

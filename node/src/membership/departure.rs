@@ -188,7 +188,10 @@ async fn drain(core: &Core, node: NodeId, actor: &Actor) -> Result<(), Failed> {
 /// Demotes a leaving manager to a worker, and waits until the leader has removed it from the voters.
 pub(crate) async fn give_up_vote(core: &Core, node: NodeId) -> Result<(), Failed> {
     let own = Actor { node: core.id, uid: None, user: None };
-    update(core, node, &own, None, |spec| spec.role = Role::Worker).await?;
+    // A witness keeps its role, and loses its vote because it is leaving.
+    if !core.consensus.view().nodes.is_witness(node) {
+        update(core, node, &own, None, |spec| spec.role = Role::Worker).await?;
+    }
     let mut status = core.consensus.status();
     let gone = status.wait_for(|status| !status.joint && !status.voters.contains(&node));
     match tokio::time::timeout(core.stretch(GIVE_UP_VOTE), gone).await {

@@ -34,6 +34,11 @@ impl DepartureTracker {
         (ended, Some(sender))
     }
 
+    /// The nodes that are leaving.
+    pub(crate) fn nodes(&self) -> Vec<NodeId> {
+        self.under_way.lock().unwrap_or_else(PoisonError::into_inner).keys().copied().collect()
+    }
+
     /// Whether any node is leaving.
     pub(crate) fn any(&self) -> bool {
         !self.under_way.lock().unwrap_or_else(PoisonError::into_inner).is_empty()

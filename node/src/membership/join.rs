@@ -17,12 +17,13 @@ use swarm_model::command::Op;
 use swarm_model::encoding::Format;
 use swarm_model::id::{ClusterId, NodeId, RequestId, TokenId};
 use swarm_model::new_node::NewNode;
-use swarm_model::node::{Availability, NodeDescription, NodeSpec, Role};
+use swarm_model::node::{Availability, NodeDescription, NodeLink, NodeSpec, Role};
 use swarm_model::outcome::{Done, Rejection};
 use swarm_model::units::Timestamp;
 use swarm_net::ca::{JoinToken, requested_key};
 use swarm_net::frame;
-use swarm_net::rpc::{Refusal, RefusalCode};
+use swarm_net::rpc::{Method, Refusal, RefusalCode};
+use swarm_net::transport::CallError;
 use swarm_raft::Error;
 
 use crate::config::Peers;
@@ -33,6 +34,8 @@ use crate::membership::{node_key, tokens};
 
 /// The advice for an invalid token.
 const GET_NEW: &str = "get one with `swarm join-token` on a manager";
+/// Time limit for the leader to answer a request that another manager has passed on.
+const FORWARDING: Duration = Duration::from_secs(2);
 /// Maximum clock skew of a joining node.
 pub const CLOCK_TOLERANCE: Duration = Duration::from_secs(300);
 
@@ -55,6 +58,9 @@ pub struct JoinRequest {
     /// Labels for placement.
     #[serde(default)]
     pub labels: BTreeMap<String, String>,
+    /// Normal or metered.
+    #[serde(default)]
+    pub link: NodeLink,
 }
 
 /// The response for the new node.
@@ -84,12 +90,41 @@ fn refuse(code: RefusalCode, message: impl Into<String>) -> Refusal {
     Refusal::new(code, message)
 }
 
-/// Answers a node that wants to join; `from` is the source address of its packets.
+/// Answers a node that wants to join; `from` is the source address of its packets. A follower passes the request
+/// on, because the new node may not reach the leader.
 ///
 /// # Errors
-/// When the request is invalid, or when this node is not the leader. Nothing is changed in these cases. A node
-/// that is not the leader puts the leader's address, if known, into the refusal's detail.
+/// When the request is invalid, or the leader has not answered. The refusal's detail then has the leader's
+/// address, if it is known.
 pub async fn serve(core: Arc<Core>, from: SocketAddr, body: Bytes) -> Result<Bytes, Refusal> {
+    if let Some(leader) = core.leader().filter(|it| *it != core.id)
+        && let Ok(mut request) = frame::decode::<JoinRequest>(&body)
+        // A request without a key only asks who leads.
+        && !request.certificate_request.is_empty()
+    {
+        if request.advertise.ip().is_unspecified() {
+            request.advertise.set_ip(from.ip());
+        }
+        let body = frame::encode(&request);
+        match core.transport.call(leader, Method::JoinFor, body, core.stretch(FORWARDING)).await {
+            Ok(grant) => return Ok(grant),
+            Err(CallError::Refused(refusal))
+                if matches!(refusal.code, RefusalCode::Invalid | RefusalCode::NotAllowed) =>
+            {
+                return Err(refusal);
+            }
+            Err(error) => tracing::debug!(%error, "the leader has not answered a join"),
+        }
+    }
+    serve_forwarded(core, from, body).await
+}
+
+/// Like [`serve`], but never passes the request on.
+pub(crate) async fn serve_forwarded(
+    core: Arc<Core>,
+    from: SocketAddr,
+    body: Bytes,
+) -> Result<Bytes, Refusal> {
     let request: JoinRequest =
         frame::decode(&body).map_err(|error| refuse(RefusalCode::Malformed, error.to_string()))?;
     let leader = core.leader();
@@ -115,9 +150,14 @@ pub async fn serve(core: Arc<Core>, from: SocketAddr, body: Bytes) -> Result<Byt
     let validity = Duration::from_millis(cluster.spec.cert_expiry_ms);
     let spec = NodeSpec {
         role,
-        availability: request.availability,
+        availability: if role == Role::Witness {
+            Availability::Drain
+        } else {
+            request.availability
+        },
         labels: request.labels,
         taints: Default::default(),
+        link: request.link,
     };
     let (description, addr_text) = (request.description, addr.to_string());
     let id = NodeId::from_raw(core.draw());
@@ -210,7 +250,7 @@ fn open_token(
     let given = JoinToken::new(keys.root.digest(), *secret);
     let secrets = TokenSecrets::of(keys, cluster);
     let secrets = secrets.map_err(|why| refuse(RefusalCode::Unavailable, why))?;
-    for role in [Role::Worker, Role::Manager] {
+    for role in Role::ALL {
         if tokens::standing(cluster, &secrets, role).iter().any(|it| given.opens(it)) {
             return Ok((role, None));
         }
@@ -263,6 +303,7 @@ async fn add(core: &Core, request: RequestId, node: NewNode) -> Result<NodeId, R
             }
             Err(rejection) => Err(refuse(RefusalCode::Invalid, rejection.to_string())),
         },
+        Err(Error::Unreadable { reason }) => Err(refuse(RefusalCode::Invalid, reason)),
         Err(Error::NotLeader { leader }) => Err(elsewhere(core, leader)),
         Err(error) => Err(refuse(RefusalCode::Unavailable, error.to_string())),
     }
@@ -297,6 +338,7 @@ mod tests {
     #[test]
     fn a_request_without_labels_has_the_previous_format() {
         let mut request = JoinRequest {
+            link: NodeLink::Normal,
             secret: [7; 16],
             certificate_request: vec![1, 2],
             description: NodeDescription::default(),

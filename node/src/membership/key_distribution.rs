@@ -28,7 +28,8 @@ pub(crate) fn other_managers(core: &Core) -> Vec<NodeId> {
 }
 
 /// Sends a key to the managers in `others`, by calling the RPC `method` with `body`. Waits until a majority of the
-/// voters has the key. The remaining managers can fetch the key later.
+/// voters has the key. The remaining managers can fetch the key later. A witness gets no key, so with a
+/// witness both managers have to store it.
 ///
 /// # Errors
 /// When no majority has stored the key. Some managers may have the key nevertheless.
@@ -53,7 +54,8 @@ pub(crate) async fn hand_out(
                 Some(taken) => have.extend(taken),
                 None if count * 2 > voters.len() => return Ok(()),
                 None => {
-                    let all = voters.len();
+                    let view = core.consensus.view();
+                    let all = voters.iter().filter(|id| !view.nodes.is_witness(**id)).count();
                     let reason = format!(
                         "only {count} of {all} voting managers have stored the new key: see `swarm node ls`"
                     );

@@ -152,12 +152,12 @@ async fn adjust(core: &Core, role: Role) -> Result<(), String> {
         // The keys that all managers share include the CA's key. A manager needs that key to sign its own
         // certificate when it is the leader.
         (Role::Manager, false) => fetch_keys(core).await?,
-        (Role::Worker, true) => {
+        (Role::Worker | Role::Witness, true) => {
             let ring = core.keys.clone();
             core.work.run(move || ring.discard()).await;
         }
         (Role::Manager, true) if sealing::lacks_key(core) => sealing::fetch(core).await?,
-        (Role::Manager, true) | (Role::Worker, false) => {}
+        (Role::Manager, true) | (Role::Worker | Role::Witness, false) => {}
     }
     certified?;
     authority::keep_key(core).await?;

@@ -27,7 +27,7 @@ const DEADLINE: Duration = Duration::from_secs(3);
 /// Asks the managers whenever there is no leader, until cancelled.
 pub(crate) async fn watch(core: &Core) {
     loop {
-        tokio::time::sleep(PAUSE).await;
+        core.consensus.pause(PAUSE).await;
         if core.silence().is_none_or(|silence| silence >= SILENCE) {
             join_all(managers(core).into_iter().map(|node| ask(core, node))).await;
         }

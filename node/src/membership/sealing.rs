@@ -281,7 +281,10 @@ pub(crate) async fn serve_hold(core: Arc<Core>, body: Bytes) -> Result<Bytes, Re
 /// Runs on the leader: replaces the key after a manager was demoted or removed.
 pub(crate) async fn run(core: &Core) {
     let mut views = core.consensus.cluster_views();
-    let is_outdated = |view: &Arc<View>| sealing_key(view).is_some_and(|key| key.outdated);
+    // With a witness, a new key needs both managers. The first one is therefore made before either of them fails.
+    let has_witness = |view: &View| view.nodes.values().any(|node| node.is_witness());
+    let is_outdated =
+        |view: &Arc<View>| sealing_key(view).map_or_else(|| has_witness(view), |key| key.outdated);
     while views.wait_for(is_outdated).await.is_ok() {
         if let Err(error) = draw(core).await {
             tracing::info!(%error, "the key for secrets is not replaced yet");

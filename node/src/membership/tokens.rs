@@ -103,7 +103,7 @@ pub(crate) fn was_replaced(cluster: &Cluster, secrets: &TokenSecrets, given: &[u
     let mut entries = cluster.limited_tokens.iter();
     entries
         .any(|(id, token)| token.secret_sha256 == given && secrets.has_drawn(cluster, *id, token))
-        || [Role::Worker, Role::Manager].into_iter().any(derived)
+        || Role::ALL.into_iter().any(derived)
 }
 
 /// SHA-256 of a token's secret, as stored in the replicated state.
@@ -220,7 +220,7 @@ mod tests {
         let now = standing(&cluster, &secrets(), ROLE);
         assert_eq!(now, [secret().drawn_secret(ROLE, 1, TokenId::from_raw(10))]);
         for rotation in 0..1000 {
-            let tokens = TokenRotation { manager: rotation, worker: 0 };
+            let tokens = TokenRotation { manager: rotation, worker: 0, witness: None };
             let guess = standing(&Cluster { tokens, ..known.clone() }, &secrets(), ROLE);
             assert!(!guess.contains(&now[0]), "rotation {rotation} must not reveal the token");
         }

@@ -4,12 +4,14 @@ use swarm_access::{Caller, Rights, judge};
 use swarm_model::actor::Actor;
 use swarm_model::alert::AlertEdit;
 use swarm_model::amendment::Amend;
+use swarm_model::backup::BackupEdit;
 use swarm_model::cluster::WorkerChanges;
 use swarm_model::command::Op;
 use swarm_model::edit::Edit;
 use swarm_model::node::Role;
 use swarm_model::plan::Change;
 use swarm_model::task_state::DesiredState;
+use swarm_model::transfer::TransferEdit;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 use swarm_net::rpc::{Refusal, RefusalCode};
@@ -54,6 +56,7 @@ fn askers(op: &Op) -> Askers {
         {
             Askers::Managers
         }
+        Op::Transfer(edit) if matches!(**edit, TransferEdit::Report(..)) => Askers::Nobody,
         Op::Alerts(edit) => askers_of_alerts(edit),
         Op::CreateService { .. }
         | Op::UpdateService { .. }
@@ -77,10 +80,14 @@ fn askers(op: &Op) -> Askers {
         | Op::UpdateCluster { .. }
         | Op::RotateToken { .. }
         | Op::EditLogSink(_)
+        | Op::AddAddresses(_)
+        | Op::RemoveAddresses(_)
+        | Op::Backups(..)
         | Op::EditRecords(_)
         | Op::ReplaceCa(_)
         | Op::CreateToken { .. }
         | Op::AbandonNode { .. }
+        | Op::Transfer(_)
         | Op::ReportVolume { has_data: true, .. }
         | Op::RemoveNode { .. } => Askers::Managers,
         Op::InitCluster { .. }
@@ -117,7 +124,7 @@ fn may_ask(role: Role, askers: Askers, workers: WorkerChanges) -> bool {
     match (askers, role) {
         (Askers::Members | Askers::Managers, Role::Manager) => true,
         (Askers::Members, Role::Worker) => workers == WorkerChanges::Allow,
-        (Askers::Managers, Role::Worker) | (Askers::Nobody, _) => false,
+        (Askers::Managers, Role::Worker) | (Askers::Nobody, _) | (_, Role::Witness) => false,
     }
 }
 
@@ -127,6 +134,10 @@ fn may_ask(role: Role, askers: Askers, workers: WorkerChanges) -> bool {
 /// A refusal that gives the reason and says on which nodes users may request the change.
 pub(super) fn check(core: &Core, from: Peer, op: &Op) -> Result<(), Refusal> {
     let Peer { node_id, role, .. } = from;
+    if role == Role::Witness && !matches!(op, Op::ReportCertificate { .. }) {
+        let message = "this node is a witness, and makes no changes: run the command on a manager";
+        return Err(Refusal::new(RefusalCode::NotAllowed, message));
+    }
     // Each node may report its own volumes, images and certificate.
     if matches!(op,
         Op::ReportVolume { node: id, .. }
@@ -137,6 +148,19 @@ pub(super) fn check(core: &Core, from: Peer, op: &Op) -> Result<(), Refusal> {
         return Ok(());
     }
     if matches!(op, Op::Alerts(it) if matches!(**it, AlertEdit::Report(id, _) if id == node_id)) {
+        return Ok(());
+    }
+    if matches!(op, Op::Backups(_, it) if matches!(**it, BackupEdit::Report(id, _) if id == node_id))
+    {
+        return Ok(());
+    }
+    if matches!(op, Op::Transfer(it) if matches!(**it, TransferEdit::Report(_, id, _) if id == node_id))
+    {
+        return Ok(());
+    }
+    if let Op::Transfer(edit) = op
+        && matches!(&**edit, TransferEdit::Begin(it) if it.is_pause() && it.to == node_id && it.stopped.is_empty())
+    {
         return Ok(());
     }
     let (view, askers) = (core.consensus.view(), askers(op));
@@ -158,6 +182,12 @@ pub(super) fn check(core: &Core, from: Peer, op: &Op) -> Result<(), Refusal> {
         ),
         Askers::Managers if matches!(op, Op::Alerts(_)) => {
             "alerts are managed from manager nodes: run the command on one of them".into()
+        }
+        Askers::Managers if matches!(op, Op::Backups(..)) => {
+            "backups are managed from manager nodes: run the command on one of them".into()
+        }
+        Askers::Managers if matches!(op, Op::Transfer(_)) => {
+            "volumes are moved and restored from manager nodes: run the command on one of them".into()
         }
         Askers::Managers if matches!(op, Op::EditRecords(_)) => {
             "sites and fleets are managed from manager nodes: run the command on one of them".into()
@@ -207,8 +237,13 @@ mod tests {
     }
 
     fn update(id: u128, role: Role, availability: Availability) -> Op {
-        let spec =
-            NodeSpec { role, availability, labels: BTreeMap::new(), taints: Default::default() };
+        let spec = NodeSpec {
+            role,
+            availability,
+            labels: BTreeMap::new(),
+            taints: Default::default(),
+            link: Default::default(),
+        };
         Op::UpdateNode { id: NodeId::from_raw(id), version: None, spec, drain_deadline: None }
     }
 
@@ -315,6 +350,7 @@ mod tests {
                 availability: Availability::Active,
                 labels: BTreeMap::new(),
                 taints: Default::default(),
+                link: Default::default(),
             },
             description: NodeDescription::default(),
             addr: String::new(),

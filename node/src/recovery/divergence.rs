@@ -231,6 +231,13 @@ async fn occasion(core: &Core, mut status: watch::Receiver<Status>, pause: Durat
         let now = status.borrow();
         (now.leader, now.term)
     };
+    // A metered node compares only for a reason.
+    let due = async {
+        tokio::time::sleep(pause).await;
+        while pause == LOOK && core.is_metered() {
+            tokio::time::sleep(pause).await;
+        }
+    };
     let another_leader = async {
         let elected = |now: &Status| now.leader.is_some() && (now.leader, now.term) != known;
         if status.wait_for(elected).await.is_err() {
@@ -241,7 +248,7 @@ async fn occasion(core: &Core, mut status: watch::Receiver<Status>, pause: Durat
     tokio::select! {
         () = core.consensus.contradicted() => tokio::time::sleep(AGAIN).await,
         () = another_leader => {}
-        () = tokio::time::sleep(pause) => {}
+        () = due => {}
     }
 }
 

@@ -237,7 +237,7 @@ fn has_retired_ca(view: &View, met: &Foreign) -> bool {
 fn usurper(view: &View, met: &Foreign) -> Option<NodeId> {
     let mut known = view.removed_nodes.iter().chain(view.nodes.keys());
     let founder = *known.find(|node| met.epoch.is_founded_by(**node)).unwrap_or(&met.node);
-    let is_worker = view.nodes.get(&founder).is_some_and(|node| node.spec.role == Role::Worker);
+    let is_worker = view.nodes.get(&founder).is_some_and(|node| node.spec.role != Role::Manager);
     (is_worker || view.removed_nodes.contains(&founder)).then_some(founder)
 }
 

@@ -143,7 +143,7 @@ pub(crate) async fn confirm(core: &Core, peers: &Peers, patience: Option<Duratio
         if patience.is_some_and(|patience| waited >= patience) {
             return false;
         }
-        tokio::time::sleep(RETRY).await;
+        core.consensus.pause(RETRY).await;
     }
 }
 
@@ -383,7 +383,7 @@ async fn recorded_double(core: &Core) -> Option<String> {
 /// process would have to report to a leader on another node.
 async fn remembered_double(core: &Core) {
     loop {
-        tokio::time::sleep(LOOK_AROUND).await;
+        core.consensus.pause(LOOK_AROUND).await;
         let status = core.consensus.status_now();
         let silent = core.consensus.leader_silent().unwrap_or_default();
         if !status.is_leader() && silent < LOOK_AROUND {

@@ -158,7 +158,8 @@ fn whom_to_ask(core: &Core, peers: &Peers) -> BTreeSet<NodeId> {
     let members = core.gossip.members();
     let mut all: BTreeSet<NodeId> = members.borrow().keys().copied().collect();
     all.extend(peers.keys());
-    all.remove(&core.id);
+    let view = core.consensus.view();
+    all.retain(|id| *id != core.id && !view.nodes.is_metered(*id));
     all
 }
 
@@ -188,7 +189,7 @@ async fn request(core: &Core, reason: &str, peer: NodeId, ask: &Bytes) -> (NodeI
             Err(CallError::Refused(refusal)) => tell(core, reason, &refusal.message),
             Err(error) => tracing::debug!(%peer, %error, "a request for readmission failed"),
         }
-        tokio::time::sleep(RETRY).await;
+        core.consensus.pause(RETRY).await;
     }
 }
 

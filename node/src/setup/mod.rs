@@ -19,8 +19,9 @@ use swarm_model::labels::validate_labels;
 use swarm_model::node::{Availability, Role};
 use swarm_net::ca::{ClusterSecret, Identity, JoinToken, NodeKey, Root};
 use swarm_net::frame;
-use swarm_net::quic::join_call;
+use swarm_net::quic::{Answered, Contact, Fallback, join_anywhere};
 use swarm_net::rpc::{Refusal, RefusalCode};
+use swarm_net::tunnel::Host;
 use tokio::time::Instant;
 
 use crate::agent::node_settings::Offers;
@@ -28,6 +29,7 @@ use crate::agent::resources;
 use crate::config::{self, Bootstrap, NodeConfig};
 use crate::membership::join::{JoinGrant, JoinRequest};
 use crate::membership::keys::{self, ManagerKeys};
+use crate::membership::reach;
 use crate::setup::directory_lock::LockedDirectory;
 use crate::setup::error::SetupError;
 
@@ -75,10 +77,12 @@ pub struct JoinOptions {
     pub advertise: Option<SocketAddr>,
     /// Whether the node accepts tasks.
     pub availability: Availability,
+    /// Normal or metered.
+    pub link: swarm_model::node::NodeLink,
     /// The join token.
     pub token: JoinToken,
-    /// The managers to ask.
-    pub managers: Vec<SocketAddr>,
+    /// The managers to ask, each with the addresses of its name. Only a proxy may be able to resolve a name.
+    pub managers: Vec<(Host, Vec<SocketAddr>)>,
     /// The node's labels for placement. Only a node that joins as a manager may set them.
     pub labels: BTreeMap<String, String>,
     /// The labels that the node declares itself, and the node's resources other than CPU and memory.
@@ -112,6 +116,7 @@ pub fn init(
     validate_labels("Labels", &options.labels)?;
     let dir = LockedDirectory::take(&options.data_dir)?;
     check_port(options.listen)?;
+    check_tcp_port(&options.offers, options.listen)?;
     let (cluster_id, node_id) = (ClusterId::from_raw(draw()), NodeId::from_raw(draw()));
     let root = Root::create(cluster_id, clock.now())?;
     let key = NodeKey::generate()?;
@@ -160,8 +165,10 @@ async fn ask_and_prepare(
     validate_labels("Labels", &options.labels)?;
     let dir = LockedDirectory::take(&options.data_dir)?;
     check_port(options.listen)?;
+    check_tcp_port(&options.offers, options.listen)?;
     let key = NodeKey::generate()?;
     let request = JoinRequest {
+        link: options.link,
         secret: options.token.secret(),
         certificate_request: key.request()?,
         description: resources::describe(&options.offers),
@@ -170,7 +177,12 @@ async fn ask_and_prepare(
         now: clock.now(),
         labels: options.labels.clone(),
     };
-    let grant = ask(options, &request, clock).await?;
+    let answer = ask(options, &request, clock).await?;
+    let grant: JoinGrant =
+        frame::decode(&answer.body).map_err(|error| SetupError::Answer(error.to_string()))?;
+    if let Some((manager, contact)) = contact(options, &answer, &grant) {
+        reach::joined(dir.path(), manager, contact)?;
+    }
     let prepared = furnish(dir.path(), key, grant, options.listen, options.offers.clone())?;
     dir.keep();
     Ok(prepared)
@@ -218,22 +230,41 @@ async fn ask(
     options: &JoinOptions,
     request: &JoinRequest,
     clock: Arc<dyn Clock>,
-) -> Result<JoinGrant, SetupError> {
+) -> Result<Answered, SetupError> {
     let body = frame::encode(request);
     let digest = options.token.ca_digest;
-    let answer = ask_all(&options.managers, async |managers: Vec<SocketAddr>, deadline| {
-        join_call(&managers, digest, body.clone(), deadline, clock.clone()).await
-    });
-    frame::decode(&answer.await?).map_err(|error| SetupError::Answer(error.to_string()))
+    let (hosts, addresses): (_, Vec<_>) = options.managers.iter().cloned().unzip();
+    let fallback = Fallback { internet: reach::internet(&BTreeMap::new()), hosts };
+    ask_all(&addresses.concat(), async |managers: Vec<SocketAddr>, deadline| {
+        join_anywhere(&managers, Some(&fallback), digest, body.clone(), deadline, clock.clone())
+            .await
+    })
+    .await
+}
+
+/// The manager that has answered and the way to it, unless its address in the member list says as much. Pure.
+fn contact(
+    options: &JoinOptions,
+    answer: &Answered,
+    grant: &JoinGrant,
+) -> Option<(NodeId, Contact)> {
+    let (host, _) = options.managers.iter().find(|(host, addresses)| match &answer.tcp {
+        Some(tcp) => tcp.name == host.name,
+        None => addresses.contains(&answer.addr),
+    })?;
+    let (manager, tcp_port) = (answer.node?, answer.tcp.as_ref().map(|it| it.port));
+    let is_listed = grant.peers.get(&manager).is_some_and(|it| Host::from(*it) == *host);
+    (!is_listed || tcp_port.is_some())
+        .then(|| (manager, Contact { host: Some(host.clone()), tcp_port }))
 }
 
 /// Calls managers until a manager gives a final response. If a manager has named the leader, the next round asks
 /// that leader first. The other managers are asked afterwards, because that leader may be gone. Repeating the
 /// request is safe, because the request id stays the same.
-async fn ask_all(
+async fn ask_all<T>(
     managers: &[SocketAddr],
-    mut call: impl AsyncFnMut(Vec<SocketAddr>, Duration) -> Result<Bytes, swarm_net::Error>,
-) -> Result<Bytes, SetupError> {
+    mut call: impl AsyncFnMut(Vec<SocketAddr>, Duration) -> Result<T, swarm_net::Error>,
+) -> Result<T, SetupError> {
     let began = Instant::now();
     let mut leader: Option<SocketAddr> = None;
     let mut named: Option<SocketAddr> = None;
@@ -302,6 +333,13 @@ fn next_step(error: &swarm_net::Error, redirected: bool) -> Next {
         swarm_net::Error::NoAnswer { .. } => Next::Again,
         _ => Next::GiveUp,
     }
+}
+
+/// Like [`check_port`], for the port of `--listen-tcp`.
+fn check_tcp_port(offers: &Offers, listen: SocketAddr) -> Result<(), SetupError> {
+    let Some(addr) = offers.tcp_address(listen) else { return Ok(()) };
+    let bound = std::net::TcpListener::bind(addr);
+    bound.map(drop).map_err(|source| SetupError::ListenTcp { addr, source })
 }
 
 /// Checks that the node can listen on `addr`. This is done before the cluster is asked, so that a node that cannot

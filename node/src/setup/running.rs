@@ -37,6 +37,7 @@ pub async fn leader(
     clock: Arc<dyn Clock>,
 ) -> Option<SocketAddr> {
     let body = frame::encode(&JoinRequest {
+        link: Default::default(),
         secret: [0; 16],
         certificate_request: Vec::new(),
         description: Default::default(),

@@ -236,7 +236,8 @@ impl Service {
 /// replica knows of the promotion, so a manager's certificate is also sufficient. `votes` tells whether `from` is
 /// a voter. A voter is accepted as well, because a demoted leader remains a voter until its successor leads.
 fn may_lead(from: Peer, votes: impl FnOnce() -> bool) -> bool {
-    from.role == Role::Manager || from.certified == Role::Manager || votes()
+    // A witness may have to supply the very record that has made it a voter.
+    from.role != Role::Worker || from.certified != Role::Worker || votes()
 }
 
 async fn next_append(

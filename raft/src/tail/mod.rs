@@ -17,9 +17,12 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::AppendEntriesResponse;
 use swarm_file::blocking::Blocking;
 use swarm_model::id::NodeId;
+use swarm_model::node::NodeLink;
+use swarm_model::view::View;
 use swarm_net::frame;
 use swarm_net::rpc::Method;
 use swarm_net::transport::{CallError, MessageStream, Transport};
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
@@ -34,7 +37,7 @@ use crate::network::{IN_TRANSIT, OPEN_DEADLINE, within};
 use crate::pacemaker::Random;
 use crate::service::{Guard, install};
 use crate::status::Status;
-use crate::timing::{HEARTBEAT, Tuner};
+use crate::timing::{HEARTBEAT, Tuner, metered_pause};
 use crate::types::{AppendRequest, LogId};
 use crate::wire::{Append, Ballot, SnapshotAnswer, SnapshotHello, TailAsk, TailNews, log_at};
 
@@ -55,6 +58,7 @@ const PAUSE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_
 pub(crate) struct Tail {
     pub(crate) node_id: NodeId,
     pub(crate) raft: Raft,
+    pub(crate) views: watch::Receiver<Arc<View>>,
     pub(crate) tuner: Tuner,
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) contact: Contact,
@@ -112,6 +116,7 @@ impl Tail {
             let group = Status::read(&self.raft.metrics().borrow_watched());
             let mut sources = self.sources.in_order(self.node_id, &group);
             sources.retain(|node| self.transport.address(*node).is_some());
+            sources.retain(|node| !self.views.borrow().nodes.is_metered(*node));
             if sources.iter().all(|node| tried.contains(node)) {
                 tried.clear();
             }
@@ -138,8 +143,33 @@ impl Tail {
             let (first, longest) = PAUSE;
             let pause = (first * 2u32.saturating_pow(failures)).min(longest);
             failures = failures.saturating_add(1).min(u32::BITS / 2);
-            sleep(pause + self.random.up_to(pause)).await;
+            let pause = pause + self.random.up_to(pause);
+            sleep(pause.max(self.thrift(self.contact.isolation()))).await;
         }
+    }
+
+    fn is_metered(&self) -> bool {
+        self.views.borrow().nodes.is_metered(self.node_id)
+    }
+
+    /// The least time between two attempts during an outage.
+    fn thrift(&self, outage: Duration) -> Duration {
+        if self.is_metered() { metered_pause(outage) } else { Duration::ZERO }
+    }
+
+    /// The next message of `source`. The record that makes the link metered may be applied during the wait.
+    async fn next(
+        &self,
+        source: NodeId,
+        stream: &mut MessageStream,
+    ) -> Result<bytes::Bytes, CallError> {
+        let mut next = std::pin::pin!(stream.recv());
+        let message = match tokio::time::timeout(self.patience(source), &mut next).await {
+            Ok(message) => message,
+            Err(_late) if self.is_metered() => within(NodeLink::BEAT, next).await,
+            Err(_late) => within(Duration::ZERO, next).await,
+        };
+        message?.ok_or(CallError::Closed)
     }
 
     /// Waits until the leader has been silent for so long that it evidently does not replicate to this node.
@@ -155,6 +185,7 @@ impl Tail {
                 let mut members = server.membership_config.membership().nodes();
                 match server.state {
                     ServerState::Leader | ServerState::Shutdown => None,
+                    _ if self.is_metered() => Some(UNFED),
                     _ if members.any(|(id, ())| id.0 == self.node_id) => Some(UNFED_MEMBER),
                     ServerState::Learner | ServerState::Follower | ServerState::Candidate => {
                         Some(UNFED)
@@ -169,7 +200,14 @@ impl Tail {
             if due <= Instant::now() {
                 return Ok(());
             }
-            sleep_until(due).await;
+            let mut views = self.views.clone();
+            let metered =
+                async { views.wait_for(|view| view.nodes.is_metered(self.node_id)).await.is_ok() };
+            tokio::select! {
+                biased;
+                () = sleep_until(due) => {}
+                true = metered, if leases != UNFED => {}
+            }
         }
     }
 
@@ -192,10 +230,9 @@ impl Tail {
         let ask = frame::encode(&TailAsk { after: log_at(at.as_ref()) });
         let mut stream = self.transport.open(source, Method::RaftTail, ask, OPEN_DEADLINE).await?;
         tracing::debug!(peer = %source, "tailing a replica: the leader sends no records to this node");
-        let mut is_new = true;
+        let (mut is_new, opened) = (true, Instant::now());
         loop {
-            let message = within(self.patience(source), stream.recv()).await?;
-            let message = message.ok_or(CallError::Closed)?;
+            let message = self.next(source, &mut stream).await?;
             if self.is_fed() || !self.gate.lets_records_in() {
                 return Ok(Ended::Fed);
             }
@@ -203,8 +240,12 @@ impl Tail {
                 TailNews::Heard(ago) => {
                     let ago = ago.map(Duration::from_millis);
                     ago.into_iter().for_each(|ago| self.contact.relayed(ago));
+                    self.contact.report(ago);
                     let stale = ago.is_none_or(|ago| ago > STALE * self.tuner.timing().lease());
-                    if stale && !is_new {
+                    if stale
+                        && !is_new
+                        && opened.elapsed() >= self.thrift(self.contact.last().elapsed())
+                    {
                         return Ok(Ended::Stale);
                     }
                     is_new = false;

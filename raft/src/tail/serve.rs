@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::async_runtime::watch::WatchReceiver;
+use swarm_model::node::NodeLink;
 use swarm_model::timing::Timing;
 use swarm_model::units;
 use swarm_model::view::View;
@@ -97,7 +98,7 @@ impl TailServer {
     /// Serves one stream to its end.
     pub(crate) async fn serve(self, from: Peer, hello: Bytes, mut stream: MessageStream) {
         let told = match self.seats.try_acquire() {
-            Ok(_seat) => self.tell(&hello, &mut stream).await,
+            Ok(_seat) => self.tell(from, &hello, &mut stream).await,
             Err(_full) => Err(Ended::Busy),
         };
         if let Err(error) = told {
@@ -105,14 +106,16 @@ impl TailServer {
         }
     }
 
-    async fn tell(&self, hello: &[u8], stream: &mut MessageStream) -> Result<(), Ended> {
+    async fn tell(&self, to: Peer, hello: &[u8], stream: &mut MessageStream) -> Result<(), Ended> {
         let TailAsk { after: mut at } = frame::decode(hello).map_err(CallError::from)?;
         let (mut views, mut server) = (self.views.clone(), self.raft.server_metrics());
-        let (mut told, mut beat) = (None, Instant::now());
+        let (mut told, mut reported) = (None, None::<Instant>);
         while self.gate.lets_records_in() {
-            if beat <= Instant::now() {
+            let is_metered = views.borrow().nodes.is_metered(to.node_id);
+            let pause = if is_metered { NodeLink::BEAT } else { BEAT };
+            if reported.is_none_or(|at| at.elapsed() >= pause) {
                 send(stream, frame::encode(&TailNews::Heard(self.heard()))).await?;
-                beat = Instant::now() + BEAT;
+                reported = Some(Instant::now());
             }
             // Read the applied position before the leader's vote. This order guarantees that the log of that
             // leader contains all the applied records.
@@ -126,7 +129,10 @@ impl TailServer {
                     {
                         let last = entries.last().map(|entry| entry.log_id).or(prev);
                         at = last.map(|last| LogAt::from(&last)).or(at);
-                        told = Some(vote);
+                        // The last report may be about the former leader.
+                        if told.replace(vote).is_some_and(|old| old != vote) && is_metered {
+                            reported = None;
+                        }
                         let request =
                             AppendRequest { vote, prev_log_id: prev, entries, leader_commit: last };
                         let news = frame::encode(&TailNews::Records(Append::from(&request)));
@@ -142,7 +148,7 @@ impl TailServer {
             tokio::select! {
                 changed = views.changed() => changed.map_err(|_closed| Ended::Closed)?,
                 changed = server.changed() => changed.map_err(|_closed| Ended::Closed)?,
-                () = sleep_until(beat) => {}
+                () = sleep_until(reported.map_or_else(Instant::now, |at| at + pause)) => {}
             }
         }
         Err(Ended::Closed)

@@ -154,6 +154,7 @@ pub(crate) async fn alone(store: Store) -> (Consensus, TaskGroup) {
         inline_io: false,
         seed: 1,
         gate: Gate::open_from_the_start(),
+        is_witness: false,
         max_learners: DEFAULT_MAX_LEARNERS,
         sources: Sources::new(Vec::new),
     };

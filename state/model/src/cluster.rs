@@ -13,6 +13,7 @@ use crate::meta::Meta;
 use crate::node::Role;
 use crate::spec_error::SpecError;
 use crate::timing::Timing;
+use crate::traffic::AddressRange;
 use crate::units::Timestamp;
 use crate::unknown_variant::UnknownVariant;
 
@@ -135,6 +136,9 @@ pub struct TokenRotation {
     pub worker: u64,
     /// For managers.
     pub manager: u64,
+    /// For witnesses.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub witness: Option<u64>,
 }
 
 impl TokenRotation {
@@ -143,6 +147,7 @@ impl TokenRotation {
         match role {
             Role::Worker => self.worker,
             Role::Manager => self.manager,
+            Role::Witness => self.witness.unwrap_or(0),
         }
     }
 }
@@ -216,4 +221,7 @@ pub struct Cluster {
     /// The CA of the API's port; `None` until the port is first opened.
     #[serde(default)]
     pub port_authority: Option<PortAuthority>,
+    /// The floating addresses.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub floating: Vec<AddressRange>,
 }

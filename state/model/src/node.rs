@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -33,6 +34,13 @@ pub enum Role {
     Worker,
     /// May also vote, issue certificates and lead.
     Manager,
+    /// The third vote of two managers. Runs no tasks, holds no keys, and leads only to hand over.
+    Witness,
+}
+
+impl Role {
+    /// All roles.
+    pub const ALL: [Self; 3] = [Self::Worker, Self::Manager, Self::Witness];
 }
 
 impl fmt::Display for Role {
@@ -40,6 +48,7 @@ impl fmt::Display for Role {
         f.pad(match self {
             Self::Worker => "worker",
             Self::Manager => "manager",
+            Self::Witness => "witness",
         })
     }
 }
@@ -51,7 +60,55 @@ impl FromStr for Role {
         match text {
             "worker" => Ok(Self::Worker),
             "manager" => Ok(Self::Manager),
-            _ => Err(UnknownVariant { given: text.to_owned(), allowed: "worker, manager" }),
+            "witness" => Ok(Self::Witness),
+            _ => {
+                Err(UnknownVariant { given: text.to_owned(), allowed: "worker, manager, witness" })
+            }
+        }
+    }
+}
+
+/// How a node is connected to the other nodes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(rename_all = "lowercase")]
+pub enum NodeLink {
+    /// Traffic is free, and a failure is noticed within seconds.
+    #[default]
+    Normal,
+    /// Each byte costs money. An idle node exchanges only rare heartbeats.
+    Metered,
+}
+
+impl NodeLink {
+    /// The interval of heartbeats on a metered link. NAT routers keep an idle UDP mapping for 30 s or more.
+    pub const BEAT: Duration = Duration::from_secs(25);
+    /// A metered node is down after this much silence.
+    pub const DOWN_AFTER: Duration = Duration::from_secs(90);
+
+    /// Whether this is the default.
+    pub fn is_normal(&self) -> bool {
+        *self == Self::Normal
+    }
+}
+
+impl fmt::Display for NodeLink {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::Normal => "normal",
+            Self::Metered => "metered",
+        })
+    }
+}
+
+impl FromStr for NodeLink {
+    type Err = UnknownVariant;
+
+    fn from_str(text: &str) -> Result<Self, UnknownVariant> {
+        match text {
+            "normal" => Ok(Self::Normal),
+            "metered" => Ok(Self::Metered),
+            _ => Err(UnknownVariant { given: text.to_owned(), allowed: "normal, metered" }),
         }
     }
 }
@@ -127,7 +184,7 @@ impl fmt::Display for Reachability {
 #[serde(rename_all = "PascalCase")]
 #[serde(remote = "Self")]
 pub struct NodeSpec {
-    /// Worker or manager.
+    /// Worker, manager or witness.
     pub role: Role,
     /// Active, pause or drain.
     #[serde(default)]
@@ -138,6 +195,36 @@ pub struct NodeSpec {
     /// What keeps tasks off the node.
     #[serde(skip)]
     pub taints: Taints,
+    /// Normal or metered.
+    #[serde(default, skip_serializing_if = "NodeLink::is_normal")]
+    pub link: NodeLink,
+}
+
+impl NodeSpec {
+    /// Checks that the settings suit the role. `before` is the node's role so far.
+    ///
+    /// # Errors
+    /// The first field that does not.
+    pub fn check_role(&self, before: Role) -> Result<(), SpecError> {
+        let is_witness = self.role == Role::Witness;
+        let (field, why) = if is_witness != (before == Role::Witness) {
+            (
+                "Role",
+                "only joining makes or unmakes a witness: run `swarm leave` on the node, then join \
+                with a token of the new role",
+            )
+        } else if is_witness && self.availability != Availability::Drain {
+            ("Availability", "a witness runs no tasks, so it stays drained")
+        } else if self.role != Role::Worker && !self.link.is_normal() {
+            (
+                "Link",
+                "only a worker can be metered, because voters exchange several heartbeats a second",
+            )
+        } else {
+            return Ok(());
+        };
+        Err(SpecError::new(field, why))
+    }
 }
 
 /// The description that a node sends of itself when it starts.
@@ -276,6 +363,16 @@ pub struct Node {
 }
 
 impl Node {
+    /// Whether the node's link is metered.
+    pub fn is_metered(&self) -> bool {
+        self.spec.link == NodeLink::Metered
+    }
+
+    /// Whether the node is a witness.
+    pub fn is_witness(&self) -> bool {
+        self.spec.role == Role::Witness
+    }
+
     /// Whether new tasks may be placed on this node.
     pub fn takes_tasks(&self) -> bool {
         self.spec.availability == Availability::Active

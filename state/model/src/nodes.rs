@@ -35,6 +35,16 @@ impl Nodes {
         self.by_id.remove(id)
     }
 
+    /// Whether `id` is a member with a metered link.
+    pub fn is_metered(&self, id: NodeId) -> bool {
+        self.get(&id).is_some_and(|node| node.is_metered())
+    }
+
+    /// Whether `id` is a member and a witness.
+    pub fn is_witness(&self, id: NodeId) -> bool {
+        self.get(&id).is_some_and(|node| node.is_witness())
+    }
+
     /// The index for searches over all nodes.
     pub fn roster(&self) -> &NodeIndex {
         self.roster.get_or_init(|| NodeIndex::new(self.by_id.values()))

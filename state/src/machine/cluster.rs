@@ -43,6 +43,7 @@ impl Change<'_> {
             left_out: BTreeMap::new(),
             sealing_key: None,
             port_authority: None,
+            floating: Vec::new(),
             authority: Default::default(),
         };
         let added = self.add_node(node)?;
@@ -82,6 +83,7 @@ impl Change<'_> {
             match role {
                 Role::Worker => cluster.tokens.worker += 1,
                 Role::Manager => cluster.tokens.manager += 1,
+                Role::Witness => *cluster.tokens.witness.get_or_insert(0) += 1,
             }
             DONE
         })

@@ -51,6 +51,7 @@ impl Change<'_> {
             return Err(Rejection::NameTaken { kind: Kind::Node, name });
         }
         check(&new.description, &new.addr)?;
+        new.spec.check_role(new.spec.role).map_err(invalid)?;
         validate_labels("Labels", &new.spec.all_labels()).map_err(invalid)?;
         if let Some(token) = new.token {
             self.use_token(token)?;
@@ -129,6 +130,7 @@ impl Change<'_> {
             return Err(Rejection::VersionConflict { kind: Kind::Node, name, have, given });
         }
         validate_labels("Labels", &spec.all_labels()).map_err(invalid)?;
+        spec.check_role(node.spec.role).map_err(invalid)?;
         let demoted = node.spec.role == Role::Manager && spec.role == Role::Worker;
         if demoted && self.is_last_manager(id) {
             return Err(Rejection::LastManager { node: id });

@@ -101,6 +101,7 @@ mod tests {
                 availability: Availability::Active,
                 labels: BTreeMap::new(),
                 taints: Default::default(),
+                link: Default::default(),
             },
             description: Default::default(),
             addr: format!("127.0.0.{id}:2377"),

@@ -109,6 +109,7 @@ fn new_node(id: u128, role: Role) -> NewNode {
             availability: Availability::Active,
             labels: BTreeMap::new(),
             taints: Default::default(),
+            link: Default::default(),
         },
         description: NodeDescription { hostname: format!("n{id}"), ..Default::default() },
         addr: format!("127.0.0.{id}:2377"),

@@ -65,7 +65,13 @@ pub(super) fn promoted_and_alone(run: &mut Run) -> BoxFuture<'_, anyhow::Result<
         for number in others(run, &[first]) {
             let (id, role) = (run.cluster.id(number)?, Role::Manager);
             let (availability, labels) = (Availability::Active, BTreeMap::new());
-            let spec = NodeSpec { role, availability, labels, taints: Default::default() };
+            let spec = NodeSpec {
+                role,
+                availability,
+                labels,
+                taints: Default::default(),
+                link: Default::default(),
+            };
             agree(run, Op::UpdateNode { id, version: None, spec, drain_deadline: None }).await?;
         }
         sleep(run.chance.millis(0, 1500)).await;

@@ -112,6 +112,7 @@ async fn settle_in(
         availability: Availability::Active,
         labels,
         taints: Default::default(),
+        link: Default::default(),
     };
     let id = run.cluster.id(number)?;
     agree(run, Op::UpdateNode { id, version: None, spec, drain_deadline: None }).await?;

@@ -102,12 +102,18 @@ impl DevCluster {
         let token = serving::token(&self.client()?, role).await?;
         let token = backend::token(&token.token).map_err(Failure::failed)?;
         backend::join(&JoinOptions {
+            link: Default::default(),
             data_dir: data_dir.to_owned(),
             listen: address,
             advertise: Some(address),
             availability: Availability::Active,
             token,
-            managers: self.addresses.iter().copied().take(self.nodes.len()).collect(),
+            managers: self
+                .addresses
+                .iter()
+                .take(self.nodes.len())
+                .map(|it| ((*it).into(), vec![*it]))
+                .collect(),
             labels: Default::default(),
             offers: Default::default(),
         })

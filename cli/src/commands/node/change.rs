@@ -50,6 +50,7 @@ fn would_change(spec: &NodeSpec, update: &NodeUpdate) -> bool {
     labels.extend(update.labels_add.clone());
     update.role.is_some_and(|role| role != spec.role)
         || update.availability.is_some_and(|availability| availability != spec.availability)
+        || update.link.is_some_and(|link| link != spec.link)
         || update.drain_deadline_ms.is_some()
         || labels != *spec.all_labels()
 }
@@ -67,6 +68,7 @@ mod tests {
             availability: Availability::Active,
             labels,
             taints: Default::default(),
+            link: Default::default(),
         };
         let same = NodeUpdate {
             role: Some(Role::Manager),

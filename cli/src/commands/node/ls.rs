@@ -53,18 +53,29 @@ struct NodeRow {
     quarantine: String,
     addr: String,
     version: String,
+    #[serde(skip)]
+    metered: Option<String>,
 }
 
 impl Row for NodeRow {
     fn cell(&self, field: &str) -> Option<String> {
-        (field == "ID" && self.is_self).then(|| format!("{} *", self.id))
+        match field {
+            "ID" if self.is_self => Some(format!("{} *", self.id)),
+            "Availability" if self.role == "witness" => Some("Witness".to_owned()),
+            "Status" => self.metered.as_ref().map(|text| format!("{} ({text})", self.status)),
+            _ => None,
+        }
     }
 }
 
 impl From<NodeEntry> for NodeRow {
     fn from(entry: NodeEntry) -> Self {
         let node = entry.node;
+        let traffic = entry
+            .bytes_per_day
+            .map(|it| format!(", {}.{:02} MB in 24 h", it / 1_000_000, it / 10_000 % 100));
         Self {
+            metered: node.is_metered().then(|| format!("metered{}", traffic.unwrap_or_default())),
             id: node.id.to_string(),
             is_self: entry.is_self,
             hostname: node.description.hostname,
@@ -126,7 +137,14 @@ mod tests {
         node.status.addr = format!("10.0.0.{id}:2377");
         let voter = role == Role::Manager && status != Some(ManagerStatus::Standby);
         let is_self = id == 2;
-        NodeEntry { node, manager_status: status, voter, quarantine: None, is_self }
+        NodeEntry {
+            node,
+            manager_status: status,
+            voter,
+            quarantine: None,
+            bytes_per_day: None,
+            is_self,
+        }
     }
 
     fn shown(entries: Vec<NodeEntry>, format: Option<&str>) -> String {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use swarm_manifest::duration;
-use swarm_model::node::{Availability, Role};
+use swarm_model::node::{Availability, NodeLink, Role};
 use swarm_native::types::NodeUpdate;
 
 use super::change;
@@ -14,13 +14,14 @@ use crate::commands::label_changes::LabelChanges;
 use crate::exit::Failure;
 use crate::output::{line, note};
 
-/// Change a node's availability, role or labels
+/// Change a node's availability, role, link or labels
 ///
 /// With drain, the node's tasks move to other nodes, as with `swarm node drain`. With
 /// pause, the node only refuses new tasks.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm node update --availability drain --deadline 5m NODE\n  \
+    swarm node update --link metered NODE\n  \
     swarm node update --label-add zone=a --label-rm old NODE")]
 pub(crate) struct Update {
     #[command(flatten)]
@@ -44,6 +45,9 @@ pub(crate) struct NodeChanges {
     /// New role: worker or manager
     #[arg(long, value_name = "WORD")]
     role: Option<Role>,
+    /// Link of a worker: normal, or metered for a few megabytes a day. A metered node is down only after 90 s
+    #[arg(long, value_name = "WORD")]
+    link: Option<NodeLink>,
     #[command(flatten)]
     labels: LabelChanges,
 }
@@ -76,6 +80,7 @@ impl NodeChanges {
         }
         let update = NodeUpdate {
             role: self.role,
+            link: self.link,
             availability: self.availability,
             labels_add: self.labels.label_add.into_iter().collect(),
             labels_remove: self.labels.label_rm,

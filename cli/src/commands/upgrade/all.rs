@@ -319,6 +319,7 @@ mod tests {
             node,
             manager_status: leads.then_some(ManagerStatus::Leader),
             voter: role == Role::Manager,
+            bytes_per_day: None,
             quarantine: None,
             is_self: false,
         }

@@ -14,6 +14,7 @@ use swarm_model::id::NodeId;
 use tokio::time::Instant;
 
 use super::{Due, FANOUT, Identity, Swim};
+use crate::gossip::members::MemberInfo;
 
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 
@@ -54,7 +55,7 @@ impl Swim {
         let me = self.me().node;
         let wanted = |(node, _): &(NodeId, _)| *node != me && !self.members.is_forgotten(*node);
         self.announcer.seeds = peers.into_iter().filter(wanted).collect();
-        let patience = self.config.probe_interval + 2 * self.config.suspicion;
+        let patience = self.first_word();
         for (node, addr) in self.announcer.seeds.clone() {
             if self.members.expect(node, addr, now) {
                 self.timers.push(now + patience, Due::Overdue(node));
@@ -70,10 +71,28 @@ impl Swim {
         }
     }
 
+    /// The time that an expected peer has for its first packet, on a LAN.
+    fn first_word(&self) -> Duration {
+        self.config.probe_interval + 2 * self.config.suspicion
+    }
+
+    /// Takes `nodes` out of the protocol, and expects the nodes that were out of it until now.
+    pub(crate) fn set_unprobed(&mut self, now: Instant, nodes: &BTreeMap<NodeId, MemberInfo>) {
+        let back = self.members.set_unprobed(nodes);
+        for node in nodes.keys().chain(&back) {
+            self.drop_state(now, *node);
+        }
+        for node in back {
+            self.timers.push(now + 2 * self.first_word(), Due::Overdue(node));
+            self.announcer.restart();
+        }
+        self.arm_announcer(now);
+    }
+
     /// The expected peers that are not alive. For each peer, returns the identity to which announcements must be
     /// sent.
     fn absent(&self) -> Vec<Identity> {
-        let seeds = self.announcer.seeds.keys();
+        let seeds = self.announcer.seeds.keys().filter(|node| !self.members.is_outside(**node));
         let absent = |node: &NodeId| match self.known(*node) {
             Some(member) if member.state() == foca::State::Down => Some(*member.id()),
             Some(_) => None,

@@ -60,7 +60,7 @@ impl Swim {
         let me = Record::new(self.me(), self.refutations, State::Alive);
         let others = self.foca.iter_membership_state();
         let others =
-            others.filter(|m| m.id().node != me.node && !self.members.is_forgotten(m.id().node));
+            others.filter(|m| m.id().node != me.node && !self.members.is_outside(m.id().node));
         let others = others.map(|m| Record::new(m.id(), m.incarnation(), m.state()));
         std::iter::once(me).chain(others).collect()
     }
@@ -91,7 +91,7 @@ impl Swim {
                 Standing::Down if known => State::Suspect,
                 Standing::Down => return None,
             };
-            let wanted = !self.members.is_forgotten(record.node)
+            let wanted = !self.members.is_outside(record.node)
                 && (record.node != me.node || record.identity() == me);
             wanted.then(|| Member::new(record.identity(), record.refutations, state))
         };
@@ -104,11 +104,16 @@ impl Swim {
     pub(crate) fn forget(&mut self, now: Instant, node: NodeId) {
         self.members.forget(node);
         self.announcer.remove(node);
+        self.drop_state(now, node);
+    }
+
+    /// Drops what the protocol knows about `node`, and tells no peer.
+    pub(super) fn drop_state(&mut self, now: Instant, node: NodeId) {
         self.suspicions.remove(&node);
         self.heard.remove(&node);
         self.announced.remove(&node);
         self.timers
-            .retain(|due| !matches!(due, Due::GiveUp(of) | Due::TellSuspect(of) if *of == node));
+            .retain(|due| !matches!(due, Due::Overdue(of) | Due::GiveUp(of) | Due::TellSuspect(of) if *of == node));
         if let Some(id) = self.known(node).map(|member| *member.id()) {
             let gone = std::iter::once(Member::down(id));
             let applied = self.foca.apply_many(gone, false, &mut self.runtime);

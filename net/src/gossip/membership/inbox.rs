@@ -23,7 +23,7 @@ impl Swim {
     pub(crate) fn handle_packet(&mut self, now: Instant, from: NodeId, packet: &[u8]) {
         let mut news = packet;
         let header = match take_header(&mut news) {
-            Ok(header) if header.src.node == from && !self.members.is_forgotten(from) => header,
+            Ok(header) if header.src.node == from && !self.members.is_outside(from) => header,
             Ok(_) => return tracing::debug!(peer = %from, "gossip in another node's name dropped"),
             Err(error) => return tracing::debug!(peer = %from, %error, "malformed gossip dropped"),
         };

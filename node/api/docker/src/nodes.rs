@@ -75,7 +75,7 @@ struct Resources {
 #[serde(rename_all = "PascalCase")]
 struct Engine<'a> {
     engine_version: &'a str,
-    labels: &'a BTreeMap<String, String>,
+    labels: BTreeMap<String, String>,
     plugins: [(); 0],
 }
 
@@ -113,12 +113,14 @@ fn to_docker<'a>(entry: &'a NodeEntry, ca: &'a CaStatus) -> Shown<'a> {
         .iter()
         .map(|(kind, count)| json!({ "DiscreteResourceSpec": { "Kind": kind, "Value": count } }));
     let address = status.addr.rsplit_once(':').map_or("", |(address, _port)| address);
+    let mark = node.is_witness().then(|| ("swarm.witness".to_owned(), "true".to_owned()));
     Shown {
         id: node.id,
         stamp: node.meta.into(),
         spec: NodeSpec {
             labels: node.spec.all_labels().into_owned(),
-            role: node.spec.role,
+            // Typed clients know only two roles.
+            role: if node.is_witness() { Role::Worker } else { node.spec.role },
             availability: node.spec.availability,
         },
         description: Description {
@@ -131,7 +133,7 @@ fn to_docker<'a>(entry: &'a NodeEntry, ca: &'a CaStatus) -> Shown<'a> {
             },
             engine: Engine {
                 engine_version: &description.version,
-                labels: &description.labels,
+                labels: description.labels.clone().into_iter().chain(mark).collect(),
                 plugins: [],
             },
             tls_info: TlsInfo { trust_root: if is_outdated { "" } else { &ca.certificate } },
@@ -145,22 +147,28 @@ fn to_docker<'a>(entry: &'a NodeEntry, ca: &'a CaStatus) -> Shown<'a> {
             message: &status.message,
             addr: address.trim_matches(['[', ']']),
         },
-        manager_status: entry.manager_status.map(|manager| Manager {
-            leader: manager == ManagerStatus::Leader,
-            reachability: match manager {
-                ManagerStatus::Leader | ManagerStatus::Reachable | ManagerStatus::Standby => {
-                    "reachable"
-                }
-                ManagerStatus::Unreachable => "unreachable",
-            },
-            addr: &status.addr,
+        manager_status: entry.manager_status.filter(|_| !node.is_witness()).map(|manager| {
+            Manager {
+                leader: manager == ManagerStatus::Leader,
+                reachability: match manager {
+                    ManagerStatus::Leader | ManagerStatus::Reachable | ManagerStatus::Standby => {
+                        "reachable"
+                    }
+                    ManagerStatus::Unreachable => "unreachable",
+                },
+                addr: &status.addr,
+            }
         }),
     }
 }
 
 /// Lists nodes.
 pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
-    let filters = Filters::of(&call.query)?.to_text();
+    let mut filters = Filters::of(&call.query)?;
+    if filters.clone().take("role").iter().any(|role| role == "worker") {
+        filters.add("role", "witness");
+    }
+    let filters = filters.to_text();
     let reading = call.node.reading().await;
     let (nodes, ca) = (reading.nodes_matching(&filters)?, reading.ca()?);
     let volatile = Volatile::Managers(nodes.iter().map(|entry| entry.manager_status).collect());
@@ -181,7 +189,8 @@ pub(crate) async fn update(call: &mut Call, node: &str) -> Result<Reply, Error> 
     let before: NodeEntry = call.node.get(&path("nodes", node), &[]).await?;
     let is_gone = |key: &&String| !labels.contains_key(*key);
     let update = NodeUpdate {
-        role: Some(role),
+        role: Some(role).filter(|it| !(before.node.is_witness() && *it == Role::Worker)),
+        link: None,
         availability: Some(availability),
         labels_remove: before.node.spec.all_labels().keys().filter(is_gone).cloned().collect(),
         labels_add: labels,

@@ -17,11 +17,12 @@ use crate::snapshot::Snapshot;
 use crate::{amend, show, taints, write};
 
 /// The labels that are derived from the machine and its role.
-const DERIVED: [&str; 4] = [
+const DERIVED: [&str; 5] = [
     "kubernetes.io/hostname",
     "kubernetes.io/os",
     "kubernetes.io/arch",
     "node-role.kubernetes.io/control-plane",
+    "node-role.kubernetes.io/witness",
 ];
 
 /// Answers a PUT or a PATCH of a Node or its status.

@@ -46,7 +46,7 @@ pub(crate) async fn audit(
     let (view, heard, own) = (backend.view(), &backend.heard(), backend.node_id());
     let mut nodes: Vec<_> =
         view.nodes.values().map(|it| (it.id, it.description.hostname.clone())).collect();
-    if backend.facts().role == Role::Worker {
+    if backend.facts().role != Role::Manager {
         nodes.retain(|(id, _)| *id == own);
         found
             .warnings

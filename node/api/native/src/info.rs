@@ -163,6 +163,7 @@ fn gather_status(
         |(node_id, reason)| QuarantinedNode { node_id, hostname: hostname(&node_id), reason };
     let full_disk = |(node_id, reason)| FullDisk { node_id, hostname: hostname(&node_id), reason };
     let replica = |id: &NodeId| ReplicaStatus {
+        witness: view.nodes.is_witness(*id),
         node_id: *id,
         hostname: hostname(id),
         voter: consensus.voters.contains(id),

@@ -158,7 +158,7 @@ async fn store(
     new: LogSinkRequest,
 ) -> Result<Written, ApiError> {
     let (version, old) = old.as_ref().map(|it| (it.meta.version, &it.settings)).unzip();
-    if api.backend.facts().role == Role::Worker {
+    if api.backend.facts().role != Role::Manager {
         return Err(ApiError::forbidden(
             "log sinks are changed on managers: run the command on one of them",
         ));

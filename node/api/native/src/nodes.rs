@@ -40,16 +40,18 @@ pub(super) fn entries(api: &Api, read: &Read) -> impl Fn(&Node) -> NodeEntry + u
     let leader = read.leader(&consensus);
     let this = api.backend.node_id();
     let (heard, quarantined) = (api.backend.heard(), api.backend.quarantined());
+    let backend = api.backend.clone();
     move |node| {
         let voter = consensus.voters.contains(&node.id);
         let is_heard = node.id == this || heard.contains(&node.id);
-        let is_manager = node.spec.role == Role::Manager;
+        let may_vote = node.spec.role != Role::Worker;
         NodeEntry {
             node: node.clone(),
-            manager_status: is_manager
+            manager_status: may_vote
                 .then(|| manager_status(leader == Some(node.id), is_heard, voter)),
             voter,
             quarantine: quarantined.get(&node.id).cloned(),
+            bytes_per_day: node.is_metered().then(|| backend.bytes_per_day(node.id)).flatten(),
             is_self: node.id == this,
         }
     }
@@ -212,6 +214,7 @@ type Changed = (NodeSpec, Option<Timestamp>, Vec<String>);
 fn change(node: &Node, update: &NodeUpdate, now: Timestamp) -> Result<Changed, ApiError> {
     let mut spec = node.spec.clone();
     spec.role = update.role.unwrap_or(spec.role);
+    spec.link = update.link.unwrap_or(spec.link);
     spec.availability = update.availability.unwrap_or(spec.availability);
     if update.drain_deadline_ms.is_some() && spec.availability != Availability::Drain {
         let message = "DrainDeadlineMs only applies to a drain: also set Availability to drain";

@@ -6,7 +6,7 @@ use swarm_control::node_names::NodeNames;
 use swarm_control::{loss_remedy, task_name};
 use swarm_model::companion;
 use swarm_model::image_copies::loaded_images;
-use swarm_model::node::Reachability;
+use swarm_model::node::{Reachability, Role};
 use swarm_model::service::Service;
 use swarm_model::task_state::ObservedState;
 use swarm_model::view::View;
@@ -27,8 +27,20 @@ pub(super) async fn all(api: &Api, view: &View) -> Vec<Risk> {
             message,
         });
     }
+    risks.extend(single_voter(view));
     risks.sort_by_key(|risk| !risk.kind.is_loss());
     risks
+}
+
+fn single_voter(view: &View) -> Option<Risk> {
+    let count = |role| view.nodes.values().filter(|it| it.spec.role == role).count();
+    let message = "only one of the two managers votes, so changes and failovers stop if it fails: add a witness \
+        on any third machine with `swarm join-token witness`";
+    (count(Role::Manager) == 2 && count(Role::Witness) == 0).then(|| Risk {
+        kind: RiskKind::SingleVoter,
+        subject: "managers".to_owned(),
+        message: message.to_owned(),
+    })
 }
 
 fn lost(view: &View) -> Vec<Risk> {

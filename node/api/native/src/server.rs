@@ -96,29 +96,21 @@ impl Server {
     /// end. If a pending request cannot be completed in time, its client is told to retry.
     pub async fn run(self, gate: Gate, tasks: TaskGroup) {
         let Self { sockets, page, closing } = self;
+        let is_witness = gate.is_witness();
         let mut native = Native::new(gate, closing.clone(), tasks.clone());
         sockets.iter().filter_map(|it| it.translator.as_deref()).for_each(|it| native.start(it));
         let facts = native.backend().facts();
         let samples = native.api().disk_writes.clone().run(native.backend().clone());
         tasks.spawn("disk writes", tasks.token().run_until_cancelled_owned(samples).map(drop));
-        let migration = super::migration::run(native.api().clone());
-        tasks.spawn("migration", tasks.token().run_until_cancelled_owned(migration).map(drop));
         let (audit, writer) = AuditLog::new(facts.data_dir, facts.hostname, tasks.token());
         tasks.spawn("audit log", writer);
         let translators = sockets.iter().filter_map(|it| it.translator.clone()).collect();
         let state = Default::default();
         let served = Served { native, translators, audit, page, closing: closing.clone(), state };
         let (kubeconfig, own_port) = kubeconfig::Handle::new(served.clone());
-        let of_tasks = crate::port::tasks::run(served.clone()).boxed();
-        for port in [own_port.boxed(), of_tasks, managers::run(served.clone()).boxed()] {
-            served.native.spawn(
-                "api port",
-                closing.begun().clone().run_until_cancelled_owned(port).map(drop),
-            );
+        if !is_witness {
+            start_loops(&served, own_port.boxed(), &sockets[0].path, &tasks);
         }
-        crate::federation::start::start(&served);
-        served.native.spawn("dashboard port", dashboard::reopen(served.clone()));
-        crate::sites::serving::start(&served, sockets[0].path.with_file_name(SITES_SOCKET));
         let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX as usize));
         let take = |socket: &Socket, stream: UnixStream, slot| match stream.peer_cred() {
             Ok(peer) => {
@@ -161,6 +153,27 @@ impl Server {
         let _all = slots.acquire_many(CONNECTIONS_MAX).await;
         closing.finish();
     }
+}
+
+/// Starts the ports and the background work of the APIs. `socket` is the path of the native API's socket.
+fn start_loops(
+    served: &Served,
+    own_port: futures::future::BoxFuture<'static, ()>,
+    socket: &Path,
+    tasks: &TaskGroup,
+) {
+    let migration = super::migration::run(served.native.api().clone());
+    tasks.spawn("migration", tasks.token().run_until_cancelled_owned(migration).map(drop));
+    let of_tasks = crate::port::tasks::run(served.clone()).boxed();
+    for port in [own_port, of_tasks, managers::run(served.clone()).boxed()] {
+        served.native.spawn(
+            "api port",
+            served.closing.begun().clone().run_until_cancelled_owned(port).map(drop),
+        );
+    }
+    crate::federation::start::start(served);
+    served.native.spawn("dashboard port", dashboard::reopen(served.clone()));
+    crate::sites::serving::start(served, socket.with_file_name(SITES_SOCKET));
 }
 
 fn remove_file(socket: &Socket) {
@@ -216,7 +229,9 @@ impl Frontend for Apis {
 
     fn serve(&self, path: &Path, gate: Gate, tasks: &TaskGroup) -> Result<Serving, BindError> {
         let mut server = Server { page: self.1, ..Server::bind(path)? };
-        self.0.iter().for_each(|translator| server.offer(Arc::clone(translator)));
+        if !gate.is_witness() {
+            self.0.iter().for_each(|translator| server.offer(Arc::clone(translator)));
+        }
         let (paths, closing) = (server.paths(), server.closing());
         tasks.spawn("api", server.run(gate, tasks.clone()));
         Ok(Serving { paths, close: async move { closing.close().await }.boxed() })

@@ -5,6 +5,7 @@
 mod access;
 mod alerts;
 mod apply;
+mod backups;
 mod ca;
 mod containers;
 mod dashboard;
@@ -25,6 +26,7 @@ mod port;
 mod progress;
 mod risks;
 mod runs;
+mod transfers;
 mod updates;
 mod volumes;
 
@@ -47,6 +49,7 @@ pub use alerts::*;
 pub use apply::{
     AppliedObject, ApplyAnswer, ApplyRequest, ManifestFile, ManifestRequest, ObjectChange,
 };
+pub use backups::*;
 pub use ca::{CaNode, CaStatus};
 pub use containers::{
     CommitRequest, ContainerEnd, ContainerEntry, ContainerRequest, ContainerState, FileChange,
@@ -78,8 +81,9 @@ pub use swarm_model::forecast::{Forecast, Move, RunForecast, ServiceForecast, St
 pub use swarm_model::node_name::NodeName;
 pub use swarm_node::backend::{BackupAnswer, RecoverRequest, RecoveryMember, RecoveryReport};
 pub use swarm_node::backend::{TokenAnswer, TokenRequest};
+pub use transfers::{MoveRequest, MoveResponse, TransferStatus};
 pub use updates::{Difference, HistoryEntry, SpecDiff, UpdateStatus};
-pub use volumes::{VolumeCopy, VolumeStatus, VolumeTransfer};
+pub use volumes::{VolumeCopy, VolumeSize, VolumeSizes, VolumeStatus, VolumeTransfer};
 
 /// Query filters. An object must match at least one value of every key.
 pub type Filters = BTreeMap<String, Vec<String>>;
@@ -184,6 +188,9 @@ pub struct Info {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct ReplicaStatus {
+    /// Whether the node is a witness.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub witness: bool,
     /// The node.
     #[serde(rename = "NodeID")]
     pub node_id: NodeId,
@@ -310,13 +317,16 @@ pub struct NodeEntry {
     /// The node.
     #[serde(flatten)]
     pub node: Node,
-    /// The node's consensus state; only set for managers.
+    /// The node's consensus state; only set for managers and witnesses.
     pub manager_status: Option<ManagerStatus>,
     /// Whether the node is a voter.
     pub voter: bool,
     /// The reason why the node's replica does not take part in consensus; `None` if the replica takes part.
     #[serde(default)]
     pub quarantine: Option<String>,
+    /// For a metered node: the IP bytes that its daemon has exchanged with other daemons in the last 24 hours.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bytes_per_day: Option<u64>,
     /// Whether this is the node that served the request.
     #[serde(rename = "Self")]
     pub is_self: bool,
@@ -328,6 +338,9 @@ pub struct NodeEntry {
 pub struct NodeUpdate {
     /// The new role, to promote or demote the node.
     pub role: Option<Role>,
+    /// The new link: normal or metered.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub link: Option<swarm_model::node::NodeLink>,
     /// The new availability: active, pause or drain.
     pub availability: Option<Availability>,
     /// Labels to add or change.

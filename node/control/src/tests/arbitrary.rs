@@ -105,6 +105,7 @@ fn node(raw: u128) -> impl Strategy<Value = Node> {
                 availability,
                 labels: [].into(),
                 taints: Default::default(),
+                link: Default::default(),
             },
             description: NodeDescription { resources: offer(), ..NodeDescription::default() },
             status: NodeStatus { reachability, since, ..NodeStatus::default() },

@@ -112,7 +112,7 @@ export function nodeActions(node: Node): Action[] {
   if (!can("update nodes")) return [];
   const others = (["active", "drain", "pause"] as const).filter((it) => it !== node.Spec.Availability);
   return [
-    ...others.map((to) => setAvailability(node, to)),
+    ...others.map((to) => node.Spec.Role !== "witness" && setAvailability(node, to)),
     can("delete nodes") && editLabels(node),
     can("delete nodes") && node.Status.Reachability === "down" && removal(node),
   ].filter((action) => action !== false);
@@ -130,6 +130,7 @@ export const addNode = () =>
         choices: [
           ["worker", "Worker: runs tasks"],
           ["manager", "Manager: also votes and holds the keys"],
+          ["witness", "Witness: the third vote of two managers"],
         ],
       },
     },

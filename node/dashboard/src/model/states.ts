@@ -73,10 +73,10 @@ export function taskState(task: Pick<Task, "State" | "Ready" | "Node" | "Service
 
 export function nodeState({ ID, Status, Spec, Quarantine }: Node): State {
   if (Status.Reachability === "down")
-    return { tone: Spec.Availability === "drain" ? "idle" : "bad", word: "Down" };
+    return { tone: Spec.Availability === "drain" && Spec.Role !== "witness" ? "idle" : "bad", word: "Down" };
   if (Status.Reachability === "unknown") return { tone: "warning", word: "No contact" };
   if (Quarantine) return { tone: "bad", word: "Quarantined" };
-  if (Spec.Availability === "drain")
+  if (Spec.Availability === "drain" && Spec.Role !== "witness")
     return snapshot.value?.summary.Tasks.some((it) => it.Node === ID && it.State === "Running")
       ? { tone: "busy", word: "Draining" }
       : { ...STOPPED, word: "Drained" };
@@ -85,6 +85,7 @@ export function nodeState({ ID, Status, Spec, Quarantine }: Node): State {
 }
 
 export function nodeRole(node: Node): string {
+  if (node.Spec.Role === "witness") return "Witness";
   if (node.ManagerStatus === "Leader" || node.ManagerStatus === "Standby") return node.ManagerStatus;
   return capital(node.Spec.Role);
 }

@@ -26,8 +26,13 @@ fn an_event_says_which_labels_of_a_node_changed() {
         log.events.clear();
         let labels = labels.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
         let (role, availability) = (Role::Manager, Availability::Active);
-        let spec =
-            NodeSpec { role, availability, labels: labels.collect(), taints: Default::default() };
+        let spec = NodeSpec {
+            role,
+            availability,
+            labels: labels.collect(),
+            taints: Default::default(),
+            link: Default::default(),
+        };
         let (id, version, drain_deadline) = (NodeId::from_raw(1), None, None);
         log.apply(Op::UpdateNode { id, version, spec, drain_deadline }).expect("is known");
         said(&log, "labels")

@@ -75,6 +75,7 @@ fn each_change_of_specs_nodes_and_configs_counts() {
         availability: Availability::Drain,
         labels: BTreeMap::new(),
         taints: Default::default(),
+        link: Default::default(),
     };
     let describe = NodeDescription::default();
     let all = [

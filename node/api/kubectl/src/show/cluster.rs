@@ -60,6 +60,9 @@ pub(super) fn node(view: &swarm_model::view::View, entry: &NodeEntry) -> Value {
     if node.spec.role == Role::Manager {
         labels["node-role.kubernetes.io/control-plane"] = "".into();
     }
+    if node.is_witness() {
+        labels["node-role.kubernetes.io/witness"] = "".into();
+    }
     let mut metadata = metadata(node.id, &node.meta);
     (metadata["name"], metadata["labels"]) = (unique.as_str().into(), labels);
     let notes: Value = serde_json::from_str(&node.notes).unwrap_or_default();

@@ -65,7 +65,7 @@ fn of_nodes(pass: &Pass, view: &View) -> Vec<TargetGroup> {
         ("__param_current", "true"),
     ];
     let mut all = vec![group(view, &relay.status.addr, &labels)];
-    for node in nodes() {
+    for node in nodes().filter(|it| !it.is_metered()) {
         let server = if node.spec.role == Role::Manager { node } else { relay };
         let [name, via] = [node, server].map(|it| names.get(it.id).to_string());
         all.push(group(

@@ -19,7 +19,7 @@ pub(super) async fn ask(
     mut take: impl FnMut(NodeId, Answer),
 ) -> Vec<MissingSamples> {
     let (heard, mut calls, mut missing) = (api.backend.heard(), Vec::new(), Vec::new());
-    for node in nodes {
+    for node in nodes.into_iter().filter(|it| !view.nodes.is_witness(*it)) {
         let is_heard = node == api.backend.node_id() || heard.contains(&node);
         let call = async move {
             match is_heard {

@@ -49,7 +49,7 @@ fn file(served: &Served) -> (PathBuf, ClusterId) {
 }
 
 async fn open(served: &Served, number: Option<u16>) -> io::Result<Open> {
-    let is_worker = served.native.backend().facts().role == swarm_model::node::Role::Worker;
+    let is_worker = served.native.backend().facts().role != swarm_model::node::Role::Manager;
     let socket = browser::listen(number, if is_worker { WORKER_PORT } else { PORT }).await?;
     let (address, closed) = (socket.local_addr()?, served.closing.begun().child_token());
     let serving =

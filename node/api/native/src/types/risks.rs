@@ -28,6 +28,8 @@ pub enum RiskKind {
     UnkeptData,
     /// The firewall of a node stops the traffic of containers.
     ClosedFirewall,
+    /// Of two managers, only one votes.
+    SingleVoter,
 }
 
 impl RiskKind {

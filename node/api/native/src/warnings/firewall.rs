@@ -43,7 +43,7 @@ pub(crate) async fn of_cluster(api: &Api, view: &View) -> Vec<String> {
     if !templates.any(|it| !it.ports.is_empty() && !it.runtime.program().networks.is_empty()) {
         return Vec::new();
     }
-    ask(api, view, &Traffic::Networks, |_node| true).await
+    ask(api, view, &Traffic::Networks, |node| !node.is_metered()).await
 }
 
 async fn ask(
@@ -55,7 +55,7 @@ async fn ask(
     let (own, heard, names) = (api.backend.node_id(), api.backend.heard(), NodeNames::of(view));
     let is_manager = view.nodes.get(&own).is_some_and(|it| it.spec.role == Role::Manager);
     let mut asked = Vec::new();
-    for node in view.nodes.values().filter(|it| is_concerned(it)) {
+    for node in view.nodes.values().filter(|it| !it.is_witness() && is_concerned(it)) {
         let can_answer = heard.contains(&node.id) && !node.description.predates(Format::Eighth);
         if node.id == own || is_manager && can_answer {
             let place = if node.id == own {

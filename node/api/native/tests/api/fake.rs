@@ -131,6 +131,7 @@ impl Fake {
                 availability: Availability::Active,
                 labels: BTreeMap::new(),
                 taints: Default::default(),
+                link: Default::default(),
             },
             description: NodeDescription {
                 hostname: format!("n{number}"),
