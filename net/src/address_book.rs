@@ -28,6 +28,11 @@ impl AddressBook {
         self.0.read().unwrap_or_else(PoisonError::into_inner).get(&node).copied()
     }
 
+    pub(crate) fn all(&self) -> Vec<(NodeId, NodeAddresses)> {
+        let all = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        all.iter().map(|(node, known)| (*node, *known)).collect()
+    }
+
     /// Records the address that the node announces. Returns true if this changes the address to dial first.
     pub(crate) fn announced(&self, node: NodeId, addr: SocketAddr) -> bool {
         if self.of(node).is_some_and(|known| known.first == addr) {

@@ -114,7 +114,10 @@ pub enum Error {
         reason: String,
     },
     /// None of the addresses answered.
-    #[error("no node answers: {tried}: check the addresses, and that the firewall allows UDP")]
+    #[error(
+        "no node answers: {tried}: check the addresses, and that the firewall allows UDP, or TCP to a \
+         manager with --listen-tcp"
+    )]
     Unreachable {
         /// Each address with the reason for its failure.
         tried: String,

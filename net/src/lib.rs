@@ -24,5 +24,7 @@ pub mod sim;
 mod stream;
 pub mod task;
 pub mod transport;
+pub mod tunnel;
+pub mod websocket;
 
 pub use error::Error;

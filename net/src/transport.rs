@@ -4,8 +4,10 @@
 //! retries calls, with one exception: if the peer has restarted and no longer knows the connection, the call is
 //! sent once more.
 
+use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -21,6 +23,7 @@ pub use crate::call_error::CallError;
 pub use crate::late::LateHandler;
 use crate::rpc::{Lane, Method, Refusal};
 pub use crate::stream::{Carried, MessageReceiver, MessageSender, MessageStream};
+use crate::tunnel::{Internet, TcpPort};
 
 /// The caller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,6 +51,17 @@ pub struct Peer {
     pub addr: SocketAddr,
     /// The key in its certificate. `None` in simulations without certificates.
     pub key: Option<PublicKey>,
+}
+
+/// The way on which this node reaches a peer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Path {
+    /// Over UDP, at this address.
+    Direct(SocketAddr),
+    /// Over TCP, because UDP gets no answer.
+    Tcp,
+    /// Through this member, because neither node can dial the other.
+    Relay(NodeId),
 }
 
 /// The status of a node in the member list.
@@ -282,4 +296,23 @@ pub trait Transport: Send + Sync + Debug + 'static {
 
     /// The measured round-trip time to `node`, while there is a connection.
     fn round_trip(&self, node: NodeId) -> Option<Duration>;
+
+    /// The way to `node`, while there is a connection.
+    fn path(&self, _node: NodeId) -> Option<Path> {
+        None
+    }
+
+    /// Sets the nodes with metered links, which may include this node. They do not relay, and their connections
+    /// send as little as possible.
+    fn set_metered(&self, _nodes: BTreeSet<NodeId>) {}
+
+    /// The bytes that were received and sent since the start, with the headers of IP.
+    fn traffic(&self) -> (u64, u64) {
+        (0, 0)
+    }
+
+    /// The node's way out over TCP, and its TCP port. The links of sites use them too.
+    fn tunnels(&self) -> Option<(Arc<dyn Internet>, Arc<TcpPort>)> {
+        None
+    }
 }

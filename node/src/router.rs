@@ -80,11 +80,18 @@ impl Handler for Router {
             }
             Method::TaskApi => tunnel::serve(core, from.node_id, hello, stream).boxed(),
             Method::Federation => streams::serve(core, from.node_id, hello, stream).boxed(),
+            Method::VolumeMove => {
+                crate::transfers::link::serve(core, from.node_id, hello, stream).boxed()
+            }
             Method::TaskLogs => logs::serve(core, hello, stream).boxed(),
             Method::LogSearch => logs::serve_search(core, hello, stream).boxed(),
             Method::Proxy => proxy::serve(core, from.node_id, hello, stream).boxed(),
             Method::ImageBlob => images::serve::blob(core, hello, stream).boxed(),
+            Method::BackupStore => {
+                crate::volume_backup::peer::serve(core, from.node_id, hello, stream).boxed()
+            }
             Method::Exec
+            | Method::Backup
             | Method::Enter
             | Method::Files
             | Method::Forward
@@ -130,6 +137,7 @@ fn member(core: Arc<Core>, peer: Peer, method: Method, body: Bytes) -> Answer {
         | Method::RaftTransferLeader
         | Method::RaftOutline => core.consensus.handle_call(peer, method, body),
         Method::Propose => propose::serve(core, peer, body).boxed(),
+        Method::JoinFor => join::serve_forwarded(core, peer.addr, body).boxed(),
         Method::ReadIndex => propose::serve_read_index(core).boxed(),
         Method::ManagerKeys => async move { maintenance::serve_keys(&core) }.boxed(),
         Method::Seal => sealing::serve_seal(core, peer, body).boxed(),
@@ -150,6 +158,7 @@ fn member(core: Arc<Core>, peer: Peer, method: Method, body: Bytes) -> Answer {
         Method::ImageFind => images::serve::find(core, body).boxed(),
         Method::SignToken => signing::serve(core, peer, body).boxed(),
         Method::TaskTop => top::serve(core, body).boxed(),
+        Method::BackupKeys => crate::volume_backup::keys::serve(core, peer.node_id, body).boxed(),
         Method::LogSinkTarget => {
             async move { shipping::calls::serve_target(&core, peer.role, &body).await }.boxed()
         }
@@ -176,7 +185,10 @@ fn member(core: Arc<Core>, peer: Peer, method: Method, body: Bytes) -> Answer {
         | Method::Proxy
         | Method::TaskApi
         | Method::Federation
+        | Method::Backup
+        | Method::BackupStore
         | Method::Volume
+        | Method::VolumeMove
         | Method::Upgrade => async { Err(not_allowed()) }.boxed(),
     }
 }

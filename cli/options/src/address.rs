@@ -1,6 +1,6 @@
 //! Parses addresses like `10.0.0.1`, `10.0.0.1:2377`, `[fe80::1]:2377`, `eth0` or `eth0:2377`.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 /// The default UDP port.
 pub const DEFAULT_PORT: u16 = 2377;
@@ -10,7 +10,7 @@ pub const DEFAULT_PORT: u16 = 2377;
 pub enum LocalHost {
     /// This IP address.
     Ip(IpAddr),
-    /// The address of this network interface.
+    /// The address of this network interface. An advertised address may also be a DNS name, which has a dot.
     Interface(String),
 }
 
@@ -59,12 +59,28 @@ pub fn local(text: &str) -> Result<LocalAddress, String> {
     let (host, port) = split(text)?;
     let host = match host.parse() {
         Ok(ip) => LocalHost::Ip(ip),
-        Err(_name) if host.contains([':', '/', ' ']) || host.len() > 15 => {
+        Err(_name) if host.contains([':', '/', ' ']) || host.len() > 15 && !host.contains('.') => {
             return Err(format!("\"{host}\" is neither an IP address nor a network interface"));
         }
         Err(_name) => LocalHost::Interface(host.to_owned()),
     };
     Ok(LocalAddress { host, port })
+}
+
+/// Parses `[IP:]PORT`, or `none`, which gives port 0.
+///
+/// # Errors
+/// The message says what is invalid.
+pub fn tcp_port(text: &str) -> Result<SocketAddr, String> {
+    let anywhere = |port: u16| SocketAddr::from((Ipv4Addr::UNSPECIFIED, port));
+    if text == "none" {
+        return Ok(anywhere(0));
+    }
+    let parsed = text.parse().map(anywhere).or_else(|_| text.parse::<SocketAddr>());
+    parsed
+        .ok()
+        .filter(|it| it.port() != 0)
+        .ok_or_else(|| format!("\"{text}\" is not a TCP port: write 443, 10.0.0.1:443 or none"))
 }
 
 /// Parses `HOST[:PORT]` of another machine.

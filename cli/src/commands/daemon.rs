@@ -21,7 +21,7 @@ use crate::output;
 /// missing address, a port in use (retried for 10 s), a data directory that is not mounted (retried for 30 s), and
 /// a full or read-only disk. On any other failure, the daemon exits with code 1.
 ///
-/// --advertise-addr, --generic-resource, --device and --engine-label change the node's stored
+/// --advertise-addr, --listen-tcp, --generic-resource, --device and --engine-label change the node's stored
 /// settings.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
@@ -44,7 +44,7 @@ pub(crate) struct Daemon {
     #[arg(long, hide = true)]
     stop_tasks: bool,
     /// New address of this node for other nodes; stored in the node's settings
-    #[arg(long, value_name = "IP|IFACE[:PORT]", value_parser = address::local)]
+    #[arg(long, value_name = "IP|IFACE|NAME[:PORT]", value_parser = address::local)]
     advertise_addr: Option<LocalAddress>,
     #[command(flatten)]
     offers: OfferOptions,

@@ -71,11 +71,13 @@ impl Init {
     /// # Errors
     /// When the cluster cannot be created or the node does not start. A failed attempt to create a cluster leaves
     /// nothing behind.
-    pub(crate) async fn run(self, data_dir: &Path) -> Result<(), Failure> {
+    pub(crate) async fn run(mut self, data_dir: &Path) -> Result<(), Failure> {
         if self.force_new_cluster {
             return self.force(data_dir).await;
         }
         let machine = interfaces::list().unwrap_or_default();
+        self.node.offers.advertise_name =
+            addresses::resolve(self.node.advertise_addr.as_mut(), &machine).await?;
         let (listen, advertise) =
             (self.node.listen_addr.as_ref(), self.node.advertise_addr.as_ref());
         let decided = addresses::decide(listen, advertise, None, &machine)?;

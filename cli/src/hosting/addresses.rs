@@ -1,7 +1,8 @@
-//! Chooses the addresses that a new node listens on and advertises. The functions are pure.
+//! Chooses the addresses that a new node listens on and advertises.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
+use swarm_node::membership::address::is_reachable;
 use swarm_node::membership::interfaces::InterfaceAddress;
 use swarm_options::address::{DEFAULT_PORT, LocalAddress, LocalHost};
 
@@ -19,6 +20,33 @@ pub(crate) struct NodeAddresses {
     pub(crate) listen: SocketAddr,
     /// The address that other nodes use.
     pub(crate) advertise: SocketAddr,
+}
+
+/// If `advertise` is a DNS name, replaces it with its current address, and returns the name.
+///
+/// # Errors
+/// When the name has no address that other nodes could use.
+pub(crate) async fn resolve(
+    advertise: Option<&mut LocalAddress>,
+    machine: &[InterfaceAddress],
+) -> Result<Option<String>, Failure> {
+    let Some(LocalAddress { host, .. }) = advertise else { return Ok(None) };
+    let LocalHost::Interface(name) = host.clone() else { return Ok(None) };
+    // `eth0.100` is an interface, and `10.0.0.256` is a mistake.
+    let last = name.trim_end_matches('.').rsplit_once('.');
+    let is_name = last.is_some_and(|it| it.1.contains(char::is_alphabetic));
+    if !is_name || machine.iter().any(|it| it.interface == name) {
+        return Ok(None);
+    }
+    let failed = |why: &str| Failure::usage(format!("--advertise-addr {name}: {why}"));
+    let found = Box::pin(swarm_images::host_addresses(&name, DEFAULT_PORT)).await;
+    let found = found.map_err(|error| failed(&format!("cannot resolve the name: {error}")))?;
+    let ip =
+        found.iter().map(SocketAddr::ip).filter(|it| is_reachable(*it)).min_by_key(IpAddr::is_ipv6);
+    let local =
+        "this machine resolves the name to an address that others cannot reach: check /etc/hosts";
+    *host = LocalHost::Ip(ip.ok_or_else(|| failed(local))?);
+    Ok(Some(name))
 }
 
 /// Chooses both addresses. `fallback` is advertised if the options do not determine an address.

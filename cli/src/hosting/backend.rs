@@ -127,13 +127,18 @@ pub(crate) async fn check_ended(backup: &Backup) -> Result<(), Failure> {
 ///
 /// # Errors
 /// The reason for the failure. A failure leaves the directory unchanged.
-pub(crate) fn restore(options: &RestoreOptions, backup: &Backup) -> Result<Restored, Failure> {
-    let restored = restore::restore(options, backup, &SystemClock, &mut || RandomIds.draw());
+pub(crate) fn restore(
+    options: &RestoreOptions,
+    backup: &Backup,
+    site: Option<&swarm_node::backup::site::Site>,
+) -> Result<Restored, Failure> {
+    let restored = restore::restore(options, backup, site, &SystemClock, &mut || RandomIds.draw());
     restored.map_err(|error| match &error {
         RestoreError::Setup(error) => failure(error),
         RestoreError::Store(_)
         | RestoreError::State { .. }
         | RestoreError::Rejected(_)
+        | RestoreError::Images(_)
         | RestoreError::Unverified { .. } => Failure::failed(chain(&error)),
     })
 }
@@ -158,6 +163,7 @@ fn failure(error: &SetupError) -> Failure {
         },
         SetupError::Dir { .. }
         | SetupError::Listen { .. }
+        | SetupError::ListenTcp { .. }
         | SetupError::Answer(_)
         | SetupError::Config(_)
         | SetupError::Keys(_) => Exit::Failed,
@@ -194,13 +200,15 @@ async fn check_stopped(data_dir: &Path, then: &str) -> Result<(), Failure> {
 /// When the node's daemon is running, or the settings cannot be written.
 pub(crate) async fn readdress(data_dir: &Path, addr: &LocalAddress) -> Result<(), Failure> {
     check_stopped(data_dir, "give --advertise-addr again").await?;
-    let ip = addresses::ip_of(addr, &interfaces::list().unwrap_or_default())?;
+    let (mut addr, machine) = (addr.clone(), interfaces::list().unwrap_or_default());
+    let name = addresses::resolve(Some(&mut addr), &machine).await?;
+    let ip = addresses::ip_of(&addr, &machine)?;
     if ip.is_unspecified() {
         return Err(Failure::usage(format!(
             "--advertise-addr {ip}: other nodes cannot reach this address"
         )));
     }
-    address::choose(data_dir, ip, addr.port).map_err(|error| Failure::failed(chain(&error)))
+    address::choose(data_dir, ip, addr.port, name).map_err(|error| Failure::failed(chain(&error)))
 }
 
 /// Runs the daemon of a data directory until SIGTERM or SIGINT. The node's tasks keep running afterwards. If the
@@ -267,6 +275,8 @@ pub(crate) async fn stop_for_now(data_dir: &Path) -> Result<(), Failure> {
 
 /// Stops the tasks first and the data plane last, because tasks may need their networks while they stop.
 async fn stop_tasks_and_data_plane(data_dir: &Path) -> Result<(), Failure> {
+    let dir = data_dir.to_owned();
+    Blocking::Threads.run(move || swarm_node::network::hand_over_addresses(&dir)).await;
     let stopped = match process_runtime(data_dir) {
         Ok(runtime) => runtime.shut_down().await.map_err(|error| failed(&error)),
         Err(failure) => Err(failure),

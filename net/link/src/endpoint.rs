@@ -6,10 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
-use quinn::{Endpoint, EndpointConfig, IdleTimeout, TokioRuntime, TransportConfig, VarInt};
+use quinn::{
+    Endpoint, EndpointConfig, IdleTimeout, Runtime as _, TokioRuntime, TransportConfig, VarInt,
+};
 use quinn_proto::RandomConnectionIdGenerator;
 use ring::hmac;
 use swarm_model::public_key::PublicKey;
+use swarm_net::tunnel::{Host, Internet, Service, Switch, TcpPort, Tunnel};
 use tokio::time::{Instant, timeout};
 
 use crate::admission::{Admission, Verdict};
@@ -57,17 +60,22 @@ fn bind(
     address: SocketAddr,
     config: EndpointConfig,
     server: Option<quinn::ServerConfig>,
-) -> io::Result<Endpoint> {
+) -> io::Result<(Endpoint, Arc<Switch>)> {
     let socket = UdpSocket::bind(address)?;
     // The kernel cuts the size down to its limit.
     rustix::net::sockopt::set_socket_recv_buffer_size(&socket, SOCKET_BUFFER).ok();
-    Endpoint::new(config, server, socket, Arc::new(TokioRuntime))
+    let (switch, socket) = Switch::around(TokioRuntime.wrap_udp_socket(socket)?, &rand::random());
+    Ok((
+        Endpoint::new_with_abstract_socket(config, server, socket, Arc::new(TokioRuntime))?,
+        switch,
+    ))
 }
 
 /// The port of a hub's manager. Dropping it closes all of its links.
 #[derive(Debug)]
 pub struct Listener {
     endpoint: Endpoint,
+    switch: Arc<Switch>,
     admission: Admission,
     started: Instant,
     lineage: Arc<[u8]>,
@@ -98,13 +106,19 @@ impl Listener {
         let mut config = EndpointConfig::new(Arc::new(resets));
         // quinn's default has only 24 random bits. Among thousands of links, a new caller would get an id in use.
         config.cid_generator(|| Box::new(RandomConnectionIdGenerator::new(8)));
-        let endpoint = bind(address, config, Some(server))?;
+        let (endpoint, switch) = bind(address, config, Some(server))?;
         Ok(Self {
             endpoint,
+            switch,
             admission: Admission::default(),
             started: Instant::now(),
             lineage: lineage.into(),
         })
+    }
+
+    /// Also accepts the sites that come through the node's TCP port.
+    pub fn attach(&self, port: &TcpPort) {
+        port.attach(Service::Sites, &self.switch);
     }
 
     /// The bound address.
@@ -122,12 +136,16 @@ impl Listener {
             let second = self.started.elapsed().as_secs();
             match self.admission.judge(
                 second,
-                first.remote_address().ip(),
+                self.switch.origin(first.remote_address()).ip(),
                 first.remote_address_validated(),
             ) {
                 Verdict::Accept => {
                     if let Ok(connecting) = first.accept() {
-                        return Some(Arrival(connecting, self.lineage.clone()));
+                        return Some(Arrival(
+                            connecting,
+                            self.lineage.clone(),
+                            self.switch.clone(),
+                        ));
                     }
                 }
                 Verdict::Prove => drop(first.retry()),
@@ -146,7 +164,7 @@ impl Drop for Listener {
 
 /// A caller whose handshake has begun.
 #[derive(Debug)]
-pub struct Arrival(quinn::Connecting, Arc<[u8]>);
+pub struct Arrival(quinn::Connecting, Arc<[u8]>, Arc<Switch>);
 
 impl Arrival {
     /// The link, the key that the caller has proven, its greeting, and the stream of the greeting.
@@ -159,7 +177,7 @@ impl Arrival {
             let (writer, reader) = connection.accept_bi().await?;
             let mut stream = Stream::of_halves(Box::new(reader), Box::new(writer));
             let (link, mut greeting) =
-                (Link::new(connection), stream.receive::<Greeting>(BYTES_MAX).await?);
+                (Link::new(connection, self.2), stream.receive::<Greeting>(BYTES_MAX).await?);
             if greeting == Greeting::Lineage {
                 stream.send_bytes(&self.1).await?;
                 greeting = stream.receive(BYTES_MAX).await?;
@@ -173,7 +191,7 @@ impl Arrival {
 
 /// The socket of a site. It accepts no connections, and stays open while one of its links does.
 #[derive(Debug, Clone)]
-pub struct Dialer(Endpoint);
+pub struct Dialer(Endpoint, Arc<Switch>);
 
 impl Dialer {
     /// Opens a socket at `address`.
@@ -181,7 +199,16 @@ impl Dialer {
     /// # Errors
     /// When the address cannot be bound.
     pub fn bind(address: SocketAddr) -> io::Result<Self> {
-        bind(address, EndpointConfig::default(), None).map(Self)
+        bind(address, EndpointConfig::default(), None)
+            .map(|(endpoint, switch)| Self(endpoint, switch))
+    }
+
+    /// Opens a tunnel to the TCP port `host`, and returns the address for [`Self::dial`].
+    ///
+    /// # Errors
+    /// When the proxy or the host refuses, or does not answer.
+    pub async fn tunnel(&self, internet: Arc<dyn Internet>, host: Host) -> io::Result<SocketAddr> {
+        Ok(Tunnel::open(&self.1, internet, host, Service::Sites).await?.start())
     }
 
     /// Connects to the hub with the key `hub`, or a successor of it. The returned stream is for the greeting.
@@ -207,8 +234,10 @@ impl Dialer {
         let connect = async {
             let connection = connecting.await.map_err(explain)?;
             let (writer, reader) = connection.open_bi().await.map_err(explain)?;
-            let (link, mut stream) =
-                (Link::new(connection), Stream::of_halves(Box::new(reader), Box::new(writer)));
+            let (link, mut stream) = (
+                Link::new(connection, self.1.clone()),
+                Stream::of_halves(Box::new(reader), Box::new(writer)),
+            );
             if link.key() != Some(hub) {
                 stream.send(&Greeting::Lineage).await?;
                 let newest = lineage::follow(&stream.receive_bytes(lineage::BYTES_MAX).await?, hub);

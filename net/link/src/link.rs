@@ -2,13 +2,14 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use quinn::{Connection, ConnectionError, RecvStream, SendStream, Side, VarInt};
 use rustls::pki_types::CertificateDer;
 use serde::{Deserialize, Serialize};
 use swarm_model::public_key::PublicKey;
+use swarm_net::tunnel::{Switch, Voucher};
 use tokio::io::AsyncReadExt;
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
@@ -71,18 +72,22 @@ pub struct Link {
     connection: Connection,
     /// By kind: the streams that the peer may still open.
     room: Arc<[Arc<Semaphore>; Kind::ALL.len()]>,
+    switch: Arc<Switch>,
+    /// Keeps the tunnel of an admitted site open.
+    voucher: Arc<OnceLock<Option<Voucher>>>,
 }
 
 impl Link {
-    pub(crate) fn new(connection: Connection) -> Self {
+    pub(crate) fn new(connection: Connection, switch: Arc<Switch>) -> Self {
         let room = Arc::new(
             Kind::ALL.map(|it| Arc::new(Semaphore::new(it.streams_max(connection.side())))),
         );
-        Self { connection, room }
+        Self { connection, room, switch, voucher: Arc::default() }
     }
 
     /// Lifts the limits for strangers. Only the window of each stream remains, so a stalled one blocks no other.
     pub fn admit(&self) {
+        self.voucher.get_or_init(|| self.switch.vouch(self.connection.remote_address()));
         self.connection.set_receive_window(VarInt::from_u32(u32::MAX));
         self.connection.set_max_concurrent_bi_streams(SPARE_STREAMS.into());
     }
@@ -143,7 +148,7 @@ impl Link {
 
     /// The peer's current address.
     pub fn address(&self) -> SocketAddr {
-        let address = self.connection.remote_address();
+        let address = self.switch.origin(self.connection.remote_address());
         SocketAddr::new(address.ip().to_canonical(), address.port())
     }
 
@@ -175,7 +180,7 @@ impl Incoming {
     pub async fn identify(mut self) -> io::Result<(Kind, Stream)> {
         let number = usize::from(timeout(PATIENCE, self.reader.read_u8()).await??);
         let kind = *Kind::ALL.get(number).ok_or_else(|| invalid("unknown kind of stream"))?;
-        let Link { connection, room } = &self.link;
+        let Link { connection, room, .. } = &self.link;
         let permit = room[number].clone().try_acquire_owned().map_err(io::Error::other)?;
         let used = Kind::ALL
             .iter()

@@ -58,6 +58,14 @@ impl Connector {
         Ok(connector)
     }
 
+    /// The outer TLS of a tunnel to `host`. It trusts any server, so that an inspecting proxy can take part.
+    pub(crate) async fn outer(host: &str, stream: Box<dyn Duplex>) -> io::Result<Box<dyn Duplex>> {
+        let Self(mut config) = Self::for_probes().map_err(io::Error::other)?;
+        Arc::make_mut(&mut config).enable_sni = true;
+        let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+        Ok(Box::new(TlsConnector::from(config).connect(name, stream).await?))
+    }
+
     fn trusting(builder: ConfigBuilder<ClientConfig, WantsVerifier>) -> Self {
         let any = Arc::new(AnyKey(
             builder.crypto_provider().signature_verification_algorithms,

@@ -11,6 +11,7 @@ mod tests;
 
 pub use certificates::{Authority, KeyAndCertificate, SERVER_NAME, public_key};
 pub use client::{Connector, is_untrusted};
+pub(crate) use server::outer_acceptor;
 pub use server::{Accepted, Acceptor};
 
 /// A stream of bytes in both directions.

@@ -94,6 +94,17 @@ impl Acceptor {
     }
 }
 
+/// The outer TLS of tunnels, with a certificate that proves nothing. Some proxies speak only TLS 1.2.
+pub(crate) fn outer_acceptor() -> Result<tokio_rustls::TlsAcceptor, Error> {
+    let (chain, key) = KeyAndCertificate::for_server("swarm", vec!["swarm".to_owned()])?.chain()?;
+    let builder =
+        ServerConfig::builder_with_provider(rustls::crypto::ring::default_provider().into());
+    let builder = builder.with_safe_default_protocol_versions().map_err(invalid)?;
+    let mut config = builder.with_no_client_auth().with_single_cert(chain, key).map_err(invalid)?;
+    config.send_tls13_tickets = 0;
+    Ok(Arc::new(config).into())
+}
+
 /// Whether the client offers a reserved cipher suite (RFC 8701), as Chromium and Safari do.
 fn is_browser(hello: &rustls::server::ClientHello<'_>) -> bool {
     hello.cipher_suites().iter().any(|it| u16::from(*it) & 0x0f0f == 0x0a0a)

@@ -8,19 +8,20 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::future::select_ok;
+use futures::FutureExt as _;
+use futures::future::pending;
 use quinn::{Connection, ConnectionError, SendDatagramError};
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::hello::Hello;
 use super::link::{Link, Phase, Step};
 use super::shared::Shared;
-use super::{codes, epochs, limits};
-use crate::address_book::NodeAddresses;
+use super::{codes, epochs, limits, relay};
 use crate::ca::server_name;
 use crate::frame;
 use crate::rpc::Lane;
 use crate::transport::{CallError, Membership};
+use crate::tunnel::switch::Way;
 
 impl Link {
     /// Returns the connection. If there is no connection, waits until any back-off has ended and a dial has
@@ -80,14 +81,16 @@ impl Link {
     ///
     /// # Errors
     /// When a dial is pointless: no address, the node was removed, or the mesh is closing.
-    fn start(self: &Arc<Self>, shared: &Arc<Shared>) -> Result<(), CallError> {
+    pub(super) fn start(self: &Arc<Self>, shared: &Arc<Shared>) -> Result<(), CallError> {
         if shared.closing.is_cancelled() {
             return Err(CallError::Closed);
         }
         if self.removed(shared) {
             return Err(CallError::PeerRemoved { node: self.node });
         }
-        if shared.addresses.of(self.node).is_none() {
+        if shared.addresses.of(self.node).is_none()
+            && shared.inbound.round_trip(self.node).is_none()
+        {
             return Err(CallError::UnknownAddress { node: self.node });
         }
         let started = self.state.send_if_modified(|state| {
@@ -109,28 +112,24 @@ impl Link {
     /// Dials, then watches the connection until it is lost or replaced.
     async fn run(self: Arc<Self>, shared: Arc<Shared>) {
         let dialed = loop {
-            let deadline = limits::DIAL_DEADLINE + shared.allowance(self.node);
             tokio::select! {
                 biased;
-                () = shared.closing.cancelled() => return self.down(CallError::Closed),
+                () = shared.closing.cancelled() => return self.down(CallError::Closed, false),
                 () = self.again.notified() => {
                     self.state.send_modify(|state| {
                         state.phase = Phase::Dialing { since: Instant::now() };
                     });
                 }
-                dialed = timeout(deadline, self.dial(&shared)) => {
-                    break dialed
-                }
+                dialed = self.dial(&shared, Way::Relay) => break dialed,
             }
         };
         let mut connection = match dialed {
-            Ok(Ok(connection)) if self.removed(&shared) => {
+            Ok(connection) if self.removed(&shared) => {
                 connection.close(codes::REMOVED, &epochs::removal(&shared));
-                return self.down(CallError::PeerRemoved { node: self.node });
+                return self.down(CallError::PeerRemoved { node: self.node }, false);
             }
-            Ok(Ok(connection)) => connection,
-            Ok(Err(fault)) => return self.down(fault),
-            Err(_elapsed) => return self.down(self.unreachable("no answer to the handshake")),
+            Ok(connection) => connection,
+            Err(fault) => return self.down(fault, shared.is_metered(self.node)),
         };
         self.state.send_modify(|state| {
             state.phase = Phase::Live(connection.clone());
@@ -148,7 +147,7 @@ impl Link {
     }
 
     /// Waits until the link no longer holds `connection`. Returns the successor if this task has dialed one.
-    async fn monitor(&self, shared: &Shared, connection: &Connection) -> Option<Connection> {
+    async fn monitor(&self, shared: &Arc<Shared>, connection: &Connection) -> Option<Connection> {
         let mut changes = self.state.subscribe();
         let replaced = changes.wait_for(|state| !state.holds(connection));
         tokio::select! {
@@ -159,6 +158,13 @@ impl Link {
                 None
             }
             _ = replaced => None,
+            () = self.attend(shared, connection) => {
+                self.lost(connection);
+                None
+            }
+            better = self.better(shared, connection) => {
+                self.replace(connection, &better).then_some(better)
+            }
             successor = self.successor(shared, connection) => {
                 self.replace(connection, &successor).then_some(successor)
             }
@@ -171,52 +177,69 @@ impl Link {
     ///   translation (NAT): the peer announces nothing, and QUIC only follows the address of the dialing side.
     /// - The peer has made a new connection meanwhile, as after a restart. It would reset `connection` at the next
     ///   packet, but after a long silence, QUIC may wait for half a minute before it sends one.
+    /// - The peer has a name or a TCP port, or a relay reaches it.
     ///
     /// `connection` stays in use during the dial: it may still deliver datagrams on a lossy or one-way link.
-    async fn successor(&self, shared: &Shared, connection: &Connection) -> Connection {
+    async fn successor(&self, shared: &Arc<Shared>, connection: &Connection) -> Connection {
         loop {
             self.overdue.notified().await;
             let addr = connection.remote_address();
             let has_moved = shared.inbound.sources(self.node).iter().any(|source| *source != addr);
             let received = connection.stats().udp_rx.bytes;
             let is_back = self.unanswered().received_at_visit.take() == Some(received);
-            if !has_moved && !is_back {
+            let has_detour = || {
+                !shared.directory.hosts(self.node, Some(addr)).is_empty()
+                    || self.lane != Lane::Relay && relay::try_find(shared, self.node).is_some()
+            };
+            if !has_moved && !is_back && !has_detour() {
                 continue;
             }
             tracing::debug!(peer = %self.node, %addr, "connection silent: dialing again");
-            let deadline = limits::DIAL_DEADLINE + shared.allowance(self.node);
-            if let Ok(Ok(successor)) = timeout(deadline, self.dial(shared)).await {
+            if let Ok(successor) = self.dial(shared, Way::Relay).await {
                 return successor;
             }
             sleep(limits::BACK_OFF.1).await;
         }
     }
 
-    /// Dials the node's announced address, and shortly afterwards the source addresses of the node's packets. The
-    /// addresses differ if the node has moved or is behind a router, or if the announcement came from an earlier
-    /// process of the node.
-    async fn dial(&self, shared: &Shared) -> Result<Connection, CallError> {
-        let unknown = CallError::UnknownAddress { node: self.node };
-        let NodeAddresses { first, other } = shared.addresses.of(self.node).ok_or(unknown)?;
-        let mut others = shared.inbound.sources(self.node);
-        others.extend(other);
-        others.remove(&first);
-        let dials = std::iter::once(first).chain(others).map(|addr| {
-            Box::pin(async move {
-                if addr != first {
-                    sleep(limits::HEAD_START).await;
+    /// Does the work of a live connection. Returns if a metered connection is no longer used.
+    async fn attend(&self, shared: &Shared, connection: &Connection) {
+        let contact = async {
+            let mut stream = connection.accept_uni().await.ok()?;
+            let bytes = stream.read_to_end(limits::CONTACT_SIZE).await.ok()?;
+            frame::decode(&bytes).ok().map(|it| shared.directory.learn(self.node, it))
+        };
+        let work = async {
+            match self.lane {
+                Lane::Relay => relay::pump(&self.envelopes, connection).await,
+                Lane::Rpc | Lane::Raft | Lane::Proxy if shared.is_metered(self.node) => {
+                    let used = |it: quinn::ConnectionStats| it.frame_tx.stream + it.frame_rx.stream;
+                    let mut before = None;
+                    while before.replace(used(connection.stats())) != before {
+                        sleep(limits::METERED_UNUSED).await;
+                    }
                 }
-                self.dial_at(shared, addr).await
-            })
-        });
-        let (connection, _slower) = select_ok(dials).await?;
-        Ok(connection)
+                _ => pending().await,
+            }
+        };
+        tokio::select! {
+            () = work => {}
+            () = contact.then(|_| pending()) => {}
+        }
     }
 
-    async fn dial_at(&self, shared: &Shared, addr: SocketAddr) -> Result<Connection, CallError> {
+    pub(super) async fn dial_at(
+        &self,
+        shared: &Arc<Shared>,
+        addr: SocketAddr,
+    ) -> Result<Connection, CallError> {
+        let mut config = shared.dial_config(self.lane);
+        if shared.is_metered(self.node) {
+            config.transport_config(limits::dialing(self.lane, true));
+        }
         let dialed = shared
             .endpoint
-            .connect_with(shared.dial_config(self.lane), addr, &server_name(self.node))
+            .connect_with(config, addr, &server_name(self.node))
             .map_err(|error| self.unreachable(&error.to_string()))?
             .await;
         if dialed.as_ref().is_err_and(codes::found_expired) {
@@ -240,7 +263,10 @@ impl Link {
         epochs::compare(shared, self.node, &connection, epoch)
             .map_err(|reason| self.unreachable(&reason))?;
         tracing::debug!(peer = %self.node, lane = ?self.lane, %addr, %observed, "connected");
-        shared.addresses.answered(self.node, addr);
+        if Way::of(addr) == Way::Udp {
+            shared.addresses.answered(self.node, addr);
+        }
+        relay::observed_at(shared, observed);
         shared.members.accepted_by(self.node);
         Ok(connection)
     }

@@ -18,6 +18,7 @@ use tokio::time::sleep;
 use super::beacon::{Beacon, BeaconSocket};
 use crate::Error;
 use crate::ca::NodeKey;
+use crate::tunnel::Switch;
 
 /// Interval between checks of whether the port is free.
 const LOOK: Duration = Duration::from_millis(1);
@@ -36,7 +37,7 @@ pub(crate) fn bind(
     addr: SocketAddr,
     key: &NodeKey,
     accept: quinn::ServerConfig,
-) -> Result<(Endpoint, Port, Beacons), Error> {
+) -> Result<(Endpoint, Port, Beacons, Arc<Switch>), Error> {
     let socket = UdpSocket::bind(addr).map_err(|source| match source.kind() {
         ErrorKind::AddrInUse => Error::PortInUse { addr },
         ErrorKind::AddrNotAvailable => Error::AddressUnavailable { addr },
@@ -53,19 +54,21 @@ pub(crate) fn bind(
     let socket = runtime.wrap_udp_socket(socket).map_err(failed)?;
     let port = Arc::downgrade(&socket);
     let (socket, beacons) = BeaconSocket::new(socket);
-    let endpoint =
-        Endpoint::new_with_abstract_socket(config, Some(accept), Arc::new(socket), runtime);
-    Ok((endpoint.map_err(failed)?, port, beacons))
+    let (switch, socket) = Switch::around(Arc::new(socket), &key.derive("virtual addresses"));
+    let endpoint = Endpoint::new_with_abstract_socket(config, Some(accept), socket, runtime);
+    Ok((endpoint.map_err(failed)?, port, beacons, switch))
 }
 
 /// Opens a port at `addr` that only dials.
 ///
 /// # Errors
 /// When the port is not available.
-pub(crate) fn for_dialing(addr: SocketAddr) -> io::Result<Endpoint> {
+pub(crate) fn for_dialing(addr: SocketAddr) -> io::Result<(Endpoint, Arc<Switch>)> {
     let mut config = EndpointConfig::default();
     keep_quic_bit(&mut config);
-    Endpoint::new(config, None, UdpSocket::bind(addr)?, Arc::new(TokioRuntime))
+    let socket = TokioRuntime.wrap_udp_socket(UdpSocket::bind(addr)?)?;
+    let (switch, socket) = Switch::around(socket, &rand::random());
+    Ok((Endpoint::new_with_abstract_socket(config, None, socket, Arc::new(TokioRuntime))?, switch))
 }
 
 /// By default, quinn lets peers clear the "QUIC bit" in half of their packets (RFC 9287). Firewalls that only pass

@@ -15,6 +15,7 @@ use swarm_model::id::NodeId;
 use super::budget::Budget;
 use super::{codes, limits};
 use crate::rpc::Lane;
+use crate::tunnel::switch::Way;
 
 #[derive(Default)]
 pub(crate) struct Inbound {
@@ -56,11 +57,14 @@ impl Inbound {
         }
     }
 
-    /// The source addresses of the node's connections.
+    /// The source addresses of the node's connections, except those through relays.
     pub(crate) fn sources(&self, node: NodeId) -> BTreeSet<SocketAddr> {
         let by_node = self.lock();
         let connections = by_node.get(&node).into_iter().flat_map(|guest| &guest.connections);
-        connections.map(Connection::remote_address).collect()
+        connections
+            .map(Connection::remote_address)
+            .filter(|it| Way::of(*it) != Way::Relay)
+            .collect()
     }
 
     /// The shortest round trip of the node's connections.

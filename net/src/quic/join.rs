@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt as _;
 use futures::stream::{FuturesUnordered, StreamExt};
 use quinn::Connection;
 use rustls::RootCertStore;
@@ -22,15 +23,42 @@ use super::hello::Hello;
 use super::manager_check::{ManagerCheck, Trusted};
 use super::shared::Shared;
 use super::tls::{self, WallClock};
-use super::{codes, endpoint, limits};
+use super::{codes, endpoint, expiry, limits};
 use crate::Error;
 use crate::address_book::NodeAddresses;
 use crate::frame;
 use crate::rpc::{Lane, Method, Refusal};
 use crate::transport::CallError;
+use crate::tunnel::switch::Way;
+use crate::tunnel::{Host, Internet, Service, Tunnel, fall_back};
 
 /// The server name for TLS. It is a fixed name, because a joining node does not know its peer's id yet.
 const NAME: &str = "join.swarm";
+
+/// Stands for a manager whose name only a proxy can resolve.
+const UNRESOLVED: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
+
+/// The managers that are tried over TCP if UDP gets no answer.
+#[derive(Debug, Clone)]
+pub struct Fallback {
+    /// Makes the connections.
+    pub internet: Arc<dyn Internet>,
+    /// The managers.
+    pub hosts: Vec<Host>,
+}
+
+/// A manager's response, and the way on which it came.
+#[derive(Debug)]
+pub struct Answered {
+    /// The response.
+    pub body: Bytes,
+    /// The manager.
+    pub node: Option<NodeId>,
+    /// The UDP address that was tried.
+    pub addr: SocketAddr,
+    /// The TCP port that has answered instead.
+    pub tcp: Option<Host>,
+}
 
 /// Sends `body` to the first address in `addrs` that responds as a manager of the cluster, and returns the
 /// response. `ca_digest` is the SHA-256 of the cluster's CA.
@@ -47,7 +75,23 @@ pub async fn join_call(
     deadline: Duration,
     clock: Arc<dyn Clock>,
 ) -> Result<Bytes, Error> {
-    ask_each(addrs, &Trusted::Token(ca_digest), Method::Join, body, deadline, clock).await
+    Ok(join_anywhere(addrs, None, ca_digest, body, deadline, clock).await?.body)
+}
+
+/// Like [`join_call`], with TCP as a fallback. `addrs` may then be empty.
+///
+/// # Errors
+/// The same as for [`join_call`].
+pub async fn join_anywhere(
+    addrs: &[SocketAddr],
+    fallback: Option<&Fallback>,
+    ca_digest: [u8; 32],
+    body: Bytes,
+    deadline: Duration,
+    clock: Arc<dyn Clock>,
+) -> Result<Answered, Error> {
+    let addrs = if addrs.is_empty() && fallback.is_some() { &[UNRESOLVED] } else { addrs };
+    ask_each(addrs, fallback, &Trusted::Token(ca_digest), Method::Join, body, deadline, clock).await
 }
 
 /// Like [`join_call`], but trusts the managers of any cluster that has ever used one of the CAs in `known` (DER),
@@ -66,7 +110,7 @@ pub async fn probe_call(
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(known.iter().map(|ca| CertificateDer::from(&ca[..])));
     let trusted = Trusted::Successors(Arc::new(roots));
-    ask_each(addrs, &trusted, Method::Join, body, deadline, clock).await
+    Ok(ask_each(addrs, None, &trusted, Method::Join, body, deadline, clock).await?.body)
 }
 
 /// Calls the manager `to`, and no other node, at each of its known addresses.
@@ -81,16 +125,27 @@ pub(super) async fn ask_member(
     let NodeAddresses { first, other } = shared.addresses.of(to).ok_or_else(unknown)?;
     let roots = shared.roots();
     let trusted = Trusted::Member { node: to, roots, members: shared.members.clone() };
-    let ask = |addr| {
+    let (names, ports): (Vec<_>, Vec<_>) =
+        shared.directory.hosts(to, Some(first)).into_iter().partition(|it| it.0 == Way::Udp);
+    let hosts = ports.into_iter().map(|it| it.1).collect();
+    let fallback =
+        shared.directory.reach.get().map(|it| Fallback { internet: it.internet.clone(), hosts });
+    let ask = |addrs: Vec<SocketAddr>, has_tcp: bool| {
         let (trusted, body, clock) = (&trusted, body.clone(), shared.clock.0.clone());
-        async move { ask_each(&[addr], trusted, method, body, deadline, clock).await }
+        let fallback = fallback.as_ref().filter(|_| has_tcp);
+        async move { ask_each(&addrs, fallback, trusted, method, body, deadline, clock).await }
+            .boxed()
     };
-    let mut calls: FuturesUnordered<_> =
-        [Some(first), other].into_iter().flatten().map(ask).collect();
+    let mut calls = FuturesUnordered::from_iter([ask(vec![first], true)]);
+    calls.extend(other.map(|it| ask(vec![it], false)));
+    for (way, host) in names {
+        let found = shared.directory.addresses((to, way, host), &shared.switch, &shared.tasks);
+        calls.push(found.then(move |found| ask(found.unwrap_or_default(), false)).boxed());
+    }
     let mut last = unknown();
     while let Some(answer) = calls.next().await {
         match answer {
-            Ok(_) | Err(Error::Refused(_)) => return answer,
+            Ok(_) | Err(Error::Refused(_)) => return answer.map(|it| it.body),
             Err(error) => last = error,
         }
     }
@@ -100,12 +155,13 @@ pub(super) async fn ask_member(
 /// The same as [`join_call`], for any method of the join lane.
 async fn ask_each(
     addrs: &[SocketAddr],
+    fallback: Option<&Fallback>,
     trusted: &Trusted,
     method: Method,
     body: Bytes,
     deadline: Duration,
     clock: Arc<dyn Clock>,
-) -> Result<Bytes, Error> {
+) -> Result<Answered, Error> {
     let deadline = Instant::now() + deadline;
     let mut tried = Vec::new();
     let mut refused = None;
@@ -114,13 +170,14 @@ async fn ask_each(
         let left = u32::try_from(addrs.len() - index).unwrap_or(u32::MAX);
         let now = Instant::now();
         let until = now + deadline.saturating_duration_since(now) / left;
-        match ask(addr, trusted, (method, body.clone()), until, &clock).await {
+        match ask(addr, fallback, trusted, (method, body.clone()), until, &clock).await {
             Ok(answer) => return Ok(answer),
             Err(Attempt::Final(error)) => return Err(error),
+            Err(Attempt::Next(reason)) if addr == UNRESOLVED => tried.push(reason),
             Err(Attempt::Next(reason)) => tried.push(format!("{addr}: {reason}")),
             // The refusal names the leader. Return it at once, so that the caller asks the leader next instead of
             // asking this manager again.
-            Err(Attempt::Refused(refusal)) if !refusal.detail.is_empty() => {
+            Err(Attempt::Refused(refusal)) if !refusal.detail.is_empty() || addr == UNRESOLVED => {
                 return Err(Error::Refused(refusal));
             }
             Err(Attempt::Refused(refusal)) => {
@@ -148,17 +205,43 @@ enum Attempt {
 
 async fn ask(
     addr: SocketAddr,
+    fallback: Option<&Fallback>,
     trusted: &Trusted,
     (method, body): (Method, Bytes),
     until: Instant,
     clock: &Arc<dyn Clock>,
-) -> Result<Bytes, Attempt> {
-    let connection = connect(addr, trusted, until, clock).await?;
+) -> Result<Answered, Attempt> {
+    let udp = async {
+        if addr == UNRESOLVED {
+            return Err("no manager address can be resolved".to_owned());
+        }
+        match connect(addr, None, trusted, until, clock).await {
+            Err(Attempt::Next(reason)) => Err(reason),
+            decided => Ok((decided, None)),
+        }
+    };
+    let tcp = |host: Host| {
+        let tunnel = fallback.map(|it| (it.internet.clone(), host.clone()));
+        let dialing = connect(UNRESOLVED, tunnel, trusted, until, clock);
+        let judge = move |dialed| match dialed {
+            Err(Attempt::Next(reason)) => Err(reason),
+            // The port is a guess, so another cluster there does not end the search.
+            Err(Attempt::Final(error)) => {
+                Err(error.to_string().replace(&UNRESOLVED.to_string(), &host.name))
+            }
+            decided => Ok((decided, Some(host))),
+        };
+        dialing.map(judge).boxed()
+    };
+    let hosts = fallback.map_or(&[][..], |it| &it.hosts);
+    let (connection, tcp) = fall_back(udp.boxed(), hosts, &tcp).await.map_err(Attempt::Next)?;
+    let connection = connection?;
+    let node = expiry::certificate(&connection).map(|it| it.1.node_id);
     let asking = attempt(&connection, method, body, until);
     let result = timeout_at(until, asking).await;
     connection.close(codes::DONE, b"");
     match result {
-        Ok(Ok((answer, _stream))) => Ok(answer),
+        Ok(Ok((body, _stream))) => Ok(Answered { body, node, addr, tcp }),
         Ok(Err(Fault::Call(CallError::Refused(refusal)))) => Err(if refusal.code.is_temporary() {
             Attempt::Refused(refusal)
         } else {
@@ -174,6 +257,7 @@ async fn ask(
 
 async fn connect(
     addr: SocketAddr,
+    tunnel: Option<(Arc<dyn Internet>, Host)>,
     trusted: &Trusted,
     until: Instant,
     clock: &Arc<dyn Clock>,
@@ -192,8 +276,16 @@ async fn connect(
         SocketAddr::V4(_) => SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)),
         SocketAddr::V6(_) => SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0)),
     };
-    let endpoint = endpoint::for_dialing(own)
+    let (endpoint, switch) = endpoint::for_dialing(own)
         .map_err(|source| Attempt::Final(Error::Bind { addr: own, source }))?;
+    let addr = match tunnel {
+        Some((internet, host)) => {
+            let opening = timeout_at(until, Tunnel::open(&switch, internet, host, Service::Mesh));
+            let opened = opening.await.map_err(|_late| Attempt::Next("no answer".to_owned()))?;
+            opened.map_err(|error| Attempt::Next(error.to_string()))?.start()
+        }
+        None => addr,
+    };
     let connecting = endpoint
         .connect_with(config, addr, NAME)
         .map_err(|error| Attempt::Next(error.to_string()))?;

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quinn::{IdleTimeout, TransportConfig, VarInt};
+use quinn::{IdleTimeout, MtuDiscoveryConfig, TransportConfig, VarInt};
 
 use crate::allowance;
 use crate::rpc::Lane;
@@ -39,6 +39,10 @@ const DATAGRAM_BUFFER: usize = 128 << 10;
 const UNASKED_DATAGRAMS: usize = 2 << 10;
 /// Bytes of unsent datagrams on one connection; the oldest are dropped.
 const UNSENT_DATAGRAMS: usize = 256 << 10;
+/// The same limit on the relay lane, where datagrams wait in a fair queue instead.
+const UNSENT_ENVELOPES: usize = 8 << 10;
+/// Size limit of the contact that may follow a hello.
+pub(crate) const CONTACT_SIZE: usize = 512;
 /// Maximum number of datagrams that are queued while a connection is being dialed. The oldest datagrams are
 /// dropped.
 pub(crate) const WAITING_DATAGRAMS: usize = 16;
@@ -64,6 +68,14 @@ pub(crate) const CONNECTIONS_PER_MEMBER: usize = 16;
 pub(crate) const DIAL_DEADLINE: Duration = Duration::from_secs(3);
 /// Delay between dialing a node's first address and dialing its other addresses.
 pub(crate) const HEAD_START: Duration = Duration::from_millis(100);
+/// A dial without an answer searches for a relay after this time.
+pub(crate) const RELAY_HEAD_START: Duration = Duration::from_millis(250);
+/// With a metered end: the maximum wait after a failed dial, and the silence before a keep-alive.
+pub(crate) const METERED_PAUSE: Duration = Duration::from_secs(30);
+/// With a metered end, a connection without calls for this time ends with its last stream.
+pub(crate) const METERED_UNUSED: Duration = Duration::from_secs(120);
+/// The pause between searches for a larger MTU on accepted connections, whose peer may be metered.
+const MTU_SEARCH: Duration = Duration::from_secs(6 * 3600);
 /// The age at which a pending dial is stale. A stale dial restarts when its peer shows that it is alive, for
 /// example by connecting to this node.
 pub(crate) const STALE_DIAL: Duration = Duration::from_millis(250);
@@ -111,7 +123,7 @@ const fn silence(lane: Lane) -> (Duration, Option<Duration>) {
         }
         // Each probe goes to a random peer, so probes of the same peer can be far apart. The long timeout keeps
         // the connection open until the next probe.
-        Lane::Gossip => (Duration::from_secs(90), None),
+        Lane::Gossip | Lane::Relay => (Duration::from_secs(90), None),
         // The timeout is long because this lane is often idle. For example, a node sends nothing while it waits
         // for a slow registry.
         Lane::Bulk => (Duration::from_secs(60), None),
@@ -122,6 +134,14 @@ const fn silence(lane: Lane) -> (Duration, Option<Duration>) {
 /// that a peer at a new address can still refute the suspicion.
 pub(crate) fn acknowledgement_deadline(round_trip: Duration) -> Duration {
     Duration::from_millis(500) + round_trip * 3
+}
+
+/// The first and the longest pause between attempts to leave a relay or TCP, and the factor between two pauses.
+pub(crate) const fn probe_pauses(is_metered: bool) -> (Duration, Duration, u32) {
+    match is_metered {
+        true => (Duration::from_secs(600), Duration::from_secs(6 * 3600), 6),
+        false => (Duration::from_secs(2), Duration::from_secs(300), 2),
+    }
 }
 
 /// Time limit for a message of `length` bytes, from its first byte.
@@ -136,7 +156,7 @@ pub(crate) const fn streams(lane: Lane) -> u32 {
         Lane::Rpc => RPC_STREAMS,
         Lane::Proxy => PROXY_STREAMS,
         Lane::Raft | Lane::Gossip | Lane::Bulk => MEMBER_STREAMS,
-        Lane::Overlay => 0,
+        Lane::Overlay | Lane::Relay => 0,
     }
 }
 
@@ -161,7 +181,10 @@ fn common(silence: Duration) -> TransportConfig {
 pub(crate) fn accepting() -> Arc<TransportConfig> {
     // The smaller of the two sides' idle timeouts applies, so the dialing side sets the timeout for each lane.
     let mut config = common(silence(Lane::Gossip).0);
+    let mut search = MtuDiscoveryConfig::default();
+    search.interval(MTU_SEARCH);
     config
+        .mtu_discovery_config(Some(search))
         .receive_window(VarInt::from_u32(STREAM_WINDOW))
         .max_concurrent_bidi_streams(VarInt::from_u32(STRANGER_STREAMS))
         .max_concurrent_uni_streams(VarInt::from_u32(0))
@@ -169,21 +192,31 @@ pub(crate) fn accepting() -> Arc<TransportConfig> {
     Arc::new(config)
 }
 
-/// The configuration for connections that this node opens on `lane`. The only unrequested message that the peer
-/// may send is a hello.
-pub(crate) fn dialing(lane: Lane) -> Arc<TransportConfig> {
-    let (silence, keep_alive) = silence(lane);
+/// The configuration for connections that this node opens on `lane`. The only unrequested messages that the peer
+/// may send are its hello and its contact.
+pub(crate) fn dialing(lane: Lane, is_metered: bool) -> Arc<TransportConfig> {
+    let (silence, keep_alive) = match is_metered {
+        true => (silence(Lane::Gossip).0, silence(lane).1.and(Some(METERED_PAUSE))),
+        false => silence(lane),
+    };
     let mut config = common(silence);
+    if is_metered {
+        config.mtu_discovery_config(None);
+    }
     // Apart from the hello, the peer can send only on streams that this node has opened.
     let window = if lane == Lane::Proxy { window_for(PROXY_STREAMS) } else { CONNECTION_WINDOW };
     config
         .receive_window(VarInt::from_u32(window))
         .max_concurrent_bidi_streams(VarInt::from_u32(0))
-        .max_concurrent_uni_streams(VarInt::from_u32(1))
+        .max_concurrent_uni_streams(VarInt::from_u32(2))
         // No datagrams are expected here, because the peer sends its datagrams on its own connection. The buffer
         // is still enabled, because `None` would also disable sending.
         .datagram_receive_buffer_size(Some(UNASKED_DATAGRAMS))
-        .datagram_send_buffer_size(UNSENT_DATAGRAMS)
+        .datagram_send_buffer_size(if lane == Lane::Relay {
+            UNSENT_ENVELOPES
+        } else {
+            UNSENT_DATAGRAMS
+        })
         .keep_alive_interval(keep_alive);
     Arc::new(config)
 }

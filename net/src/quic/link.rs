@@ -16,6 +16,7 @@ use super::unanswered::Unanswered;
 use super::{codes, limits};
 use crate::rpc::Lane;
 use crate::transport::CallError;
+use crate::tunnel::queue::FairQueue;
 
 pub(crate) struct Link {
     pub(super) node: NodeId,
@@ -25,6 +26,10 @@ pub(crate) struct Link {
     pub(super) again: Notify,
     /// Notified when a datagram is sent while the acknowledgement of an earlier datagram is overdue.
     pub(super) overdue: Notify,
+    /// Notified when the peer has opened a connection of its own.
+    pub(super) visited: Notify,
+    /// On the relay lane: what waits to be sent.
+    pub(super) envelopes: FairQueue,
     unanswered: Mutex<Unanswered>,
     /// Datagrams for the connection that is being dialed.
     waiting: Mutex<VecDeque<Bytes>>,
@@ -71,6 +76,8 @@ impl Link {
             state,
             again: Notify::new(),
             overdue: Notify::new(),
+            visited: Notify::new(),
+            envelopes: FairQueue::default(),
             unanswered: Mutex::default(),
             waiting: Mutex::default(),
         }
@@ -111,11 +118,13 @@ impl Link {
     }
 
     /// Ends a failed dial.
-    pub(super) fn down(&self, fault: CallError) {
+    pub(super) fn down(&self, fault: CallError, is_metered: bool) {
         tracing::debug!(peer = %self.node, lane = ?self.lane, error = %fault, "dial failed");
         self.queue().clear();
+        self.envelopes.clear();
         self.state.send_modify(|state| {
             let (first, longest) = limits::BACK_OFF;
+            let longest = if is_metered { limits::METERED_PAUSE } else { longest };
             let wait = first.saturating_mul(1 << state.failures.min(10)).min(longest);
             state.failures = state.failures.saturating_add(1);
             state.phase = Phase::Down { retry_at: Instant::now() + wait, fault: Some(fault) };
@@ -134,8 +143,8 @@ impl Link {
         }
     }
 
-    /// Replaces the connection `old` with `new`, and closes `old`. Returns false and changes nothing if the link
-    /// no longer holds `old`.
+    /// Replaces the connection `old` with `new`, and closes `old` unless users' streams may be on it. Returns
+    /// false and changes nothing if the link no longer holds `old`.
     pub(super) fn replace(&self, old: &Connection, new: &Connection) -> bool {
         let replaced = self.state.send_if_modified(|state| {
             let held = state.holds(old);
@@ -144,7 +153,7 @@ impl Link {
             }
             held
         });
-        if replaced {
+        if replaced && !matches!(self.lane, Lane::Rpc | Lane::Bulk | Lane::Proxy) {
             old.close(codes::DONE, b"moved");
         }
         replaced
@@ -166,6 +175,7 @@ impl Link {
     pub(crate) fn seen(&self, patience: Duration) {
         let received = self.live().map(|connection| connection.stats().udp_rx.bytes);
         self.unanswered().received_at_visit = received;
+        self.visited.notify_one();
         self.hurry(patience);
     }
 

@@ -9,8 +9,10 @@ mod beacon_reply;
 mod budget;
 mod client;
 mod codes;
+mod contacts;
 mod dial;
 mod endpoint;
+mod envelope;
 mod epochs;
 mod expiry;
 mod framed;
@@ -21,6 +23,8 @@ mod limits;
 mod link;
 mod manager_check;
 mod pool;
+mod relay;
+mod route;
 mod serve;
 mod server;
 mod shared;
@@ -29,10 +33,13 @@ mod tests;
 mod tls;
 mod trust;
 mod unanswered;
+mod ways;
 mod window;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::net::SocketAddr;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
@@ -41,6 +48,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use swarm_model::clock::Clock;
 use swarm_model::id::NodeId;
+use tokio::sync::watch;
 
 use self::client::Call;
 use self::inbound::Inbound;
@@ -52,11 +60,14 @@ use crate::address_book::AddressBook;
 use crate::ca::Identity;
 use crate::rpc::{Lane, Method};
 use crate::task::TaskGroup;
-use crate::transport::{CallError, Handler, Members, Membership, MessageStream, Transport};
+use crate::transport::{CallError, Handler, Members, Membership, MessageStream, Path, Transport};
+use crate::tunnel::switch::Way;
+use crate::tunnel::{Internet, Service, TcpPort};
 
+pub use contacts::{Contact, Contacts, Reach};
 pub(crate) use framed::{FrameReader, FrameWriter};
 pub(crate) use hello::{Hello, read_closing_message};
-pub use join::{join_call, probe_call};
+pub use join::{Answered, Fallback, join_anywhere, join_call, probe_call};
 
 /// Configuration of a mesh.
 pub struct MeshConfig {
@@ -89,7 +100,7 @@ impl Mesh {
         let MeshConfig { listen, identity, members, handler, tasks, clock } = config;
         let clock = WallClock(clock);
         let credentials = Credentials::new(&identity, &clock, &members)?;
-        let (endpoint, port, beacons) =
+        let (endpoint, port, beacons, switch) =
             endpoint::bind(listen, identity.key(), credentials.accept.clone())?;
         let shared = Arc::new(Shared {
             me: identity.node_id(),
@@ -105,11 +116,25 @@ impl Mesh {
             addresses: AddressBook::default(),
             pool: Pool::default(),
             inbound: Inbound::default(),
+            switch,
+            directory: Default::default(),
+            routes: Default::default(),
+            metered: Default::default(),
+            is_behind_nat: Default::default(),
         });
         shared.tasks.spawn("mesh", server::run(shared.clone()));
         shared.tasks.spawn("certificate expiry", expiry::run(shared.clone()));
         shared.tasks.spawn("beacons", beacon_reply::run(shared.clone(), beacons));
         Ok(Self { shared })
+    }
+
+    /// Lets the mesh use names and TCP, once. Returns the members' contacts, which begin as `stored`.
+    pub fn set_reach(&self, reach: Reach, stored: Contacts) -> watch::Receiver<Contacts> {
+        let directory = &self.shared.directory;
+        reach.port.attach(Service::Mesh, &self.shared.switch);
+        directory.reach.set(reach).ok();
+        directory.contacts.send_replace(stored);
+        directory.contacts.subscribe()
     }
 
     /// The listening address, with the port that the system chose.
@@ -148,6 +173,13 @@ impl Mesh {
 
     /// Closes all connections, tells the peers, stops accepting, and releases the port.
     pub async fn close(&self) {
+        // Relayed peers can only be told while the connections to the relays are open.
+        let mut relayed = [self.shared.pool.all(), self.shared.inbound.all()].concat();
+        relayed.retain(|it| Way::of(it.remote_address()) == Way::Relay);
+        if !relayed.is_empty() {
+            relayed.into_iter().for_each(|it| it.close(codes::SHUTDOWN, b"the node is stopping"));
+            tokio::time::sleep(limits::HEAD_START).await;
+        }
         self.shared.closing.cancel();
         self.shared.endpoint.close(codes::SHUTDOWN, b"the node is stopping");
         let idle = self.shared.endpoint.wait_idle();
@@ -230,6 +262,7 @@ impl Transport for Mesh {
         self.shared.pool.cut(node, &words);
         self.shared.inbound.cut(node, &words);
         self.shared.addresses.forget(node);
+        self.shared.directory.forget(node);
     }
 
     fn reconnect(&self) {
@@ -261,6 +294,30 @@ impl Transport for Mesh {
 
     fn round_trip(&self, node: NodeId) -> Option<Duration> {
         self.shared.round_trip(node)
+    }
+
+    fn path(&self, node: NodeId) -> Option<Path> {
+        self.shared.path(node)
+    }
+
+    fn set_metered(&self, nodes: BTreeSet<NodeId>) {
+        let Shared { metered, pool, me, .. } = &*self.shared;
+        let mut metered = metered.write().unwrap_or_else(PoisonError::into_inner);
+        let changed = &*metered ^ &nodes;
+        *metered = nodes;
+        drop(metered);
+        for node in changed {
+            if node == *me { pool.reconnect() } else { pool.redial(node) }
+        }
+    }
+
+    fn traffic(&self) -> (u64, u64) {
+        let (received, sent) = &self.shared.switch.traffic;
+        (received.load(Ordering::Relaxed), sent.load(Ordering::Relaxed))
+    }
+
+    fn tunnels(&self) -> Option<(Arc<dyn Internet>, Arc<TcpPort>)> {
+        self.shared.directory.reach.get().map(|it| (it.internet.clone(), it.port.clone()))
     }
 }
 

@@ -12,6 +12,7 @@ use swarm_model::id::NodeId;
 use super::codes;
 use super::link::Link;
 use crate::rpc::Lane;
+use crate::tunnel::switch::Way;
 
 #[derive(Default)]
 pub(crate) struct Pool {
@@ -57,14 +58,30 @@ impl Pool {
 
     /// Called when the address of `node` has changed and the old address no longer answers.
     pub(crate) fn moved(&self, node: NodeId) {
-        self.of(node).for_each(|link| link.reconnect(b"moved"));
+        self.over_udp(node).for_each(|link| link.reconnect(b"moved"));
+    }
+
+    /// The links to `node`, except those that use a relay or TCP, and so do not depend on its address.
+    fn over_udp(&self, node: NodeId) -> impl Iterator<Item = Arc<Link>> {
+        let is_udp = |live: Connection| Way::of(live.remote_address()) == Way::Udp;
+        self.of(node).filter(move |link| link.live().is_none_or(is_udp))
+    }
+
+    /// The addresses of the live connections to `node`.
+    pub(crate) fn addresses(&self, node: NodeId) -> Vec<SocketAddr> {
+        self.of(node).filter_map(|link| Some(link.live()?.remote_address())).collect()
+    }
+
+    /// Closes the connections to `node`, so that they are dialed with other settings.
+    pub(crate) fn redial(&self, node: NodeId) {
+        self.of(node).for_each(|link| link.reconnect(b"new settings"));
     }
 
     /// Closes the connections to `node` that use an address other than `addr`.
     pub(crate) fn keep_only(&self, node: NodeId, addr: SocketAddr) {
         // An IPv6 socket reports IPv4 addresses in their mapped form.
         let plain = |addr: SocketAddr| (addr.ip().to_canonical(), addr.port());
-        for link in self.of(node) {
+        for link in self.over_udp(node) {
             if link.live().is_some_and(|live| plain(live.remote_address()) != plain(addr)) {
                 link.reconnect(b"moved");
             }

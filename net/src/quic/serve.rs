@@ -38,7 +38,8 @@ pub(crate) fn current_peer(
     }
     match admission::admit(&*shared.members, node_id, role, Some(key)) {
         Ok(status) => {
-            let (certified, role, addr) = (role, status.role(), connection.remote_address());
+            let (certified, role, addr) =
+                (role, status.role(), shared.switch.origin(connection.remote_address()));
             Ok((status, Some(Peer { node_id, role, certified, addr, key: Some(key) })))
         }
         Err(refusal) => {
@@ -127,7 +128,7 @@ async fn read(
     // The caller may have lost its rights while it sent the body.
     let caller = match check()? {
         Some(peer) => Caller::Node(peer),
-        None => Caller::Anonymous { addr: connection.remote_address() },
+        None => Caller::Anonymous { addr: shared.switch.origin(connection.remote_address()) },
     };
     Ok(Request { method, head, caller, body })
 }

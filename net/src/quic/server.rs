@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use futures::FutureExt as _;
 use quinn::{Connection, Incoming, VarInt};
 use tokio::sync::Semaphore;
 use tokio::task::coop::consume_budget;
@@ -10,12 +11,13 @@ use tokio::time::timeout;
 
 use super::admit::{Guest, admit};
 use super::budget::Budget;
+use super::envelope::Opener;
 use super::framed::FrameReader;
 use super::hello::Hello;
 use super::serve::{current_peer, serve_stream};
 use super::shared::Shared;
 use super::window::Window;
-use super::{codes, epochs, limits};
+use super::{codes, epochs, limits, relay};
 use crate::frame;
 use crate::rpc::Lane;
 use crate::transport::deliver;
@@ -85,7 +87,8 @@ async fn accept(
     let (lane, guest) = match admit(&shared, &connection) {
         Ok(admitted) => admitted,
         Err(rejection) => {
-            let (peer, reason) = (connection.remote_address(), &rejection.reason);
+            let (peer, reason) =
+                (shared.switch.origin(connection.remote_address()), &rejection.reason);
             tracing::info!(%peer, reason, "connection not admitted");
             return rejection.close(&connection);
         }
@@ -103,6 +106,7 @@ async fn accept(
             }
         }
         Guest::Node { id: node, .. } => {
+            let _voucher = shared.switch.vouch(connection.remote_address());
             let budget = shared.inbound.add(node, lane, connection.clone());
             shared.seen(node, connection.remote_address());
             serve(&shared, &connection, lane, guest, budget).await;
@@ -128,12 +132,24 @@ async fn serve(
         connection.set_max_concurrent_bi_streams(VarInt::from_u32(limits::streams(lane)));
     }
     let epoch = shared.members.epoch();
-    let hello = frame::encode(&Hello { observed: connection.remote_address(), epoch });
+    let hello = frame::encode(&Hello {
+        observed: shared.switch.origin(connection.remote_address()),
+        epoch,
+    });
     let Ok(mut first_stream) = connection.open_uni().await else { return };
     if first_stream.write_chunk(hello).await.is_err() {
         return;
     }
     drop(first_stream);
+    // An older peer allows no second stream.
+    if let Some(own) = shared.directory.reach.get().and_then(|it| it.own.as_ref())
+        && guest != Guest::Stranger
+        && let Some(Ok(mut stream)) = connection.open_uni().now_or_never()
+    {
+        stream.write_chunk(frame::encode(own)).await.ok();
+    }
+    let mut envelopes = Opener::default();
+    let has_datagrams = matches!(lane, Lane::Gossip | Lane::Overlay | Lane::Relay);
     let window = (lane == Lane::Proxy).then(|| Window::new(connection.clone(), budget.clone()));
     loop {
         tokio::select! {
@@ -145,11 +161,15 @@ async fn serve(
                 let serving = serve_stream(shared.clone(), caller, to, reader);
                 shared.tasks.spawn("stream", serving);
             }
-            datagram = connection.read_datagram(), if matches!(lane, Lane::Gossip | Lane::Overlay) => {
+            datagram = connection.read_datagram(), if has_datagrams => {
                 let Ok(payload) = datagram else { return };
                 let Ok((status, Some(peer))) = current_peer(shared, connection, guest) else { return };
                 if status.may_send_datagrams(lane) {
-                    deliver(&*shared.handler, lane, peer, payload);
+                    if lane != Lane::Relay {
+                        deliver(&*shared.handler, lane, peer, payload);
+                    } else if let Some((label, payload)) = envelopes.open(payload) {
+                        relay::receive(shared, peer.node_id, label, payload);
+                    }
                 }
                 // quinn never yields while datagrams wait, so a steady flow would keep other tasks waiting.
                 consume_budget().await;

@@ -1,7 +1,9 @@
 //! The state that all parts of one mesh share: the socket, the credentials, and the interfaces to the rest of the
 //! node.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
@@ -11,16 +13,19 @@ use swarm_model::id::{ClusterId, NodeId};
 use tokio_util::sync::CancellationToken;
 
 use super::beacon::{self, Beacon};
+use super::contacts::Directory;
 use super::endpoint::Port;
 use super::inbound::Inbound;
 use super::pool::Pool;
+use super::route::Routes;
 use super::tls::{Credentials, WallClock};
 use super::{codes, limits};
 use crate::address_book::AddressBook;
 use crate::allowance;
 use crate::rpc::Lane;
 use crate::task::TaskGroup;
-use crate::transport::{Handler, Members};
+use crate::transport::{Handler, Members, Path};
+use crate::tunnel::switch::{Switch, Way};
 
 pub(crate) struct Shared {
     pub(crate) me: NodeId,
@@ -39,9 +44,42 @@ pub(crate) struct Shared {
     pub(crate) pool: Pool,
     /// Connections that other nodes opened.
     pub(crate) inbound: Inbound,
+    pub(crate) switch: Arc<Switch>,
+    pub(crate) directory: Directory,
+    pub(crate) routes: Routes,
+    pub(crate) metered: RwLock<BTreeSet<NodeId>>,
+    pub(crate) is_behind_nat: AtomicBool,
 }
 
 impl Shared {
+    /// Whether `node` passes on the packets of others, which all but metered nodes do.
+    pub(crate) fn relays(&self, node: NodeId) -> bool {
+        !self.metered.read().unwrap_or_else(PoisonError::into_inner).contains(&node)
+    }
+
+    /// Whether a connection with `peer` has a metered end.
+    pub(crate) fn is_metered(&self, peer: NodeId) -> bool {
+        !self.relays(peer) || !self.relays(self.me)
+    }
+
+    /// The best way among the connections with `node`.
+    pub(crate) fn path(&self, node: NodeId) -> Option<Path> {
+        let all = self.pool.addresses(node).into_iter().chain(self.inbound.sources(node));
+        let route = self.routes.lock().get(&node).cloned();
+        let relay = route.and_then(|it| it.choice().current).filter(|it| it.0 != node);
+        let best = all.min_by_key(|it| Way::of(*it))?;
+        match Way::of(best) {
+            Way::Udp => Some(Path::Direct(best)),
+            Way::Tcp => Some(Path::Tcp),
+            Way::Relay => relay.map(|it| Path::Relay(it.0)),
+        }
+    }
+
+    /// Whether there is a connection with `node` that needs no relay.
+    pub(crate) fn is_neighbour(&self, node: NodeId) -> bool {
+        matches!(self.path(node), Some(Path::Direct(_) | Path::Tcp))
+    }
+
     pub(crate) fn dial_config(&self, lane: Lane) -> quinn::ClientConfig {
         self.credentials.read().unwrap_or_else(PoisonError::into_inner).dial(lane)
     }
@@ -82,7 +120,12 @@ impl Shared {
     /// Records that a member's packets came from `addr`. These packets prove that the member is alive, even if
     /// dialing it fails.
     pub(crate) fn seen(&self, node: NodeId, addr: SocketAddr) {
-        let is_new = self.addresses.met(node, addr);
+        let is_new = match Way::of(addr) {
+            Way::Udp => self.addresses.met(node, addr),
+            Way::Tcp => !self.pool.addresses(node).contains(&addr),
+            // A running dial hears of the relay by itself, and would lose time by starting over.
+            Way::Relay => return self.pool.seen(node, Duration::MAX),
+        };
         let stale = limits::STALE_DIAL + self.allowance(node);
         self.pool.seen(node, if is_new { Duration::ZERO } else { stale });
     }

@@ -69,6 +69,7 @@ pub(crate) struct Credentials {
     bulk: quinn::ClientConfig,
     proxy: quinn::ClientConfig,
     overlay: quinn::ClientConfig,
+    relay: quinn::ClientConfig,
 }
 
 impl Credentials {
@@ -93,6 +94,7 @@ impl Credentials {
             bulk: dial(Lane::Bulk)?,
             proxy: dial(Lane::Proxy)?,
             overlay: dial(Lane::Overlay)?,
+            relay: dial(Lane::Relay)?,
         })
     }
 
@@ -105,6 +107,7 @@ impl Credentials {
             Lane::Bulk => self.bulk.clone(),
             Lane::Proxy => self.proxy.clone(),
             Lane::Overlay => self.overlay.clone(),
+            Lane::Relay => self.relay.clone(),
         }
     }
 }
@@ -188,6 +191,6 @@ pub(crate) fn client(
     let crypto =
         QuicClientConfig::try_from(config).map_err(|error| Error::certificate(WHAT, error))?;
     let mut config = quinn::ClientConfig::new(Arc::new(crypto));
-    config.transport_config(limits::dialing(lane));
+    config.transport_config(limits::dialing(lane, false));
     Ok(config)
 }

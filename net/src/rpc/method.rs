@@ -21,12 +21,22 @@ pub enum Lane {
     Proxy,
     /// Datagrams with the packets of containers, between nodes whose data planes cannot reach each other.
     Overlay,
+    /// Datagrams with the QUIC packets of two members that cannot dial each other.
+    Relay,
 }
 
 impl Lane {
     /// All lanes.
-    pub const ALL: [Self; 7] =
-        [Self::Join, Self::Rpc, Self::Raft, Self::Gossip, Self::Bulk, Self::Proxy, Self::Overlay];
+    pub const ALL: [Self; 8] = [
+        Self::Join,
+        Self::Rpc,
+        Self::Raft,
+        Self::Gossip,
+        Self::Bulk,
+        Self::Proxy,
+        Self::Overlay,
+        Self::Relay,
+    ];
 
     /// The protocol name in the TLS handshake (ALPN).
     pub const fn protocol(self) -> &'static [u8] {
@@ -38,6 +48,7 @@ impl Lane {
             Self::Bulk => b"swarm/bulk/1",
             Self::Proxy => b"swarm/proxy/1",
             Self::Overlay => b"swarm/overlay/1",
+            Self::Relay => b"swarm/relay/1",
         }
     }
 
@@ -125,6 +136,8 @@ methods! {
     Join = 1, Join Unary Anonymous;
     /// A node presents its expired certificate, proves that it has the key, and gets a new certificate.
     RenewExpired = 2, Join Unary Anonymous;
+    /// A manager passes the request of a new node on to the leader.
+    JoinFor = 120, Rpc Unary Manager;
     /// The leader's heartbeat.
     RaftHeartbeat = 10, Raft Unary Certified;
     /// A candidate asks for a vote.
@@ -194,6 +207,14 @@ methods! {
     NetworkKeys = 46, Rpc Unary Member;
     /// The caller copies all files of a volume from or to the callee.
     Volume = 43, Bulk Stream Manager;
+    /// The target of a move fetches the files of its volumes. The callee checks that the caller is that target.
+    VolumeMove = 110, Bulk Stream Member;
+    /// The caller has the callee make, list or remove snapshots and backups.
+    Backup = 100, Rpc Stream Manager;
+    /// The password and the credentials for the backups of a volume that the caller holds or restores.
+    BackupKeys = 101, Rpc Unary Member;
+    /// The caller reads or changes one file of the backups that the callee stores.
+    BackupStore = 102, Bulk Stream Member;
     /// The caller sends a binary that replaces the callee's daemon, or asks for the progress of the upgrade.
     Upgrade = 44, Bulk Stream Manager;
     /// The caller runs a program in a sidecar or init container of a task, or attaches to the task's program.
@@ -294,6 +315,7 @@ mod tests {
             Method::TaskLoad,
             Method::FolderContent,
             Method::Firewalls,
+            Method::Backup,
             Method::Audit,
         ];
         let managers = [&reach[..], &asked].concat();

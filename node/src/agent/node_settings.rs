@@ -1,10 +1,11 @@
-//! A node's own settings for scheduling: its labels, its devices, and the resources that are only counted, such as
-//! licences.
+//! A node's own settings that `swarm daemon` can change: its names, its TCP port, its labels, its devices, and the
+//! resources that are only counted, such as licences.
 //!
 //! Devices are listed by path, and grouped into classes such as `camera`. The leader only counts the devices of
 //! each class. The agent assigns individual devices to tasks.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 use swarm_model::labels::validate_labels;
@@ -34,9 +35,22 @@ pub struct Offers {
     /// The name of the node; if unset, the host name of the machine.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
+    /// The DNS name at which peers reach the node; empty if it was removed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub advertise_name: Option<String>,
+    /// The port for peers and sites that cannot use UDP; 0 if it was removed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub listen_tcp: Option<SocketAddr>,
 }
 
 impl Offers {
+    /// The TCP address of a node that listens on the UDP address `listen`, whose IP address is the default.
+    pub(crate) fn tcp_address(&self, listen: SocketAddr) -> Option<SocketAddr> {
+        let tcp = self.listen_tcp.filter(|it| it.port() != 0)?;
+        let is_default = tcp.is_ipv4() && tcp.ip().is_unspecified();
+        Some(if is_default { SocketAddr::new(listen.ip(), tcp.port()) } else { tcp })
+    }
+
     /// Applies `changes`. A device class has either a count or paths, so setting one replaces the other.
     #[must_use]
     pub fn changed(&self, changes: &Self) -> Self {
@@ -55,6 +69,7 @@ impl Offers {
         }
         next.labels.extend(changes.labels.clone());
         next.name = changes.name.clone().or(next.name);
+        next.listen_tcp = changes.listen_tcp.or(next.listen_tcp);
         next.generic.retain(|_, count| *count > 0);
         next.devices.retain(|_, paths| !paths.is_empty());
         next.labels.retain(|_, value| !value.is_empty());

@@ -15,6 +15,7 @@ use swarm_model::outcome::Rejection;
 use swarm_model::record::RecordEdit;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
+use swarm_net::tunnel::{Internet, TcpPort};
 use tokio::io::DuplexStream;
 use tokio::sync::watch;
 
@@ -57,6 +58,11 @@ impl Host {
     /// This node's clock.
     pub fn now(&self) -> Timestamp {
         self.backend.now()
+    }
+
+    /// The node's way out over TCP, and its TCP port.
+    pub fn tunnels(&self) -> Option<(Arc<dyn Internet>, Arc<TcpPort>)> {
+        self.core.as_ref()?.transport.tunnels()
     }
 
     /// This node's data directory.

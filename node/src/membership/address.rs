@@ -12,10 +12,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use swarm_net::tunnel::Host;
 
 use crate::config::{self, ConfigError, NodeConfig, Peers};
 use crate::core::Core;
 use crate::membership::interfaces::{self, InterfaceAddress};
+use crate::membership::reach;
 
 /// Maximum number of address checks between two beacons. A beacon is a broadcast by which a node searches for its
 /// peers when it has no contact with them.
@@ -24,14 +26,22 @@ const BEACONS: u32 = 12;
 const ADDRESS_FILE: &str = "address.json";
 /// Interval for checking the machine's addresses.
 const LOOK: Duration = Duration::from_secs(5);
+/// Interval for resolving the name that the node advertises.
+const RESOLVE: Duration = Duration::from_secs(30);
 
 /// Changes the address of the stopped node in `dir` to `ip`. The port stays the same unless a new port is given.
-/// The change takes effect at the node's next start. Blocks on the disk.
+/// `name` is the DNS name of `ip`. The change takes effect at the node's next start. Blocks on the disk.
 ///
 /// # Errors
 /// See [`ConfigError`].
-pub fn choose(dir: &Path, ip: IpAddr, port: Option<u16>) -> Result<(), ConfigError> {
-    let config = NodeConfig::load(dir)?;
+pub fn choose(
+    dir: &Path,
+    ip: IpAddr,
+    port: Option<u16>,
+    name: Option<String>,
+) -> Result<(), ConfigError> {
+    let mut config = NodeConfig::load(dir)?;
+    config.offers.advertise_name = name.or(config.offers.advertise_name.map(|_| String::new()));
     let advertise = SocketAddr::new(ip, port.unwrap_or(config.advertise.port()));
     let mut listen = config.listen;
     if listen.ip() == config.advertise.ip() {
@@ -64,6 +74,7 @@ pub(crate) struct Addresses {
     chosen: Place,
     now: Place,
     noted: Option<Noted>,
+    name: Option<Host>,
 }
 
 impl Addresses {
@@ -75,7 +86,7 @@ impl Addresses {
             None
         });
         let chosen = Place { listen: config.listen, advertise: config.advertise };
-        Self { dir: dir.to_owned(), chosen, now: chosen, noted }
+        Self { dir: dir.to_owned(), chosen, now: chosen, noted, name: reach::own_host(config) }
     }
 
     /// The settings for this run, with the current addresses of the machine. These settings must not be saved.
@@ -165,10 +176,33 @@ fn is_lost(core: &Core, peers: &Peers) -> bool {
     !alone && core.fence.is_none() && core.silence().is_none_or(|silent| silent >= LOOK)
 }
 
+/// Announces another address when the node's DNS name no longer has the current one.
+async fn follow_name(core: Arc<Core>, host: Host) {
+    loop {
+        let found = swarm_images::host_addresses(&host.name, host.port).await.unwrap_or_default();
+        let old = core.addr();
+        let new = found.iter().find(|it| it.is_ipv4() == old.is_ipv4() && is_reachable(it.ip()));
+        if let Some(new) = new.filter(|_| !found.contains(&old)) {
+            tracing::warn!(%old, %new, "this node's name has another address");
+            core.relocate(*new);
+        }
+        tokio::time::sleep(RESOLVE).await;
+    }
+}
+
+/// Whether an address of the node's own name is of use to others. `/etc/hosts` often gives it a loopback address.
+pub fn is_reachable(ip: IpAddr) -> bool {
+    !ip.is_loopback() && !ip.is_unspecified() && !ip.is_multicast()
+}
+
 /// Announces changes to the machine's addresses. Also searches for the other nodes when all of their addresses may
 /// have changed. Runs until cancelled.
 pub(crate) async fn follow(core: Arc<Core>, mut addresses: Addresses) {
     let cancel = core.tasks.token();
+    if let Some(host) = addresses.name.clone() {
+        let following = cancel.clone().run_until_cancelled_owned(follow_name(core.clone(), host));
+        core.tasks.spawn("advertised name", futures::FutureExt::map(following, drop));
+    }
     let mut lost_for: u32 = 0;
     while cancel.run_until_cancelled(tokio::time::sleep(LOOK)).await.is_some() {
         let peers = core.peers();
@@ -258,7 +292,7 @@ mod tests {
         std::fs::write(dir.path().join(config::CONFIG_FILE), config).expect("written");
         let noted = Noted { interface: "eth0".to_owned() };
         config::save(&dir.path().join(ADDRESS_FILE), &noted).expect("written");
-        choose(dir.path(), "10.0.0.9".parse().expect("valid"), None).expect("written");
+        choose(dir.path(), "10.0.0.9".parse().expect("valid"), None, None).expect("written");
         let config = NodeConfig::load(dir.path()).expect("written");
         assert_eq!(format!("{} {}", config.listen, config.advertise), "10.0.0.9:2377 10.0.0.9:99");
         assert_eq!(Addresses::of(dir.path(), &config).noted, None);

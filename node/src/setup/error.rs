@@ -64,6 +64,15 @@ pub enum SetupError {
         /// The address.
         addr: SocketAddr,
     },
+    /// The node cannot open its TCP port.
+    #[error("cannot open TCP port {addr} of --listen-tcp")]
+    ListenTcp {
+        /// The address.
+        addr: SocketAddr,
+        /// The system's error.
+        #[source]
+        source: io::Error,
+    },
     /// The node cannot listen on the address.
     #[error("cannot listen on {addr}")]
     Listen {

@@ -41,9 +41,9 @@ pub(crate) struct Lab {
 pub(crate) struct Place {
     pub(crate) name: String,
     pub(crate) cluster: Cluster,
-    lan: Lan,
+    pub(crate) lan: Lan,
     /// The working directory of commands. All places of a lab share it.
-    files: PathBuf,
+    pub(crate) files: PathBuf,
 }
 
 impl Lab {
@@ -121,15 +121,21 @@ impl Lab {
 }
 
 impl Place {
-    async fn start(name: &str, subnet: &str, managers: usize, workers: usize) -> Result<Self> {
-        let (lan, cluster) = (Lan::build(managers + workers)?, Cluster::isolated()?);
+    /// The machines and their switch, without nodes.
+    pub(crate) fn empty(name: &str, subnet: &str, machines: usize) -> Result<Self> {
+        let (lan, cluster) = (Lan::build(machines)?, Cluster::isolated()?);
         let files = cluster.scratch().join("files");
-        let mut place = Self { name: name.to_owned(), cluster, lan, files };
+        let place = Self { name: name.to_owned(), cluster, lan, files };
         place.on_gateway(&format!(
             "ip addr add {subnet}.254/24 dev br0
              echo 1 >/proc/sys/net/ipv4/ip_forward
              nft 'add table ip lab; add chain ip lab cut {{ type filter hook prerouting priority -300; }}'"
         ))?;
+        Ok(place)
+    }
+
+    async fn start(name: &str, subnet: &str, managers: usize, workers: usize) -> Result<Self> {
+        let mut place = Self::empty(name, subnet, managers + workers)?;
         let first = format!("{subnet}.1");
         for number in 0..managers + workers {
             let machine = place.lan.network(&number.to_string());
@@ -153,7 +159,7 @@ impl Place {
     }
 
     /// The option of `nsenter` for a machine or for the `switch`.
-    fn enter(&self, part: impl ToString) -> String {
+    pub(crate) fn enter(&self, part: impl ToString) -> String {
         format!("--net=/run/netns/{}", self.lan.network(&part.to_string()))
     }
 

@@ -10,7 +10,7 @@ mod exports;
 mod fleets;
 mod hub;
 mod kinds;
-mod lab;
+pub(crate) mod lab;
 mod layered;
 mod links;
 mod monitoring;

@@ -1,6 +1,7 @@
 //! The options shared by the commands that start a node: `init`, `join` and `daemon`.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 
 use clap::Args;
 use swarm_model::name::Name;
@@ -13,7 +14,7 @@ use swarm_options::{generic, key_value};
 #[derive(Debug, Args)]
 pub(crate) struct NodeOptions {
     /// Address at which other nodes reach this node [default: the local address of the route to the other nodes]
-    #[arg(long, value_name = "IP|IFACE[:PORT]", value_parser = address::local)]
+    #[arg(long, value_name = "IP|IFACE|NAME[:PORT]", value_parser = address::local)]
     pub(crate) advertise_addr: Option<LocalAddress>,
     /// UDP address to listen on for all traffic between nodes [default: 0.0.0.0:2377]
     #[arg(long, value_name = "IP|IFACE[:PORT]", value_parser = address::local)]
@@ -38,6 +39,12 @@ pub(crate) struct OfferOptions {
     /// Name of the node instead of the machine's host name
     #[arg(long = "name", value_name = "NAME")]
     name: Option<Name>,
+    /// TCP port for nodes and sites that cannot use UDP, usually 443; `none` closes it
+    #[arg(long, value_name = "[IP:]PORT", value_parser = address::tcp_port)]
+    listen_tcp: Option<SocketAddr>,
+    /// The DNS name that `--advertise-addr` has given.
+    #[arg(skip)]
+    pub(crate) advertise_name: Option<String>,
     /// Offer a generic resource to tasks, like licence=2; 0 removes it; may be repeated
     #[arg(long = "generic-resource", value_name = "KIND=N", value_parser = generic::offer)]
     generic_resources: Vec<(String, u64)>,
@@ -64,7 +71,9 @@ impl OfferOptions {
         let generic = self.generic_resources.iter().cloned().collect();
         let labels = self.engine_labels.iter().cloned().collect();
         let name = self.name.as_ref().map(Name::to_string);
-        let mut offers = Offers { generic, labels, name, ..Offers::default() };
+        let (listen_tcp, advertise_name) = (self.listen_tcp, self.advertise_name.clone());
+        let mut offers =
+            Offers { generic, labels, name, listen_tcp, advertise_name, ..Offers::default() };
         for (class, path) in &self.devices {
             offers.devices.entry(class.clone()).or_default().extend(path.clone());
         }

@@ -7,6 +7,7 @@ mod epochs;
 mod hostile;
 mod join;
 mod nat;
+mod paths;
 mod reconnect;
 mod trickle;
 

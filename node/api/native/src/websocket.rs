@@ -1,143 +1,10 @@
-//! The frames of a WebSocket (RFC 6455), as a server reads and writes them. No I/O, and no extensions.
-//!
-//! The payload of a data frame is passed on as it arrives, so a long frame needs no more memory than a short one.
+//! The server's handshake of a WebSocket (RFC 6455). The frames are those of `swarm_net`.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use http::{HeaderMap, header};
-use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
-use swarm_runtime::chunk::DATA_MAX;
+pub use swarm_net::websocket::{BINARY, CLOSE, Decoder, Event, PONG, frame};
+use swarm_net::websocket::{DATA_MAX, accept_key};
 
-/// The text that is appended to the client's key to compute `Sec-WebSocket-Accept` (RFC 6455, section 1.3).
-const KEY_SUFFIX: &str = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
-const CONTINUATION: u8 = 0;
-const TEXT: u8 = 1;
-/// The kind of a frame with data.
-pub const BINARY: u8 = 2;
-/// The kind of the last frame.
-pub const CLOSE: u8 = 8;
-const PING: u8 = 9;
-/// The kind of the answer to a ping, and of a keep-alive.
-pub const PONG: u8 = 10;
-/// The bit that marks the last frame of a message.
-const FIN: u8 = 0x80;
-const MASKED: u8 = 0x80;
-/// The longest payload whose length fits into the second byte of a frame. Control frames have the same limit.
-const SHORT_MAX: u8 = 125;
-
-/// What a client has sent.
-#[derive(Debug, PartialEq, Eq)]
-pub enum Event {
-    /// From 1 to [`DATA_MAX`] bytes of a message.
-    Data {
-        /// The bytes.
-        bytes: Bytes,
-        /// Whether they begin the message.
-        is_first: bool,
-    },
-    /// Asks for a pong with this payload.
-    Ping(Bytes),
-    /// The client sends nothing more.
-    Close,
-}
-
-/// Reads the frames of a client.
-#[derive(Debug, Default)]
-pub struct Decoder {
-    /// Number of payload bytes of the current data frame that have not arrived yet.
-    left: u64,
-    /// The mask, rotated so that its first byte applies to the next payload byte.
-    mask: [u8; 4],
-    /// Whether the current message has further frames.
-    is_continued: bool,
-    /// Whether the next payload byte begins a message.
-    is_first: bool,
-}
-
-impl Decoder {
-    /// Takes the next event from `buffer`; `None` if more bytes are needed.
-    ///
-    /// # Errors
-    /// When the client violates the protocol. The connection is then unusable.
-    pub fn take(&mut self, buffer: &mut BytesMut) -> Result<Option<Event>, &'static str> {
-        while self.left == 0 {
-            let Some((first, length, head)) = head(buffer)? else { return Ok(None) };
-            let (kind, is_last) = (first & !FIN, first & FIN != 0);
-            let payload = match kind {
-                CONTINUATION | TEXT | BINARY if self.is_continued == (kind == CONTINUATION) => None,
-                CLOSE | PING | PONG if is_last && length <= SHORT_MAX.into() => {
-                    usize::try_from(length).ok()
-                }
-                _ => return Err("a WebSocket frame is unknown, too long, or out of order"),
-            };
-            if buffer.len() < head + 4 + payload.unwrap_or_default() {
-                return Ok(None);
-            }
-            buffer.advance(head);
-            buffer.copy_to_slice(&mut self.mask);
-            match payload.map(|length| self.unmask(buffer.split_to(length))) {
-                Some(_) if kind == CLOSE => return Ok(Some(Event::Close)),
-                Some(payload) if kind == PING => return Ok(Some(Event::Ping(payload))),
-                Some(_pong) => {}
-                None => {
-                    self.is_first |= kind != CONTINUATION;
-                    (self.left, self.is_continued) = (length, !is_last);
-                }
-            }
-        }
-        let count = buffer.len().min(DATA_MAX).min(self.left.try_into().unwrap_or(usize::MAX));
-        if count == 0 {
-            return Ok(None);
-        }
-        self.left -= count as u64;
-        let bytes = self.unmask(buffer.split_to(count));
-        Ok(Some(Event::Data { bytes, is_first: std::mem::take(&mut self.is_first) }))
-    }
-
-    fn unmask(&mut self, mut payload: BytesMut) -> Bytes {
-        let (words, rest) = payload.as_chunks_mut::<4>();
-        for word in words {
-            *word = (u32::from_ne_bytes(*word) ^ u32::from_ne_bytes(self.mask)).to_ne_bytes();
-        }
-        rest.iter_mut().zip(self.mask).for_each(|(byte, mask)| *byte ^= mask);
-        self.mask.rotate_left(rest.len());
-        payload.freeze()
-    }
-}
-
-/// The first byte of a frame, the length of its payload, and the number of bytes before its mask.
-fn head(buffer: &[u8]) -> Result<Option<(u8, u64, usize)>, &'static str> {
-    let [first, second, rest @ ..] = buffer else { return Ok(None) };
-    if second & MASKED == 0 {
-        return Err("a WebSocket frame is not masked");
-    }
-    Ok(match second & !MASKED {
-        126 => rest.first_chunk().map(|it| (*first, u16::from_be_bytes(*it).into(), 4)),
-        127 => rest.first_chunk().map(|it| (*first, u64::from_be_bytes(*it), 10)),
-        length => Some((*first, length.into(), 2)),
-    })
-}
-
-/// A message in one frame, whose payload consists of `parts`.
-pub fn frame(kind: u8, parts: &[&[u8]]) -> Bytes {
-    let length: usize = parts.iter().map(|part| part.len()).sum();
-    let mut frame = BytesMut::with_capacity(10 + length);
-    frame.put_u8(FIN | kind);
-    match (u8::try_from(length), u16::try_from(length)) {
-        (Ok(short @ ..=SHORT_MAX), _) => frame.put_u8(short),
-        (_, Ok(length)) => {
-            frame.put_u8(126);
-            frame.put_u16(length);
-        }
-        _ => {
-            frame.put_u8(127);
-            frame.put_u64(length as u64);
-        }
-    }
-    parts.iter().for_each(|part| frame.put_slice(part));
-    frame.freeze()
-}
+const _: () = assert!(DATA_MAX <= swarm_runtime::chunk::DATA_MAX, "an event fits a chunk");
 
 /// Whether the comma-separated list in the header `name` contains `wanted`.
 pub fn lists(headers: &HeaderMap, name: &str, wanted: &str) -> bool {
@@ -154,6 +21,5 @@ pub fn proof(headers: &HeaderMap) -> Result<String, &'static str> {
         .get(header::SEC_WEBSOCKET_KEY)
         .filter(|_| lists(headers, "sec-websocket-version", "13"));
     let key = key.ok_or("a WebSocket request needs a key and version 13")?;
-    let signed = [key.as_bytes(), KEY_SUFFIX.as_bytes()].concat();
-    Ok(STANDARD.encode(digest(&SHA1_FOR_LEGACY_USE_ONLY, &signed)))
+    Ok(accept_key(key.as_bytes()))
 }

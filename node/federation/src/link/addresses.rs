@@ -12,6 +12,7 @@ use swarm_link::{ClusterKey, Dialer, Link, Stream};
 use swarm_model::node::Role;
 use swarm_model::public_key::PublicKey;
 use swarm_model::view::View;
+use swarm_net::tunnel::{Host, fall_back};
 use swarm_node::config::NodeConfig;
 use tokio::time::{sleep, timeout};
 
@@ -26,6 +27,8 @@ const USUAL_PORT: u16 = 2377 + PORT_OFFSET;
 /// The lead of each address over the next.
 const HEAD_START: Duration = Duration::from_millis(700);
 const LOOKUP: Duration = Duration::from_secs(10);
+/// The first and the longest pause between attempts to leave TCP.
+const UDP_AGAIN: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(3600));
 
 fn port(settings: &HubSettings, mesh: u16) -> u16 {
     match settings.port {
@@ -96,19 +99,72 @@ pub(super) struct Dialed {
     pub(super) stream: Stream,
     /// The entry of the membership that has led to the hub.
     pub(super) address: String,
+    /// The TCP port that carries the link, if UDP does not.
+    pub(super) tcp: Option<Host>,
 }
 
-/// Connects to a random manager of the hub. Names are resolved anew each time.
-pub(super) async fn dial(membership: &Membership, key: &ClusterKey) -> io::Result<Dialed> {
-    let lists = [&membership.own_addresses, &membership.addresses];
-    let all = lists.map(|it| shuffled(it.clone())).concat();
-    let attempts = all.iter().map(|it| dial_name(it, key, membership.hub).boxed()).collect();
-    race(attempts).await.map_err(|error| {
+fn entries(membership: &Membership) -> Vec<String> {
+    [&membership.own_addresses, &membership.addresses].map(|it| shuffled(it.clone())).concat()
+}
+
+fn host(entry: &str) -> Option<Host> {
+    let (name, port) = entry.rsplit_once(':')?;
+    Some(Host { name: name.trim_matches(['[', ']']).to_owned(), port: port.parse().ok()? })
+}
+
+/// Connects to a random manager of the hub, over UDP or else over TCP. Names are resolved anew each time.
+pub(super) async fn dial(
+    fed: &Federation,
+    membership: &Membership,
+    key: &ClusterKey,
+) -> io::Result<Dialed> {
+    let all = &entries(membership);
+    // A busy hub has answered, so no other way is tried.
+    let judge = |dialed: io::Result<Dialed>| match dialed {
+        Err(error) if error.kind() != io::ErrorKind::ConnectionRefused => Err(error.to_string()),
+        decided => Ok(decided),
+    };
+    let tcp = |to: Host| {
+        let dialing = async move {
+            let (internet, _) = fed.host().tunnels().ok_or(io::ErrorKind::Unsupported)?;
+            let dialer = Dialer::bind((Ipv4Addr::UNSPECIFIED, 0).into())?;
+            let tunnel = dialer.tunnel(internet, to.clone()).await.map_err(io::Error::other)?;
+            let (link, stream) = dialer.dial(tunnel, key, membership.hub).await?;
+            let named = all.iter().filter(|it| host(it).is_some_and(|it| it.name == to.name));
+            let entry = named.min_by_key(|it| host(it).as_ref() != Some(&to));
+            let address = entry.cloned().unwrap_or_default();
+            io::Result::Ok(Dialed { link, stream, address, tcp: Some(to) })
+        };
+        dialing.map(judge).boxed()
+    };
+    let hosts: Vec<_> = all.iter().filter_map(|it| host(it)).collect();
+    let dialed =
+        fall_back(over_udp(all, key, membership.hub).map(judge).boxed(), &hosts, &tcp).await;
+    dialed.unwrap_or_else(|reasons| Err(io::Error::other(reasons))).map_err(|error| {
         io::Error::new(
             error.kind(),
             format!("cannot reach the hub over UDP at {}: {error}", all.join(", ")),
         )
     })
+}
+
+/// Returns when the hub answers over UDP soon enough to win against TCP.
+pub(super) async fn until_udp(membership: &Membership, key: &ClusterKey) {
+    let mut pause = UDP_AGAIN.0;
+    loop {
+        sleep(pause).await;
+        let all = entries(membership);
+        let dialing = over_udp(&all, key, membership.hub);
+        if let Ok(Ok(dialed)) = timeout(swarm_net::tunnel::HEAD_START, dialing).await {
+            return dialed.link.close();
+        }
+        pause = (pause * 2).min(UDP_AGAIN.1);
+    }
+}
+
+async fn over_udp(all: &[String], key: &ClusterKey, hub: PublicKey) -> io::Result<Dialed> {
+    let attempts = all.iter().map(|it| dial_name(it, key, hub).boxed()).collect();
+    race(attempts).await
 }
 
 async fn dial_name(name: &str, key: &ClusterKey, hub: PublicKey) -> io::Result<Dialed> {
@@ -119,7 +175,7 @@ async fn dial_name(name: &str, key: &ClusterKey, hub: PublicKey) -> io::Result<D
             if to.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
         async move {
             let (link, stream) = Dialer::bind(SocketAddr::new(any, 0))?.dial(to, key, hub).await?;
-            Ok(Dialed { link, stream, address: name.to_owned() })
+            Ok(Dialed { link, stream, address: name.to_owned(), tcp: None })
         }
         .boxed()
     };

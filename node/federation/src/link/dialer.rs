@@ -217,8 +217,8 @@ async fn connect(fed: &Federation, handler: Handler, with_next: bool) -> io::Res
         membership.addresses =
             vec![reachable(addresses::listening(fed, settings).await?).to_string()];
     }
-    let dialed = addresses::dial(&membership, &key).await?;
-    let link = dialed.link.clone();
+    let dialed = addresses::dial(fed, &membership, &key).await?;
+    let (link, is_tcp) = (dialed.link.clone(), dialed.tcp.is_some());
     let _close = OnDrop(|| link.close());
     if let Some(successor) = link.key().filter(|it| *it != membership.hub) {
         membership.pin(fed, successor).await.map_err(io::Error::other)?;
@@ -229,7 +229,7 @@ async fn connect(fed: &Federation, handler: Handler, with_next: bool) -> io::Res
         wants_key: !with_next
             && fed.hub().settings().is_none()
             && membership.authority != Some(authority(&fed.host().view())),
-        name: membership.name,
+        name: membership.name.clone(),
         hostname: fed.host().backend().facts().hostname,
         version: env!("CARGO_PKG_VERSION").to_owned(),
     };
@@ -238,6 +238,9 @@ async fn connect(fed: &Federation, handler: Handler, with_next: bool) -> io::Res
         error = streams::serve(&link, Duration::ZERO, &handle) => Err(error),
         end = converse(fed, dialed, &greeting, &key, with_next) => end,
         () = link.unanswered() => Ok(End::Other("the hub has stopped answering".to_owned())),
+        () = addresses::until_udp(&membership, &key), if is_tcp => {
+            Ok(End::Other("changing from TCP to UDP".to_owned()))
+        }
     }
 }
 
@@ -258,7 +261,8 @@ async fn converse(
     key: &ClusterKey,
     mut is_next: bool,
 ) -> io::Result<End> {
-    let Dialed { link, mut stream, address } = dialed;
+    let Dialed { link, mut stream, address, tcp } = dialed;
+    let shown = tcp.map_or_else(|| address.clone(), |host| format!("{host} over TCP"));
     let (uplink, backend, since) = (fed.part::<Uplink>(), fed.host().backend(), fed.host().now());
     let (term, next) = (backend.consensus().term, ClusterKey::generate());
     stream.send(greeting).await?;
@@ -269,7 +273,7 @@ async fn converse(
                 if std::mem::take(&mut is_next) {
                     promote(fed, key).await.map_err(io::Error::other)?;
                 }
-                uplink.set(LinkState::Up { address: address.clone(), since }, Some(link.clone()));
+                uplink.set(LinkState::Up { address: shown.clone(), since }, Some(link.clone()));
                 if let Err(error) = store_addresses(fed, &addresses, &address).await {
                     tracing::warn!(%error, "cannot store the hub's addresses");
                 }

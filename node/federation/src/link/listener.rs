@@ -70,6 +70,7 @@ async fn accept(reception: &Arc<Reception>, settings: &HubSettings) -> io::Resul
     );
     let mut listener =
         bound.map_err(|error| io::Error::other(format!("UDP {address}: {error}")))?;
+    fed.host().tunnels().inspect(|(_, port)| listener.attach(port));
     tracing::info!(%address, "listening for sites");
     while let Some(arrival) = listener.accept().await {
         let reception = reception.clone();

@@ -165,7 +165,7 @@ async fn ask(
 ) -> Result<Option<String>, Error> {
     let began = Instant::now();
     loop {
-        let answer = match addresses::dial(membership, &keys.current).await {
+        let answer = match addresses::dial(fed, membership, &keys.current).await {
             Ok(mut dialed) => {
                 let sealed = keys.seal(fed, ATTEMPT).await?;
                 fed.edit(vec![store::put_sealed(

@@ -96,7 +96,7 @@ impl Proxies {
     }
 
     /// Reads the proxies from the variables that `variable` returns.
-    pub(crate) fn read(variable: impl Fn(&str) -> Option<String>) -> Self {
+    pub fn read(variable: impl Fn(&str) -> Option<String>) -> Self {
         let find = |name: &str| {
             let found = [name.to_owned(), name.to_lowercase()].iter().find_map(|it| variable(it));
             found.filter(|value| !value.trim().is_empty())

@@ -11,13 +11,35 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::address::Address;
 use super::dial::dial;
-use super::proxy::Proxy;
-use super::tls::{Tls, explained};
+use super::proxy::{Proxies, Proxy};
+use super::tls::{self, Tls, explained};
 
 /// A connection that carries bytes.
 pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
+
+impl std::fmt::Debug for dyn Stream {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Stream")
+    }
+}
+
+impl Proxies {
+    /// Connects to a port on which the caller speaks TLS. The caller must limit the time.
+    ///
+    /// # Errors
+    /// When the server or the proxy cannot be reached, or the proxy refuses.
+    pub async fn connect(&self, host: &str, port: u16) -> io::Result<Box<dyn Stream>> {
+        let to = Address { has_tls: true, host: host.to_owned(), port };
+        let proxy = self.to(&to);
+        let tls = match proxy.is_some_and(|it| it.address.has_tls) {
+            true => tokio::task::spawn_blocking(|| tls::connector(&[])).await??,
+            false => tls::private("")?,
+        };
+        Route { to: &to, addresses: None, proxy, tls: &tls }.reach(Duration::from_secs(5)).await
+    }
+}
 
 /// The route to a server.
 #[derive(Clone, Copy)]
@@ -32,7 +54,13 @@ pub(super) struct Route<'a> {
 impl Route<'_> {
     /// Connects to the server. The first hop has to accept the connection within `patience`.
     pub(super) async fn connect(&self, patience: Duration) -> io::Result<Box<dyn Stream>> {
-        let stream = match self.proxy {
+        let stream = self.reach(patience).await?;
+        if self.to.has_tls { self.secure(self.to, stream).await } else { Ok(stream) }
+    }
+
+    /// Like [`Self::connect`], up to the server's TLS.
+    async fn reach(&self, patience: Duration) -> io::Result<Box<dyn Stream>> {
+        Ok(match self.proxy {
             None => open(self.to, self.addresses, patience).await?,
             Some(proxy) => {
                 let passed = self.pass(proxy, patience).await;
@@ -40,8 +68,7 @@ impl Route<'_> {
                     io::Error::new(error.kind(), format!("proxy {}: {error}", proxy.address))
                 })?
             }
-        };
-        if self.to.has_tls { self.secure(self.to, stream).await } else { Ok(stream) }
+        })
     }
 
     /// Connects to the proxy. For HTTPS, also opens a tunnel through the proxy to the server.
