@@ -17,6 +17,9 @@ impl NodeImages {
         let (name, used, cluster) = (image.tagged()?, image.digest()?, self.cluster()?);
         let view = cluster.view();
         let others = managers(&view, cluster.heard());
+        if others.is_empty() {
+            return None;
+        }
         let asked = others
             .iter()
             .copied()

@@ -29,7 +29,8 @@ pub(crate) async fn write(call: &Call, target: &Target) -> Result<Option<Reply>,
         kind,
         "Deployment" | "DaemonSet" | "CronJob" | "ReplicaSet" | "Job" | "PersistentVolumeClaim"
     );
-    if call.method == Method::POST || !may_be_derived {
+    let is_stored = || call.node.0.backend().view().resources.get(&target.key()).is_some();
+    if call.method == Method::POST || !may_be_derived || is_stored() {
         return Ok(None);
     }
     let (snapshot, _) = Snapshot::about(&call.node, &call.method, target).await?;

@@ -66,6 +66,12 @@ impl Excerpt {
         excerpt
     }
 
+    /// Whether the excerpt has a task or a stored Pod. A new workload has neither.
+    pub(crate) fn has_pods(&self, view: &View) -> bool {
+        self.services.iter().any(|it| view.tasks_of(*it).next().is_some())
+            || self.resources.values().any(|it| it.spec.key.kind == "Pod")
+    }
+
     fn add(&mut self, view: &View, source: &Source) {
         let mut services = Vec::new();
         match source {

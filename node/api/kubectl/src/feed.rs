@@ -47,11 +47,14 @@ impl<'a> Renderer<'a> {
         Self { reading, last: None }
     }
 
-    fn snapshot(&mut self, kind: &str, source: &Source) -> &Snapshot {
+    fn drafts(&mut self, kind: &str, source: &Source) -> Vec<Draft<'_>> {
         let excerpt = Excerpt::of(self.reading.view(), kind, std::slice::from_ref(source));
+        if kind == "Pod" && !excerpt.has_pods(self.reading.view()) {
+            return Vec::new();
+        }
         let known = self.last.take().filter(|it| it.0 == excerpt);
         let snapshot = known.map_or_else(|| Snapshot::new(self.reading, &excerpt), |it| it.1);
-        &self.last.insert((excerpt, snapshot)).1
+        show::drafts(&self.last.insert((excerpt, snapshot)).1, kind)
     }
 }
 
@@ -92,7 +95,7 @@ impl Feed {
             }
             return;
         }
-        let drafts = show::drafts(renderer.snapshot(&self.kind, source), &self.kind);
+        let drafts = renderer.drafts(&self.kind, source);
         let item = |draft: Draft<'_>| {
             let key = ResourceKey::new(&self.kind, draft.namespace, &draft.name);
             if own != Some(&key) && view.resources.get(&key).is_some() {

@@ -19,6 +19,7 @@ pub(crate) struct Filter {
     /// Empty for all namespaces.
     namespace: String,
     conditions: Vec<Condition>,
+    labels: Vec<Rule>,
     only_key: Option<Arc<str>>,
 }
 
@@ -39,9 +40,9 @@ impl Filter {
         let namespace = target.namespace.clone();
         let is_placed = !namespace.is_empty() || !target.resource.is_namespaced();
         let only_key = only_name(&fields).filter(|_| is_placed).map(|it| Item::key(&namespace, it));
-        let mut conditions = of_fields(&target.resource, fields)?;
-        conditions.extend(of_labels(call.get("labelSelector"))?);
-        Ok(Self { namespace, conditions, only_key })
+        let conditions = of_fields(&target.resource, fields)?;
+        let labels = selector::labels(call.get("labelSelector"))?;
+        Ok(Self { namespace, conditions, labels, only_key })
     }
 
     /// The key of the only object that the filter can select.
@@ -51,17 +52,22 @@ impl Filter {
 
     /// Whether the filter selects its whole collection.
     pub(crate) fn is_empty(&self) -> bool {
-        self.conditions.is_empty()
+        self.conditions.is_empty() && self.labels.is_empty()
     }
 
     /// Whether the filter selects an item of its collection.
     pub(crate) fn allows_item(&self, item: &Item) -> bool {
         self.only_key.as_ref().is_none_or(|it| *it == item.key)
+            && self.labels.iter().all(|rule| rule.allows(item.label(&rule.key)))
             && self.holds(&|path| item.field(path))
     }
 
     pub(crate) fn allows(&self, object: &Value) -> bool {
         (self.namespace.is_empty() || object["metadata"]["namespace"] == self.namespace)
+            && self
+                .labels
+                .iter()
+                .all(|it| it.allows(object["metadata"]["labels"][&it.key].as_str()))
             && self.holds(&|path| path.iter().try_fold(object, |it, name| it.get(name)).cloned())
     }
 
@@ -82,14 +88,6 @@ pub(crate) fn only_name(fields: &[Rule]) -> Option<&str> {
         Test::In(names) => names.first().map(String::as_str),
         Test::Exists | Test::Above(_) | Test::Below(_) => None,
     })
-}
-
-fn of_labels(text: &str) -> Result<Vec<Condition>, Error> {
-    let located = |rule: Rule| {
-        let path = ["metadata", "labels", &rule.key].map(String::from).to_vec();
-        (rule, path, None)
-    };
-    Ok(selector::labels(text)?.into_iter().map(located).collect())
 }
 
 /// The fields that a field selector may use for a built-in kind, besides the name and the namespace.
@@ -156,13 +154,14 @@ mod tests {
     #[test]
     fn a_missing_field_has_its_zero_value_and_a_missing_label_has_none() {
         let object = serde_json::json!({"metadata": {"labels": {"example.com/a": "1"}}});
-        for (conditions, expected) in [
-            (of_labels("example.com/a=1,!b"), true),
-            (of_labels("b="), false),
-            (fields("Pod", "spec.nodeName=,spec.hostNetwork=false"), true),
-            (fields("Job", "status.successful!=0"), false),
+        for (labels, conditions, expected) in [
+            ("example.com/a=1,!b", fields("Pod", ""), true),
+            ("b=", fields("Pod", ""), false),
+            ("", fields("Pod", "spec.nodeName=,spec.hostNetwork=false"), true),
+            ("", fields("Job", "status.successful!=0"), false),
         ] {
-            let filter = Filter { conditions: conditions.unwrap(), ..Filter::default() };
+            let labels = selector::labels(labels).unwrap();
+            let filter = Filter { conditions: conditions.unwrap(), labels, ..Filter::default() };
             assert_eq!(filter.allows(&object), expected, "{filter:?}");
         }
     }

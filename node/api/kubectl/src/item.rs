@@ -2,7 +2,7 @@
 //! and searched without being parsed.
 
 use std::fmt::Write as _;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use serde::de::IgnoredAny;
 use serde_json::Value;
@@ -29,6 +29,8 @@ pub(crate) struct Item {
     pub(crate) secrets: Box<[(String, Arc<Object>)]>,
     /// A digest of everything that the text was rendered from.
     pub(crate) stamp: Option<u64>,
+    /// Lines of `KEY=VALUE`, once a selector has asked for a label.
+    labels: OnceLock<Box<str>>,
 }
 
 impl Item {
@@ -57,6 +59,7 @@ impl Item {
             stored: Some(resource.clone()),
             secrets: Box::default(),
             stamp: None,
+            labels: OnceLock::new(),
         })
     }
 
@@ -96,6 +99,7 @@ impl Item {
             stored: None,
             secrets: secrets.into(),
             stamp: None,
+            labels: OnceLock::new(),
         })
     }
 
@@ -128,6 +132,19 @@ impl Item {
         let mut text = String::with_capacity(self.text.len() + 160);
         self.write(version, &mut text);
         serde_json::from_str(&text).unwrap_or_default()
+    }
+
+    pub(crate) fn label(&self, key: &str) -> Option<&str> {
+        let lines = self.labels.get_or_init(|| {
+            let labels = self.field(&["metadata", "labels"].map(String::from)).unwrap_or_default();
+            // Native services can have labels that Kubernetes forbids, and that no selector can name.
+            let line = |(key, value): (&String, &Value)| {
+                let value = value.as_str().filter(|_| !key.contains(['=', '\n']))?;
+                Some(format!("{key}={}\n", value.replace('\n', " ")))
+            };
+            labels.as_object().into_iter().flatten().filter_map(line).collect()
+        });
+        lines.split('\n').find_map(|line| line.strip_prefix(key)?.strip_prefix('='))
     }
 
     /// The value at a path of field names.
@@ -164,6 +181,15 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn no_part_of_a_label_is_taken_for_another() {
+        let labels = json!({"ab": "1", "b=c": "2", "c": "x\nd=3", "e": ""});
+        let object = json!({"metadata": {"name": "n", "resourceVersion": "7", "labels": labels}});
+        let item = Item::of(&View::default(), "", object).unwrap();
+        let found = ["a", "ab", "b", "d", "e"].map(|it| item.label(it));
+        assert_eq!(found, [None, Some("1"), None, None, Some("")]);
+    }
 
     proptest::proptest! {
         #[test]

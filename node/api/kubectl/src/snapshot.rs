@@ -61,15 +61,22 @@ pub(crate) struct Contents {
     pub(crate) records: Vec<Record>,
     /// Synthetic records for the services that do not come from manifests, sorted by name.
     natives: Vec<Record>,
-    /// The deleted workloads whose services are still being removed.
+    /// The deleted workloads whose services are still being removed, or are orphaned.
     deleted: Vec<(ServiceId, Record)>,
     pub(crate) services: Vec<ServiceEntry>,
     /// The tasks, sorted by the id of their service and then by slot.
     pub(crate) tasks: Vec<TaskEntry>,
+    /// Empty without `has_cluster`.
     pub(crate) nodes: Vec<NodeEntry>,
     pub(crate) volumes: Vec<Arc<Object>>,
     /// Whether the objects of the cluster itself belong to the snapshot.
     pub(crate) has_cluster: bool,
+}
+
+/// Whether a service has outlived its workload.
+fn is_left(view: &View, service: &Service) -> bool {
+    service.spec.is_orphaned
+        && service.spec.owner.resource.as_ref().is_some_and(|it| view.resources.get(it).is_none())
 }
 
 impl Deref for Snapshot {
@@ -137,7 +144,10 @@ impl Snapshot {
         let native = |(at, entry): (usize, &ServiceEntry)| {
             let service = &entry.service;
             // Standalone containers are stored as services, but users do not see them as services.
-            if recorded.contains(&at) || service.template.standalone().is_some() {
+            if recorded.contains(&at)
+                || is_left(&view, service)
+                || service.template.standalone().is_some()
+            {
                 return None;
             }
             let id = ObjectId::from_raw(service.id.raw());
@@ -149,11 +159,15 @@ impl Snapshot {
             })
         };
         let natives = services.iter().enumerate().filter_map(native).collect();
-        let removing =
-            excerpt.services.iter().filter_map(|id| view.services.get(id)).filter(|it| it.removing);
+        let removing = excerpt
+            .services
+            .iter()
+            .filter_map(|id| view.services.get(id))
+            .filter(|it| it.removing || is_left(&view, it));
         let deleted =
             removing.filter_map(|it| Some((it.id, Record::deleted(&view, it)?))).collect();
-        let (revision, nodes) = (view.revision.0, reading.nodes());
+        let revision = view.revision.0;
+        let nodes = if excerpt.has_cluster { reading.nodes() } else { Vec::new() };
         Self(Arc::new(Contents {
             revision,
             view,

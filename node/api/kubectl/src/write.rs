@@ -38,8 +38,8 @@ pub(crate) async fn answer(call: &Call, mut target: Target) -> Result<Reply, Err
     if target.name.len() > swarm_kube::KEY_BYTES_MAX {
         return Err(Error::bad("the name is too long"));
     }
-    let write = Write { node: &call.node, target: &target, edit: &edit, is_dry };
     loop {
+        let write = Write { node: &call.node, target: &target, edit: &edit, is_dry, tries };
         match write.attempt().boxed().await {
             Err(error) if store::retries(&call.node, &error, &mut tries).await => {}
             answer => return answer,
@@ -111,7 +111,7 @@ pub(crate) async fn put(node: &Node, target: &Target, body: Value) -> Result<(),
     let (manager, now) = ("kube-controller-manager".to_owned(), protobuf::time(node.0.now()));
     let edit =
         Edit { verb, body, manager, unknown: Unknown::Ignore, revision: view.revision.0, now };
-    Write { node, target, edit: &edit, is_dry: false }.attempt().boxed().await.map(drop)
+    Write { node, target, edit: &edit, is_dry: false, tries: 0 }.attempt().boxed().await.map(drop)
 }
 
 struct Write<'a> {
@@ -119,11 +119,13 @@ struct Write<'a> {
     target: &'a Target,
     edit: &'a Edit,
     is_dry: bool,
+    /// The number of earlier attempts.
+    tries: u32,
 }
 
 impl Write<'_> {
     async fn attempt(&self) -> Result<Reply, Error> {
-        let Self { node, target, edit, is_dry } = *self;
+        let Self { node, target, edit, is_dry, .. } = *self;
         let (mut current, key) = (Current::read(node, target).boxed().await?, target.key());
         if edit.verb != Verb::Create
             && current.record.is_none()
@@ -291,7 +293,7 @@ impl Write<'_> {
         new: Value,
         warnings: &mut Vec<String>,
     ) -> Result<Option<Value>, Error> {
-        let Self { node, target, edit, is_dry } = *self;
+        let Self { node, target, edit, is_dry, tries } = *self;
         let (key, old) =
             (target.key(), current.old.as_ref().map(|it| &it.declared).unwrap_or_default());
         let is_echo = declaration::is_echo(&new, &versions::stored(old.clone()));
@@ -310,10 +312,14 @@ impl Write<'_> {
             };
         }
         let object = store::translatable(&key, new)?;
-        let _turn = write_locks::turn(node, &target.namespace).await;
+        // Other kinds compete for ports, addresses and volumes.
+        let _turn = match tries == 0 && WORKLOADS.contains(&&*key.kind) {
+            true => write_locks::shared_turn(node, &target.namespace).await,
+            false => write_locks::turn(node, &target.namespace).await,
+        };
         let reading = match node.0.backend().view().revision == current.view().revision {
             true => current.reading.clone(),
-            false => node.read_cluster().await?.migrated(),
+            false => node.0.replica().applied().migrated(),
         };
         store::check_unchanged(current.view(), reading.view(), &key)?;
         let mut changes = store::translate(target, vec![object], false, reading.view())?;
