@@ -11,7 +11,9 @@ use tokio::time::Instant;
 
 /// A generous estimate of what a view does not share with the next one, besides the content of its command.
 const VIEW_BYTES: usize = 16 << 10;
-const BYTES_MAX: usize = 32 << 20;
+/// The same for a change of a service, which touches many indexes.
+const SERVICE_VIEW_BYTES: usize = 48 << 10;
+const BYTES_MAX: usize = 20 << 20;
 /// The limit before the first read. It serves a client that comes from another node.
 const UNREAD_BYTES_MAX: usize = 4 << 20;
 /// The first change after this time drops a view that was replaced.
@@ -58,7 +60,9 @@ impl Journal {
         };
         let follows = |it: &Entry| it.view.revision.0 + 1 == view.revision.0;
         let limit = if entries.all.back().is_some_and(follows) { limit } else { 0 };
-        entries.push(Arc::new(view.clone()), VIEW_BYTES + command_bytes, limit);
+        let is_small = entries.all.back().is_some_and(|it| it.view.services.ptr_eq(&view.services));
+        let bytes = if is_small { VIEW_BYTES } else { SERVICE_VIEW_BYTES };
+        entries.push(Arc::new(view.clone()), bytes + command_bytes, limit);
     }
 
     /// Starts again at a published view, unless the journal has led up to it.
