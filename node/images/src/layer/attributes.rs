@@ -111,6 +111,26 @@ impl Attributes {
         Self { is_of_volume: true, ..Self::of_stat(stat) }
     }
 
+    /// The attributes of a file in the backup of a volume, without its time.
+    ///
+    /// # Errors
+    /// When its owner or group is not a valid number; the error is a message for the user.
+    pub fn of_backup(
+        mode: u32,
+        (uid, gid): (u32, u32),
+        mut xattrs: Vec<(Vec<u8>, Vec<u8>)>,
+    ) -> Result<Self, &'static str> {
+        xattrs.retain(|(name, _value)| is_data(name));
+        Ok(Self {
+            mode,
+            uid: id(uid.into())?,
+            gid: id(gid.into())?,
+            xattrs,
+            is_of_volume: true,
+            ..Self::usual()
+        })
+    }
+
     /// The extended attributes that belong to a file.
     pub fn xattrs(&self) -> &[(Vec<u8>, Vec<u8>)] {
         &self.xattrs
@@ -155,7 +175,7 @@ impl Attributes {
     ///
     /// # Errors
     /// When the system refuses one of the attributes.
-    pub(crate) fn set(&self, file: impl AsFd) -> Result<(), Errno> {
+    pub fn set(&self, file: impl AsFd) -> Result<(), Errno> {
         let (uid, gid) = self.owner();
         fchown(&file, uid, gid)?;
         // A new file has inherited the default list of its directory. Most files have no list to remove.
@@ -174,7 +194,7 @@ impl Attributes {
     ///
     /// # Errors
     /// The same as for [`Attributes::set`].
-    pub(crate) fn set_link(&self, dir: &OwnedFd, name: &std::ffi::OsStr) -> Result<(), Errno> {
+    pub fn set_link(&self, dir: &OwnedFd, name: &std::ffi::OsStr) -> Result<(), Errno> {
         let (uid, gid) = self.owner();
         chownat(dir, name, uid, gid, AtFlags::SYMLINK_NOFOLLOW)?;
         utimensat(dir, name, &self.times(), AtFlags::SYMLINK_NOFOLLOW)
@@ -184,7 +204,7 @@ impl Attributes {
     ///
     /// # Errors
     /// The same as for [`Attributes::set`].
-    pub(crate) fn set_node(&self, dir: &OwnedFd, name: &std::ffi::OsStr) -> Result<(), Errno> {
+    pub fn set_node(&self, dir: &OwnedFd, name: &std::ffi::OsStr) -> Result<(), Errno> {
         self.set_link(dir, name)?;
         chmodat(dir, name, Mode::from_raw_mode(self.mode), AtFlags::empty())
     }

@@ -1,4 +1,4 @@
-//! The client for servers other than registries: identity providers, alert channels and log sinks.
+//! The client for servers other than registries: identity providers, alert channels, log sinks and S3.
 //!
 //! It has the proxies and CAs of the registry client. It follows no redirect, so credentials reach only the server
 //! that they are meant for. Its errors contain no path, query or header.
@@ -9,6 +9,7 @@ use std::{fmt, io};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use http::header::{AUTHORIZATION, RETRY_AFTER};
 use http::{Method, Uri};
 use tokio::sync::OnceCell;
@@ -34,7 +35,7 @@ pub struct WebAnswer {
     pub status: u16,
     /// The header `Retry-After`, if it has a number of seconds.
     pub retry_after: Option<Duration>,
-    /// The first 512 KiB of the body.
+    /// The body, up to a limit: 512 KiB unless the caller sets one.
     pub body: Bytes,
 }
 
@@ -67,8 +68,7 @@ impl Web {
         headers: &[(String, String)],
         within: Duration,
     ) -> io::Result<WebAnswer> {
-        limited(within, Box::pin(self.request(Method::GET, url, headers, Bytes::new(), within)))
-            .await
+        self.send("GET", url, headers, Bytes::new(), (within, ANSWER_MAX)).await
     }
 
     /// Posts `body` to `url`. The server may get the request twice.
@@ -82,7 +82,22 @@ impl Web {
         body: Bytes,
         within: Duration,
     ) -> io::Result<WebAnswer> {
-        limited(within, Box::pin(self.request(Method::POST, url, headers, body, within))).await
+        self.send("POST", url, headers, body, (within, ANSWER_MAX)).await
+    }
+
+    /// Sends any request that may be repeated. `limits` are its time, and the bytes of the answer that are read.
+    ///
+    /// # Errors
+    /// The same as for [`Self::get`].
+    pub fn send<'a>(
+        &'a self,
+        method: &'a str,
+        url: &'a str,
+        headers: &'a [(String, String)],
+        body: Bytes,
+        limits: (Duration, usize),
+    ) -> BoxFuture<'a, io::Result<WebAnswer>> {
+        Box::pin(limited(limits.0, Box::pin(self.request(method, url, headers, body, limits))))
     }
 
     /// Opens a TCP connection, without a proxy.
@@ -125,12 +140,13 @@ impl Web {
 
     async fn request(
         &self,
-        method: Method,
+        method: &str,
         url: &str,
         headers: &[(String, String)],
         body: Bytes,
-        within: Duration,
+        (within, most): (Duration, usize),
     ) -> io::Result<WebAnswer> {
+        let method: Method = method.parse().map_err(io::Error::other)?;
         let url = WebUrl::parse(url).map_err(io::Error::other)?;
         let uri: Uri = (url.origin() + &url.path).parse().map_err(io::Error::other)?;
         let to =
@@ -159,12 +175,12 @@ impl Web {
         let seconds =
             answer.headers().get(RETRY_AFTER).and_then(|it| it.to_str().ok()?.parse().ok());
         let mut text = Vec::new();
-        while text.len() < ANSWER_MAX
+        while text.len() < most
             && let Some(part) = answer.body_mut().next().await?
         {
             text.extend_from_slice(&part);
         }
-        text.truncate(ANSWER_MAX);
+        text.truncate(most);
         let (status, retry_after) = (answer.status().as_u16(), seconds.map(Duration::from_secs));
         Ok(WebAnswer { status, retry_after, body: text.into() })
     }

@@ -1,0 +1,33 @@
+//! Backup repositories in restic's format: deduplicated, compressed and encrypted copies of directories.
+//!
+//! The crate knows nothing of the cluster, of schedules, or of which backups to keep. All calls block.
+//! docs/design/repositories.md has the reasons.
+
+mod backend;
+mod backup;
+mod compression;
+mod control;
+mod crypto;
+mod directory;
+mod error;
+mod index;
+mod lock;
+mod maintenance;
+mod pack;
+mod reader;
+mod repository;
+mod restore;
+mod s3;
+mod snapshot;
+mod store;
+mod tree;
+mod walk;
+
+pub use backend::{Backend, Entry, FILE_MAX, READ_MAX};
+pub use bytes::Bytes;
+pub use control::{CancelGuard, Control};
+pub use directory::Directory;
+pub use error::Error;
+pub use repository::Repository;
+pub use s3::{S3, S3Settings};
+pub use snapshot::{Description, Snapshot};

@@ -1,0 +1,200 @@
+//! Prune and check: the two operations that remove files.
+//!
+//! A file goes only after all files that refer to it, and after its needed blobs are durable in another pack.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ring::digest::{Context, SHA256};
+use swarm_images::files::DEPTH_MAX;
+
+use crate::crypto::Id;
+use crate::directory::TEMPORARY;
+use crate::error::{Error, intact};
+use crate::index::Place;
+use crate::pack::{self, Kind, PACK_MIN, Pack, Packer, narrow};
+use crate::reader::{Reader, nodes};
+use crate::snapshot::Snapshot;
+use crate::store::Store;
+use crate::tree::time_text;
+
+/// The packs that are rewritten before their room is freed.
+const BATCH: usize = 16;
+/// The number of small packs at which they are merged.
+const SMALL_PACKS: usize = 64;
+
+struct Survey<'a> {
+    reader: Reader<'a>,
+    /// The trees that were followed, and whether all below them is there.
+    trees: BTreeMap<Id, bool>,
+}
+
+impl Survey<'_> {
+    fn keep(&mut self, place: Place) {
+        self.reader.index.packs[place.0 as usize].blobs[place.1 as usize].is_used = true;
+    }
+
+    /// Marks what a tree needs, and returns whether all of it is there.
+    fn follow(&mut self, tree: Id, depth: usize) -> Result<bool, Error> {
+        if let Some(known) = self.trees.get(&tree) {
+            return Ok(*known);
+        } else if depth > 2 * DEPTH_MAX {
+            return Err(Error::Damaged(
+                "the directories of a backup are too deeply nested".to_owned(),
+            ));
+        }
+        let Some((place, json)) = intact(self.reader.blob(Kind::Tree, tree))? else {
+            return Ok(false);
+        };
+        self.keep(place);
+        let (mut is_complete, mut below) = (true, Vec::new());
+        for node in nodes(&json)? {
+            below.extend(node.subtree);
+            for id in node.content.into_iter().flatten() {
+                let index = &self.reader.index;
+                let place = match index.find(Kind::Data, id) {
+                    all if all.iter().any(|it| index.blob(*it).is_used) => continue,
+                    [only] if !index.pack(*only).is_damaged => Some(*only),
+                    // Of several copies, the one that stays must be intact.
+                    _ => intact(self.reader.blob(Kind::Data, id))?.map(|it| it.0),
+                };
+                is_complete &= place.inspect(|it| self.keep(*it)).is_some();
+            }
+        }
+        drop(json);
+        for inner in below {
+            is_complete &= self.follow(inner, depth + 1)?;
+        }
+        self.trees.insert(tree, is_complete);
+        Ok(is_complete)
+    }
+
+    fn select(&self, is_it: &dyn Fn(&Pack) -> bool) -> Vec<Id> {
+        self.reader.index.packs.iter().filter(|it| is_it(it)).map(|it| it.id).collect()
+    }
+
+    fn places(&self, pack: Id) -> Vec<Place> {
+        let found = self.reader.index.packs.iter().zip(0..).filter(|it| it.0.id == pack);
+        found
+            .flat_map(|(it, at)| (0..narrow(it.blobs.len())).map(move |number| (at, number)))
+            .collect()
+    }
+
+    /// Replaces packs by new ones with their intact blobs: all of them, or only the used ones. Returns whether
+    /// none of these was damaged.
+    fn rewrite(&mut self, packs: &[Id], keeps_all: bool) -> Result<bool, Error> {
+        let (store, mut is_intact) = (self.reader.store, true);
+        for batch in packs.chunks(BATCH) {
+            let packer = Packer::new(store);
+            let places = Vec::from_iter(batch.iter().flat_map(|it| self.places(*it)));
+            for place in places {
+                let blob = *self.reader.index.blob(place);
+                if keeps_all || blob.is_used {
+                    match self.reader.copy(place)? {
+                        Some(plain) => packer.add(blob.kind, blob.id, &plain)?,
+                        None => is_intact = false,
+                    }
+                }
+            }
+            self.reader.index.replace(store, &batch.iter().copied().collect(), packer.finish()?)?;
+        }
+        Ok(is_intact)
+    }
+
+    fn is_intact(&mut self, pack: Id, size: u64) -> Result<bool, Error> {
+        let (mut hash, mut read, mut number) = (Context::new(&SHA256), 0, 0);
+        while read < size
+            && let part @ [_, ..] = self.reader.part(pack, number)?
+        {
+            hash.update(part);
+            (read, number) = (read + part.len() as u64, number + 1);
+        }
+        for place in self.places(pack) {
+            if self.reader.copy(place)?.is_none() {
+                return Ok(false);
+            }
+        }
+        Ok(hash.finish().as_ref() == pack.0)
+    }
+
+    fn size(&self) -> u64 {
+        self.reader.index.packs.iter().map(Pack::size).sum()
+    }
+}
+
+pub(crate) fn prune(store: &Store, forget: &[String]) -> Result<u64, Error> {
+    let mut survey = Survey { reader: Reader::new(store)?, trees: BTreeMap::new() };
+    let ((snapshots, unreadable), before) = (Snapshot::all(store)?, survey.size());
+    let (mut has_good, mut expired) = (false, Vec::new());
+    for snapshot in snapshots.iter().rev() {
+        if has_good && forget.contains(&snapshot.id) {
+            expired.push(format!("snapshots/{}", snapshot.id));
+        } else {
+            has_good |= survey.follow(snapshot.tree, 0)?;
+        }
+    }
+    if !has_good && snapshots.len() + unreadable.len() > 0 {
+        return Err(Error::Damaged("no backup is complete, so nothing was removed".to_owned()));
+    }
+    for dir in ["data", "index", "snapshots", "locks"] {
+        let unfinished = store.list(dir)?.into_iter().filter(|it| it.name.contains(TEMPORARY));
+        expired.extend(unfinished.map(|it| format!("{dir}/{}", it.name)));
+    }
+    expired.iter().try_for_each(|it| store.remove(it))?;
+    let unused: BTreeSet<Id> =
+        survey.select(&|it| !it.blobs.iter().any(|it| it.is_used)).into_iter().collect();
+    survey.reader.index.replace(store, &unused, Vec::new())?;
+    // Rewriting costs traffic in both directions, so a pack stays until half of it is unused.
+    let waste = |it: &Pack| {
+        it.blobs.iter().filter(|it| !it.is_used).map(|it| u64::from(it.length)).sum::<u64>()
+    };
+    let is_small = |it: &Pack| it.size() < PACK_MIN as u64;
+    let merges = survey.select(&is_small).len() >= SMALL_PACKS;
+    let wasteful =
+        survey.select(&|it| it.is_damaged || waste(it) * 2 > it.size() || merges && is_small(it));
+    match survey.rewrite(&wasteful, false) {
+        Ok(false) => {
+            Err(Error::Damaged("chunks have changed; the next backup stores them again".to_owned()))
+        }
+        Ok(true) | Err(Error::Full(_)) => Ok(before.saturating_sub(survey.size())),
+        Err(error) => Err(error),
+    }
+}
+
+pub(crate) fn check(store: &Store, part: u32, of: u32) -> Result<(), Error> {
+    let mut survey = Survey { reader: Reader::new(store)?, trees: BTreeMap::new() };
+    let is_due =
+        |id: Id| u32::from(u16::from_le_bytes([id.0[0], id.0[1]])) % of.max(1) == part % of.max(1);
+    let mut damaged = Vec::new();
+    for at in 0..survey.reader.index.packs.len() {
+        let pack = &survey.reader.index.packs[at];
+        let (id, size, has_trees) =
+            (pack.id, pack.size(), pack.blobs.iter().any(|it| it.kind == Kind::Tree));
+        if pack.is_damaged || (has_trees || is_due(id)) && !survey.is_intact(id, size)? {
+            damaged.push(id);
+        }
+    }
+    let (snapshots, unreadable) = Snapshot::all(store)?;
+    let unreadable = Vec::from_iter(unreadable.iter().map(|it| format!("snapshots/{it}")));
+    let mut findings = Vec::new();
+    if let Some(first) = damaged.first().map(|it| pack::path(*it)).or(unreadable.first().cloned()) {
+        findings
+            .push(format!("changed files: {}, such as {first}", damaged.len() + unreadable.len()));
+    }
+    // Later backups would refer to a damaged blob for as long as it is stored.
+    let repaired = survey
+        .rewrite(&damaged, true)
+        .and_then(|_| unreadable.iter().try_for_each(|it| store.remove(it)));
+    findings.extend(repaired.err().map(|why| format!("they cannot be replaced, as {why}")));
+    let mut incomplete = Vec::new();
+    for snapshot in &snapshots {
+        incomplete.extend((!survey.follow(snapshot.tree, 0)?).then_some(snapshot.time_ms));
+    }
+    if let Some(last) = incomplete.last().map(|ms| time_text(i128::from(ms / 1000) * 1_000_000_000))
+    {
+        let (count, all) = (incomplete.len(), snapshots.len());
+        findings.push(format!(
+            "{count} of {all} backups cannot be restored, the newest of them from {last}"
+        ));
+    }
+    if findings.is_empty() { Ok(()) } else { Err(Error::Damaged(findings.join("; "))) }
+}

@@ -1,0 +1,109 @@
+//! The operations on a repository.
+
+use std::fmt;
+use std::path::Path;
+use std::sync::Arc;
+
+use swarm_file::DiskReserve;
+
+use crate::backend::Backend;
+use crate::control::Control;
+use crate::error::Error;
+use crate::pack::Kind;
+use crate::reader::Reader;
+use crate::snapshot::{Description, Snapshot};
+use crate::store::Store;
+use crate::{backup, lock, maintenance, restore};
+
+/// An open repository. Only one node may write to it. [`Error`] describes the failures of all methods.
+pub struct Repository(Store);
+
+impl fmt::Debug for Repository {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Repository")
+    }
+}
+
+impl Repository {
+    /// Opens the repository in the directory `dir` of `backend`, without writing.
+    pub fn open(
+        backend: Arc<dyn Backend>,
+        dir: &str,
+        password: &str,
+        control: Control,
+    ) -> Result<Self, Error> {
+        Store::open(backend, dir, password, control, false).map(Self)
+    }
+
+    /// Like [`Self::open`], but creates a missing repository.
+    pub fn open_or_init(
+        backend: Arc<dyn Backend>,
+        dir: &str,
+        password: &str,
+        control: Control,
+    ) -> Result<Self, Error> {
+        Store::open(backend, dir, password, control, true).map(Self)
+    }
+
+    fn locked<T>(
+        &self,
+        is_exclusive: bool,
+        work: &dyn Fn() -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let mut result = None;
+        lock::hold(&self.0, is_exclusive, &mut || work().map(|it| result = Some(it)))?;
+        Ok(result.expect("the work has succeeded"))
+    }
+
+    /// Saves `dir`. It reads all files, and sends the chunks that the repository lacks.
+    pub fn backup(&self, dir: &Path, about: &Description) -> Result<Snapshot, Error> {
+        self.locked(false, &|| backup::run(&self.0, dir, about))
+    }
+
+    /// The backups, oldest first. [`Self::check`] reports those whose description is damaged.
+    pub fn snapshots(&self) -> Result<Vec<Snapshot>, Error> {
+        match Snapshot::all(&self.0)? {
+            (all, damaged) if all.is_empty() && !damaged.is_empty() => {
+                Err(Error::Damaged(format!("snapshots/{} has changed", damaged[0])))
+            }
+            (all, _damaged) => Ok(all),
+        }
+    }
+
+    /// Makes the empty directory `into` a copy of the saved one, or of its subdirectory `sub`. The caller syncs the
+    /// files, and removes them after a failure.
+    pub fn restore(
+        &self,
+        snapshot: &Snapshot,
+        sub: &str,
+        into: &Path,
+        reserve: DiskReserve,
+    ) -> Result<(), Error> {
+        restore::run(&self.0, snapshot, sub, into, reserve)
+    }
+
+    /// The content of the file `name` at the top of a backup, unless it has more than `most` bytes.
+    pub fn read(&self, snapshot: &Snapshot, name: &str, most: usize) -> Result<Vec<u8>, Error> {
+        let (mut reader, mut bytes) = (Reader::new(&self.0)?, Vec::new());
+        let file = reader.find(snapshot, name)?.and_then(|it| it.content);
+        for id in file.ok_or_else(|| Error::Files(format!("the backup has no file {name}")))? {
+            bytes.extend(reader.unlocked(Kind::Data, id)?);
+            if bytes.len() > most {
+                return Err(Error::Files(format!("{name} has more than {most} bytes")));
+            }
+        }
+        Ok(bytes)
+    }
+
+    /// Removes the backups with the ids `forget`, and the data that no backup needs. The newest complete backup and
+    /// all later ones always stay. Returns the freed bytes.
+    pub fn prune(&self, forget: &[String]) -> Result<u64, Error> {
+        self.locked(true, &|| maintenance::prune(&self.0, forget))
+    }
+
+    /// Checks that all backups are complete, and reads back the share `part` of `of` of the data. Damaged chunks
+    /// are removed, so that the next backup stores them again.
+    pub fn check(&self, part: u32, of: u32) -> Result<(), Error> {
+        self.locked(true, &|| maintenance::check(&self.0, part, of))
+    }
+}

@@ -1,0 +1,210 @@
+//! Writes the files of a backup into an empty directory, which nothing else uses meanwhile.
+//!
+//! The repository is not trusted. Each entry is created exclusively in its open parent, so no name can replace an
+//! earlier one or lead through a link.
+
+use std::collections::BTreeMap;
+use std::ffi::OsStr;
+use std::fmt::Display;
+use std::fs::File;
+use std::io;
+use std::os::fd::OwnedFd;
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{self, AtFlags, FileType, Mode, Timespec, Timestamps};
+use rustix::process::{getegid, geteuid};
+use serde_json::Value;
+use swarm_file::DiskReserve;
+use swarm_images::files::{Attributes, DEPTH_MAX};
+
+use crate::crypto::{Id, from_base64};
+use crate::directory::{DIRECTORY, NEW, is_name};
+use crate::error::Error;
+use crate::pack::Kind;
+use crate::reader::{Reader, nodes};
+use crate::snapshot::Snapshot;
+use crate::store::Store;
+use crate::tree::{Node, TREE_MAX, TYPES, linux_mode, parse_time, unquote};
+
+/// A block of zeros becomes a hole.
+const BLOCK: usize = 4096;
+
+struct Restore<'a> {
+    reader: Reader<'a>,
+    reserve: DiskReserve,
+    root: &'a OwnedFd,
+    /// The present entry, relative to the root.
+    path: PathBuf,
+    /// The first names of the files that have several, by device and inode.
+    links: BTreeMap<(u64, u64), PathBuf>,
+    /// The lengths of the large chunks that are all zeros.
+    holes: BTreeMap<Id, u64>,
+}
+
+pub(crate) fn run(
+    store: &Store,
+    snapshot: &Snapshot,
+    sub: &str,
+    into: &Path,
+    reserve: DiskReserve,
+) -> Result<(), Error> {
+    let root = &fs::open(into, DIRECTORY, Mode::empty())
+        .map_err(|why| Error::of_file("open", into, &why))?;
+    let (reader, path) = (Reader::new(store)?, PathBuf::from("."));
+    let mut restore =
+        Restore { reader, reserve, root, path, links: BTreeMap::new(), holes: BTreeMap::new() };
+    let node = restore.reader.find(snapshot, sub)?.filter(|it| it.subtree.is_some());
+    let node = node.ok_or_else(|| Error::Files(format!("the backup has no directory {sub:?}")))?;
+    restore.directory(root, &node, TREE_MAX)?;
+    if node.kind.is_empty() {
+        Ok(())
+    } else {
+        finish(root, &node).map_err(|why| restore.failed(&why))
+    }
+}
+
+impl Restore<'_> {
+    fn failed(&self, why: &dyn Display) -> Error {
+        Error::of_file("restore", &self.path, why)
+    }
+
+    fn directory(&mut self, dir: &OwnedFd, node: &Node, room: usize) -> Result<(), Error> {
+        let json = self.reader.unlocked(Kind::Tree, node.subtree.unwrap_or_default())?;
+        let room =
+            room.checked_sub(json.len()).filter(|_| self.path.iter().count() <= DEPTH_MAX + 1);
+        let room =
+            room.ok_or_else(|| self.failed(&"the directories are too large or too deeply nested"))?;
+        let inner = nodes(&json)?;
+        drop(json);
+        for node in inner {
+            self.reader.store.control.check()?;
+            let name = unquote(&node.name).filter(|it| is_name(it));
+            let name =
+                name.ok_or_else(|| Error::Damaged(format!("{:?} is not a file name", node.name)))?;
+            self.path.push(OsStr::from_bytes(&name));
+            let made = self
+                .create(dir, OsStr::from_bytes(&name), &node)
+                .map_err(|why| self.failed(&why))?;
+            if let Some(mut made) = made {
+                if node.kind == "dir" {
+                    self.directory(&made, &node, room)?;
+                } else {
+                    made = self.content(made.into(), &node)?.into();
+                }
+                finish(&made, &node).map_err(|why| self.failed(&why))?;
+            }
+            self.path.pop();
+        }
+        Ok(())
+    }
+
+    /// Creates an entry. Returns it if it still needs its content and attributes.
+    fn create(&mut self, dir: &OwnedFd, name: &OsStr, node: &Node) -> io::Result<Option<OwnedFd>> {
+        let Some(&(kind, ..)) = TYPES.iter().find(|it| it.1 == node.kind) else { return Ok(None) };
+        self.reserve.take_file(dir)?;
+        if node.links > 1 && kind != FileType::Directory {
+            if let Some(first) = self.links.get(&(node.device_id, node.inode)) {
+                let mut parent = self.root.try_clone()?;
+                for step in first.parent().into_iter().flatten() {
+                    parent = fs::openat(&parent, step, DIRECTORY, Mode::empty())?;
+                }
+                fs::linkat(
+                    parent,
+                    first.file_name().unwrap_or_default(),
+                    dir,
+                    name,
+                    AtFlags::empty(),
+                )?;
+                return Ok(None);
+            }
+            self.links.insert((node.device_id, node.inode), self.path.clone());
+        }
+        match kind {
+            FileType::RegularFile => {
+                return Ok(Some(fs::openat(dir, name, NEW, Mode::RUSR | Mode::WUSR)?));
+            }
+            FileType::Directory => {
+                fs::mkdirat(dir, name, Mode::RWXU)?;
+                return Ok(Some(fs::openat(dir, name, DIRECTORY, Mode::empty())?));
+            }
+            FileType::Symlink => {
+                let target = from_base64(&node.linktarget_raw)
+                    .unwrap_or_else(|| node.linktarget.clone().into());
+                fs::symlinkat(&target[..], dir, name)?;
+                attributes(node)?.set_link(dir, name)?;
+            }
+            _ => {
+                fs::mknodat(dir, name, kind, Mode::empty(), node.device)?;
+                attributes(node)?.set_node(dir, name)?;
+            }
+        }
+        fs::utimensat(dir, name, &times(node), AtFlags::SYMLINK_NOFOLLOW)?;
+        Ok(None)
+    }
+
+    fn content(&mut self, file: File, node: &Node) -> Result<File, Error> {
+        let mut at = 0;
+        for id in node.content.iter().flatten() {
+            if let Some(length) = self.holes.get(id) {
+                at += length;
+                continue;
+            }
+            let (chunk, before) = (self.reader.unlocked(Kind::Data, *id)?, self.reserve.written());
+            self.write(&file, at, &chunk).map_err(|why| self.failed(&why))?;
+            if self.reserve.written() == before && chunk.len() > BLOCK {
+                self.holes.insert(*id, chunk.len() as u64);
+            }
+            at += chunk.len() as u64;
+        }
+        file.set_len(at).map_err(|why| self.failed(&why))?;
+        Ok(file)
+    }
+
+    /// Writes the blocks of `chunk` that are not all zeros.
+    fn write(&mut self, file: &File, at: u64, chunk: &[u8]) -> io::Result<()> {
+        let skew = usize::try_from(at % BLOCK as u64).unwrap_or(0);
+        let (mut start, mut end) = (0, 0);
+        while start < chunk.len() {
+            let next = chunk.len().min(end + BLOCK - (end + skew) % BLOCK);
+            // The empty block at the end counts as zeros, too.
+            if chunk[end..next] == [0; BLOCK][..next - end] {
+                if start < end {
+                    file.write_all_at(&chunk[start..end], at + start as u64)?;
+                    self.reserve.take(file, (end - start) as u64)?;
+                }
+                start = next;
+            }
+            end = next;
+        }
+        Ok(())
+    }
+}
+
+fn attributes(node: &Node) -> io::Result<Attributes> {
+    let xattr = |it: &Value| {
+        let name = from_base64(&it["name_raw"])
+            .unwrap_or_else(|| it["name"].as_str().unwrap_or_default().into());
+        (name, from_base64(&it["value"]).unwrap_or_default())
+    };
+    // Only root can give files away.
+    let own = (geteuid().as_raw(), getegid().as_raw());
+    let owner = if own.0 == 0 || own.0 == node.uid { (node.uid, node.gid) } else { own };
+    let xattrs = node.extended_attributes.iter().map(xattr).collect();
+    Attributes::of_backup(linux_mode(node.mode), owner, xattrs).map_err(io::Error::other)
+}
+
+fn times(node: &Node) -> Timestamps {
+    let nanos = parse_time(&node.mtime).unwrap_or(0);
+    let time = Timespec {
+        tv_sec: nanos.div_euclid(1_000_000_000).try_into().unwrap_or(0),
+        tv_nsec: nanos.rem_euclid(1_000_000_000).try_into().unwrap_or(0),
+    };
+    Timestamps { last_access: time, last_modification: time }
+}
+
+fn finish(file: &OwnedFd, node: &Node) -> io::Result<()> {
+    attributes(node)?.set(file)?;
+    Ok(fs::futimens(file, &times(node))?)
+}

@@ -1,0 +1,261 @@
+//! A bucket of S3 as the place for repositories: four requests, signed with Signature Version 4.
+
+use std::fmt;
+use std::io::{self, ErrorKind};
+use std::time::Duration;
+
+use bytes::Bytes;
+use ring::hmac;
+use swarm_images::{Web, WebAnswer, WebUrl};
+use tokio::runtime::Handle;
+
+use crate::backend::{Backend, Entry, READ_MAX, join};
+use crate::control::{Control, now};
+use crate::crypto::{Id, hex};
+use crate::error::Error;
+
+/// The time limit of a request without data.
+const PATIENCE: Duration = Duration::from_secs(20);
+/// A request that moves fewer bytes in a second fails.
+const SLOWEST: u64 = 8 << 10;
+const CANCEL_WITHIN: Duration = Duration::from_millis(100);
+/// The most pages of a listing, each with up to 1,000 entries.
+const PAGES_MAX: usize = 1000;
+
+/// The address of a bucket, and its key.
+#[derive(Clone, Default)]
+pub struct S3Settings {
+    /// The server's URL; empty for Amazon's.
+    pub endpoint: String,
+    /// The region in signatures; empty for `us-east-1`.
+    pub region: String,
+    /// The bucket, which must exist.
+    pub bucket: String,
+    /// A path in the bucket; may be empty.
+    pub prefix: String,
+    /// The id of the key.
+    pub access_key: String,
+    /// The key.
+    pub secret_key: String,
+}
+
+impl fmt::Debug for S3Settings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "s3://{}/{}", self.bucket, self.prefix)
+    }
+}
+
+/// A [`Backend`] on S3.
+#[derive(Debug)]
+pub struct S3 {
+    settings: S3Settings,
+    web: Web,
+    runtime: Handle,
+    control: Control,
+}
+
+fn encode(text: &str) -> String {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
+    text.bytes()
+        .map(|it| if is_plain(it) { char::from(it).into() } else { format!("%{it:02X}") })
+        .collect()
+}
+
+/// The contents of the elements `name`.
+fn elements<'a>(xml: &'a str, name: &str) -> Vec<&'a str> {
+    let (start, end) = (format!("<{name}>"), format!("</{name}>"));
+    xml.split(&start).skip(1).filter_map(|it| Some(it.split_once(&end)?.0)).collect()
+}
+
+/// The text of the first element `name`.
+fn text(xml: &str, name: &str) -> String {
+    let raw = elements(xml, name).first().copied().unwrap_or_default().to_owned();
+    let entities = [
+        ("lt", "<"),
+        ("gt", ">"),
+        ("quot", "\""),
+        ("#34", "\""),
+        ("apos", "'"),
+        ("#39", "'"),
+        ("amp", "&"),
+    ];
+    entities.iter().fold(raw, |text, (name, plain)| text.replace(&format!("&{name};"), plain))
+}
+
+impl S3 {
+    /// A client whose requests run on `runtime`. It must not be called from async code.
+    ///
+    /// # Errors
+    /// When the endpoint is not a URL.
+    pub fn new(mut settings: S3Settings, runtime: Handle, control: Control) -> Result<Self, Error> {
+        if settings.region.is_empty() {
+            settings.region = "us-east-1".to_owned();
+        }
+        if settings.endpoint.is_empty() {
+            settings.endpoint = format!("https://s3.{}.amazonaws.com", settings.region);
+        }
+        let mut url = WebUrl::parse(&settings.endpoint).map_err(Error::Unavailable)?;
+        // The signature covers the header `Host`, which has no default port.
+        url.port.take_if(|it| *it == if url.scheme == "https" { 443 } else { 80 });
+        settings.endpoint = url.origin().to_ascii_lowercase();
+        Ok(Self { settings, web: Web::new(""), runtime, control })
+    }
+
+    fn sign(&self, method: &str, path: &str, query: &str, body: &[u8]) -> Vec<(String, String)> {
+        const SIGNED: &str = "host;x-amz-content-sha256;x-amz-date";
+        let S3Settings { endpoint, region, access_key, secret_key, .. } = &self.settings;
+        let (host, hash, now) =
+            (endpoint.rsplit('/').next().unwrap_or_default(), Id::of(body), now());
+        let day = format!("{:04}{:02}{:02}", now.year(), u8::from(now.month()), now.day());
+        let time = format!("{day}T{:02}{:02}{:02}Z", now.hour(), now.minute(), now.second());
+        let headers = format!("host:{host}\nx-amz-content-sha256:{hash}\nx-amz-date:{time}\n");
+        let request =
+            Id::of(format!("{method}\n{path}\n{query}\n{headers}\n{SIGNED}\n{hash}").as_bytes());
+        let scope = format!("{day}/{region}/s3/aws4_request");
+        let message = format!("AWS4-HMAC-SHA256\n{time}\n{scope}\n{request}");
+        let mut key = format!("AWS4{secret_key}").into_bytes();
+        for part in scope.split('/').chain([message.as_str()]) {
+            key = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), part.as_bytes())
+                .as_ref()
+                .to_vec();
+        }
+        let proof = format!(
+            "Credential={access_key}/{scope}, SignedHeaders={SIGNED}, Signature={}",
+            hex(&key)
+        );
+        vec![
+            ("authorization".to_owned(), format!("AWS4-HMAC-SHA256 {proof}")),
+            ("x-amz-content-sha256".to_owned(), hash.to_string()),
+            ("x-amz-date".to_owned(), time),
+        ]
+    }
+
+    /// Sends a request about the object `key`, or about the bucket. `query` is sorted.
+    fn request(
+        &self,
+        method: &str,
+        (key, query): (&str, &str),
+        range: Option<(u64, usize)>,
+        body: Bytes,
+    ) -> io::Result<Bytes> {
+        let S3Settings { endpoint, bucket, .. } = &self.settings;
+        let path = format!("/{}", encode(&join(bucket, key)).replace("%2F", "/"));
+        let mut headers = self.sign(method, &path, query, &body);
+        if let Some((offset, length)) = range {
+            headers.push((
+                "range".to_owned(),
+                format!("bytes={offset}-{}", offset + length.max(1) as u64 - 1),
+            ));
+        }
+        let url = format!("{endpoint}{path}{}{query}", if query.is_empty() { "" } else { "?" });
+        let (offset, length) = range.unwrap_or((0, body.len()));
+        let within = PATIENCE + Duration::from_secs(length as u64 / SLOWEST);
+        let answer = self.runtime.block_on(async {
+            let mut sent = self.web.send(method, &url, &headers, body, (within, READ_MAX));
+            loop {
+                if let Ok(answer) = tokio::time::timeout(CANCEL_WITHIN, &mut sent).await {
+                    return answer;
+                }
+                self.control.check().map_err(io::Error::other)?;
+            }
+        });
+        let answer = answer.map_err(|why| io::Error::other(format!("{endpoint}: {why}")))?;
+        match answer.status {
+            200 if offset > 0 => {
+                Err(io::Error::other(format!("{endpoint} does not serve parts of objects")))
+            }
+            200..300 => Ok(answer.body),
+            416 if range.is_some() => Ok(Bytes::new()),
+            _ => Err(self.refusal(&answer)),
+        }
+    }
+
+    fn refusal(&self, WebAnswer { status, body, .. }: &WebAnswer) -> io::Error {
+        let xml = String::from_utf8_lossy(body);
+        let (code, message) = (text(&xml, "Code"), text(&xml, "Message"));
+        let kind = match status {
+            404 if code == "NoSuchKey" => ErrorKind::NotFound,
+            _ if *status == 507 || code.contains("Quota") => ErrorKind::StorageFull,
+            _ if code == "RequestTimeout" => ErrorKind::Other,
+            408 | 429 | 500.. => ErrorKind::Other,
+            _ => ErrorKind::PermissionDenied,
+        };
+        let said: String =
+            format!("{code} {message}").chars().filter(|it| !it.is_control()).take(300).collect();
+        let S3Settings { endpoint, bucket, .. } = &self.settings;
+        io::Error::new(
+            kind,
+            format!("bucket {bucket} at {endpoint}: status {status} {said}").trim_end(),
+        )
+    }
+
+    fn key(&self, path: &str) -> String {
+        join(&self.settings.prefix, path)
+    }
+
+    fn entries(&self, dir: &str, delimiter: &str) -> io::Result<Vec<Entry>> {
+        let prefix = format!("{}/", self.key(dir));
+        let (prefix, mut all, mut next) =
+            (prefix.trim_start_matches('/'), Vec::new(), String::new());
+        // An entry that is overlooked would make a prune remove its data.
+        let invalid = || {
+            io::Error::other(format!("{} sends no valid list of objects", self.settings.endpoint))
+        };
+        for _ in 0..PAGES_MAX {
+            let query = format!("{next}{delimiter}list-type=2&prefix={}", encode(prefix));
+            let body = self.request("GET", ("", &query), None, Bytes::new())?;
+            let xml = String::from_utf8_lossy(&body);
+            let mut found = Vec::new();
+            for file in elements(&xml, "Contents") {
+                found.push((
+                    text(file, "Key"),
+                    Some(text(file, "Size").parse().ok().ok_or_else(invalid)?),
+                ));
+            }
+            found.extend(
+                elements(&xml, "CommonPrefixes").into_iter().map(|it| (text(it, "Prefix"), None)),
+            );
+            if found.len() > 10_000 || !xml.contains("</ListBucketResult>") {
+                break;
+            }
+            for (key, size) in found {
+                let name =
+                    key.strip_prefix(prefix).ok_or_else(invalid)?.trim_end_matches('/').to_owned();
+                all.extend((1..256).contains(&name.len()).then_some(Entry { name, size }));
+            }
+            if text(&xml, "IsTruncated") != "true" {
+                return Ok(all);
+            }
+            next = format!("continuation-token={}&", encode(&text(&xml, "NextContinuationToken")));
+        }
+        Err(invalid())
+    }
+}
+
+impl Backend for S3 {
+    fn list(&self, dir: &str) -> io::Result<Vec<Entry>> {
+        self.entries(dir, "delimiter=%2F&")
+    }
+
+    fn list_below(&self, dir: &str) -> io::Result<Vec<Entry>> {
+        self.entries(dir, "")
+    }
+
+    fn read(&self, path: &str, offset: u64, length: usize) -> io::Result<Vec<u8>> {
+        let mut bytes =
+            self.request("GET", (&self.key(path), ""), Some((offset, length)), Bytes::new())?;
+        bytes.truncate(length);
+        Ok(bytes.into())
+    }
+
+    fn write(&self, path: &str, bytes: Bytes) -> io::Result<()> {
+        self.request("PUT", (&self.key(path), ""), None, bytes).map(drop)
+    }
+
+    fn remove(&self, path: &str) -> io::Result<()> {
+        match self.request("DELETE", (&self.key(path), ""), None, Bytes::new()) {
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
+            _ => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,188 @@
+//! The files of one repository: retries, limits, and the encoding of all files that are not packs.
+
+use std::io::{self, ErrorKind};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde_json::{Value, json};
+
+use crate::backend::{Backend, Entry, FILE_MAX, READ_MAX, join};
+use crate::compression::{compress, expand};
+use crate::control::{Control, now};
+use crate::crypto::{Id, Key, random};
+use crate::error::{Error, intact};
+use crate::tree::time_text;
+
+/// The pauses between the attempts of a call.
+const PAUSES_MS: [u64; 3] = [200, 1000, 4000];
+/// The largest file that is neither pack nor index.
+const SMALL_MAX: usize = 64 << 10;
+/// The most key files that are tried, as in restic.
+const KEYS_MAX: usize = 20;
+/// An irreducible polynomial. Only restic's chunker uses it.
+const POLYNOMIAL: &str = "3da3358b4dc173";
+
+pub(crate) struct Store {
+    backend: Arc<dyn Backend>,
+    dir: String,
+    pub(crate) control: Control,
+    pub(crate) key: Key,
+    /// Whether the format has compression, which came with version 2.
+    compresses: bool,
+}
+
+impl Store {
+    pub(crate) fn open(
+        backend: Arc<dyn Backend>,
+        dir: &str,
+        password: &str,
+        control: Control,
+        creates: bool,
+    ) -> Result<Self, Error> {
+        let mut store =
+            Self { backend, dir: dir.to_owned(), control, key: Key::generate(), compresses: true };
+        let (keys, config) = (store.ids("keys")?, intact(store.read("config", 0, SMALL_MAX))?);
+        if !keys.is_empty() {
+            store.key = store.unlock(&keys, password)?;
+        } else if config.is_some() || !store.ids("snapshots")?.is_empty() {
+            return Err(Error::Damaged("its key file is missing".to_owned()));
+        } else if creates {
+            let file = store.key.to_file(password, &time_text(now().unix_timestamp_nanos()));
+            store.write(&format!("keys/{}", Id::of(&file)), file)?;
+        } else {
+            return Err(Error::Missing);
+        }
+        if let Some(config) = config {
+            let plain = store
+                .key
+                .open(&config)
+                .ok_or_else(|| Error::Damaged("config has changed".to_owned()))?;
+            let config: Value = serde_json::from_slice(&plain).unwrap_or_default();
+            let Some(version @ 1..=2) = config["version"].as_u64() else {
+                return Err(Error::Unavailable(
+                    "its repository has a newer format than version 2".to_owned(),
+                ));
+            };
+            store.compresses = version == 2;
+        } else if creates {
+            let config =
+                json!({"version": 2, "id": Id(random()), "chunker_polynomial": POLYNOMIAL});
+            store.write("config", store.key.seal(config.to_string().as_bytes()))?;
+        }
+        Ok(store)
+    }
+
+    fn unlock(&self, keys: &[Id], password: &str) -> Result<Key, Error> {
+        let mut failure = Error::WrongPassword;
+        for id in keys.iter().take(KEYS_MAX) {
+            match self
+                .verified("keys", *id, SMALL_MAX)
+                .and_then(|file| Key::from_file(&file, password))
+            {
+                Ok(key) => return Ok(key),
+                Err(Error::WrongPassword) => {}
+                Err(error) => failure = error,
+            }
+        }
+        Err(failure)
+    }
+
+    fn attempt<T>(&self, path: &str, call: &dyn Fn(&str) -> io::Result<T>) -> Result<T, Error> {
+        use ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem};
+        let mut pauses = PAUSES_MS.into_iter();
+        loop {
+            self.control.check()?;
+            let error = match call(&join(&self.dir, path)) {
+                Ok(result) => return Ok(result),
+                Err(error) => error,
+            };
+            self.control.check()?;
+            let is_final =
+                matches!(error.kind(), InvalidInput | PermissionDenied | ReadOnlyFilesystem);
+            match (Error::of_target(path, &error), pauses.next()) {
+                (Error::Unavailable(_), Some(ms)) if !is_final => {
+                    self.control.pause(Duration::from_millis(ms))?
+                }
+                (error, _) => return Err(error),
+            }
+        }
+    }
+
+    pub(crate) fn list(&self, dir: &str) -> Result<Vec<Entry>, Error> {
+        self.attempt(dir, &|it| {
+            if dir == "data" { self.backend.list_below(it) } else { self.backend.list(it) }
+        })
+    }
+
+    pub(crate) fn ids(&self, dir: &str) -> Result<Vec<Id>, Error> {
+        Ok(self.list(dir)?.iter().filter_map(|it| Id::parse(&it.name)).collect())
+    }
+
+    /// Reads up to `length` bytes. The first part is small, because a call's time limit grows with its length.
+    pub(crate) fn read(&self, path: &str, offset: u64, length: usize) -> Result<Vec<u8>, Error> {
+        let mut all = Vec::new();
+        loop {
+            let wanted = (length - all.len()).min(all.len().clamp(1 << 20, READ_MAX));
+            let part =
+                self.attempt(path, &|it| self.backend.read(it, offset + all.len() as u64, wanted))?;
+            self.control.receive(part.len());
+            all.extend_from_slice(&part[..part.len().min(wanted)]);
+            if part.len() < wanted || all.len() == length {
+                return Ok(all);
+            }
+        }
+    }
+
+    pub(crate) fn write(&self, path: &str, bytes: Vec<u8>) -> Result<(), Error> {
+        let bytes = Bytes::from(bytes);
+        self.attempt(path, &|path| {
+            self.control.send(bytes.len()).map_err(io::Error::other)?;
+            self.backend.write(path, bytes.clone())
+        })
+    }
+
+    pub(crate) fn remove(&self, path: &str) -> Result<(), Error> {
+        self.attempt(path, &|path| self.backend.remove(path))
+    }
+
+    /// Tries once to remove a file, even after a cancellation.
+    pub(crate) fn discard(&self, path: &str) {
+        self.backend.remove(&join(&self.dir, path)).ok();
+    }
+
+    /// A file whose name is its hash. It counts as damaged only after a second reading.
+    fn verified(&self, dir: &str, id: Id, most: usize) -> Result<Vec<u8>, Error> {
+        let path = format!("{dir}/{id}");
+        for _ in 0..2 {
+            if let Some(bytes) = intact(self.read(&path, 0, most))?.filter(|it| Id::of(it) == id) {
+                return Ok(bytes);
+            }
+        }
+        Err(Error::Damaged(format!("{path} has changed")))
+    }
+
+    /// The JSON in an index, a snapshot or a lock; empty if the file is damaged.
+    pub(crate) fn load(&self, dir: &str, id: Id) -> Result<Vec<u8>, Error> {
+        let most = if dir == "index" { FILE_MAX } else { READ_MAX };
+        let plain = intact(self.verified(dir, id, most))?
+            .and_then(|it| self.key.open(&it))
+            .unwrap_or_default();
+        Ok(if let [2, packed @ ..] = &plain[..] {
+            expand(packed, most).unwrap_or_default()
+        } else {
+            plain
+        })
+    }
+
+    pub(crate) fn save(&self, dir: &str, json: &[u8]) -> Result<Id, Error> {
+        let packed = self.compress(json, true).map(|it| [&[2], &it[..]].concat());
+        let sealed = self.key.seal(packed.as_deref().unwrap_or(json));
+        let id = Id::of(&sealed);
+        self.write(&format!("{dir}/{id}"), sealed).map(|()| id)
+    }
+
+    pub(crate) fn compress(&self, plain: &[u8], is_text: bool) -> Option<Vec<u8>> {
+        self.compresses.then(|| compress(plain, is_text))?
+    }
+}
