@@ -17,7 +17,7 @@ impl Change<'_> {
         let exists = |target| match target {
             AlertTarget::Cluster => true,
             // A fleet has no silences or settings of its own.
-            AlertTarget::Fleet(_) => false,
+            AlertTarget::Fleet(_) | AlertTarget::Volume(_) => false,
             AlertTarget::Node(id) => self.view.nodes.contains_key(&id),
             AlertTarget::Service(id) => self.view.services.contains_key(&id),
         };

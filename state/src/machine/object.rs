@@ -149,6 +149,7 @@ impl Change<'_> {
         self.view.remove_object(id);
         if kind == Kind::Volume {
             self.delete_data(object.clone());
+            self.view.backups.remove(&id);
         }
         self.view.set_former_object((id, object.meta.version), Some(Arc::new(object.spec)));
         self.forget_former_objects();

@@ -22,6 +22,8 @@ pub enum AlertTarget {
     Service(ServiceId),
     /// A fleet, by a hash of its namespace and name.
     Fleet(ObjectId),
+    /// A volume.
+    Volume(ObjectId),
 }
 
 impl AlertTarget {
