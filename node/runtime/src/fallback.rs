@@ -201,6 +201,14 @@ impl TaskRuntime for Fallback {
         self.of(task).set_paused(task, is_paused)
     }
 
+    fn writers(
+        &self,
+        dirs: Vec<PathBuf>,
+    ) -> BoxFuture<'static, Result<Vec<crate::Writer>, Failure>> {
+        let (disk, memory) = (self.0.disk.writers(dirs.clone()), self.0.memory.writers(dirs));
+        Box::pin(async { Ok(disk.await?.into_iter().chain(memory.await?).collect()) })
+    }
+
     fn paused(&self, tasks: Vec<TaskId>) -> BoxFuture<'static, BTreeSet<TaskId>> {
         // Standalone containers never run from memory.
         self.0.disk.paused(tasks)

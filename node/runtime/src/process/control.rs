@@ -264,6 +264,10 @@ pub(super) fn adopt(inner: &Inner) -> Result<Vec<Adopted>, Failure> {
 fn adopt_one(inner: &Inner, task: TaskId) -> Result<Option<AdoptedState>, Failure> {
     let dir = inner.run_dir(task);
     let state = settled(&dir)?;
+    // The helper of a snapshot's freeze may have been killed together with the daemon.
+    if let Some(left) = dir.launch().ok().filter(|it| it.kept().is_none() && it.group.is_frozen()) {
+        left.group.set_frozen(false).ok();
+    }
     Ok(match &state {
         State::Exited(_) | State::Lost { .. } | State::NotStarted(_) if dir.is_shut_down() => {
             watch::settle(inner, task, &state);

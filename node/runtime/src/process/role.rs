@@ -4,7 +4,8 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 use super::{
-    children, descriptors, exec_supervisor, prober, renew, resolvers, sockets, supervisor, zygote,
+    children, descriptors, exec_supervisor, freeze, prober, renew, resolvers, sockets, supervisor,
+    zygote,
 };
 
 /// Runs as a helper process if `arguments` ask for one of these roles:
@@ -13,6 +14,7 @@ use super::{
 /// - a keeper runs an additional program in a task, as for `exec`
 /// - a prober runs the command of a probe
 /// - a renewer replaces the configs and secrets of a running task
+/// - a thawer ends the freeze of a snapshot if the daemon dies
 /// - another helper mounts the daemon's new sockets in a running container
 /// - a further helper updates `/etc/resolv.conf` in running containers
 ///
@@ -28,6 +30,7 @@ pub fn run_if_asked(mut arguments: impl Iterator<Item = OsString>) -> Option<Exi
         asked if asked == zygote::ARGUMENT => Some(zygote::run()),
         asked if asked == exec_supervisor::ARGUMENT => Some(exec_supervisor::run()),
         asked if asked == prober::ARGUMENT => Some(prober::run(arguments)),
+        asked if asked == freeze::ARGUMENT => Some(freeze::run(arguments)),
         asked if asked == renew::ARGUMENT => Some(renew::run(arguments)),
         asked if asked == sockets::ARGUMENT => Some(sockets::run(arguments)),
         asked if asked == resolvers::ARGUMENT => Some(resolvers::run(arguments)),

@@ -13,8 +13,24 @@ use swarm_runtime::{Answer, TaskRuntime, probe_over};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-/// Runs `check` for a task, within a time limit.
+/// Runs `check` for a task, within a time limit. A failure does not count if a snapshot has frozen the task.
 pub(in crate::agent) fn ask(
+    runtime: &Arc<dyn TaskRuntime>,
+    task: TaskId,
+    check: Arc<Check>,
+    within: Duration,
+) -> BoxFuture<'static, Answer> {
+    let was_frozen = swarm_runtime::Freeze::watch(task);
+    let excuse = move |answer| match answer {
+        Answer::Failed(_) if was_frozen() => {
+            Answer::Unknown("it was frozen for a snapshot".to_owned())
+        }
+        answer => answer,
+    };
+    run(runtime, task, check, within).map(excuse).boxed()
+}
+
+fn run(
     runtime: &Arc<dyn TaskRuntime>,
     task: TaskId,
     check: Arc<Check>,
