@@ -18,6 +18,13 @@ pub(crate) fn zone() -> TimeZone {
     TimeZone::system()
 }
 
+/// `time` in the user's zone, like `2026-01-31 14:00:05`.
+pub(crate) fn local(time: Timestamp) -> String {
+    let moment =
+        jiff::Timestamp::from_second((time.as_millis() / 1000).cast_signed()).unwrap_or_default();
+    zone().to_datetime(moment).to_string().replace('T', " ")
+}
+
 /// The time since `then`, like `5 minutes ago`.
 pub(crate) fn ago(then: Timestamp) -> String {
     let span = duration::in_words(now().since(then)).to_lowercase();

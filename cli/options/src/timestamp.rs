@@ -33,6 +33,31 @@ pub fn parse(text: &str, now: Timestamp, zone: &TimeZone) -> Result<Timestamp, S
     Ok(Timestamp::from_millis(now.as_millis().saturating_sub(duration::millis(span))))
 }
 
+/// Like [`parse`], but returns the end of the minute, second or day that `text` names. A time of day, such as
+/// `14:00`, means its last occurrence.
+///
+/// # Errors
+/// The same as for [`parse`].
+pub fn parse_end(text: &str, now: Timestamp, zone: &TimeZone) -> Result<Timestamp, String> {
+    let moment =
+        jiff::Timestamp::from_millisecond(now.as_millis().cast_signed()).unwrap_or_default();
+    let today = zone.to_datetime(moment).date();
+    let days =
+        [Some(today), today.yesterday().ok()].into_iter().flatten().filter(|_| text.contains(':'));
+    let mut times = days.filter_map(|day| parse(&format!("{day} {text:0>5}"), now, zone).ok());
+    let begin = times.find(|it| *it <= now).map_or_else(|| parse(text, now, zone), Ok)?;
+    let clock = text.rsplit(['T', ' ']).next().and_then(|it| it.split(['+', '-']).next());
+    let rest_ms = match clock.unwrap_or_default().matches(':').count() {
+        0 if text.parse::<jiff::civil::Date>().is_ok() && text.len() == 10 => {
+            return parse(&format!("{text} 23:59:59.999"), now, zone);
+        }
+        1 => 59_999,
+        2 if !text.contains('.') => 999,
+        _ => 0,
+    };
+    Ok(Timestamp::from_millis(begin.as_millis() + rest_ms))
+}
+
 fn of_calendar(text: &str, zone: &TimeZone) -> Option<jiff::Timestamp> {
     if let Ok(moment) = text.parse::<jiff::Timestamp>() {
         return Some(moment);
@@ -81,6 +106,24 @@ mod tests {
         ] {
             check(text, "Asia/Tokyo", want);
         }
+    }
+
+    #[test]
+    fn the_end_of_a_time_of_day_is_in_the_past() {
+        // 17:00 in Tokyo.
+        let (now, zone) =
+            (Timestamp::from_millis(1_800_000_000_000), TimeZone::get("Asia/Tokyo").unwrap());
+        for (text, want) in [
+            ("14:00", "2027-01-15T05:00:59.999Z"),
+            ("9:30", "2027-01-15T00:30:59.999Z"),
+            ("18:00:05", "2027-01-14T09:00:05.999Z"),
+            ("2027-01-02", "2027-01-02T14:59:59.999Z"),
+            ("2027-01-02T03:04+01:00", "2027-01-02T02:04:59.999Z"),
+            ("10m", "2027-01-15T07:50:00.000Z"),
+        ] {
+            assert_eq!(parse_end(text, now, &zone).unwrap().to_string(), want);
+        }
+        assert!(parse_end("25:00", now, &zone).is_err());
     }
 
     #[test]

@@ -107,6 +107,7 @@ impl WebhookAlert {
             AlertTarget::Node(id) => {
                 vec![("node", problem.name.clone()), ("node_id", id.to_string())]
             }
+            AlertTarget::Volume(_) => vec![("volume", problem.name.clone())],
             AlertTarget::Fleet(_) => vec![("fleet", problem.name.clone())],
             AlertTarget::Service(_) => vec![("service", problem.name.clone())],
         });

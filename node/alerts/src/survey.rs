@@ -35,7 +35,10 @@ impl Survey {
         }
         self.examined = self.watched.len();
         let mut all = of_nodes(view);
-        all.extend(problem::of_backups(&view.alerts, now));
+        if !view.backups.contains_key(&swarm_model::backup::CLUSTER) {
+            all.extend(problem::of_backups(&view.alerts, now));
+        }
+        all.extend(view.backups.iter().filter_map(|(id, it)| problem::of_plan(view, *id, it, now)));
         self.watched.retain(|id, ends| {
             let Some(service) = view.services.get(id).filter(|it| !it.removing) else {
                 return false;

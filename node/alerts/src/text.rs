@@ -76,7 +76,7 @@ impl Letter<'_> {
                 format!("fleet/{}/{}", it.namespace.clone().unwrap_or_default(), it.name)
             }
             AlertTarget::Cluster if it.sites > 0 => "fleet".into(),
-            AlertTarget::Cluster | AlertTarget::Fleet(_) => String::new(),
+            AlertTarget::Cluster | AlertTarget::Fleet(_) | AlertTarget::Volume(_) => String::new(),
             AlertTarget::Node(id) => format!("nodes/{id}"),
             AlertTarget::Service(_) => {
                 format!("services/{}/{}", it.namespace.clone().unwrap_or_default(), it.name)

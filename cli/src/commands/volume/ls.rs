@@ -7,9 +7,10 @@ use serde::{Deserialize, Serialize};
 use swarm_model::id::ObjectId;
 use swarm_model::labels::Labelled as _;
 use swarm_model::volume::{LOCAL, VolumeSpec};
-use swarm_native::types::VolumeStatus;
+use swarm_native::types::{BackupStatus, VolumeStatus};
 
 use crate::client::Client;
+use crate::clock;
 use crate::commands::list_query;
 use crate::exit::Failure;
 use crate::output::list::{self, Column, Cut, ListOptions, Row};
@@ -24,11 +25,12 @@ pub(crate) struct Ls {
     list: ListOptions,
 }
 
-const COLUMNS: [Column; 4] = [
+const COLUMNS: [Column; 5] = [
     ("Driver", "DRIVER", Cut::No),
     ("Name", "VOLUME NAME", Cut::No),
     ("Nodes", "NODES", Cut::No),
     ("Services", "SERVICES", Cut::No),
+    ("Backup", "BACKUP", Cut::No),
 ];
 
 /// A volume as the API shows it.
@@ -61,6 +63,8 @@ struct VolumeRow {
     claimed_by: Option<String>,
     removing: bool,
     lost: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    backup: Option<BackupStatus>,
     labels: BTreeMap<String, String>,
 }
 
@@ -86,9 +90,19 @@ impl Row for VolumeRow {
                 Some("(claimed)".to_owned())
             }
             "Services" => Some(self.services.join(", ")),
+            "Backup" => Some(self.backup.map_or("off".to_owned(), age)),
             _ => None,
         }
     }
+}
+
+fn age(status: BackupStatus) -> String {
+    let mark = match status.overdue_at {
+        Some(time) if time <= clock::now() => " (overdue)",
+        _ if status.failed => " (problem)",
+        _ => "",
+    };
+    status.last_at.map_or("none yet".to_owned(), clock::ago) + mark
 }
 
 /// The volumes that match `filters`, sorted by name.
@@ -120,6 +134,7 @@ impl Ls {
             claimed_by: volume.status.claimed_by,
             removing: volume.status.removing,
             lost: volume.status.lost,
+            backup: volume.status.backup,
             driver: match volume.spec.driver.as_str() {
                 "" => LOCAL.to_owned(),
                 other => other.to_owned(),
@@ -127,6 +142,7 @@ impl Ls {
             labels: volume.spec.all_labels().into_owned(),
         };
         let rows: Vec<_> = volumes.into_iter().map(row).collect();
-        list::show(&rows, &COLUMNS, &self.list.show)
+        let hidden = usize::from(rows.iter().all(|it| it.backup.is_none()));
+        list::show(&rows, &COLUMNS[..COLUMNS.len() - hidden], &self.list.show)
     }
 }

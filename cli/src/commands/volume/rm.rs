@@ -53,6 +53,9 @@ pub(super) async fn remove(
         let volume: Option<Entry> = client.get(&path, &[]).await.ok();
         guard.follow(&client.delete(&path, &guard.query(&[])).await?);
         line(&reference)?;
+        if volume.as_ref().is_some_and(|it| it.status.backup.is_some()) {
+            note("Its backups stay at their target. A restore needs their password.");
+        }
         if let Some(volume) =
             volume.filter(|it| !it.status.nodes.is_empty() && it.spec.file_system.is_none())
         {

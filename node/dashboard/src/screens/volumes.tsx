@@ -6,6 +6,7 @@ import { showDetails } from "../changes/dialog";
 import { swarmIn } from "../lib/command";
 import { bytes, some, sum } from "../lib/format";
 import { NodeName } from "../model/links";
+import { now } from "../state/browser";
 import { nodesById } from "../state/cluster";
 import { onTypes, useQuery } from "../state/query";
 import { namespace } from "../state/route";
@@ -27,8 +28,21 @@ function stateOf(volume: Volume): State {
     : { tone: "idle", word: "No data yet" };
 }
 
+function BackupAge({ volume }: { volume: Volume }) {
+  const backup = volume.Status?.Backup;
+  if (!backup) return <Note wraps text="No backup" />;
+  const isOverdue = Date.parse(backup.OverdueAt ?? "") <= now.value;
+  return (
+    <span class="tags">
+      {(isOverdue || backup.Failed) && <Status tone="warning" word={isOverdue ? "Overdue" : "Problem"} />}
+      {backup.LastAt ? <Time at={backup.LastAt} /> : <Note text="None yet" />}
+    </span>
+  );
+}
+
 function show(volume: Volume) {
   const { Name, Namespace, Labels } = volume.Spec;
+  const words = volume.Status?.Backup ? ["backups", Name] : ["update", Name, "--backup-to", "NODE"];
   showDetails(
     `Volume ${Name}`,
     <>
@@ -41,11 +55,15 @@ function show(volume: Volume) {
             20,
           ),
           "Used by": some(volume.Status?.Services ?? [], 20),
-          Backup: "No backup",
+          Backup: <BackupAge volume={volume} />,
           Created: <Time at={volume.Meta.CreatedAt} />,
           Labels: <Tags items={pairs(Labels)} />,
         }}
       />
+      <div class="stack tight">
+        <h3 class="label">{volume.Status?.Backup ? "List the backups" : "Set up backups"}</h3>
+        <Command text={swarmIn(Namespace, "volume", ...words)} />
+      </div>
       <div class="stack tight">
         <h3 class="label">Save a copy</h3>
         <Command text={swarmIn(Namespace, "volume", "export", Name, "-o", `${Name}.tar`)} />
@@ -72,7 +90,7 @@ export function VolumesScreen() {
     <>
       <Header
         title="Volumes"
-        subtitle="Data stay on the node that wrote them. The cluster keeps no second copy."
+        subtitle="Data stay on the node that wrote them. A lost node loses the writes since its last backup."
       />
       <Objects<Volume>
         kind="volume"
@@ -97,7 +115,7 @@ export function VolumesScreen() {
             ),
           },
           { title: "Size", width: 90, numeric: true, compact: "below", cell: size },
-          { title: "Backup", width: 120, compact: "below", cell: () => <Note wraps text="No backup" /> },
+          { title: "Backup", width: 200, compact: "below", cell: (it) => <BackupAge volume={it} /> },
         ]}
       />
     </>

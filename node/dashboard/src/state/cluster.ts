@@ -51,6 +51,7 @@ export const reservedOn = (node: Node) =>
 export function targetId(target: Target): string {
   if (target === "Cluster") return target;
   if ("Fleet" in target) return target.Fleet;
+  if ("Volume" in target) return target.Volume;
   return "Service" in target ? target.Service : target.Node;
 }
 

@@ -1,0 +1,7 @@
+//! Snapshots, backups and restores of volumes.
+
+mod databases;
+mod faults;
+mod nodes;
+mod rig;
+mod usage;

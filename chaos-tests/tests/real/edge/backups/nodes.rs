@@ -1,0 +1,93 @@
+//! Backups to a peer, without a leader, and after the loss of a node.
+
+use std::fs;
+
+use anyhow::{Result, ensure};
+use swarm_chaos::real::wait_until;
+
+use super::rig::{Rig, noise, restic, walk};
+use crate::support::LONG;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn peer_stores_ciphertext_within_its_quota_and_outlives_the_node() -> Result<()> {
+    let Some(mut rig) = Rig::long(2).await? else { return Ok(()) };
+    rig.serve("").await?;
+    rig.write("db", "confidential").await?;
+    rig.protect("data", "--backup-to $0 --backup-quota 1m --backup-keep 1").await?;
+    let repository = rig.dir.join("backups").join(rig.repository("data").await?);
+    for file in walk(&repository) {
+        ensure!(
+            !String::from_utf8_lossy(&fs::read(file).unwrap_or_default()).contains("confidential")
+        );
+    }
+    rig.fails("node rm $0", "stores the backups of volume data").await?;
+    rig.ok(&noise("big", 3)).await?;
+    rig.fails("volume backup data", "--backup-quota").await?;
+    rig.says("alert ls", "backup of volume data has a problem").await?;
+
+    rig.cluster.node(2).lose_machine()?;
+    restic(&repository, "check --read-data").await?;
+    rig.says("node ls", "Down").await?;
+    rig.fails("volume restore data", "--node").await?;
+    rig.ok("volume restore data --node $1").await?;
+    rig.has("db", "confidential").await?;
+
+    rig.write("db", "second").await?;
+    rig.ok("volume update data --on-node-loss restore:1s").await?;
+    rig.ok("volume backup data").await?;
+    rig.cluster.node(1).lose_machine()?;
+    rig.has("db", "second").await?;
+    rig.fails("volume backup data --check", "same node as the data").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn worker_without_a_leader_makes_backups_but_removes_none() -> Result<()> {
+    let Some(mut rig) = Rig::long(1).await? else { return Ok(()) };
+    rig.serve("").await?;
+    rig.protect("data", "--backup-to $S/target --backup-keep 1").await?;
+    let snapshots = rig.path("target").join(rig.repository("data").await?).join("snapshots");
+    rig.ok("volume update data --backup-schedule '@every 3s'").await?;
+    rig.ok("volume backup data").await?;
+    rig.cluster.node(1).kill()?;
+    rig.says("alert ls", "backup of volume data is overdue").await?;
+    rig.says("volume ls", "(overdue)").await?;
+    rig.cluster.node(0).kill()?;
+    rig.cluster.node(1).restart()?;
+    wait_until("backups pile up", LONG, async || (walk(&snapshots).len() >= 4).then_some(()))
+        .await?;
+    rig.cluster.node(0).restart()?;
+    wait_until("they are pruned", LONG, async || (walk(&snapshots).len() == 1).then_some(())).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slots_are_restored_one_by_one() -> Result<()> {
+    let Some(mut rig) = Rig::long(1).await? else { return Ok(()) };
+    let mount = "--mount source=data,target=/data,volume-subpath={{.Task.Index}}";
+    rig.ok(&format!("service create --name db --monitor 0s --replicas 4 {mount} app:1 /bin/app"))
+        .await?;
+    let tasks = ["db.1", "db.2", "db.3", "db.4"];
+    for task in tasks {
+        rig.write(task, task).await?;
+    }
+    rig.protect("data", "--backup-to $S/target").await?;
+    for task in tasks {
+        rig.write(task, "later").await?;
+    }
+    rig.fails("volume restore data", "--slot").await?;
+    rig.ok("volume restore data --slot 2").await?;
+    for task in tasks {
+        rig.has(task, if task == "db.2" { task } else { "later" }).await?;
+    }
+    let lost = rig.files("data", 1).await?;
+    rig.cluster.node(1).lose_machine()?;
+    rig.ok("node rm --force $1").await?;
+    rig.ok("volume restore data").await?;
+    for (index, task) in tasks.into_iter().enumerate() {
+        rig.has(
+            task,
+            if index == 1 || lost.join(index.to_string()).exists() { task } else { "later" },
+        )
+        .await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,144 @@
+//! The options of scheduled backups, which volumes and the cluster share.
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use swarm_manifest::quantity;
+use swarm_model::units::Bytes;
+use swarm_native::types::{BackupSettings, RestorePoints, Written};
+
+use crate::client::Client;
+use crate::commands::text_file;
+use crate::exit::{Exit, Failure};
+use crate::output::{line, note, warning};
+
+const VARIABLES: [&str; 2] = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"];
+
+#[derive(Debug, Args)]
+pub(crate) struct S3Options {
+    /// The URL of the S3 server [default: AWS]
+    #[arg(long = "s3-endpoint", value_name = "URL")]
+    pub(crate) endpoint: Option<String>,
+    /// The region of the bucket [default: us-east-1]
+    #[arg(long = "s3-region", value_name = "REGION")]
+    pub(crate) region: Option<String>,
+    /// A file with lines for AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY [default: these variables]
+    #[arg(long, value_name = "FILE")]
+    s3_credentials_file: Option<PathBuf>,
+}
+
+fn read(path: &Path) -> Result<String, Failure> {
+    text_file::decode(path, &text_file::bytes(path)?)
+}
+
+impl S3Options {
+    /// The id of the key, and the key.
+    ///
+    /// # Errors
+    /// When the file cannot be read, or lacks one of them.
+    pub(crate) fn credentials(&self) -> Result<Option<(String, String)>, Failure> {
+        let Some(path) = &self.s3_credentials_file else {
+            let [id, key] = VARIABLES.map(|it| std::env::var(it).ok());
+            return Ok(id.zip(key));
+        };
+        let text = read(path)?;
+        let [id, key] = VARIABLES.map(|name| {
+            let mut pairs =
+                text.lines().filter_map(|it| it.trim_start_matches("export ").split_once('='));
+            let value = pairs.find(|it| it.0.trim().eq_ignore_ascii_case(name));
+            let value = value.map(|it| it.1.trim().trim_matches(['"', '\'']).to_owned());
+            value.ok_or_else(|| {
+                Failure::usage(format!("{} has no line {name}=VALUE", text_file::name(path)))
+            })
+        });
+        Ok(Some((id?, key?)))
+    }
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct BackupOptions {
+    /// Where the backups go: a node, the absolute path of a directory, or s3://BUCKET/PATH
+    #[arg(long, value_name = "TARGET", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    backup_to: Option<String>,
+    /// When they are made, like '0 * * * *' or '@every 15m' [default: 0 2 * * *]
+    #[arg(long, value_name = "CRON")]
+    backup_schedule: Option<String>,
+    /// The time zone of the schedule, like Europe/Berlin [default: UTC]
+    #[arg(long, value_name = "ZONE")]
+    backup_time_zone: Option<String>,
+    /// Which ones stay: a number, or a list of hours, last, hourly, daily, weekly and monthly
+    /// [default: hours=24,daily=7,weekly=4]
+    #[arg(long, value_name = "RULES")]
+    backup_keep: Option<String>,
+    /// Read their password from the first line of this file [default: a new one, which is shown once]
+    #[arg(long, value_name = "FILE")]
+    backup_password_file: Option<PathBuf>,
+    /// The most that a target node stores for each node [default: a quarter of its disk]
+    #[arg(long, value_name = "SIZE", value_parser = quantity::bytes)]
+    backup_quota: Option<Bytes>,
+    /// The most that a node sends in a second [default: 0, no limit]
+    #[arg(long, value_name = "SIZE", value_parser = quantity::bytes)]
+    backup_rate: Option<Bytes>,
+    /// Make no more backups, and forget the password; the backups stay at their target
+    #[arg(long, conflicts_with_all = ["backup_to", "backup_schedule", "backup_keep"])]
+    backup_off: bool,
+    #[command(flatten)]
+    s3: S3Options,
+}
+
+impl BackupOptions {
+    /// Adds these options to `new`, and stores it below the API's path `base`.
+    ///
+    /// # Errors
+    /// When the node refuses. A target that does not answer only causes a warning.
+    pub(crate) async fn apply(
+        self,
+        client: &Client,
+        base: &str,
+        mut new: BackupSettings,
+    ) -> Result<(), Failure> {
+        // Variables that happen to be set must not replace the stored key.
+        if self.backup_to.as_ref().is_some_and(|it| it.starts_with("s3:"))
+            || self.s3.endpoint.is_some()
+            || self.s3.s3_credentials_file.is_some()
+        {
+            (new.access_key, new.secret_key) = self.s3.credentials()?.unzip();
+        }
+        let password = self.backup_password_file.as_deref().map(read).transpose()?;
+        new.password = password.map(|it| it.lines().next().unwrap_or_default().to_owned());
+        let is_new_way =
+            self.backup_to.is_some() || new.access_key.is_some() || new.password.is_some();
+        new.target = self.backup_to.or(self.backup_off.then(String::new));
+        (new.endpoint, new.region) = (self.s3.endpoint, self.s3.region);
+        (new.schedule, new.time_zone, new.keep) =
+            (self.backup_schedule, self.backup_time_zone, self.backup_keep);
+        (new.quota_bytes, new.rate_bytes) =
+            (self.backup_quota.map(|it| it.0), self.backup_rate.map(|it| it.0));
+        if new == BackupSettings::default() {
+            return Err(Failure::usage("nothing to change: give an option like --backup-to"));
+        }
+        let path = format!("{base}/policy");
+        let old: BackupSettings = client.get(&path, &[]).await?;
+        let needs_password = old.target.is_none() && new.password.is_none() && !self.backup_off;
+        let drawn = needs_password.then(|| format!("{:032x}", rand::random::<u128>()));
+        new.password = new.password.or(drawn.clone());
+        let written: Result<Written, Failure> = client.post(&path, &[], &new).await;
+        // Without an answer, the settings may have been stored.
+        let is_refused = written
+            .as_ref()
+            .is_err_and(|it| !matches!(it.exit, Exit::Unreachable | Exit::TimedOut));
+        if let Some(password) = drawn.filter(|_| !is_refused) {
+            note("The password of the backups is shown only now. Keep it outside the cluster:");
+            line(&password)?;
+        }
+        written?.warnings.iter().for_each(|it| warning(it));
+        if is_new_way {
+            let found = client.get::<RestorePoints>(&format!("{base}/points"), &[]).await;
+            found
+                .map_or_else(|it| vec![it.message], |it| it.warnings)
+                .iter()
+                .for_each(|it| warning(it));
+        }
+        Ok(())
+    }
+}

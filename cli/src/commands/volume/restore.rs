@@ -1,0 +1,65 @@
+//! `swarm volume restore`: replaces the data of volumes by a snapshot or a backup.
+
+use clap::Args;
+use swarm_model::kind::Kind;
+use swarm_native::types::{RestoreRequest, Restoring};
+use swarm_options::timestamp;
+
+use super::backup::PATIENCE;
+use crate::client::Client;
+use crate::clock;
+use crate::commands::object;
+use crate::exit::Failure;
+use crate::output::{line, note};
+
+/// Replace the data of volumes by a backup or a snapshot
+///
+/// The tasks run on the old data until the new data are complete, and then restart. The old data stay for 24 hours
+/// as a snapshot. Without --at and --from, the newest copy is restored.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:\n  \
+    swarm volume restore pgdata --at 14:00\n  \
+    swarm volume restore pgdata uploads --node box2")]
+pub(crate) struct Restore {
+    /// Names or ids
+    #[arg(required = true, value_name = "VOLUME")]
+    volumes: Vec<String>,
+    /// The last copy up to this time, like 14:00, '2026-01-31 14:00' or 2h (ago)
+    #[arg(long, value_name = "TIME")]
+    at: Option<String>,
+    /// The copy with this name in `swarm volume backups`
+    #[arg(long, value_name = "NAME", conflicts_with = "at")]
+    from: Option<String>,
+    /// Only the data of this slot
+    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..))]
+    slot: Option<u32>,
+    /// The node that gets the data; needed if the volume's node is down
+    #[arg(long)]
+    node: Option<String>,
+}
+
+impl Restore {
+    pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
+        let Self { volumes, at, from, slot, node } = self;
+        let at = at
+            .map(|it| timestamp::parse_end(&it, clock::now(), &clock::zone()))
+            .transpose()
+            .map_err(Failure::usage)?;
+        let request =
+            RestoreRequest { at, from, slot, node, lost_on: None, with: volumes[1..].to_vec() };
+        let path = object::path(Kind::Volume, &volumes[0]) + "/restore";
+        let begun: Restoring = client.post_within(&path, &[], &request, PATIENCE).await?;
+        for point in begun.points {
+            note(&format!(
+                "Restoring {} ({}) of {}.",
+                point.name,
+                point.kind,
+                clock::local(point.time)
+            ));
+        }
+        for id in begun.transfers {
+            super::progress::follow(client, id).await?;
+        }
+        line(&volumes.join("\n"))
+    }
+}

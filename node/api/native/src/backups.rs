@@ -1,0 +1,262 @@
+//! Makes, lists and restores snapshots and backups. Only a restore needs a quorum.
+
+use std::collections::BTreeSet;
+
+use axum::extract::{Path, State};
+use axum::response::Response;
+use futures::future::join_all;
+use http::StatusCode;
+use swarm_control::node_names::NodeNames;
+use swarm_model::backup::{BackupTarget, CLUSTER};
+use swarm_model::id::{NodeId, ObjectId, RequestId};
+use swarm_model::name::Name;
+use swarm_model::view::View;
+use swarm_node::remote::request::Reach;
+use swarm_node::volume_backup::choice::{self, Wish, is_up};
+use swarm_node::volume_backup::messages::{BackupAsk, BackupOrder};
+
+use crate::backup_policy::{require_admin, subject, volume};
+use crate::errors::ApiError;
+use crate::request::{Json, Params, Write};
+use crate::state::Api;
+use crate::types::{
+    BackupRun, ErrorBody, RestorePoints, RestoreRequest, Restoring, SnapshotRequest,
+};
+use crate::{answer, resolve, session};
+
+type Orders = Vec<(NodeId, ObjectId, BackupOrder)>;
+
+/// Sends all orders at once. Returns the sum of the answers, and the failures.
+async fn ask(api: &Api, orders: Orders) -> (RestorePoints, Vec<ApiError>) {
+    let view = &api.backend.view();
+    let calls = orders.into_iter().map(|(node, id, order)| async move {
+        let place = NodeNames::of(view).get(node);
+        let ask = Reach::Backup(BackupAsk { id, revision: view.revision, order });
+        match session::call(api, &place, ask).await? {
+            end if end.code == 0 => {
+                serde_json::from_str(&end.message).map_err(|it| ApiError::internal(it.to_string()))
+            }
+            end => Err(ApiError::conflict(format!("node {place}: {}", end.message))),
+        }
+    });
+    let (mut all, mut failures) = (RestorePoints::default(), Vec::new());
+    for result in join_all(calls).await {
+        match result {
+            Ok(RestorePoints { points, warnings }) => {
+                all.points.extend(points);
+                all.warnings.extend(warnings);
+            }
+            Err(failure) => failures.push(failure),
+        }
+    }
+    all.points.sort_by_key(|it| (it.time, it.name.clone()));
+    all.points.dedup_by(|a, b| a.name == b.name && !a.repository.is_empty());
+    (all, failures)
+}
+
+/// The response to orders that must all succeed.
+async fn carry_out(api: &Api, orders: Orders) -> Result<Response, ApiError> {
+    if orders.is_empty() {
+        return Err(ApiError::conflict("no node has data of the volume"));
+    }
+    let (all, mut failures) = ask(api, orders).await;
+    failures.pop().map_or_else(|| Ok(answer::json(StatusCode::OK, &all)), Err)
+}
+
+/// The members that have data of a volume.
+fn holders(view: &View, id: ObjectId) -> Vec<NodeId> {
+    let nodes = view.volume_data.get(&id).into_iter().flat_map(|it| it.nodes.keys().copied());
+    nodes.filter(|it| view.nodes.contains_key(it)).collect()
+}
+
+/// The snapshots of a volume. They stay on a node that the volume has left.
+async fn snapshots(api: &Api, id: ObjectId) -> RestorePoints {
+    let view = api.backend.view();
+    let holders = holders(&view, id);
+    let nodes = view
+        .nodes
+        .values()
+        .filter(|it| holders.contains(&it.id) || !it.is_witness() && !it.is_metered());
+    let nodes = nodes.map(|it| it.id).filter(|it| id != CLUSTER && is_up(&view, *it));
+    let (own, others): (Orders, Orders) =
+        nodes.map(|it| (it, id, BackupOrder::Snapshots)).partition(|it| holders.contains(&it.0));
+    let (mut all, failures) = ask(api, own).await;
+    all.warnings.extend(failures.into_iter().map(|it| it.body().message));
+    all.points.extend(ask(api, others).await.0.points);
+    all
+}
+
+/// Adds the backups to `all`. A directory is read on `node`, or else on the nodes that write to it.
+async fn add_backups(api: &Api, id: ObjectId, node: Option<NodeId>, all: &mut RestorePoints) {
+    let Some(plan) = api.backend.backup_plan(id) else { return };
+    let view = api.backend.view();
+    let mut nodes = node.map_or_else(|| holders(&view, id), |it| vec![it]);
+    nodes.retain(|it| is_up(&view, *it));
+    if nodes.is_empty() {
+        nodes.push(api.backend.node_id());
+    } else if !matches!(plan.policy.target, BackupTarget::Directory(_)) {
+        nodes.truncate(1);
+    }
+    let (mut found, failures) =
+        ask(api, nodes.into_iter().map(|it| (it, id, BackupOrder::Backups(None))).collect()).await;
+    found.warnings.extend(failures.into_iter().map(|it| it.body().message));
+    if !api.backend.rights().is_admin() {
+        // An earlier volume with this name may have been another tenant's.
+        found.points.retain(|it| !it.by_name_only);
+        found.warnings.fill("some backups cannot be read: ask an administrator".to_owned());
+    }
+    all.points.extend(found.points);
+    all.warnings.extend(found.warnings);
+}
+
+/// The volume of the path, and the further ones of the body.
+async fn volumes(
+    api: &Api,
+    reference: Path<String>,
+    with: &[String],
+) -> Result<BTreeSet<ObjectId>, ApiError> {
+    let (first, view) = (subject(api, Some(reference)).await?, api.backend.view());
+    let checked = |id| api.backend.check_rewrite(id).map(|()| id).map_err(ApiError::forbidden);
+    with.iter().map(|it| volume(&view, it)).chain([Ok(first)]).map(|id| checked(id?)).collect()
+}
+
+/// Lists snapshots and backups.
+#[utoipa::path(get, path = "/v1/volumes/{ref}/backup/points", tag = "volumes", params(("ref" = String, Path)),
+    responses((status = 200, description = "oldest first", body = RestorePoints),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(super) async fn list(
+    State(api): State<Api>,
+    reference: Option<Path<String>>,
+    params: Params,
+) -> Result<Response, ApiError> {
+    params.allow(&[])?;
+    let id = subject(&api, reference).await?;
+    let mut all = snapshots(&api, id).await;
+    add_backups(&api, id, None, &mut all).await;
+    all.points.sort_by_key(|it| it.time);
+    Ok(answer::json(StatusCode::OK, &all))
+}
+
+/// Makes a backup now, and waits for it. The backup goes on if the client disconnects.
+#[utoipa::path(post, path = "/v1/volumes/{ref}/backup/points", tag = "volumes", request_body = BackupRun,
+    params(("ref" = String, Path)),
+    responses((status = 200, description = "one backup for each node", body = RestorePoints),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(super) async fn run(
+    State(api): State<Api>,
+    reference: Option<Path<String>>,
+    params: Params,
+    Json(options): Json<BackupRun>,
+) -> Result<Response, ApiError> {
+    params.allow(&[])?;
+    let id = subject(&api, reference).await?;
+    // Each backup takes room at the target, and may displace an older one.
+    require_admin(&api, "start a backup")?;
+    let nodes = match id {
+        CLUSTER => vec![api.backend.consensus().leader.unwrap_or(api.backend.node_id())],
+        _ => holders(&api.backend.view(), id),
+    };
+    carry_out(&api, nodes.into_iter().map(|it| (it, id, BackupOrder::Run(options))).collect()).await
+}
+
+/// Copies the volume on each of its nodes, as of one instant.
+#[utoipa::path(post, path = "/v1/volumes/{ref}/snapshots", tag = "volumes", request_body = SnapshotRequest,
+    params(("ref" = String, Path)),
+    responses((status = 200, description = "one snapshot for each node", body = RestorePoints),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(super) async fn snapshot(
+    State(api): State<Api>,
+    reference: Path<String>,
+    params: Params,
+    Json(asked): Json<SnapshotRequest>,
+) -> Result<Response, ApiError> {
+    params.allow(&[])?;
+    let (ids, view) = (volumes(&api, reference, &asked.with).await?, api.backend.view());
+    let name = asked.name.unwrap_or_else(|| {
+        api.backend.now().to_string().replace(['-', ':', 'Z'], "").replace(['T', '.'], "-")
+    });
+    name.parse::<Name>().map_err(|it| ApiError::invalid(it.to_string()))?;
+    let nodes = BTreeSet::from_iter(ids.iter().flat_map(|id| holders(&view, *id)));
+    let order = |node| {
+        let mut here = ids.iter().copied().filter(|id| holders(&view, *id).contains(&node));
+        Some((node, here.next()?, BackupOrder::Snapshot(name.clone(), here.collect())))
+    };
+    let orders = nodes.into_iter().filter_map(order).collect();
+    carry_out(&api, orders).await
+}
+
+/// Removes a snapshot on all nodes.
+#[utoipa::path(delete, path = "/v1/volumes/{ref}/snapshots/{name}", tag = "volumes",
+    params(("ref" = String, Path), ("name" = String, Path)),
+    responses((status = 200, description = "what was removed", body = RestorePoints),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(super) async fn remove_snapshot(
+    State(api): State<Api>,
+    Path((reference, name)): Path<(String, String)>,
+    params: Params,
+) -> Result<Response, ApiError> {
+    params.allow(&[])?;
+    let id = subject(&api, Some(Path(reference))).await?;
+    let mut found = snapshots(&api, id).await.points;
+    found.retain(|it| it.name == name);
+    if found.is_empty() {
+        return Err(ApiError::no_route(format!(
+            "no reachable node has the snapshot {name}: see `swarm volume backups`"
+        )));
+    }
+    let orders = found
+        .into_iter()
+        .map(|it| (it.found_on, id, BackupOrder::RemoveSnapshot(it.name)))
+        .collect();
+    carry_out(&api, orders).await
+}
+
+/// Begins to replace the volume's data by a snapshot or a backup.
+#[utoipa::path(post, path = "/v1/volumes/{ref}/restore", tag = "volumes", request_body = RestoreRequest,
+    params(("ref" = String, Path)),
+    responses((status = 200, description = "begun", body = Restoring),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(super) async fn restore(
+    State(api): State<Api>,
+    reference: Path<String>,
+    params: Params,
+    mut write: Write,
+    Json(asked): Json<RestoreRequest>,
+) -> Result<Response, ApiError> {
+    params.allow(&[])?;
+    let (ids, view) = (volumes(&api, reference, &asked.with).await?, api.backend.view());
+    let to = asked
+        .node
+        .map(|it| resolve::node(&view, &it, api.backend.node_id()).map(|it| it.id))
+        .transpose()?;
+    if asked.lost_on.is_some_and(|it| view.nodes.contains_key(&it)) {
+        return Err(ApiError::conflict("LostOn names a node that is still a member"));
+    }
+    let (wish, mut found) = (
+        Wish { at: asked.at, name: asked.from, slot: asked.slot, from: asked.lost_on, to },
+        Vec::new(),
+    );
+    for id in ids {
+        let mut all = snapshots(&api, id).await;
+        if all.points.iter().all(|it| wish.name.as_ref() != Some(&it.name)) {
+            add_backups(&api, id, to, &mut all).await;
+        }
+        found.push((id, all));
+    }
+    let (mut begun, mut view) = (Restoring::default(), api.backend.view());
+    for (from, parts) in choice::choose(&view, &found, &wish).map_err(ApiError::conflict)? {
+        // A repeated request finds its transfer.
+        let id = ObjectId::from_raw(write.request.raw());
+        if !view.transfers.contains_key(&id) {
+            let op = choice::command(&view, id, (from, &parts), to, api.backend.now())
+                .map_err(ApiError::conflict)?;
+            write.deadline = api.write_deadline();
+            view = api.view_at(Box::pin(api.propose(&write, op)).await?.revision).await;
+        }
+        write.request = RequestId::from_raw(id.raw().wrapping_add(1));
+        begun.transfers.push(id);
+        begun.points.extend(parts.into_iter().map(|it| it.2));
+    }
+    begun.points.dedup();
+    Ok(answer::json(StatusCode::OK, &begun))
+}

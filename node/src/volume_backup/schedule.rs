@@ -1,0 +1,195 @@
+//! The loop that starts this node's backups when they are due, and reports their results. It needs no leader.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use swarm_control::backups::next;
+use swarm_model::backup::{BackupEdit, BackupMode, BackupPlan, CLUSTER};
+use swarm_model::command::Op;
+use swarm_model::id::ObjectId;
+use swarm_model::units::Timestamp;
+use swarm_model::view::View;
+use tokio::time::sleep;
+
+use super::messages::BackupRun;
+use super::state::Progress;
+use super::{keys, rescue, run, target};
+use crate::core::Core;
+
+/// The longest sleep while there is a plan: the wall clock may jump, and a leader may come back.
+const TICK: Duration = Duration::from_secs(15);
+/// The pause after a failure. It doubles seven times.
+const RETRY: Duration = Duration::from_secs(30);
+/// How long after a change of the volumes' plans or nodes the cluster is backed up.
+const SETTLE: Duration = Duration::from_secs(60);
+/// A last backup that is further in the future shows that the clock was set back.
+const AHEAD_MAX: Duration = Duration::from_secs(60);
+
+/// Runs until the daemon exits.
+pub(crate) async fn run(core: Arc<Core>) {
+    let mut views = core.consensus.cluster_views();
+    let work = async {
+        while views.wait_for(|it| !it.backups.is_empty()).await.is_ok() {
+            tokio::select! {
+                () = Box::pin(follow(&core)) => {}
+                () = Box::pin(report(&core)) => {}
+                () = Box::pin(rescue::run(&core)) => {}
+            }
+            sleep(Duration::from_millis(100)).await;
+        }
+    };
+    core.tasks.token().run_until_cancelled(work).await;
+}
+
+/// Returns when no plan is left.
+async fn follow(core: &Arc<Core>) {
+    let (mut views, mut busy) = (core.consensus.views(), core.backups.busy.subscribe());
+    let (mut before, mut changed_at) = (Arc::<View>::default(), None);
+    loop {
+        let (view, mut pause) = (views.borrow().clone(), TICK);
+        for id in before.backups.keys().filter(|it| !view.backups.contains_key(*it)) {
+            let dir = keys::dir(core, *id);
+            core.work.run(move || swarm_runtime::remove_tree(&dir)).await.ok();
+            core.backups.progress.send_modify(|all| drop(all.remove(id)));
+        }
+        if view.backups.is_empty() {
+            return;
+        }
+        let layout = |view: &View, id| {
+            (view.backups.get(&id).map(|it| it.version), view.volume_data.get(&id).cloned())
+        };
+        if before.backups.is_empty() {
+            changed_at = view.backups.values().map(|it| it.since).max();
+        } else if view
+            .backups
+            .keys()
+            .any(|id| *id != CLUSTER && layout(&before, *id) != layout(&view, *id))
+        {
+            changed_at = Some(core.clock.now());
+        }
+        for (id, plan) in own(core, &view) {
+            if before.backups.get(&id).is_none_or(|it| it.version != plan.version) {
+                // The managers may be gone when the backup is due.
+                keys::of(core, id, &plan).await.ok();
+            }
+            if busy.borrow().contains(&id) || run::is_in_transfer(&view, id) {
+                continue;
+            }
+            let mut progress = run::progress(core, id, &plan).await;
+            if id == CLUSTER {
+                progress.report.good_at =
+                    progress.report.good_at.max(plan.reports.values().find_map(|it| it.good_at));
+            }
+            let now = core.clock.now();
+            // The restore of a site finds the volumes' backups through that of the cluster.
+            let is_outdated = id == CLUSTER
+                && progress.failures.is_none()
+                && changed_at > progress.report.good_at;
+            let early = changed_at.filter(|_| is_outdated).map(|it| it.after(SETTLE));
+            let wait = due(&plan, &progress, now)
+                .into_iter()
+                .chain(early)
+                .min()
+                .map_or(TICK, |it| it.since(now));
+            if !wait.is_zero() {
+                pause = pause.min(wait);
+                continue;
+            }
+            // The retries of one volume do not repeat the backups of the others.
+            let ids =
+                if progress.failures.is_some() { vec![id] } else { run::group(core, &view, id) };
+            if core.backups.claim(&ids) {
+                drop(run::start(core, ids, BackupRun::default()));
+            }
+        }
+        let is_new = |it: &Arc<View>| {
+            !(it.backups.ptr_eq(&view.backups)
+                && it.volume_data.ptr_eq(&view.volume_data)
+                && it.transfers.ptr_eq(&view.transfers))
+        };
+        tokio::select! {
+            () = sleep(pause) => {}
+            _ = busy.changed() => {}
+            is_closed = async { views.wait_for(is_new).await.is_err() } => if is_closed { return },
+        }
+        before = view;
+    }
+}
+
+/// The plans that this node carries out.
+fn own(core: &Core, view: &View) -> Vec<(ObjectId, Arc<BackupPlan>)> {
+    let is_own =
+        |id| target::holds(view, id, core.id) || id == CLUSTER && core.leader() == Some(core.id);
+    view.backups.iter().filter(|it| is_own(*it.0)).map(|(id, it)| (*id, it.clone())).collect()
+}
+
+/// When the next run starts. However many times were missed, one run makes up for them.
+fn due(plan: &BackupPlan, progress: &Progress, now: Timestamp) -> Option<Timestamp> {
+    match (progress.failures, progress.report.good_at) {
+        (Some((version, at, count)), _) if version == plan.version && at <= now => {
+            // Each attempt may stop the tasks.
+            let first = if plan.policy.mode == BackupMode::Stop { RETRY * 20 } else { RETRY };
+            next(&plan.policy, at).map(|it| it.min(at.after(first * (1 << (count.min(8) - 1)))))
+        }
+        (None, Some(at)) if at.since(now) <= AHEAD_MAX => next(&plan.policy, at),
+        _ => Some(now),
+    }
+}
+
+/// Sends the results that the cluster lacks.
+async fn report(core: &Core) {
+    let mut changes = core.backups.progress.subscribe();
+    loop {
+        for (id, _plan) in own(core, &core.consensus.view()) {
+            publish(core, id).await;
+        }
+        drop(tokio::time::timeout(TICK, changes.changed()).await);
+    }
+}
+
+pub(super) async fn publish(core: &Core, id: ObjectId) {
+    let Some(plan) = core.consensus.view().backups.get(&id).cloned() else { return };
+    let Some(Progress { report, failures }) = core.backups.of(id, &plan) else { return };
+    let known =
+        if id == CLUSTER { plan.reports.values().next() } else { plan.reports.get(&core.id) };
+    let known = known.cloned().unwrap_or_default();
+    let is_known = if id == CLUSTER
+        && known.good_at > report.good_at
+        && known.good_at <= Some(core.clock.now())
+    {
+        // Another manager has made a backup since.
+        failures.is_none_or(|it| Some(it.1) < known.good_at) || known.error == report.error
+    } else {
+        (known.good_at, &known.error) == (report.good_at, &report.error)
+    };
+    if !is_known && core.leader().is_some() {
+        let op = Op::Backups(id, Box::new(BackupEdit::Report(core.id, report)));
+        Box::pin(crate::volumes::propose_own(core, op, None)).await.ok();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use swarm_model::meta::Version;
+
+    use super::super::choice::tests::{VOLUME, minute, view};
+    use super::*;
+
+    #[test]
+    fn an_hourly_backup_catches_up_once_and_retries_with_backoff() {
+        let plan = view(&[]).backups[&VOLUME].clone();
+        for (good, failures, expected) in [
+            (None, None, 610),
+            (Some(5), None, 60),
+            (Some(610), None, 660),
+            (Some(9000), None, 610),
+            (Some(5), Some((plan.version, minute(610), 3)), 612),
+            (Some(5), Some((plan.version, minute(610), 99)), 660),
+            (Some(5), Some((Version(0), minute(610), 99)), 610),
+        ] {
+            let mut progress = Progress { failures, ..Progress::default() };
+            progress.report.good_at = good.map(minute);
+            assert_eq!(due(&plan, &progress, minute(610)), Some(minute(expected)), "{progress:?}");
+        }
+    }
+}
