@@ -4,6 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use rustix::io::Errno;
+use swarm_model::units::Bytes;
 
 /// Why a volume could not be read or changed. Its existing files are unchanged.
 #[derive(Debug, thiserror::Error)]
@@ -79,6 +80,34 @@ pub enum Error {
         /// What is wrong with the file.
         why: String,
     },
+    /// A copy does not fit on the disk.
+    #[error("the copy does not fit: it needs {needed}, and the disk can spare {free}")]
+    NoRoom {
+        /// The size of the copy.
+        needed: Bytes,
+        /// The free space beyond the reserve.
+        free: Bytes,
+    },
+    /// A copy of this size does not fit into a quota.
+    #[error("the copy does not fit: its {0} exceed the storage quota of the namespace")]
+    OverQuota(Bytes),
+    /// The last pass of a snapshot has reached its time limit.
+    #[error("too many files have changed to copy them within the time limit of the freeze")]
+    FrozenTooLong,
+    /// A file has changed during the last pass of a copy.
+    #[error(
+        "{entry} has changed although no task could write: end the program that writes to the volume"
+    )]
+    Torn {
+        /// Its path.
+        entry: String,
+    },
+    /// The connection of a move has broken. Another attempt may succeed.
+    #[error("the connection between the nodes has broken: {0}")]
+    Link(#[source] io::Error),
+    /// Any other reason, for users.
+    #[error("{0}")]
+    Other(String),
 }
 
 /// Maximum number of characters of a path that an error shows.

@@ -1,21 +1,29 @@
 //! The named volumes of one node. Each volume is a directory that is created on first use. A volume's files can be
-//! exported and imported as a tar archive.
+//! exported and imported as a tar archive, kept as a snapshot, and sent to another node.
 //!
 //! Other crates decide which tasks use a volume, and when it is removed. Calls block on the disk.
 
+#[cfg(test)]
+mod copy_tests;
 mod entries;
 mod error;
+mod exchange;
 mod group;
 mod mount;
 mod pack;
+mod snapshot;
 mod store;
 mod subpath;
+mod switch;
 #[cfg(test)]
 mod tests;
+mod tree;
 
 pub use error::Error;
+pub use exchange::Peer;
 pub use group::give_to_group;
 pub use mount::{MountError, is_read_only, mount, source, unmount};
 pub use pack::SkippedFiles;
+pub use snapshot::{Freezer, Snapshot, SnapshotKind};
 pub use store::{Directory, Unused, Volumes};
 pub use subpath::create_subpath;

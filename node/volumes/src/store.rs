@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use rustix::fs::{CWD, RenameFlags, renameat_with, syncfs};
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
-use swarm_file::{Budget, DiskReserve, RESERVE_BYTES};
+use swarm_file::{Budget, RESERVE_BYTES};
 use swarm_images::files;
 use swarm_model::id::ObjectId;
 
@@ -26,22 +26,22 @@ use crate::pack::{SkippedFiles, pack};
 /// The directory of all volumes, in the node's data directory.
 const DIR: &str = "volumes";
 /// The part of a volume's directory that containers mount.
-const DATA: &str = "data";
+pub(crate) const DATA: &str = "data";
 /// An empty marker file. It exists once a task has started with the volume, or an archive was imported.
 const FILLED: &str = "filled";
 /// A file with the volume's name, for people who look into the directory.
 const ABOUT: &str = "volume.json";
 /// Prefix of a new volume's directory while it is being made.
-const NEW: &str = "new-";
+pub(crate) const NEW: &str = "new-";
 /// Prefix of a directory into which an archive is being unpacked.
 const IMPORT: &str = "import-";
 /// Prefix of a directory that is being removed.
-const GONE: &str = "gone-";
+pub(crate) const GONE: &str = "gone-";
 
 /// The volumes of one node.
 #[derive(Debug)]
 pub struct Volumes {
-    dir: PathBuf,
+    pub(crate) dir: PathBuf,
     /// Number of bytes that must stay free on the disk during an import.
     pub(crate) reserve: u64,
     /// The number in the next temporary name.
@@ -88,7 +88,7 @@ impl Volumes {
         self.budgets().insert(id, budget);
     }
 
-    fn budgets(&self) -> MutexGuard<'_, BTreeMap<ObjectId, Arc<dyn Budget>>> {
+    pub(crate) fn budgets(&self) -> MutexGuard<'_, BTreeMap<ObjectId, Arc<dyn Budget>>> {
         self.budgets.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -97,18 +97,22 @@ impl Volumes {
         self.dir.parent().unwrap_or(&self.dir)
     }
 
-    fn naming(&self) -> MutexGuard<'_, BTreeMap<ObjectId, u64>> {
+    pub(crate) fn naming(&self) -> MutexGuard<'_, BTreeMap<ObjectId, u64>> {
         self.given.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// An unused path for a directory that is being made or removed.
-    fn nameless(&self, prefix: &str, id: ObjectId) -> PathBuf {
+    pub(crate) fn nameless(&self, prefix: &str, id: ObjectId) -> PathBuf {
         let number = self.next.fetch_add(1, Ordering::Relaxed);
         self.dir.join(format!("{prefix}{id}-{number}"))
     }
 
-    fn own(&self, id: ObjectId) -> PathBuf {
+    pub(crate) fn own(&self, id: ObjectId) -> PathBuf {
         self.dir.join(id.to_string())
+    }
+
+    pub(crate) fn snapshots_dir(&self) -> PathBuf {
+        self.dir.join("snapshots")
     }
 
     /// Removes directories that were being made or removed when the node crashed. Call this before any other
@@ -123,7 +127,7 @@ impl Volumes {
                 swarm_runtime::remove_tree(&path).map_err(Error::io("remove", &path))?;
             }
         }
-        Ok(())
+        self.remove_temporary_snapshots()
     }
 
     fn names(&self) -> Result<Vec<String>, Error> {
@@ -225,7 +229,7 @@ impl Volumes {
         File::create(&path).map(drop).map_err(Error::io("write", &path))
     }
 
-    /// Removes a volume with all its files, if it exists. The volume must not be in use by a task.
+    /// Removes a volume with its files and snapshots, if it exists. The volume must not be in use by a task.
     ///
     /// # Errors
     /// When the disk fails. The volume may then be gone although some of its files still take up disk space.
@@ -236,6 +240,7 @@ impl Volumes {
             given.remove(&id);
             self.budgets().remove(&id);
         }
+        self.remove_whole(&self.snapshots_dir().join(id.to_string()), id)?;
         self.sweep(id)
     }
 
@@ -472,7 +477,7 @@ impl Volumes {
 
     /// Unpacks an archive into a directory with a temporary name, durably.
     fn fill(&self, id: ObjectId, new: &Path, archive: impl Read + Send) -> Result<(), Error> {
-        let reserve = DiskReserve::new(self.reserve).within(self.budgets().get(&id).cloned());
+        let reserve = self.reserve_for(Some(id));
         let unpacked = files::unpack_volume(archive, &new.join(DATA), reserve);
         unpacked.map_err(|error| Error::Archive(Box::new(error)))?;
         let filled = File::create(new.join(FILLED)).map(drop);

@@ -1,0 +1,12 @@
+//! Copies a directory tree in passes. Each pass sends only what has changed, so programs can write until the last.
+//!
+//! The [`Reader`] turns a tree into edits, and the [`Writer`] applies them, on this node or another one. Both work
+//! relative to open directories, and neither follows a symbolic link.
+
+mod edit;
+mod reader;
+mod writer;
+
+pub(crate) use edit::{Edit, Hasher, PIECE_MAX, Piece, Sink};
+pub(crate) use reader::{Pass, Reader, now, size};
+pub(crate) use writer::Writer;

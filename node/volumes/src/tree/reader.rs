@@ -1,0 +1,312 @@
+//! Walks a tree that containers may be changing, and emits what differs from the previous pass.
+
+use std::collections::BTreeMap;
+use std::ffi::OsStr;
+use std::fs::{File, Metadata};
+use std::io::{self, ErrorKind};
+use std::os::fd::AsRawFd as _;
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::{FileExt as _, FileTypeExt as _, MetadataExt as _};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use rustix::fs::{CWD, Mode, OFlags, SeekFrom, fstatfs, openat, readlinkat, seek, syncfs};
+use rustix::io::Errno;
+use swarm_images::files::DEPTH_MAX;
+
+use super::edit::{
+    Edit, Hasher, Meta, Name, PIECE_MAX, Piece, Sink, names, open_directory, xattrs,
+};
+use crate::error::{Error, plain};
+
+/// A file may change again within this time without getting another ctime.
+const CTIME_STEP: Duration = Duration::from_secs(2);
+/// ext4, XFS, btrfs and F2FS. A sync write-protects their mapped pages, so the next store changes the ctime.
+/// Elsewhere, each pass reads all content.
+const TRACKS_MAPPINGS: [u32; 4] = [0xef53, 0x5846_5342, 0x9123_683e, 0xf2f5_2010];
+
+/// The kinds of passes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Pass {
+    /// Programs may write.
+    Live,
+    /// Nothing has written since this time. The pass fails if it finds a later change.
+    Still(Duration),
+}
+
+/// What the copy has of one file. Of several hard links, only the first is known.
+#[derive(Debug, Default)]
+pub(crate) struct Known {
+    /// The inode and ctime of the original, if every later change alters them.
+    stamp: Option<(u64, Duration)>,
+    pub(crate) pieces: Vec<Piece>,
+}
+
+/// The original's side of a copy. It must not be used again after an error.
+pub(crate) struct Reader {
+    root: PathBuf,
+    /// The entries of the top directory that are copied; all if there are none.
+    only: Vec<String>,
+    hasher: Hasher,
+    /// By path.
+    pub(crate) known: BTreeMap<Vec<u8>, Known>,
+}
+
+/// The clock from which files get their times.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "is compared with the times that the kernel gives to files"
+)]
+pub(crate) fn now() -> Duration {
+    SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default()
+}
+
+impl Reader {
+    pub(crate) fn new(root: PathBuf, only: Vec<String>, hasher: Hasher) -> Self {
+        Self { root, only, hasher, known: BTreeMap::new() }
+    }
+
+    /// Gives `sink` the edits that bring the copy up to date.
+    pub(crate) fn pass(&mut self, pass: Pass, sink: &mut dyn Sink) -> Result<(), Error> {
+        let mut settled = Duration::ZERO;
+        let root = File::open(&self.root).map_err(Error::io("open", &self.root))?;
+        let kind = fstatfs(&root).map_or(0, |it| i128::from(it.f_type) & 0xffff_ffff);
+        if pass == Pass::Live && TRACKS_MAPPINGS.map(i128::from).contains(&kind) {
+            settled = now().saturating_sub(CTIME_STEP);
+            syncfs(&root).map_err(Error::errno("sync", &self.root))?;
+        }
+        let (mut before, buffer) = (std::mem::take(&mut self.known), vec![0; PIECE_MAX as usize]);
+        let mut emitter = Emitter { sink, pass, settled, hasher: &self.hasher, buffer };
+        walk(&self.root, &self.only, &mut |path, found| {
+            let known = emitter.entry(path, found, before.remove(path).unwrap_or_default())?;
+            self.known.extend(known.map(|it| (path.to_vec(), it)));
+            Ok(())
+        })
+    }
+}
+
+/// The disk space that a copy of a tree takes.
+pub(crate) fn size(root: &Path, only: &[String]) -> Result<u64, Error> {
+    let mut bytes = 0;
+    walk(root, only, &mut |_path, found| {
+        bytes += match found {
+            Found::Leaf(_file, about) => about.blocks() * 512,
+            Found::Directory => 4096,
+            Found::Link(_) | Found::End(_) => 0,
+        };
+        Ok(())
+    })?;
+    Ok(bytes)
+}
+
+enum Found<'a> {
+    Directory,
+    /// A directory after all its entries.
+    End(&'a File),
+    /// Anything else, opened only as a path.
+    Leaf(&'a File, &'a Metadata),
+    /// Another name of the file at this path.
+    Link(&'a [u8]),
+}
+
+type Visitor<'a> = dyn FnMut(&[u8], Found<'_>) -> Result<(), Error> + 'a;
+
+/// Visits everything but sockets. Paths begin with `.`.
+fn walk(root: &Path, only: &[String], visit: &mut Visitor<'_>) -> Result<(), Error> {
+    let top = open_directory(CWD, root.as_os_str().as_bytes()).map_err(Error::io("open", root))?;
+    let mut entries = names(&top).map_err(Error::io("list", root))?;
+    entries.retain(|name| only.is_empty() || only.iter().any(|it| it.as_bytes() == name));
+    let mut open = vec![(top, b".".to_vec(), entries.into_iter())];
+    let mut links: BTreeMap<(u64, u64), Vec<u8>> = BTreeMap::new();
+    while let Some((dir, parent, entries)) = open.last_mut() {
+        let Some(name) = entries.next() else {
+            // Other slots may change the top directory meanwhile, which the empty path expresses.
+            visit(
+                if parent == b"." && !only.is_empty() { &[] } else { &parent[..] },
+                Found::End(dir),
+            )?;
+            open.pop();
+            continue;
+        };
+        let path = [&parent[..], b"/", &name[..]].concat();
+        let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+        let file = match openat(&*dir, &name[..], flags, Mode::empty()) {
+            Err(Errno::NOENT) => continue,
+            opened => File::from(opened.map_err(io::Error::from).map_err(unreadable(&path))?),
+        };
+        let about = file.metadata().map_err(unreadable(&path))?;
+        if about.is_dir() {
+            if open.len() > DEPTH_MAX {
+                let why = format!("directories are nested more than {DEPTH_MAX} levels deep");
+                return Err(Error::refused(as_path(&path), why));
+            }
+            let (entries, dir) = match reopen(&file).and_then(|dir| Ok((names(&dir)?, dir))) {
+                Err(error) if error.kind() == ErrorKind::NotFound => continue,
+                listed => listed.map_err(unreadable(&path))?,
+            };
+            visit(&path, Found::Directory)?;
+            open.push((dir, path, entries.into_iter()));
+        } else if let Some(first) = links.get(&(about.dev(), about.ino())) {
+            visit(&path, Found::Link(first))?;
+        } else if !about.file_type().is_socket() {
+            visit(&path, Found::Leaf(&file, &about))?;
+            links.extend((about.nlink() > 1).then(|| ((about.dev(), about.ino()), path)));
+        }
+    }
+    Ok(())
+}
+
+/// Opens the very file that was inspected. Its name may lead to a device by now.
+fn reopen(file: &File) -> io::Result<File> {
+    File::open(format!("/proc/self/fd/{}", file.as_raw_fd()))
+}
+
+fn as_path(path: &[u8]) -> &Path {
+    Path::new(OsStr::from_bytes(path))
+}
+
+fn unreadable(path: &[u8]) -> impl Fn(io::Error) -> Error {
+    move |source| Error::Io { what: "read", path: plain(as_path(path)).into(), source }
+}
+
+fn ctime(about: &Metadata) -> Duration {
+    Duration::from_secs(about.ctime().unsigned_abs())
+        + Duration::from_nanos(about.ctime_nsec().unsigned_abs())
+}
+
+struct Emitter<'a> {
+    sink: &'a mut dyn Sink,
+    pass: Pass,
+    /// A file with an older ctime gets another one with its next change.
+    settled: Duration,
+    hasher: &'a Hasher,
+    buffer: Vec<u8>,
+}
+
+impl Emitter<'_> {
+    fn entry(
+        &mut self,
+        path: &[u8],
+        found: Found<'_>,
+        before: Known,
+    ) -> Result<Option<Known>, Error> {
+        self.sink.check()?;
+        let name: Name = path.rsplit(|it| *it == b'/').next().unwrap_or_default().to_vec();
+        let (file, about) = match found {
+            Found::Directory => return self.emit(Edit::Enter(name)).map(|()| None),
+            Found::End(dir) => return self.emit(Edit::Leave(self.meta(path, dir)?)).map(|()| None),
+            Found::Link(first) => {
+                return self.emit(Edit::Link(name, first.to_vec())).map(|()| None);
+            }
+            Found::Leaf(file, about) => (file, about),
+        };
+        let (stamp, size) = (Some((about.ino(), ctime(about))), about.len());
+        if before.stamp == stamp {
+            return self.emit(Edit::Keep(name, size)).map(|()| Some(before));
+        }
+        let mut known = Known { stamp: stamp.filter(|it| it.1 < self.settled), pieces: Vec::new() };
+        if about.is_file() {
+            let file = reopen(file).map_err(unreadable(path))?;
+            let is_new = before.pieces.is_empty();
+            self.emit(Edit::Open { name, size, is_new })?;
+            if !(is_new && self.sink.reflink(&file)) {
+                known.pieces = self.content(path, &file, size, &before.pieces)?;
+            }
+            self.emit(Edit::Close(self.meta(path, &file)?))?;
+        } else {
+            let target = about.is_symlink().then(|| readlinkat(file, "", Vec::new())).transpose();
+            let target =
+                target.map_err(io::Error::from).map_err(unreadable(path))?.unwrap_or_default();
+            self.emit(Edit::Special(name, self.meta(path, file)?, target.into_bytes()))?;
+        }
+        Ok(Some(known))
+    }
+
+    fn emit(&mut self, edit: Edit) -> Result<(), Error> {
+        self.sink.apply(edit, &[])
+    }
+
+    /// The attributes of a file or directory whose content has been read.
+    fn meta(&self, path: &[u8], file: &File) -> Result<Meta, Error> {
+        let about = file.metadata().map_err(unreadable(path))?;
+        let is_late = |since| (since..=now()).contains(&ctime(&about));
+        if matches!(self.pass, Pass::Still(since) if !path.is_empty() && is_late(since)) {
+            return Err(Error::Torn { entry: plain(as_path(path)) });
+        }
+        let xattrs = match (about.is_file() || about.is_dir()).then(|| xattrs(file)).transpose() {
+            // An attribute was just removed, so the next pass reads the others.
+            Err(error)
+                if self.pass == Pass::Live
+                    && Errno::from_io_error(&error) == Some(Errno::NODATA) =>
+            {
+                None
+            }
+            read => read.map_err(unreadable(path))?,
+        };
+        Ok(Meta {
+            mode: about.mode(),
+            owner: (about.uid(), about.gid()),
+            modified: (about.mtime(), about.mtime_nsec()),
+            device: about.rdev(),
+            xattrs: xattrs.unwrap_or_default(),
+        })
+    }
+
+    /// Emits the pieces that are not among those `before`, and the new holes. Returns all pieces.
+    fn content(
+        &mut self,
+        path: &[u8],
+        file: &File,
+        size: u64,
+        before: &[Piece],
+    ) -> Result<Vec<Piece>, Error> {
+        let (mut pieces, mut at, mut end) = (Vec::new(), 0, 0);
+        while at < size {
+            if at >= end {
+                let (start, stop) = extent(file, at).map_err(unreadable(path))?;
+                self.punch(before, at, start.min(size))?;
+                (at, end) = (start, stop.min(size));
+                continue;
+            }
+            self.sink.check()?;
+            let length = (at + 1).next_multiple_of(PIECE_MAX.into()).min(end) - at;
+            let length = u32::try_from(length).unwrap_or(PIECE_MAX);
+            let content = &mut self.buffer[..length as usize];
+            match file.read_exact_at(content, at) {
+                // The file has become shorter, which its ctime shows.
+                Err(error) if error.kind() == ErrorKind::UnexpectedEof => {
+                    return self.punch(before, at, size).map(|()| pieces);
+                }
+                read => read.map_err(unreadable(path))?,
+            }
+            let piece = Piece { offset: at, length, sum: self.hasher.sum(content) };
+            if before.get(before.partition_point(|it| it.offset < at)) != Some(&piece) {
+                self.sink.apply(Edit::Write(piece), content)?;
+            }
+            pieces.push(piece);
+            at = piece.end();
+        }
+        Ok(pieces)
+    }
+
+    /// Removes what the copy has between `from` and `to`.
+    fn punch(&mut self, before: &[Piece], from: u64, to: u64) -> Result<(), Error> {
+        let later = &before[before.partition_point(|it| it.end() <= from)..];
+        for piece in later.iter().take_while(|it| it.offset.max(from) < to) {
+            let start = piece.offset.max(from);
+            let length = piece.end().min(to).saturating_sub(start);
+            self.emit(Edit::Punch(start, u32::try_from(length).unwrap_or(PIECE_MAX)))?;
+        }
+        Ok(())
+    }
+}
+
+/// The start and the end of the first range with data from `at` on.
+fn extent(file: &File, at: u64) -> io::Result<(u64, u64)> {
+    let with_end = |start| Ok((start, seek(file, SeekFrom::Hole(start))?.max(start + 1)));
+    match seek(file, SeekFrom::Data(at)).and_then(with_end) {
+        Err(Errno::NXIO) => Ok((u64::MAX, u64::MAX)),
+        Err(Errno::INVAL | Errno::OPNOTSUPP) => Ok((at, u64::MAX)),
+        found => Ok(found?),
+    }
+}
