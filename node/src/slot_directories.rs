@@ -24,6 +24,11 @@ pub fn on(view: &View, volume: ObjectId, node: NodeId) -> SlotDirectories {
     slots.into_iter().flatten().copied().map(slot_of).map(named).collect()
 }
 
+/// The number and the directory of `slot`, whether it has data or not.
+pub(crate) fn of_slot(view: &View, volume: ObjectId, slot: u32) -> Option<(u32, String)> {
+    Some((slot, slot.saturating_sub(offset(view, volume)?).to_string()))
+}
+
 /// The directories that an import to `node` restores: those of the removed node `lost`, or only that of `slot`.
 /// Empty if the import concerns the whole volume.
 pub fn to_import(

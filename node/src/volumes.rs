@@ -88,6 +88,7 @@ pub(crate) async fn delete_unused(
     let read = propose::read_barrier(core).await;
     read.map_err(|error| format!("the data of volume {name} cannot be deleted now: {error}"))?;
     let view = core.consensus.view();
+    check_no_transfer(&view, core.id, id, &name)?;
     if view.tasks_on(core.id).any(|task| volume_users::uses_data(task, id, slot)) {
         return Err(format!("volume {name} is in use by a task on this node: stop it first"));
     }
@@ -122,6 +123,18 @@ pub(crate) async fn delete_unused(
     Ok(())
 }
 
+/// Refuses a change of the files of `volume` on `node` while they are being moved or restored.
+pub(crate) fn check_no_transfer(
+    view: &View,
+    node: NodeId,
+    volume: ObjectId,
+    name: &str,
+) -> Result<(), String> {
+    let mut open = view.transfers.values().filter(|it| it.occupies(node));
+    let found = open.find(|it| it.parts.iter().any(|part| part.volume == volume));
+    found.map_or(Ok(()), |it| Err(format!("{}: try again afterwards", it.wait_reason(name))))
+}
+
 /// The result of telling the cluster that this node holds data for a volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Existence {
@@ -143,7 +156,8 @@ pub(crate) fn has_mounted(task: &Task, volume: ObjectId) -> bool {
 
 /// Whether `task` mounts the volume and has not ended.
 pub fn uses(task: &Task, volume: ObjectId) -> bool {
-    let mut volumes = task.template.runtime.program().volumes();
+    let template = task.mounted();
+    let mut volumes = template.runtime.program().volumes();
     task.holds_node() && volumes.any(|mounted| mounted.volume == Some(volume))
 }
 
@@ -180,7 +194,7 @@ async fn note(core: &Core, id: ObjectId, lost: &[Restored]) -> Result<Existence,
 }
 
 /// Tells the cluster about imported data that were not recorded because of a crash.
-async fn announce_forgotten(core: &Core) {
+pub(crate) async fn announce_forgotten(core: &Core) {
     let volumes = core.volumes.clone();
     let filled = match core.work.run(move || volumes.filled()).await {
         Ok(filled) if filled.is_empty() => return,
@@ -199,7 +213,12 @@ async fn announce_forgotten(core: &Core) {
         view.objects.contains_key(id) && data.is_none_or(|it| !it.nodes.contains_key(&core.id))
     };
     for id in filled.into_iter().filter(is_forgotten) {
-        announce(core, id, &[]).await;
+        // A transfer may have taken the directory since it was listed, or is about to.
+        let volumes = core.volumes.clone();
+        let has_left = view.transfers.values().any(|it| it.has_left(core.id, id));
+        if !has_left && core.work.run(move || volumes.find(id).is_some()).await {
+            announce(core, id, &[]).await;
+        }
     }
 }
 

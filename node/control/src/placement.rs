@@ -25,6 +25,7 @@ use crate::reasons;
 use crate::restart::delayed_until;
 use crate::scheduler::{Fate, PreemptionResult, Scheduler, Wish};
 use crate::surge::Surge;
+use crate::transfer;
 use crate::volume_affinity;
 
 /// A round examines only a limited number of nodes for preemption. If other tasks have used up that limit, a task
@@ -153,6 +154,9 @@ impl<'a> Placer<'a> {
     fn held_up(&self, need: &PlacementRequest<'_>, delay: Option<Timestamp>) -> Option<Rc<str>> {
         let PlacementRequest { service, trial, .. } = need;
         let facts = self.scheduler.facts();
+        if let Some(why) = transfer::wait_reason(facts.view, service, need.slot, need.wish.only) {
+            return Some(why);
+        }
         if !service.spec.depends_on.is_empty() && !has_run(facts.view, service, need.slot) {
             if let Some(why) = facts.shut(service) {
                 return Some(Rc::clone(why));
@@ -169,6 +173,9 @@ impl<'a> Placer<'a> {
         }
         if let Some(why) = volume_affinity::namesake(facts.view, service, need.slot)
             .or_else(|| volume_affinity::share_in_use(facts.view, service, need.slot))
+            .or_else(|| {
+                volume_affinity::unrestored(facts.view, service, need.slot, need.wish.only?)
+            })
             .or_else(|| self.surge.obstacle(facts.view, service, need.slot))
         {
             return Some(why);
@@ -199,14 +206,20 @@ impl<'a> Placer<'a> {
             self.yield_place(need, Wait::HeldUp);
             return false;
         }
-        match self.scheduler.place_waiting(task, need.service, &need.wish) {
+        let facts = self.scheduler.facts();
+        let resumed =
+            need.wish.only.filter(|it| transfer::resumes_on(facts, need.service, need.slot, *it));
+        match self
+            .scheduler
+            .place_waiting(task, need.service, &need.wish)
+            .or_else(|why| resumed.ok_or(why))
+        {
             Ok(node) => {
                 self.start(need);
                 self.draft.assign(task, node, None);
                 true
             }
             Err(_reason) => {
-                let facts = self.scheduler.facts();
                 let is_staged = is_staged(task) && is_outdated(need) && can_stage(facts.view);
                 let gets_room = match need.old.filter(|old| is_staged && self.may_follow(need, old))
                 {

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use swarm_model::event::{Event, Subject};
 use swarm_model::id::{NodeId, ServiceId};
+use swarm_model::transfer::TRANSFER;
 use swarm_model::units::Timestamp;
 use swarm_model::volume_data::LOST_ON;
 
@@ -53,7 +54,14 @@ impl Scope {
             Subject::Service(service) | Subject::Task { service, .. } => {
                 self.services.insert(service);
             }
-            Subject::Object(..) => self.all |= event.attributes.contains_key(LOST_ON),
+            Subject::Object(..) => {
+                self.all |= event.attributes.contains_key(LOST_ON);
+                if event.attributes.contains_key(TRANSFER) {
+                    self.nodes.extend(
+                        event.attributes.get("to").and_then(|it| it.parse::<NodeId>().ok()),
+                    );
+                }
+            }
             Subject::Token(_) => {}
         }
     }

@@ -39,6 +39,11 @@ impl TaskActor {
         let (began, mut pauses) = (Instant::now(), 0_u32);
         loop {
             (self.launch, self.probes) = planned.clone();
+            let mut records = self.renewer.records.clone();
+            let images = records.borrow().new_images();
+            if let Some(order) = self.order.as_mut().filter(|_| !images.is_empty()) {
+                Arc::make_mut(order).replace_images(&images);
+            }
             let is_used = pauses > 0 || !matches!(beginning, Beginning::Fresh);
             let (awaited, why) = match Box::pin(self.attempt(beginning, is_used)).await {
                 Ok(end) => return end,
@@ -54,7 +59,13 @@ impl TaskActor {
             }
             self.announce_wait(awaited, why);
             // A stop ends the pause, and is noticed by the next attempt.
-            timeout(awaited.pause(pauses), self.wait_for(DesiredState::Shutdown)).await.ok();
+            let has_new_image =
+                async { records.wait_for(|it| it.new_images() != images).await.is_ok() };
+            tokio::select! {
+                biased;
+                _ = timeout(awaited.pause(pauses), self.wait_for(DesiredState::Shutdown)) => {}
+                true = has_new_image => {}
+            }
             pauses = pauses.saturating_add(1);
         }
     }
@@ -306,6 +317,14 @@ impl TaskActor {
     /// The reason why the task cannot run.
     async fn fill(&mut self) -> Result<(), Hindrance> {
         let Some(order) = self.order.clone() else { return Ok(()) };
+        let view = self.views.borrow().clone();
+        let record = self.renewer.records.borrow().clone();
+        if let Some(why) =
+            self.volume_gate.transfer_wait(&view, &order.volumes, &record.assignment).await
+        {
+            return Err(Hindrance::Waits(Awaited::Node, why));
+        }
+        drop(view);
         let recorded = self.volume_gate.recorded(&self.views.borrow());
         if let Some(volume) = order.volumes.first_missing(&order.spec, recorded).await {
             let why = crate::lost_data::vanished(&volume, &self.launch.service_name);

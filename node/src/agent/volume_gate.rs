@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use swarm_model::assignment::Assignment;
 use swarm_model::id::{NodeId, ObjectId, TaskId};
 use swarm_model::slot::Slot;
 use swarm_model::task_state::{DesiredState, ObservedState};
@@ -13,6 +14,8 @@ use swarm_model::task_template::TaskTemplate;
 use swarm_model::view::View;
 use swarm_model::volume_apart::slot_of;
 use tokio::sync::watch;
+
+use super::container::VolumeDisk;
 
 /// The status message of a task that waits for the record.
 pub(super) const AWAITS_RECORD: &str = "waiting for the cluster to record the node of its data";
@@ -59,6 +62,35 @@ impl VolumeGate {
             view.volume_data.get(id).is_some_and(|it| it.nodes.contains_key(&self.node))
         };
         self.volumes.iter().copied().filter(is_here).collect()
+    }
+
+    /// Why the task must not touch its volumes, which a transfer replaces. The seal of a move counts even if the
+    /// replica has lost its latest changes in a power cut.
+    pub(super) async fn transfer_wait(
+        &self,
+        view: &View,
+        disk: &VolumeDisk,
+        task: &Assignment,
+    ) -> Option<String> {
+        if self.volumes.is_empty() {
+            return None;
+        }
+        let mut locking = view.transfers.values().filter(|it| it.locks(self.node));
+        if let Some(why) =
+            locking.find_map(|it| Some(it.wait_reason(&it.mount(&task.template, task.slot)?.name)))
+        {
+            return Some(why);
+        }
+        let volumes = disk.volumes.clone();
+        let sealed = match disk.work.run(move || volumes.sealed()).await {
+            Ok(sealed) => sealed,
+            Err(error) => return Some(error.to_string()),
+        };
+        let mount = sealed.iter().find_map(|part| part.mount(&task.template, task.slot))?;
+        Some(format!(
+            "volume {} may have moved: the node waits for the cluster's decision",
+            mount.name
+        ))
     }
 
     /// Waits until the task may start.

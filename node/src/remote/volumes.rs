@@ -122,6 +122,7 @@ async fn import(
     // The requesting node has checked that the volume is unused, but a task may have started since.
     let read = propose::read_barrier(core).await;
     read.map_err(|error| format!("volume {name} cannot be imported now: {error}"))?;
+    volumes::check_no_transfer(&core.consensus.view(), core.id, id, &name)?;
     confine_import(core, id)
         .map_err(|why| format!("volume {name} cannot be imported on this node: {why}"))?;
     let scope = scope(core, id, &name, lost, slot).await?;

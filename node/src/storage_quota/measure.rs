@@ -10,6 +10,7 @@ use swarm_model::task::Task;
 use swarm_model::task_state::ObservedState;
 use swarm_model::view::View;
 use swarm_runtime::process::{KeptFiles, TaskFiles};
+use swarm_volumes::SnapshotKind;
 
 use super::ledger::{UNMEASURABLE, Usage, is_cleaner};
 use crate::core::Core;
@@ -27,6 +28,17 @@ pub(super) fn namespace(core: &Core, view: &View, namespace: &Namespace, tasks: 
     for (id, dir) in core.volumes.directories() {
         if view.objects.get(&id).is_some_and(|it| it.spec.namespace() == namespace) {
             volumes.insert(id, size(dir));
+        }
+    }
+    // A restore must not exceed the quota by itself, so the data that the latest one has replaced are free.
+    for id in volumes.keys().copied() {
+        let mut is_latest = true;
+        for snapshot in core.volumes.snapshots(Some(id)).into_iter().rev() {
+            let is_older =
+                snapshot.kind == SnapshotKind::Replaced && !std::mem::take(&mut is_latest);
+            if is_older || snapshot.kind == SnapshotKind::Manual {
+                size(snapshot.path);
+            }
         }
     }
     let kept = KeptFiles::of(&core.data_dir);

@@ -114,6 +114,7 @@ impl Change<'_> {
         }
         task.node = Some(node);
         task.status = assigned(self.now);
+        self.pass_volumes(&mut task)?;
         self.put_task(task, Action::Update);
         Some(())
     }
@@ -135,7 +136,7 @@ impl Change<'_> {
         Some(())
     }
 
-    fn set_desired(&mut self, mut task: Task, desired: DesiredState) -> Option<()> {
+    pub(super) fn set_desired(&mut self, mut task: Task, desired: DesiredState) -> Option<()> {
         if desired <= task.desired {
             return None;
         }
@@ -262,7 +263,7 @@ impl Change<'_> {
                 ..TaskStatus::new(ObservedState::Pending, self.now, "waits for a node")
             },
         };
-        let task = Task {
+        let mut task = Task {
             id: new.id,
             meta: self.new_meta(),
             service: new.service,
@@ -279,6 +280,7 @@ impl Change<'_> {
             ran_at: None,
             amendment: self.first_amendment(service, new.template_version, new.slot),
         };
+        self.pass_volumes(&mut task)?;
         self.put_task(task, Action::Create);
         Some(())
     }

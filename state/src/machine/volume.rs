@@ -86,6 +86,7 @@ impl Change<'_> {
 
     /// If `task` may write to its volumes or has done so, records that they have data on the task's node.
     pub(super) fn note_data(&mut self, task: &Task) {
+        self.note_end_of_stop(task);
         let (Some(node), status) = (task.node, &task.status) else { return };
         // A late report of a task that is being stopped must not bind the slot: the agent does not start that
         // task, and its replacement may be on another node.
@@ -96,10 +97,10 @@ impl Change<'_> {
         }
         let is_guest = task.template.standalone().is_some_and(|it| it.local_volumes);
         let number = task.slot.ordinal().filter(|_| !is_guest);
-        for id in task.template.runtime.program().node_volumes().filter_map(|volume| volume.volume)
+        for id in task.mounted().runtime.program().node_volumes().filter_map(|volume| volume.volume)
         {
             let known = self.view.volume_data.get(&id);
-            if known.is_some_and(|data| data.removed.is_some()) {
+            if known.is_some_and(|data| data.removed.is_some()) || self.has_left(node, id) {
                 continue;
             }
             let slots = known.and_then(|data| data.nodes.get(&node));
@@ -115,6 +116,11 @@ impl Change<'_> {
                 self.view.volume_data.insert(id, Arc::new(data));
             }
         }
+    }
+
+    /// Whether a transfer has replaced the files that `node` has of `volume`.
+    fn has_left(&self, node: NodeId, volume: ObjectId) -> bool {
+        self.view.transfers.values().any(|it| it.has_left(node, volume))
     }
 
     /// The number under which `task`, whose slot has `number`, uses `volume`.
@@ -133,7 +139,7 @@ impl Change<'_> {
         let known = self.view.volume_data.get(&volume);
         let is_removed = known.is_some_and(|data| data.removed.is_some());
         if has {
-            if !is_removed && self.view.nodes.contains_key(&node) {
+            if !is_removed && !self.has_left(node, volume) && self.view.nodes.contains_key(&node) {
                 let mut data = known.map(|data| VolumeData::clone(data)).unwrap_or_default();
                 data.nodes.entry(node).or_default();
                 self.view.volume_data.insert(volume, Arc::new(data));

@@ -6,11 +6,13 @@ use clap::Args;
 use swarm_manifest::duration;
 use swarm_model::node::Availability;
 use swarm_native::types::NodeUpdate;
+use tokio::time::{Instant, timeout};
 
 use super::{change, path};
 use crate::client::Client;
 use crate::commands::guard::Guard;
 use crate::commands::progress_watch::{Late, Watch};
+use crate::commands::volume::move_to;
 use crate::exit::{Exit, Failure};
 use crate::interrupt;
 use crate::output::line;
@@ -20,8 +22,8 @@ use crate::output::progress::Progress;
 ///
 /// Each task stops after its replacement runs on another node, but the only writer of a share or a bind mount
 /// stops first. Shows which tasks cannot move, and why. A task
-/// whose data are on the node keeps running, and the command fails, unless --deadline is given. The node
-/// accepts no new tasks until `swarm node update --availability active`.
+/// whose data are on the node keeps running, and the command fails, unless --move-volumes or --deadline is given.
+/// The node accepts no new tasks until `swarm node update --availability active`.
 ///
 /// Run the command on a manager. To drain a worker, give the worker's name; `self` would refer to the manager.
 #[derive(Debug, Args)]
@@ -35,6 +37,9 @@ pub(crate) struct Drain {
     /// --min-available allows
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     deadline: Option<Duration>,
+    /// Move the node's volumes with their tasks, one after the other, as `swarm volume move` does
+    #[arg(long, conflicts_with = "detach")]
+    move_volumes: bool,
     /// Return at once instead of waiting until the node has no task
     #[arg(short, long)]
     detach: bool,
@@ -64,11 +69,21 @@ impl Drain {
         if self.detach {
             return line(&node.id.to_string());
         }
+        let began = Instant::now();
+        if self.move_volumes {
+            let moves = Box::pin(move_to::empty_node(client, node.id, self.quiet));
+            let late = "not drained in time: the current move continues, but no further one begins";
+            let moved = timeout(self.timeout.unwrap_or(Duration::MAX), moves).await;
+            moved.map_err(|_elapsed| Failure::new(Exit::TimedOut, late.to_owned()))??;
+        }
+        let left = self
+            .timeout
+            .map(|it| it.saturating_sub(Duration::from_secs(began.elapsed().as_secs())));
         let hint = format!("see `swarm node ps {}`", node.id);
         let rest = format!("the drain continues without this command: {hint}");
         let progress = Progress::new(self.quiet);
         let mut watch = Watch::new(path(&node.id.to_string()), Vec::new(), &hint, progress);
-        match interrupt::watch(watch.run_within(client, self.timeout), &rest).await?? {
+        match interrupt::watch(watch.run_within(client, left), &rest).await?? {
             Ok(end) => {
                 drop(watch);
                 line(&format!("Drained: {end}."))

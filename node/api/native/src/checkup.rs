@@ -6,42 +6,20 @@ use axum::extract::State;
 use axum::response::Response;
 use futures::future::join_all;
 use http::StatusCode;
-use serde::Serialize;
 use swarm_control::node_names::NodeNames;
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::kind::Kind;
 use swarm_node::doctor::Finding;
 use swarm_node::remote::checkup_messages::{Checkup, Question};
-use utoipa::ToSchema;
 
 use super::errors::ApiError;
 use super::request::Params;
 use super::state::Api;
-use super::types::ErrorBody;
+use super::types::{ErrorBody, VolumeSize, VolumeSizes};
 use super::{answer, resolve, volumes};
 
 /// The number of ids that fit into one call.
 const VOLUMES_PER_CALL: usize = 2000;
-
-/// The sizes of volumes.
-#[derive(Debug, Default, Serialize, ToSchema)]
-#[serde(rename_all = "PascalCase")]
-pub(super) struct VolumeSizes {
-    sizes: Vec<VolumeSize>,
-    /// The nodes that have data, but have not answered.
-    missing: Vec<String>,
-}
-
-/// The data of a volume on one node.
-#[derive(Debug, Serialize, ToSchema)]
-#[serde(rename_all = "PascalCase")]
-pub(super) struct VolumeSize {
-    #[serde(rename = "ID")]
-    id: ObjectId,
-    #[serde(rename = "NodeID")]
-    node: NodeId,
-    bytes: u64,
-}
 
 /// The node that the parameter `node` names.
 pub(super) fn node(api: &Api, params: &Params) -> Result<NodeId, ApiError> {

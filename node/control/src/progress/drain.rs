@@ -63,7 +63,8 @@ fn staying(view: &View, node: &Node, name: &str) -> String {
     let tell = |(task, why)| format!("{task} ({why})");
     let tasks: Vec<String> = bound_to(view, node.id).into_iter().map(tell).collect();
     format!(
-        "{name} still runs what cannot move without its data: {}. To stop that until the node is active again, \
+        "{name} still runs what cannot move without its data: {}. To move volumes, add --move-volumes. \
+         To stop that until the node is active again, \
          run `swarm node drain --deadline 0s {name}`; to keep it running, `swarm node update --availability \
          active {name}`",
         tasks.join(", ")

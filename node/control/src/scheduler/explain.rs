@@ -99,7 +99,7 @@ pub(crate) fn one_more(facts: RoundContext<'_>, service: &Service, may: bool) ->
 }
 
 /// Whether the tasks of `service` are containers, and the daemon of `node` does not run as root.
-fn lacks_root(service: &Service, node: &Node) -> bool {
+pub(crate) fn lacks_root(service: &Service, node: &Node) -> bool {
     service.template.runtime.container().is_some()
         && node.description.labels.get(ROOTLESS_LABEL).is_some_and(|value| value == "true")
 }

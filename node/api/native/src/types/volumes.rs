@@ -1,8 +1,11 @@
 //! The fields that only volumes have, as JSON.
 
 use serde::{Deserialize, Serialize};
+use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::node_name::NodeName;
 use utoipa::ToSchema;
+
+use super::transfers::TransferStatus;
 
 /// Where a volume's data is stored, and which services use the volume.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -21,6 +24,36 @@ pub struct VolumeStatus {
     /// Whether data of the volume were on a node that has been removed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lost: bool,
+    /// Present if the volume has scheduled backups.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<super::backups::BackupStatus>,
+    /// The moves and restores that are under way.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub transfers: Vec<TransferStatus>,
+}
+
+/// The sizes of volumes.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct VolumeSizes {
+    /// One entry for each volume and node.
+    pub sizes: Vec<VolumeSize>,
+    /// The nodes that have data, but have not answered.
+    pub missing: Vec<String>,
+}
+
+/// The data of a volume on one node.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct VolumeSize {
+    /// The volume.
+    #[serde(rename = "ID")]
+    pub id: ObjectId,
+    /// The node.
+    #[serde(rename = "NodeID")]
+    pub node: NodeId,
+    /// The disk space.
+    pub bytes: u64,
 }
 
 /// A request to copy all files of a volume.

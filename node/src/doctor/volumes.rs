@@ -1,0 +1,23 @@
+//! Finds the data that this node had while their volume was restored on another node.
+
+use std::path::Path;
+
+use swarm_volumes::{SnapshotKind, Volumes};
+
+use super::finding::Finding;
+
+pub(super) fn check(data_dir: &Path) -> Option<Finding> {
+    let all = Volumes::new(data_dir).snapshots(None);
+    let old = all.into_iter().find(|it| it.kind == SnapshotKind::Diverged)?;
+    Some(Finding::bad(
+        "volumes",
+        format!(
+            "{} may have writes that its volume lacks since a restore or a move",
+            old.path.display()
+        ),
+        format!(
+            "save what you need, then delete that directory or run `swarm volume snapshot --rm {} {}`",
+            old.name, old.volume
+        ),
+    ))
+}

@@ -1,0 +1,71 @@
+//! Removes the data that a move or a restore has replaced, a day later. Also removes the snapshots that have
+//! stayed behind after a move, when their volume is removed.
+
+use std::time::Duration;
+
+use swarm_model::id::ObjectId;
+use swarm_model::node::Reachability;
+use swarm_model::view::View;
+use swarm_volumes::{Snapshot, SnapshotKind};
+use tokio::time::timeout;
+
+use super::report;
+use crate::core::Core;
+
+const KEPT: Duration = Duration::from_secs(24 * 3600);
+const CHECK_EVERY: Duration = Duration::from_secs(3600);
+
+/// Never returns. Has no timer once nothing is left to expire.
+pub(super) async fn run(core: &Core) {
+    let mut wait = Duration::ZERO;
+    loop {
+        let volumes = core.volumes.clone();
+        let mut old = core.work.run(move || volumes.snapshots(None)).await;
+        let view = core.consensus.view();
+        let is_stray = |it: &Snapshot| {
+            view.volume_data.get(&it.volume).is_some_and(|it| !it.nodes.contains_key(&core.id))
+        };
+        old.retain(|it| expires(it) || it.kind == SnapshotKind::Manual && is_stray(it));
+        // A volume that this process has never known may only be missing from a restored state.
+        let known: Vec<_> =
+            old.iter().map(|it| it.volume).filter(|id| view.objects.contains_key(id)).collect();
+        drop(view);
+        if old.is_empty() {
+            return std::future::pending().await;
+        }
+        let is_removed =
+            |view: &View, id: &ObjectId| known.contains(id) && !view.objects.contains_key(id);
+        let mut views = core.consensus.views();
+        let removal = async {
+            views.wait_for(|view| known.iter().any(|id| is_removed(view, id))).await.is_ok()
+        };
+        timeout(std::mem::replace(&mut wait, CHECK_EVERY), removal).await.ok();
+        report::catch_up(core).await;
+        let (view, now) = (core.consensus.view(), core.clock.now());
+        old.retain(|it| {
+            is_removed(&view, &it.volume)
+                || expires(it) && now.since(it.created_at) >= KEPT && !may_be_last(&view, core, it)
+        });
+        for Snapshot { volume, name, .. } in old {
+            let volumes = core.volumes.clone();
+            if let Err(error) = core.work.run(move || volumes.remove_snapshot(volume, &name)).await
+            {
+                tracing::warn!(volume_id = %volume, %error, "cannot remove the old data of a volume yet");
+            }
+        }
+    }
+}
+
+fn expires(snapshot: &Snapshot) -> bool {
+    matches!(snapshot.kind, SnapshotKind::Moved | SnapshotKind::Replaced)
+}
+
+/// Whether the data that have replaced `old` may be lost. A recovery can also make the cluster forget the move.
+fn may_be_last(view: &View, core: &Core, old: &Snapshot) -> bool {
+    let is_ready =
+        |id| view.nodes.get(id).is_some_and(|it| it.status.reachability == Reachability::Ready);
+    view.volume_data.get(&old.volume).is_some_and(|data| !data.nodes.keys().all(is_ready))
+        || view
+            .tasks_on(core.id)
+            .any(|it| crate::volumes::uses(it, old.volume) && !it.status.runs())
+}

@@ -1,0 +1,56 @@
+//! Fetches the images of the tasks that move, so that no pull delays or prevents their start on the new node.
+
+use std::sync::Arc;
+
+use swarm_model::transfer::Transfer;
+
+use crate::agent::container::{Image, ImageProvider};
+use crate::core::Core;
+use crate::pull_policy::pull_policy;
+
+/// The images stay on this node while the result is kept.
+///
+/// # Errors
+/// Why a task would lack its image.
+pub(super) async fn provide(core: &Core, transfer: &Transfer) -> Result<Vec<Image>, String> {
+    let (view, mut held) = (core.consensus.view(), Vec::new());
+    let (Some(images), Some(from)) = (core.images.clone(), transfer.from) else { return Ok(held) };
+    let images: Arc<dyn ImageProvider> = Arc::new(images);
+    let users: Vec<_> =
+        transfer.users(&view, from).filter(|it| it.status.runs()).cloned().collect();
+    for task in users {
+        let (Some(spec), Some(service)) =
+            (task.template.runtime.container(), view.services.get(&task.service))
+        else {
+            continue;
+        };
+        let tenant = view.namespaces.confinement(&service.spec.namespace).and_then(|it| it.tenant);
+        let supply = tenant.and_then(|it| images.for_tenant(it)).unwrap_or_else(|| images.clone());
+        let others = task.template.runtime.companions().filter_map(|it| it.own_image());
+        let names: Vec<String> = others.chain([&spec.image]).cloned().collect();
+        for name in names {
+            let (inputs, quiet) = (task.template.inputs(), Arc::new(drop::<String>));
+            let image = match inputs {
+                Some(_) => supply.provide_by(
+                    name.clone(),
+                    pull_policy(&task.template, &name),
+                    Vec::new(),
+                    quiet,
+                ),
+                None => supply.provide(name, quiet),
+            };
+            match image.await {
+                Ok(image) => held.push(image),
+                // The node gets a pod's logins only with the pod.
+                Err(_unknown) if inputs.is_some_and(|it| !it.logins.is_empty()) => {}
+                Err(why) => {
+                    return Err(format!(
+                        "the new node lacks an image of {}: {why}",
+                        service.spec.name
+                    ));
+                }
+            }
+        }
+    }
+    Ok(held)
+}

@@ -1,0 +1,239 @@
+//! Transfers: a node fills new data for some volumes, the users of the volumes stop, and the new data take the
+//! place of the old. Moves and restores are transfers, and differ in where the new data come from.
+//!
+//! This module only has the records. docs/design/transfers.md says who takes each step.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::id::{NodeId, ObjectId, ServiceId};
+use crate::mount::VolumeSource;
+use crate::node::Reachability;
+use crate::slot::Slot;
+use crate::task::Task;
+use crate::task_template::TaskTemplate;
+use crate::template::stored;
+use crate::units::Timestamp;
+use crate::view::View;
+use crate::volume_apart::slot_of;
+
+/// The attribute of a volume's event that has the step of its transfer.
+pub const TRANSFER: &str = "transfer";
+
+/// Begins the origin of a transfer that only stops the users, while their node copies the data for a backup.
+pub const PAUSE: &str = "pause of ";
+
+/// A move or a restore.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Transfer {
+    /// Random bits.
+    pub id: ObjectId,
+    /// The node with the old data. In a restore, it may be `to`, down or removed, or there may be no old data.
+    pub from: Option<NodeId>,
+    /// The node that gets the new data.
+    pub to: NodeId,
+    /// The data, which all switch at once.
+    pub parts: Vec<TransferPart>,
+    /// How far the transfer is.
+    pub step: TransferStep,
+    /// When the step began.
+    pub since: Timestamp,
+    /// The slots that were stopped for the switch, and have not run since.
+    pub stopped: Vec<(ServiceId, Slot)>,
+}
+
+/// One volume of a transfer.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TransferPart {
+    /// The volume.
+    pub volume: ObjectId,
+    /// Slots and their entries in the volume's top directory. Empty for all that a node has of the volume.
+    pub slots: BTreeMap<u32, String>,
+    /// The backup or the snapshot to restore. Empty in a move.
+    pub origin: String,
+}
+
+/// The steps of a transfer. It can fail in the first two.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TransferStep {
+    /// The target fills a new directory, while the users run on the old data.
+    Filling,
+    /// The users stop. A move then sends the last changes.
+    Stopping,
+    /// The new data count.
+    Switched {
+        /// The nodes that have not renamed their directories yet.
+        pending: Vec<NodeId>,
+    },
+    /// The old data stay in service, for this reason. A pause ends without a reason.
+    Failed(String),
+}
+
+/// A change of the transfers. Each one can be repeated.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TransferEdit {
+    /// Begins a transfer.
+    Begin(Transfer),
+    /// Lets a transfer fail, unless it has switched.
+    Cancel(ObjectId),
+    /// A report of one of the transfer's nodes, or of the leader about that node.
+    Report(ObjectId, NodeId, TransferReport),
+}
+
+/// What a node has done for a transfer.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TransferReport {
+    /// The target has all that it can get while the users run.
+    Filled,
+    /// The new data are complete and durable on the target.
+    Complete,
+    /// The node has put the new data in place, or the old data aside.
+    Renamed,
+    /// The node cannot go on, for this reason.
+    Failed(String),
+}
+
+impl Transfer {
+    /// Whether the new data are a copy of the old.
+    pub fn is_move(&self) -> bool {
+        self.parts.iter().all(|it| it.origin.is_empty())
+    }
+
+    /// Whether the transfer has no new data: see [`PAUSE`].
+    pub fn is_pause(&self) -> bool {
+        self.from == Some(self.to) && self.parts.iter().all(|it| it.origin.starts_with(PAUSE))
+    }
+
+    /// `None` until the new data are in place, or the transfer has failed.
+    pub fn result(&self) -> Option<Result<(), &str>> {
+        match &self.step {
+            TransferStep::Filling | TransferStep::Stopping => None,
+            TransferStep::Switched { pending } => (!pending.contains(&self.to)).then_some(Ok(())),
+            TransferStep::Failed(why) => Some(Err(why)),
+        }
+    }
+
+    /// The target, and the node with the old data if that is another one.
+    pub fn nodes(&self) -> impl Iterator<Item = NodeId> + use<> {
+        [self.to].into_iter().chain(self.from.filter(|it| *it != self.to))
+    }
+
+    /// Whether `node` still has to do something for the transfer.
+    pub fn occupies(&self, node: NodeId) -> bool {
+        match &self.step {
+            TransferStep::Filling | TransferStep::Stopping => self.nodes().any(|it| it == node),
+            TransferStep::Switched { pending } => pending.contains(&node),
+            TransferStep::Failed(_) => false,
+        }
+    }
+
+    /// Whether the users of the data must not run on `node` now.
+    pub fn locks(&self, node: NodeId) -> bool {
+        self.step != TransferStep::Filling && self.occupies(node)
+    }
+
+    /// Whether `node` still has files of `volume` that no longer count.
+    pub fn has_left(&self, node: NodeId, volume: ObjectId) -> bool {
+        matches!(&self.step, TransferStep::Switched { pending } if node != self.to && pending.contains(&node))
+            && self.parts.iter().any(|it| it.volume == volume)
+    }
+
+    /// The tasks on `node` that have access to the data, and may still have a process.
+    pub fn users<'a>(&self, view: &'a View, node: NodeId) -> impl Iterator<Item = &'a Arc<Task>> {
+        view.tasks_on(node).filter(|task| self.mount(&task.template, task.slot).is_some())
+    }
+
+    /// The mount through which a task with `template` in `slot` has access to the data.
+    pub fn mount<'a>(&self, template: &'a TaskTemplate, slot: Slot) -> Option<&'a VolumeSource> {
+        self.parts.iter().find_map(|part| part.mount(template, slot))
+    }
+
+    /// The nodes whose users must end before the switch. A restore does not wait for a lost node.
+    pub fn stopped_nodes(&self, view: &View) -> impl Iterator<Item = NodeId> {
+        let is_up =
+            |id| view.nodes.get(&id).is_some_and(|it| it.status.reachability != Reachability::Down);
+        self.nodes().filter(move |id| self.is_move() || *id == self.to || is_up(*id))
+    }
+
+    /// Whether no user delays the switch.
+    pub fn is_quiet(&self, view: &View) -> bool {
+        self.stopped_nodes(view).all(|node| self.users(view, node).next().is_none())
+    }
+
+    /// Why the switch would hide or mix data.
+    pub fn obstacle(&self, view: &View) -> Option<String> {
+        let Some(target) = view.nodes.get(&self.to) else {
+            return Some("the target node was removed".to_owned());
+        };
+        let rivals = view.transfers.values().filter(|it| it.id != self.id);
+        let rivals: Vec<_> = rivals.filter(|it| self.nodes().any(|id| it.occupies(id))).collect();
+        self.parts.iter().find_map(|part| {
+            let Some(volume) = view.objects.get(&part.volume) else {
+                return Some("the volume was removed".to_owned());
+            };
+            let (name, data) = (volume.spec.name(), view.volume_data.get(&part.volume));
+            if let Some(rival) =
+                rivals.iter().find(|it| it.parts.iter().any(|it| it.overlaps(part)))
+            {
+                return Some(rival.wait_reason(name.as_str()));
+            }
+            let has_data = |node: NodeId| {
+                data.and_then(|it| it.nodes.get(&node)).is_some_and(|slots| {
+                    part.slots.is_empty() || slots.iter().any(|it| part.has_slot(slot_of(*it)))
+                })
+            };
+            if self.from != Some(self.to) && has_data(self.to) {
+                return Some(format!(
+                    "{} has other data of volume {name}",
+                    target.description.hostname
+                ));
+            }
+            let is_gone = self.from.is_some_and(|from| from != self.to && !has_data(from));
+            is_gone.then(|| format!("the data of volume {name} are no longer on their old node"))
+        })
+    }
+
+    /// The step in one word.
+    pub fn state(&self) -> &'static str {
+        match &self.step {
+            TransferStep::Filling => "copying",
+            TransferStep::Stopping => "stopping",
+            TransferStep::Switched { pending } if pending.contains(&self.to) => "switching",
+            TransferStep::Switched { .. } => "complete",
+            TransferStep::Failed(why) if why.is_empty() => "complete",
+            TransferStep::Failed(_) => "failed",
+        }
+    }
+
+    /// Why a user of `volume` waits.
+    pub fn wait_reason(&self, volume: &str) -> String {
+        let other = if self.is_pause() { "backed up" } else { "restored" };
+        format!("volume {volume} is being {}", if self.is_move() { "moved" } else { other })
+    }
+}
+
+impl TransferPart {
+    /// The mount through which a task with `template` in `slot` has access to this part.
+    pub fn mount<'a>(&self, template: &'a TaskTemplate, slot: Slot) -> Option<&'a VolumeSource> {
+        let is_other = slot.ordinal().is_some_and(|number| !self.has_slot(number));
+        let is_own_directory = |mount: &VolumeSource| {
+            let top = mount.subpath.as_deref().and_then(|it| it.split('/').next());
+            ["{{.Task.Index}}", "{{.Task.Slot}}"].iter().any(|it| top == Some(&stored(it)))
+        };
+        let mut mounts = template.runtime.program().volumes();
+        mounts.find(|it| it.volume == Some(self.volume) && !(is_other && is_own_directory(it)))
+    }
+
+    /// Whether the part includes the data of the slot `number`, if its node has them.
+    pub fn has_slot(&self, number: u32) -> bool {
+        self.slots.is_empty() || self.slots.contains_key(&number)
+    }
+
+    /// Whether the two parts have files in common if they are on one node.
+    pub fn overlaps(&self, other: &Self) -> bool {
+        self.volume == other.volume
+            && (self.slots.is_empty() || self.slots.keys().any(|it| other.has_slot(*it)))
+    }
+}
