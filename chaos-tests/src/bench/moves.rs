@@ -15,7 +15,8 @@ const PATIENCE: Duration = Duration::from_secs(300);
 const PAGE: usize = 8192;
 const PAGES: u64 = 1 << 17;
 /// Notes the times of its start and its end, and lets the benchmark change the volume before it ends.
-const PROGRAM: &str = "trap ': >/data/stopping; until [ -e /data/changed ]; do sleep 0.01; done; : >/data/ended; exit' TERM
+const PROGRAM: &str = "trap ': >/data/stopping
+until [ -e /data/changed ]; do sleep 0.01; done; : >/data/ended; exit' TERM
 : >/data/started; sleep 86400 & wait";
 
 /// The volume is one file, in which every hundredth page changes after the copy. All of it has to be compared.

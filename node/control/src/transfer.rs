@@ -41,7 +41,8 @@ pub fn refusal(
     users.iter().find_map(|(service, slot)| {
         let runs = matches!(service.spec.mode, ServiceMode::Replicated { replicas } if slot.number() <= replicas)
             || view.tasks_in(service.id, *slot).any(|task| task.is_active());
-        let is_fixed = matches!(crate::slot_storage::node(view, service, *slot), Ok(Some((own, _))) if own != node);
+        let storage = crate::slot_storage::node(view, service, *slot);
+        let is_fixed = matches!(storage, Ok(Some((own, _))) if own != node);
         let why = match runs {
             _ if lacks_root(service, target) => Some("the node runs no containers".into()),
             _ if is_fixed => Some("its persistent volume is on another node".into()),

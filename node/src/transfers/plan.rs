@@ -67,7 +67,8 @@ pub fn plan_move(
             .volume_data
             .get(&part.volume)
             .is_some_and(|it| !it.nodes.contains_key(&transfer.to));
-        if is_new && part.slots == slot_directories::on(view, part.volume, from) {
+        let is_alone = crate::volumes::check_no_transfer(view, from, part.volume, "").is_ok();
+        if is_new && is_alone && part.slots == slot_directories::on(view, part.volume, from) {
             part.slots.clear();
         }
     }

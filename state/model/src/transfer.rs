@@ -4,20 +4,15 @@
 //! This module only has the records. docs/design/transfers.md says who takes each step.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use crate::id::{NodeId, ObjectId, ServiceId};
 use crate::mount::VolumeSource;
-use crate::node::Reachability;
 use crate::slot::Slot;
-use crate::task::Task;
 use crate::task_template::TaskTemplate;
 use crate::template::stored;
 use crate::units::Timestamp;
-use crate::view::View;
-use crate::volume_apart::slot_of;
 
 /// The attribute of a volume's event that has the step of its transfer.
 pub const TRANSFER: &str = "transfer";
@@ -140,59 +135,9 @@ impl Transfer {
             && self.parts.iter().any(|it| it.volume == volume)
     }
 
-    /// The tasks on `node` that have access to the data, and may still have a process.
-    pub fn users<'a>(&self, view: &'a View, node: NodeId) -> impl Iterator<Item = &'a Arc<Task>> {
-        view.tasks_on(node).filter(|task| self.mount(&task.template, task.slot).is_some())
-    }
-
     /// The mount through which a task with `template` in `slot` has access to the data.
     pub fn mount<'a>(&self, template: &'a TaskTemplate, slot: Slot) -> Option<&'a VolumeSource> {
         self.parts.iter().find_map(|part| part.mount(template, slot))
-    }
-
-    /// The nodes whose users must end before the switch. A restore does not wait for a lost node.
-    pub fn stopped_nodes(&self, view: &View) -> impl Iterator<Item = NodeId> {
-        let is_up =
-            |id| view.nodes.get(&id).is_some_and(|it| it.status.reachability != Reachability::Down);
-        self.nodes().filter(move |id| self.is_move() || *id == self.to || is_up(*id))
-    }
-
-    /// Whether no user delays the switch.
-    pub fn is_quiet(&self, view: &View) -> bool {
-        self.stopped_nodes(view).all(|node| self.users(view, node).next().is_none())
-    }
-
-    /// Why the switch would hide or mix data.
-    pub fn obstacle(&self, view: &View) -> Option<String> {
-        let Some(target) = view.nodes.get(&self.to) else {
-            return Some("the target node was removed".to_owned());
-        };
-        let rivals = view.transfers.values().filter(|it| it.id != self.id);
-        let rivals: Vec<_> = rivals.filter(|it| self.nodes().any(|id| it.occupies(id))).collect();
-        self.parts.iter().find_map(|part| {
-            let Some(volume) = view.objects.get(&part.volume) else {
-                return Some("the volume was removed".to_owned());
-            };
-            let (name, data) = (volume.spec.name(), view.volume_data.get(&part.volume));
-            if let Some(rival) =
-                rivals.iter().find(|it| it.parts.iter().any(|it| it.overlaps(part)))
-            {
-                return Some(rival.wait_reason(name.as_str()));
-            }
-            let has_data = |node: NodeId| {
-                data.and_then(|it| it.nodes.get(&node)).is_some_and(|slots| {
-                    part.slots.is_empty() || slots.iter().any(|it| part.has_slot(slot_of(*it)))
-                })
-            };
-            if self.from != Some(self.to) && has_data(self.to) {
-                return Some(format!(
-                    "{} has other data of volume {name}",
-                    target.description.hostname
-                ));
-            }
-            let is_gone = self.from.is_some_and(|from| from != self.to && !has_data(from));
-            is_gone.then(|| format!("the data of volume {name} are no longer on their old node"))
-        })
     }
 
     /// The step in one word.

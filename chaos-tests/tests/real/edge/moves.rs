@@ -317,8 +317,10 @@ spec:
     metadata: {labels: {app: set}}
     spec:
       terminationGracePeriodSeconds: 1
-      containers: [{name: c, image: 'app:1', command: [sleep, '86400'], volumeMounts: [{name: d, mountPath: /data}]}]
-  volumeClaimTemplates: [{metadata: {name: d}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}}]
+      containers: [{name: c, image: 'app:1', command: [sleep, '86400'],
+        volumeMounts: [{name: d, mountPath: /data}]}]
+  volumeClaimTemplates: [{metadata: {name: d},
+    spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}}]
 ---
 apiVersion: v1
 kind: PersistentVolumeClaim
@@ -335,7 +337,8 @@ spec:
     metadata: {labels: {app: pair}}
     spec:
       terminationGracePeriodSeconds: 1
-      containers: [{name: c, image: 'app:1', command: [sleep, '86400'], volumeMounts: [{name: d, mountPath: /data}]}]
+      containers: [{name: c, image: 'app:1', command: [sleep, '86400'],
+        volumeMounts: [{name: d, mountPath: /data}]}]
       volumes: [{name: d, persistentVolumeClaim: {claimName: shared}}]";
 
 #[tokio::test(flavor = "multi_thread")]
@@ -362,7 +365,7 @@ async fn drains_move_the_volumes_of_stacks_slots_claims_and_tenants() -> Result<
     }
     for node in &site.ids {
         let drained = site.run(&format!("node drain --move-volumes {node}")).await?;
-        ensure!(drained.code == 0 && !drained.stderr.contains("stays"), "{drained:?}");
+        ensure!(drained.code == 0 && !drained.stderr.contains("warning"), "{drained:?}");
         site.ok(&format!("node update --availability active {node}")).await?;
     }
     for task in tasks {

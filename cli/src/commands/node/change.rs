@@ -32,13 +32,24 @@ pub(super) async fn change(
     update: &NodeUpdate,
     guard: &mut Guard,
 ) -> Result<Change, Failure> {
+    change_with(client, reference, update, guard, |_warning| true).await
+}
+
+/// Like [`change`], but prints only the warnings for which `applies` holds.
+pub(super) async fn change_with(
+    client: &Client,
+    reference: &str,
+    update: &NodeUpdate,
+    guard: &mut Guard,
+    applies: impl Fn(&str) -> bool,
+) -> Result<Change, Failure> {
     let before = client.get::<NodeEntry>(&path(reference), &[]).await?.node;
     let version = before.meta.version.to_string();
     let target = path(&before.id.to_string());
     let query = guard.query(&[("version", &version)]);
     let written: Written = client.post(&format!("{target}/update"), &query, update).await?;
     guard.follow(&written);
-    written.warnings.iter().for_each(|warning| output::warning(warning));
+    written.warnings.iter().filter(|it| applies(it)).for_each(|warning| output::warning(warning));
     let changed = would_change(&before.spec, update);
     Ok(Change { before, changed })
 }

@@ -8,7 +8,8 @@ use swarm_model::node::Availability;
 use swarm_native::types::NodeUpdate;
 use tokio::time::{Instant, timeout};
 
-use super::{change, path};
+use super::change::change_with;
+use super::path;
 use crate::client::Client;
 use crate::commands::guard::Guard;
 use crate::commands::progress_watch::{Late, Watch};
@@ -65,7 +66,9 @@ impl Drain {
             ..NodeUpdate::default()
         };
         let mut guard = self.guard;
-        let node = change(client, &self.node, &update, &mut guard).await?.before;
+        let applies =
+            |it: &str| !(self.move_volumes && it.contains("only a deadline stops it: volume"));
+        let node = change_with(client, &self.node, &update, &mut guard, applies).await?.before;
         if self.detach {
             return line(&node.id.to_string());
         }

@@ -21,8 +21,8 @@ const COMPARED_PER_SECOND: u64 = 400 << 20;
 /// Move a volume, and the tasks that use it, to another node
 ///
 /// Copies the files while the tasks run, stops the tasks, sends what has changed, and starts the tasks on the new
-/// node. Their other volumes move too. After a failure or Ctrl-C, the tasks run on the old data. The old node keeps
-/// its copy as a snapshot for 24 hours.
+/// node. Their other volumes move too. After a failure or Ctrl-C, the tasks run on the old data. The old node
+/// keeps its copy as a snapshot for 24 hours.
 #[derive(Debug, Args)]
 #[command(
     after_help = "Examples:\n  swarm volume move pgdata\n  swarm volume move pgdata --to box2"

@@ -32,7 +32,8 @@ pub(super) async fn follow_with(
         biased;
         _ = tokio::signal::ctrl_c() => {
             let what = cancel(client, id).await?;
-            Err(Failure::new(Exit::Interrupted, format!("interrupted: {what} is cancelled, and the old data stay in service")))
+            let message = format!("interrupted: {what} is cancelled, and the old data stay in service");
+            Err(Failure::new(Exit::Interrupted, message))
         }
         ended = poll(client, id, progress) => ended,
     }
