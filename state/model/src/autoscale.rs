@@ -37,6 +37,55 @@ pub struct Autoscale {
     /// The service scales down only after fewer tasks have been sufficient for this long.
     #[serde(default = "default_window")]
     pub window_ms: u64,
+    /// Further targets, and the pace of scaling. With another target, `CPUPercent` may be 0 for none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rules: Option<ScaleRules>,
+}
+
+/// Targets for the mean use of a service's tasks, where 0 is none. The target that needs the most tasks decides.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ScaleRules {
+    /// CPU use in thousandths of a core.
+    #[serde(rename = "CPUMilli")]
+    pub cpu_milli: u32,
+    /// Memory use as a percentage of each task's reservation, or else of its limit.
+    pub memory_percent: u32,
+    /// Memory use in bytes.
+    pub memory_bytes: u64,
+    /// The service scales up only after more tasks have been needed for this long.
+    pub up_window_ms: u32,
+    /// How fast tasks are added.
+    pub up: ScalePace,
+    /// How fast tasks are removed.
+    pub down: ScalePace,
+}
+
+/// Limits for the change of the number of tasks in one direction. A limit with a period of 0 is absent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ScalePace {
+    /// The change in tasks.
+    pub tasks: u32,
+    /// The period of `Tasks`.
+    pub tasks_period_ms: u32,
+    /// The change as a percentage of the tasks at the start of the period.
+    pub percent: u32,
+    /// The period of `Percent`.
+    pub percent_period_ms: u32,
+    /// Whether the stricter of two limits applies, instead of the wider one.
+    pub is_strict: bool,
+    /// A deviation from a target of up to this percentage changes nothing; 10 when unset.
+    pub tolerance_percent: Option<u8>,
+}
+
+impl ScaleRules {
+    /// Whether a target is about memory.
+    pub fn watches_memory(&self) -> bool {
+        self.memory_percent > 0 || self.memory_bytes > 0
+    }
 }
 
 fn default_window() -> u64 {
@@ -59,7 +108,8 @@ impl Autoscale {
             let reason = format!("must be from {} to {REPLICAS_MAX}, not {}", self.min, self.max);
             return refuse("Max", reason);
         }
-        if !(1..=CPU_PERCENT_MAX).contains(&self.cpu_percent) {
+        let has_other = self.rules.is_some_and(|it| it.cpu_milli > 0 || it.watches_memory());
+        if !(u32::from(!has_other)..=CPU_PERCENT_MAX).contains(&self.cpu_percent) {
             let reason = format!("must be from 1 to {CPU_PERCENT_MAX}, not {}", self.cpu_percent);
             return refuse("CPUPercent", reason);
         }
@@ -161,7 +211,7 @@ mod tests {
     #[test]
     fn limits_are_in_order_and_contain_the_current_number() {
         let check = |min, max, cpu_percent, replicas| {
-            let scale = Autoscale { min, max, cpu_percent, window_ms: 0 };
+            let scale = Autoscale { min, max, cpu_percent, window_ms: 0, rules: None };
             scale.validate(replicas).err().map(|error| error.field)
         };
         assert_eq!(check(1, 10, 70, 1), None);

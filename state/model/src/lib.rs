@@ -110,6 +110,7 @@ pub mod tenant_network;
 pub mod timing;
 pub mod traffic;
 pub mod transfer;
+mod transfer_conditions;
 pub mod units;
 pub mod unknown_variant;
 pub mod update;

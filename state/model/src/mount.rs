@@ -201,7 +201,7 @@ impl Mount {
 }
 
 /// Whether `path` is absolute and has no `..`, so that it is unambiguous.
-fn is_settled(path: &str) -> bool {
+pub(crate) fn is_settled(path: &str) -> bool {
     path.starts_with('/') && !path.contains('\0') && path.split('/').all(|part| part != "..")
 }
 

@@ -169,6 +169,9 @@ pub struct ServiceSpec {
     /// What single slots mount in place of their directories in volumes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub slot_volumes: Vec<SlotVolumeSpec>,
+    /// Whether the service's owner has left its tasks behind. They keep running, but no further task gets a node.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_orphaned: bool,
 }
 
 impl ServiceSpec {
@@ -207,6 +210,7 @@ impl ServiceSpec {
             run_rules: None,
             task_metadata: TaskMetadata::default(),
             slot_volumes: Vec::new(),
+            is_orphaned: false,
         }
     }
 
@@ -223,6 +227,9 @@ impl ServiceSpec {
         }
         self.validate_job()?;
         self.validate_pacing()?;
+        if !self.slot_volumes.is_empty() && !self.has_identity() {
+            return Err(SpecError::new("SlotVolumes", "need Failover.Identity"));
+        }
         self.slot_volumes.iter().try_for_each(SlotVolumeSpec::validate)?;
         self.validate_standalone()?;
         self.validate_autoscale()?;

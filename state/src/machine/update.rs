@@ -184,7 +184,13 @@ impl Change<'_> {
             let to = record.template_version;
             self.begin(service, UpdateKind::Rollback, to, template, None, reason);
         }
-        let spec = keep_scale(service, &record.spec);
+        let mut spec = keep_scale(service, &record.spec);
+        // A rollback gives no slot other data, and does not change who manages the tasks.
+        let now = &service.spec;
+        if spec.slot_volumes != now.slot_volumes || spec.is_orphaned != now.is_orphaned {
+            let spec = Arc::make_mut(&mut spec);
+            (spec.slot_volumes, spec.is_orphaned) = (now.slot_volumes.clone(), now.is_orphaned);
+        }
         self.renew(service, spec, Cause::RolledBack { to: record.version });
     }
 

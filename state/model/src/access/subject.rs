@@ -10,6 +10,8 @@ use crate::namespace::Namespace;
 
 /// The text form of [`Grantee::SocketGroup`].
 pub const SOCKET_GROUP: &str = "group:socket";
+pub(super) const AUTHENTICATED: &str = "system:authenticated";
+pub(super) const SERVICE_ACCOUNTS: &str = "system:serviceaccounts";
 /// Sets a group of the identity provider apart from a group of the cluster with the same name.
 const PROVIDED: &str = "oidc:";
 /// The longest name of an account, in bytes.
@@ -24,11 +26,24 @@ pub enum Grantee {
     Account(AccountId),
     /// The users whom the identity provider has put into the group of this name.
     Group(String),
+    /// All accounts. A grant to them does not cross a tenant's border.
+    Authenticated,
+    /// The service accounts of a namespace. A grant to those of all namespaces does not cross a tenant's border.
+    ServiceAccounts(Option<Namespace>),
 }
 
 impl Grantee {
-    /// The provider's group that `name` stands for; `None` if the name is invalid or reserved.
+    /// The group that `name` stands for; `None` if the name is invalid or reserved.
     pub fn group(name: &str) -> Option<Self> {
+        match name.strip_prefix(SERVICE_ACCOUNTS) {
+            Some("") => return Some(Self::ServiceAccounts(None)),
+            Some(rest) => {
+                let namespace = rest.strip_prefix(':').filter(|it| !it.is_empty())?;
+                return Some(Self::ServiceAccounts(Some(namespace.parse().ok()?)));
+            }
+            None if name == AUTHENTICATED => return Some(Self::Authenticated),
+            None => {}
+        }
         let name = name.strip_prefix(PROVIDED).or((!is_reserved(name)).then_some(name))?;
         let is_valid = (1..=NAME_MAX).contains(&name.len()) && !name.contains(char::is_control);
         is_valid.then(|| Self::Group(name.to_owned()))

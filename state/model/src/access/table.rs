@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
 
+use super::subject::{AUTHENTICATED, SERVICE_ACCOUNTS};
 use super::{
     ADMIN, AccessEdit, Account, AccountName, Credential, Grant, Grantee, Login, RoleName, Rule,
     SOCKET_GROUP, group_name,
@@ -90,6 +91,29 @@ impl Access {
         self.granted.range(first..=last).filter_map(|(_, id)| self.grants.get(id))
     }
 
+    /// The grants that an account has through [`Grantee::Authenticated`] and [`Grantee::ServiceAccounts`]. A user
+    /// belongs to the side of a tenant's border on which the user, or one of `groups`, has a grant.
+    pub fn shared_grants(
+        &self,
+        namespaces: &crate::tenant::Namespaces,
+        account: &AccountName,
+        groups: &[String],
+    ) -> Vec<&Grant> {
+        let side = |it: &Grant| namespaces.tenant(it.namespace.as_ref()?);
+        let all = self.grants_of(Grantee::Authenticated);
+        if let Some(home) = &account.namespace {
+            let all = all.chain(self.grants_of(Grantee::ServiceAccounts(None)));
+            let named = self.grants_of(Grantee::ServiceAccounts(Some(home.clone())));
+            return all.filter(|it| side(it) == namespaces.tenant(home)).chain(named).collect();
+        }
+        let own = || {
+            let user = self.account_named(account).map(|it| Grantee::Account(it.id));
+            let subjects = groups.iter().cloned().map(Grantee::Group).chain(user);
+            subjects.flat_map(|it| self.grants_of(it)).filter(|it| it.sites.is_none())
+        };
+        all.filter(|it| own().any(|own| side(own) == side(it))).collect()
+    }
+
     /// The namespace that has all grants of an account, or had them before the account got more.
     pub fn home_of(&self, account: AccountId) -> Option<&Namespace> {
         self.homes.get(&account).or_else(|| {
@@ -127,6 +151,9 @@ impl Access {
     pub fn subject(&self, grantee: Grantee) -> String {
         match grantee {
             Grantee::SocketGroup => SOCKET_GROUP.to_owned(),
+            Grantee::Authenticated => format!("group:{AUTHENTICATED}"),
+            Grantee::ServiceAccounts(None) => format!("group:{SERVICE_ACCOUNTS}"),
+            Grantee::ServiceAccounts(Some(it)) => format!("group:{SERVICE_ACCOUNTS}:{it}"),
             Grantee::Group(name) => format!("group:{}", group_name(&name)),
             Grantee::Account(id) => {
                 self.accounts.get(&id).map_or_else(|| id.to_string(), |it| it.name.to_string())
@@ -195,7 +222,9 @@ impl Access {
         let grants = self
             .grants
             .values()
-            .filter(|it| is_in(&it.namespace))
+            .filter(|it| {
+                is_in(&it.namespace) || matches!(&it.to, Grantee::ServiceAccounts(of) if is_in(of))
+            })
             .map(|it| AccessEdit::RemoveGrant(it.id));
         let roles = self
             .roles

@@ -12,7 +12,8 @@ const WEB: ServiceId = ServiceId::from_raw(7);
 /// template.
 fn scaled(replicas: u32, max: u32, force: u64) -> Box<ServiceSpec> {
     let mut spec = spec("web", replicas);
-    spec.autoscale = Some(Autoscale { min: 1, max, cpu_percent: 70, window_ms: 60_000 });
+    spec.autoscale =
+        Some(Autoscale { min: 1, max, cpu_percent: 70, window_ms: 60_000, rules: None });
     spec.task_template.force_update = force;
     spec
 }

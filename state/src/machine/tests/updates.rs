@@ -73,7 +73,8 @@ fn new_template_starts_an_update_and_both_specs_are_kept() {
 #[test]
 fn history_begins_with_the_creation_even_if_the_service_was_scaled() {
     let mut scaled = spec("web", 2);
-    scaled.autoscale = Some(Autoscale { min: 1, max: 5, cpu_percent: 70, window_ms: 0 });
+    scaled.autoscale =
+        Some(Autoscale { min: 1, max: 5, cpu_percent: 70, window_ms: 0, rules: None });
     let mut job = spec("web", 1);
     job.mode = ServiceMode::ReplicatedJob { completions: 1, max_concurrent: 0 };
     let scale = ScaleStep::Scale { replicas: 4, reason: "busy".to_owned() };
