@@ -18,7 +18,8 @@ fn worker(file: &Path) -> Result<ServiceSpec> {
     let script = format!("while sleep 0.1; do test -e {} && sh -c '{work}'; done", file.display());
     let mut spec = spec::service("worker", 1, &["/bin/sh", "-c", &script])?;
     spec.task_template.resources.reservations.cpu = MilliCpu(100);
-    spec.autoscale = Some(Autoscale { min: 1, max: 3, cpu_percent: 60, window_ms: 4000 });
+    spec.autoscale =
+        Some(Autoscale { min: 1, max: 3, cpu_percent: 60, window_ms: 4000, rules: None });
     Ok(spec)
 }
 

@@ -8,6 +8,7 @@
 mod anchoring;
 pub mod autoscale;
 pub mod availability;
+pub mod backups;
 pub mod bench;
 mod budget;
 mod counts;
@@ -39,6 +40,7 @@ pub mod schedule;
 mod scheduler;
 mod scope;
 mod set;
+mod slot_storage;
 pub mod subnets;
 mod summary;
 mod surge;
@@ -47,6 +49,7 @@ pub mod taints;
 mod testing;
 #[cfg(test)]
 mod tests;
+pub mod transfer;
 mod volume_affinity;
 mod wait_reasons;
 

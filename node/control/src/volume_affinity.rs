@@ -47,7 +47,8 @@ pub(crate) enum Home {
 
 /// The location of the data for a task of `slot` that is created from the template of `service`.
 pub(crate) fn home(view: &View, service: &Service, slot: Slot) -> Home {
-    let mut found = Home::Anywhere;
+    let own = crate::slot_storage::node(view, service, slot).ok().flatten();
+    let mut found = own.map_or(Home::Anywhere, |(node, volume)| Home::On { node, volume });
     for store in stores(&service.spec, &service.template, slot) {
         let (volume, Some(node)) = (store.id, store.node_for(view, service)) else { continue };
         if !view.nodes.contains_key(&node) {
@@ -103,18 +104,55 @@ pub(crate) fn tell(view: &View, service: &Service, slot: Slot, home: Home) -> St
 /// Why no node can run a task of `slot` whose data is at `home`; `None` if a node may be able to.
 pub(crate) fn obstacle(view: &View, service: &Service, slot: Slot, home: Home) -> Option<String> {
     match home {
-        Home::Anywhere | Home::On { .. } => None,
+        Home::Anywhere | Home::On { .. } => crate::slot_storage::node(view, service, slot).err(),
         Home::Apart { .. } => Some(tell(view, service, slot, home)),
         Home::Lost { volume } => {
-            let remedy = loss_remedy(name(service, slot, volume), service.spec.name.as_str());
+            let remedy =
+                loss_remedy(view, volume, name(service, slot, volume), service.spec.name.as_str());
             Some(format!("{}: {remedy}", tell(view, service, slot, home)))
         }
     }
 }
 
+/// Why a task that is tied to `node` waits after a cluster with scheduled backups has lost members: the node may
+/// be about to get the data of one of them.
+pub(crate) fn unrestored(
+    view: &View,
+    service: &Service,
+    slot: Slot,
+    node: NodeId,
+) -> Option<Rc<str>> {
+    let applies =
+        slot.ordinal().is_none() && view.backups.contains_key(&swarm_model::backup::CLUSTER);
+    let lost = &view.cluster.as_ref().filter(|_| applies)?.left_out;
+    let name = &service
+        .template
+        .runtime
+        .program()
+        .node_volumes()
+        .find(|mount| {
+            let data = mount.volume.and_then(|id| view.volume_data.get(&id));
+            data.is_some_and(|it| {
+                !it.nodes.contains_key(&node) && it.nodes.keys().any(|it| lost.contains_key(it))
+            })
+        })?
+        .name;
+    Some(
+        format!(
+            "volume {name} was on a removed node: {}",
+            remedy(name, service.spec.name.as_str())
+        )
+        .into(),
+    )
+}
+
 /// What ends the wait of `service` for the lost data in `store`.
-pub fn loss_remedy(store: StoreName<'_>, service: &str) -> String {
+pub fn loss_remedy(view: &View, id: ObjectId, store: StoreName<'_>, service: &str) -> String {
     match store {
+        StoreName::Volume(volume) if view.backups.contains_key(&id) => format!(
+            "restore the last backup with `swarm volume restore {volume}`, or start empty with `swarm service \
+             accept-loss {service}`"
+        ),
         StoreName::Volume(volume) => remedy(volume, service),
         StoreName::Folder(_) => format!(
             "restore the folder on a node and run `swarm service accept-loss --node NODE {service}`, or start \

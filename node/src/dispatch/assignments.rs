@@ -149,7 +149,7 @@ fn assignment(view: &View, node: NodeId, task: &Task) -> Option<Assignment> {
         service_name: service.map(|s| s.spec.name.to_string()).unwrap_or_default(),
         service_labels: service.map(|s| s.spec.all_labels().into_owned()).unwrap_or_default(),
         slot: task.slot,
-        template: task.template.clone(),
+        template: task.mounted(),
         desired: task.desired,
         amendment: task.amendment.clone(),
         node_labels: view

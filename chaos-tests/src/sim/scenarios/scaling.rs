@@ -62,7 +62,8 @@ pub(super) fn survives_leaders(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()
         let mut spec = updates::spec(WORK);
         spec.mode = ServiceMode::Replicated { replicas: MIN };
         let window_ms = u64::try_from(WINDOW.as_millis())?;
-        spec.autoscale = Some(Autoscale { min: MIN, max: MAX, cpu_percent: 50, window_ms });
+        spec.autoscale =
+            Some(Autoscale { min: MIN, max: MAX, cpu_percent: 50, window_ms, rules: None });
         let id = ServiceId::from_raw(run.chance.wide());
         agree(run, Op::CreateService { id, spec }).await?;
         until_tasks(run, id, MIN).await?;

@@ -114,6 +114,7 @@ impl Given {
                 .map(duration::millis)
                 .or(old.map(|old| old.window_ms))
                 .unwrap_or(DEFAULT_WINDOW_MS),
+            rules: old.and_then(|old| old.rules),
         })
     }
 }

@@ -14,9 +14,9 @@ pub(super) fn scaling_line(entry: &ServiceEntry) -> Option<String> {
         return None;
     };
     let (name, min, max, aim) = (&spec.name, scale.min, scale.max, scale.cpu_percent);
+    let aim = if aim == 0 { String::new() } else { format!(", at {aim}% of their CPU") };
     let tasks = if replicas == 1 { "task" } else { "tasks" };
-    let mut line =
-        format!("scaling of {name}: {replicas} {tasks} ({min} to {max}, at {aim}% of their CPU)");
+    let mut line = format!("scaling of {name}: {replicas} {tasks} ({min} to {max}{aim})");
     let state = entry.service.scaling.as_ref();
     if let Some((at, state)) = state.and_then(|state| Some((state.scaled_at?, state))) {
         line = format!("{line} since {}: {}", ago(at), state.reason);

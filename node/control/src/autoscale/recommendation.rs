@@ -1,4 +1,4 @@
-//! How many tasks the current CPU use of a service requires.
+//! How many tasks the current use of CPU and memory requires.
 //!
 //! The CPU use of an unmeasured task could be anything from zero to all the CPU that the task is given: its
 //! reservation, otherwise its limit, otherwise one CPU. These two extremes give a minimum and a maximum for the
@@ -21,7 +21,7 @@ use crate::restart::{Verdict, after_end};
 use crate::round_context::{RoundContext, ended_by_itself};
 
 /// CPU use that is within this many percent of the target causes no scaling.
-const TOLERANCE: u64 = 10;
+const TOLERANCE: u128 = 10;
 /// One scaling step can multiply the number of tasks by this factor or add [`MORE_MAX`] tasks, whichever gives
 /// more.
 const FACTOR_MAX: u32 = 2;
@@ -59,31 +59,50 @@ pub(super) fn of(
     service: &Service,
     scale: &Autoscale,
     replicas: u32,
-    used: &BTreeMap<TaskId, MilliCpu>,
+    used: &Usage,
     now: Timestamp,
 ) -> Recommendation {
-    let load = Load::of(view, service, used);
-    let aim = u64::from(scale.cpu_percent) * WHOLE / 100;
-    let wanted = u64::from(replicas) * aim;
-    let (least, most) = (load.measured, load.measured + load.unmeasured * aim.max(WHOLE));
-    let tasks = |load: u64| u32::try_from(load.div_ceil(aim)).unwrap_or(u32::MAX);
-    if least * 100 > wanted * (100 + TOLERANCE) && tasks(least) > replicas {
-        let bound = (replicas.saturating_mul(FACTOR_MAX)).max(replicas.saturating_add(MORE_MAX));
-        let more = tasks(least).min(bound).min(scale.max);
+    let rules = scale.rules.unwrap_or_default();
+    let targets = [
+        (Measure::CpuShare, u64::from(scale.cpu_percent) * WHOLE / 100),
+        (Measure::Cpu, rules.cpu_milli.into()),
+        (Measure::MemoryShare, u64::from(rules.memory_percent) * WHOLE / 100),
+        (Measure::Memory, rules.memory_bytes),
+    ];
+    let loads =
+        targets.into_iter().filter(|it| it.1 > 0).map(|it| Load::of(view, service, used, it));
+    let loads: Vec<Load> = loads.collect();
+    let [up, down] =
+        [rules.up, rules.down].map(|it| it.tolerance_percent.map_or(TOLERANCE, u128::from));
+    let tasks = |sum: u128, aim: u128| {
+        let wanted = u128::from(replicas) * aim;
+        let steady = wanted * 100_u128.saturating_sub(down)..=wanted * (100 + up);
+        if steady.contains(&(sum * 100)) {
+            replicas
+        } else {
+            u32::try_from(sum.div_ceil(aim)).unwrap_or(u32::MAX)
+        }
+    };
+    let highest = loads.iter().map(|it| (tasks(it.measured, it.aim), it)).max_by_key(|it| it.0);
+    let Some((least, load)) = highest else { return Recommendation::All };
+    let most =
+        loads.iter().map(|it| tasks(it.measured + it.unmeasured, it.aim)).fold(least, Ord::max);
+    if least > replicas {
+        let bound = match rules.up.tasks_period_ms.max(rules.up.percent_period_ms) {
+            0 => replicas.saturating_mul(FACTOR_MAX).max(replicas.saturating_add(MORE_MAX)),
+            _ => u32::MAX,
+        };
+        let more = least.min(bound).min(scale.max);
         if more <= replicas {
             return Recommendation::All;
         }
-        let reason = load.reason(scale, tasks(least));
-        return Recommendation::More { replicas: more, reason };
+        return Recommendation::More { replicas: more, reason: load.reason(scale, least) };
     }
     if !may_shrink(view, service, replicas, now) {
         return Recommendation::All;
     }
     let floor = scale.min.max(budget(service, replicas));
-    let fewer = |load: u64| {
-        let enough = tasks(load).max(floor);
-        (load * 100 < wanted * (100 - TOLERANCE) && enough < replicas).then_some(enough)
-    };
+    let fewer = |tasks: u32| Some(tasks.max(floor)).filter(|it| *it < replicas);
     match (fewer(most), fewer(least)) {
         (Some(enough), _) => Recommendation::Fewer { enough },
         (None, Some(_perhaps)) => Recommendation::Unknown,
@@ -121,27 +140,68 @@ fn budget(service: &Service, replicas: u32) -> u32 {
     u32::try_from(least).unwrap_or(u32::MAX)
 }
 
-/// The CPU use of a service's tasks. Each task's use is counted in thousandths of the CPU that the task is given.
+/// What the tasks of a service have used recently. A missing task was not measured.
+#[derive(Debug, Clone, Default)]
+pub struct Usage {
+    /// The CPU use.
+    pub cpu: BTreeMap<TaskId, MilliCpu>,
+    /// The working set in bytes.
+    pub memory: BTreeMap<TaskId, u64>,
+}
+
+/// What a target is about. A share is in thousandths of what the task is given.
+#[derive(Clone, Copy)]
+enum Measure {
+    CpuShare,
+    Cpu,
+    MemoryShare,
+    Memory,
+}
+
+impl Measure {
+    fn of(self, task: &Task, used: &Usage) -> Option<u64> {
+        let (cpu, memory) = (used.cpu.get(&task.id), used.memory.get(&task.id));
+        let resources = &task.template.resources;
+        match self {
+            Self::CpuShare => Some(cpu?.0.saturating_mul(WHOLE) / given(&task.template)),
+            Self::Cpu => Some(cpu?.0),
+            Self::MemoryShare => {
+                let reserved = Some(resources.reservations.memory).filter(|it| it.0 > 0);
+                memory?.saturating_mul(WHOLE).checked_div(reserved.or(resources.limits.memory)?.0)
+            }
+            Self::Memory => memory.copied(),
+        }
+    }
+}
+
+/// The use of a service's tasks by one measure.
 struct Load {
+    measure: Measure,
+    /// The target for one task.
+    aim: u128,
     /// The sum for the measured tasks.
-    measured: u64,
+    measured: u128,
     /// The number of measured tasks.
-    count: u64,
-    /// The number of unmeasured tasks.
-    unmeasured: u64,
+    count: u128,
+    /// The sum for the other tasks if they are busy.
+    unmeasured: u128,
 }
 
 impl Load {
-    fn of(view: &View, service: &Service, used: &BTreeMap<TaskId, MilliCpu>) -> Self {
-        let mut load = Self { measured: 0, count: 0, unmeasured: 0 };
+    fn of(view: &View, service: &Service, used: &Usage, (measure, aim): (Measure, u64)) -> Self {
+        let mut load = Self { measure, aim: aim.into(), measured: 0, count: 0, unmeasured: 0 };
+        let busy = match measure {
+            Measure::CpuShare | Measure::MemoryShare => aim.max(WHOLE),
+            Measure::Cpu | Measure::Memory => aim,
+        };
         let placed = |task: &&Arc<Task>| task.is_active() && task.node.is_some();
         for task in view.tasks_of(service.id).filter(placed) {
-            match used.get(&task.id) {
+            match measure.of(task, used) {
                 Some(used) => {
-                    load.measured += share(task, *used);
+                    load.measured += u128::from(used);
                     load.count += 1;
                 }
-                None => load.unmeasured += 1,
+                None => load.unmeasured += u128::from(busy),
             }
         }
         load
@@ -149,20 +209,21 @@ impl Load {
 
     /// Explains why `needed` tasks are needed.
     fn reason(&self, scale: &Autoscale, needed: u32) -> String {
-        let busy = self.measured * 100 / WHOLE / self.count.max(1);
-        let aim = scale.cpu_percent;
+        let (part, unit, what) = match self.measure {
+            Measure::CpuShare => (WHOLE / 100, "%", "their CPU"),
+            Measure::Cpu => (1, "m", "CPU"),
+            Measure::MemoryShare => (WHOLE / 100, "%", "their memory"),
+            Measure::Memory => (1 << 20, " MiB", "memory"),
+        };
+        let [busy, aim] =
+            [self.measured / self.count.max(1), self.aim].map(|it| it / u128::from(part));
         let more = if needed > scale.max {
             format!("; {needed} tasks would be needed")
         } else {
             String::new()
         };
-        format!("its tasks use {busy}% of their CPU, the target is {aim}%{more}")
+        format!("its tasks use {busy}{unit} of {what}, the target is {aim}{unit}{more}")
     }
-}
-
-/// The CPU use of `task`, in thousandths of the CPU that it is given.
-fn share(task: &Task, used: MilliCpu) -> u64 {
-    used.0.saturating_mul(WHOLE) / given(&task.template)
 }
 
 /// The CPU that a task is given: its reservation, otherwise its limit, otherwise one CPU.

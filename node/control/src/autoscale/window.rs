@@ -26,7 +26,7 @@ pub fn pause(scale: &Autoscale) -> Duration {
 
 /// A period of low CPU use that the leader has observed, but has not yet recorded in the replicated state.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Lull(Option<Seen>);
+pub(super) struct Lull(Option<Seen>);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Seen {
@@ -74,7 +74,7 @@ pub(super) fn fewer(
     (enough > most).then_some(ScaleStep::Low { most: enough })
 }
 
-fn shrink(scale: &Autoscale, replicas: u32) -> ScaleStep {
+pub(super) fn shrink(scale: &Autoscale, replicas: u32) -> ScaleStep {
     let seconds = scale.window().as_secs();
     let span = if seconds == 0 { String::new() } else { format!(" in {seconds} s") };
     ScaleStep::Scale { replicas, reason: format!("no more than {replicas} needed{span}") }

@@ -77,7 +77,8 @@ impl Wish {
         let number = slot_number(&service.template, slot).filter(|_| home == Home::Anywhere);
         let without_data = number.filter(|_| has_volumes);
         let without_folder = number.filter(|_| shareable(service).next().is_some());
-        let slot = (has_volumes || home != Home::Anywhere).then_some(slot);
+        let slot = (has_volumes || !service.spec.slot_volumes.is_empty() || home != Home::Anywhere)
+            .then_some(slot);
         Self { only: home.node(), home, without_data, without_folder, slot }
     }
 
@@ -92,8 +93,13 @@ impl Wish {
             && (self.home == Home::Anywhere || self.home.node() == node)
     }
 
-    /// Why the task's data allow no node at all.
+    /// Why the task's service or data allow no node at all.
     fn obstacle(self, view: &View, service: &Service) -> Option<String> {
+        if service.spec.is_orphaned {
+            return Some(
+                "its workload was deleted: create it again, or remove the service".to_owned(),
+            );
+        }
         volume_affinity::obstacle(view, service, self.slot?, self.home)
     }
 

@@ -12,22 +12,22 @@ use swarm_model::slot::Slot;
 use swarm_model::task_state::ObservedState;
 use swarm_model::units::MilliCpu;
 
-use crate::autoscale::{Lull, pause, step};
+use crate::autoscale::{Trend, Usage, pause, step};
 use crate::testing::{Cluster, OFFERED_MEMORY, spec, template};
 
 /// The target CPU use of each task: half a CPU.
 pub(super) const AIM: u64 = 500;
 
 pub(super) fn scale(min: u32, max: u32, window_ms: u64) -> Autoscale {
-    Autoscale { min, max, cpu_percent: 50, window_ms }
+    Autoscale { min, max, cpu_percent: 50, window_ms, rules: None }
 }
 
-/// A cluster with one autoscaled service. `lull` is the period of low CPU use that the leader has observed, but
+/// A cluster with one autoscaled service. `trend` is what the leader has observed, but
 /// has not yet recorded in the replicated state.
 pub(super) struct World {
     pub(super) cluster: Cluster,
     pub(super) web: ServiceId,
-    pub(super) lull: Lull,
+    pub(super) trend: Trend,
 }
 
 impl World {
@@ -38,7 +38,7 @@ impl World {
         change(&mut spec);
         let web = cluster.create(spec);
         cluster.settle_now();
-        Self { cluster, web, lull: Lull::default() }
+        Self { cluster, web, trend: Trend::default() }
     }
 
     pub(super) fn service(&self) -> &Service {
@@ -62,7 +62,8 @@ impl World {
     /// The leader's decision.
     pub(super) fn decide(&mut self, used: &BTreeMap<TaskId, MilliCpu>) -> Option<ScaleStep> {
         let (view, now) = (self.cluster.view().clone(), self.cluster.now);
-        step(&view, &view.services[&self.web], used, &mut self.lull, now)
+        let used = Usage { cpu: used.clone(), ..Usage::default() };
+        step(&view, &view.services[&self.web], &used, &mut self.trend, now)
     }
 
     /// Applies the step, and lets the tasks adjust to it.
@@ -181,7 +182,7 @@ fn next_leader_continues_the_window() {
         world.look(AIM);
     }
     assert!(world.service().scaling.is_some(), "the start of the window is recorded");
-    world.lull = Lull::default();
+    world.trend = Trend::default();
     // The next leader has measured nothing yet.
     assert_eq!(world.decide(&BTreeMap::new()), None);
     while world.replicas() == 8 {
@@ -302,4 +303,37 @@ fn interval_between_measurements_follows_from_the_window() {
     for (window_ms, expect_ms) in [(300_000, 10_000), (20_000, 5000), (2000, 1000), (0, 1000)] {
         assert_eq!(pause(&scale(1, 2, window_ms)), Duration::from_millis(expect_ms));
     }
+}
+
+#[test]
+fn rules_pace_the_steps_in_both_directions() {
+    use swarm_model::autoscale::{ScalePace, ScaleRules};
+    let check = |rules, replicas, load, expect: [u32; 6]| {
+        let mut world =
+            World::new(Autoscale { rules: Some(rules), ..scale(1, 20, 20_000) }, replicas, |_| ());
+        let seen = expect.map(|_| {
+            if let Some(step) = world.decide(&world.shared(load)) {
+                world.carry_out(step);
+            }
+            world.cluster.now = world.cluster.now.after(std::time::Duration::from_secs(30));
+            world.replicas()
+        });
+        assert_eq!(seen, expect, "{rules:?}");
+    };
+    let none = ScaleRules::default();
+    let two = ScalePace { tasks: 2, tasks_period_ms: 60_000, ..none.up };
+    let both = ScalePace { percent: 50, percent_period_ms: 60_000, ..two };
+    check(ScaleRules { up: both, ..none }, 4, 20 * AIM, [6, 6, 9, 9, 14, 14]);
+    check(
+        ScaleRules { up: ScalePace { is_strict: true, ..both }, ..none },
+        2,
+        20 * AIM,
+        [3, 3, 5, 5, 7, 7],
+    );
+    check(ScaleRules { up_window_ms: 60_000, ..none }, 1, 8 * AIM, [1, 1, 5, 5, 5, 8]);
+    check(ScaleRules { down: two, ..none }, 6, 0, [6, 4, 4, 2, 2, 1]);
+    check(ScaleRules { down: ScalePace { tasks: 0, ..two }, ..none }, 6, 0, [6; 6]);
+    check(ScaleRules { cpu_milli: 100, ..none }, 1, 300, [3; 6]);
+    // Memory that is not measured may be needed.
+    check(ScaleRules { memory_percent: 50, ..none }, 6, 0, [6; 6]);
 }

@@ -16,7 +16,7 @@ use swarm_model::task_state::ObservedState;
 use swarm_model::units::{MilliCpu, Timestamp};
 
 use super::autoscaling::{AIM, World, scale};
-use crate::autoscale::{Lull, pause};
+use crate::autoscale::{Trend, pause};
 use crate::testing::times;
 
 /// An event between two measurements of a service.
@@ -81,7 +81,7 @@ impl Watched {
         let mut used = self.world.shared(load);
         match act {
             Act::Lead => {
-                self.world.lull = Lull::default();
+                self.world.trend = Trend::default();
                 used.clear();
             }
             Act::Deaf(count) => used = used.into_iter().skip(count).collect(),
