@@ -31,6 +31,8 @@ pub(crate) enum Exit {
     Interrupted,
     /// The program that ran in a task exited with this code.
     Program(u8),
+    /// The reader of an endless output has read enough. This is a success.
+    Unread,
 }
 
 impl Exit {
@@ -38,6 +40,7 @@ impl Exit {
     pub(crate) fn code(self) -> u8 {
         match self {
             Self::Failed | Self::Crashing | Self::Interrupted => 1,
+            Self::Unread => 0,
             Self::Usage => 2,
             Self::NotFound | Self::Ambiguous => 3,
             Self::Conflict | Self::Outdated => 4,

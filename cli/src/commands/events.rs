@@ -73,6 +73,7 @@ impl Events {
         });
         let filters = list::filters_json(&self.filters);
         let mut lost: Option<Instant> = None;
+        output::end_with_reader();
         loop {
             let mut query = vec![("positions", "true")];
             query.extend(since.as_deref().map(|since| ("since", since)));

@@ -119,7 +119,7 @@ async fn transfer(session: Session, input: bool, tty: bool) -> Result<Ended, Fai
             match reader.next().await {
                 // Output is written on a separate thread, so signals are still handled if stdout blocks.
                 Ok(Some(Chunk::Output(data))) => {
-                    Blocking::Threads.run(move || output::raw(&data)).await?;
+                    Blocking::Threads.run(move || output::deliver(&data)).await?;
                 }
                 Ok(Some(Chunk::Errors(data))) => {
                     Blocking::Threads.run(move || output::raw_error(&data)).await;

@@ -52,7 +52,7 @@ async fn show(pipe: Box<dyn AsyncRead + Unpin + Send>, label: &str, is_error: bo
         );
         if is_error {
             output::raw_error(text.as_bytes());
-        } else if output::raw(text.as_bytes()).is_err() {
+        } else if output::deliver(text.as_bytes()).is_err() {
             return;
         }
         line.clear();

@@ -10,14 +10,17 @@ pub(crate) mod table;
 pub(crate) mod terminal;
 
 use std::io::{self, IsTerminal as _, Write as _};
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::exit::Failure;
+use crate::exit::{Exit, Failure};
+
+static ENDS_WITH_READER: AtomicBool = AtomicBool::new(false);
 
 /// Writes text for users to stdout. Any untrusted part of the text must first be passed through
 /// [`escape::one_line`], because a line break could fake a line of output.
 ///
 /// # Errors
-/// When stdout is closed, or the disk behind a redirection is full.
+/// When the disk behind a redirection is full; see also [`end_with_reader`].
 pub(crate) fn line(text: &str) -> Result<(), Failure> {
     exact(&escape::lines(text))
 }
@@ -25,25 +28,47 @@ pub(crate) fn line(text: &str) -> Result<(), Failure> {
 /// Writes text for programs to stdout. It is escaped only for a terminal, which still gets colours.
 ///
 /// # Errors
-/// When stdout is closed, or the disk behind a redirection is full.
+/// When the disk behind a redirection is full; see also [`end_with_reader`].
 pub(crate) fn exact(text: &str) -> Result<(), Failure> {
     let mut out = io::stdout().lock();
     let shown = out
         .is_terminal()
         .then(|| text.split('\n').map(escape::log_line).collect::<Vec<_>>().join("\n"));
-    out.write_all(shown.as_deref().unwrap_or(text).as_bytes())?;
-    out.write_all(b"\n")?;
-    Ok(out.flush()?)
+    settle(writeln!(out, "{}", shown.as_deref().unwrap_or(text)).and_then(|()| out.flush()))
+}
+
+/// Makes the command end successfully when its output has no reader any more. Any other command goes on without
+/// its output, so that `swarm … | head` neither leaves work half done nor changes the exit code.
+pub(crate) fn end_with_reader() {
+    ENDS_WITH_READER.store(true, Ordering::Relaxed);
+}
+
+fn settle(written: io::Result<()>) -> Result<(), Failure> {
+    match written {
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error.into()),
+        Err(_closed) if ENDS_WITH_READER.load(Ordering::Relaxed) => {
+            Err(Failure::new(Exit::Unread, ""))
+        }
+        Err(_) | Ok(()) => Ok(()),
+    }
 }
 
 /// Writes bytes to stdout unchanged.
 ///
 /// # Errors
-/// When stdout is closed, or the disk behind a redirection is full.
+/// When the disk behind a redirection is full; see also [`end_with_reader`].
 pub(crate) fn raw(bytes: &[u8]) -> Result<(), Failure> {
+    settle(deliver(bytes))
+}
+
+/// Like [`raw`], for bytes that have to arrive: an archive, or the output of another program.
+///
+/// # Errors
+/// Also when stdout has no reader.
+pub(crate) fn deliver(bytes: &[u8]) -> io::Result<()> {
     let mut out = io::stdout().lock();
     out.write_all(bytes)?;
-    Ok(out.flush()?)
+    out.flush()
 }
 
 /// Writes bytes to stderr unchanged. Ignores a closed stderr.

@@ -121,7 +121,7 @@ async fn copy_from_task(session: Session, to: Place) -> Result<(), Failure> {
         let chunk = reader.next().await;
         has_begun |= matches!(chunk, Ok(Some(Chunk::Output(_))));
         match chunk {
-            Ok(Some(Chunk::Output(data))) if unpacking.is_none() => output::raw(&data)?,
+            Ok(Some(Chunk::Output(data))) if unpacking.is_none() => output::deliver(&data)?,
             // If unpacking failed, its error is reported below.
             Ok(Some(Chunk::Output(data))) => {
                 if parts.send(data).await.is_err()

@@ -160,6 +160,7 @@ impl LogOptions {
     /// The same as for [`Logs::run`].
     pub(crate) async fn run(&self, client: &Client, references: &[String]) -> Result<(), Failure> {
         let mut wanted = self.wanted()?;
+        output::end_with_reader();
         let mut tail = None;
         if let Some(Tail::Last(count)) = self.tail {
             wanted.tail = Some(count.to_string());
