@@ -72,7 +72,7 @@ fn has_admin(access: &Access, now: Timestamp) -> bool {
         let can_log_in = match grant.to {
             Grantee::SocketGroup => true,
             // Only the provider knows whether a group has members.
-            Grantee::Group(_) => false,
+            Grantee::Group(_) | Grantee::Authenticated | Grantee::ServiceAccounts(_) => false,
             Grantee::Account(id) => {
                 access.credentials_of(id).any(|it| valid(Some(it), now).is_ok())
             }
@@ -188,7 +188,9 @@ impl Judge<'_> {
             return Ok(());
         }
         self.rights.check(&Action::on_credentials(CREATE, self.home(new.account)))?;
-        let Granted(granted) = Granted::anywhere(self.access, Grantee::Account(new.account));
+        let Some(account) = self.access.accounts().get(&new.account) else { return Ok(()) };
+        let Granted(granted) =
+            Granted::anywhere(self.access, &self.rights.namespaces, &account.name);
         granted.iter().try_for_each(|(place, rules)| self.holds(place.as_ref(), rules))
     }
 

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use swarm_model::access::{Access, Grantee, Rule};
+use swarm_model::access::{Access, AccountName, Grant, Grantee, Rule};
 use swarm_model::namespace::Namespace;
+use swarm_model::tenant::Namespaces;
 
 use crate::action::Action;
 use crate::resources::READS;
@@ -18,8 +19,26 @@ impl Granted {
     pub(crate) fn of(access: &Access, to: Grantee) -> Self {
         let is_program = matches!(&to, Grantee::Account(id)
             if access.accounts().get(id).is_some_and(|it| it.name.namespace.is_some()));
+        Self::by(access, access.grants_of(to).collect(), is_program)
+    }
+
+    /// See [`Access::shared_grants`].
+    pub(crate) fn shared(
+        access: &Access,
+        namespaces: &Namespaces,
+        account: &AccountName,
+        groups: &[String],
+    ) -> Self {
+        Self::by(
+            access,
+            access.shared_grants(namespaces, account, groups),
+            account.namespace.is_some(),
+        )
+    }
+
+    fn by(access: &Access, grants: Vec<&Grant>, is_program: bool) -> Self {
         let mut all = Vec::new();
-        for grant in access.grants_of(to).filter(|it| it.sites.is_none()) {
+        for grant in grants.into_iter().filter(|it| it.sites.is_none()) {
             let Some(rules) = roles::rules(access, &grant.role) else { continue };
             all.push((grant.namespace.clone(), rules.clone()));
             all.extend(
@@ -34,14 +53,28 @@ impl Granted {
         Self(all)
     }
 
-    /// Like [`Self::of`], with the grants that apply only on sites.
-    pub(crate) fn anywhere(access: &Access, to: Grantee) -> Self {
-        let mut all = Self::of(access, to.clone());
+    /// The rules of an account, with those that apply only on sites.
+    pub(crate) fn anywhere(
+        access: &Access,
+        namespaces: &Namespaces,
+        account: &AccountName,
+    ) -> Self {
+        let mut all = Self::shared(access, namespaces, account, &[]);
+        let Some(to) = access.account_named(account).map(|it| Grantee::Account(it.id)) else {
+            return all;
+        };
+        all.0.extend(Self::of(access, to.clone()).0);
         for grant in access.grants_of(to).filter(|it| it.sites.is_some()) {
             let both = roles::rules(access, &grant.role).into_iter().chain([&*roles::PROXY]);
             all.0.extend(both.map(|it| (grant.namespace.clone(), it.clone())));
         }
         all
+    }
+
+    /// The namespace that has all grants.
+    pub(crate) fn only_place(&self) -> Option<&Namespace> {
+        let ((first, _), others) = self.0.split_first()?;
+        first.as_ref().filter(|_| others.iter().all(|(place, _)| place == first))
     }
 
     pub(crate) fn allows(&self, action: &Action) -> bool {

@@ -1,7 +1,10 @@
 //! Tasks with a service account. Control of such a task gives the account's rights, so it needs all of them.
 
+use std::collections::BTreeSet;
+
 use swarm_model::access::identity::RUNS_AS;
 use swarm_model::access::{Access, AccessEdit, AccountName, Grant, Grantee};
+use swarm_model::actor::{Signed, User};
 use swarm_model::command::Op;
 use swarm_model::edit::Edit;
 use swarm_model::feature::Feature;
@@ -14,28 +17,71 @@ use swarm_model::service::ServiceSpec;
 use swarm_model::task_template::TaskTemplate;
 use swarm_model::view::View;
 
-use crate::caller::account_of;
+use crate::action::Action;
+use crate::caller::{Caller, account_of};
 use crate::denial::Denial;
 use crate::granted::Granted;
+use crate::resources::{CONFIGS, CREATE, PATCH, SECRETS, UPDATE};
 use crate::rights::Rights;
 use crate::roles;
 
 type Verdict = Result<(), Denial>;
 
+/// A service account with a cluster-wide binding is a controller, whose job may be to fill the Secrets of others.
+/// A namespace's owner cannot make one.
+fn is_controller(access: &Access, account: &AccountName) -> bool {
+    access.account_named(account).filter(|_| account.namespace.is_some()).is_some_and(|it| {
+        let grants = || access.grants_of(Grantee::Account(it.id));
+        grants().all(|it| it.binding.is_some()) && grants().any(|it| it.namespace.is_none())
+    })
+}
+
+/// The service accounts whose tasks a controller with the rules `granted` can take over through their files.
+fn within_reach<'a>(access: &'a Access, granted: &Granted) -> Vec<&'a AccountName> {
+    let ways = [CREATE, UPDATE, PATCH]
+        .map(|verb| [SECRETS, CONFIGS].map(|it| Action::new(verb, it, None)));
+    let writes = |rule| ways.as_flattened().iter().any(|it| it.matches_kind(rule));
+    let places: Vec<_> =
+        granted.0.iter().filter(|it| it.1.iter().any(writes)).map(|it| &it.0).collect();
+    let all = access.accounts().values().map(|it| &it.name).filter(|it| it.namespace.is_some());
+    all.filter(|it| places.iter().any(|place| place.is_none() || **place == it.namespace)).collect()
+}
+
 impl Rights {
+    /// Whether the caller is a task of a controller. Any other token of that account has only its rules.
+    fn is_controller(&self, access: &Access) -> bool {
+        matches!(self.caller(), Caller::Account(User { name, signed: Some(Signed::Task(_)), .. })
+            if name.parse().is_ok_and(|it| is_controller(access, &it)))
+    }
+
     /// Checks that the caller has all rights of `account`. `deed` is what the caller wants to do with the account.
     ///
     /// # Errors
     /// A right that only the account has.
     pub fn check_covers(&self, access: &Access, account: &AccountName, deed: &str) -> Verdict {
-        let Some(found) = access.account_named(account) else { return Ok(()) };
-        let granted = Granted::anywhere(access, Grantee::Account(found.id));
-        let lacking =
-            granted.0.iter().find_map(|(place, rules)| self.lacking(place.as_ref(), rules));
-        let (Some(action), caller) = (lacking, self.caller()) else { return Ok(()) };
-        Err(Denial::Forbidden(format!(
-            "{caller} may not {deed} {account}, which has more rights: it may {action}"
-        )))
+        let (mut open, mut seen) = (vec![account], BTreeSet::from([account]));
+        while let Some(next) = open.pop() {
+            let (granted, caller) =
+                (Granted::anywhere(access, &self.namespaces, next), self.caller());
+            if let Some(action) =
+                granted.0.iter().find_map(|(place, rules)| self.lacking(place.as_ref(), rules))
+            {
+                let way = if next == account {
+                    String::new()
+                } else {
+                    format!("can change the files of {next}, which ")
+                };
+                return Err(Denial::Forbidden(format!(
+                    "{caller} may not {deed} {account}, which {way}has more rights: it may {action}"
+                )));
+            }
+            if is_controller(access, next) && !self.is_admin() && !self.is_controller(access) {
+                open.extend(
+                    within_reach(access, &granted).into_iter().filter(|it| seen.insert(*it)),
+                );
+            }
+        }
+        Ok(())
     }
 
     /// Checks that the caller gains no right from the files, the processes or the input of a task.
@@ -139,7 +185,8 @@ impl Judge<'_> {
         };
         let (view, access) = (self.view, &self.view.access);
         let is_foreign = match to {
-            Grantee::SocketGroup => false,
+            Grantee::SocketGroup | Grantee::Authenticated | Grantee::ServiceAccounts(None) => false,
+            Grantee::ServiceAccounts(Some(home)) => view.separates(home, place),
             Grantee::Account(id) => {
                 let home = access.accounts().get(id).and_then(|it| it.name.namespace.as_ref());
                 home.is_some_and(|it| view.separates(it, place))
@@ -173,9 +220,10 @@ impl Judge<'_> {
         let was_written = |id: &ObjectId| {
             before.is_some_and(|it| {
                 it.task_template.runtime.program().written_volumes().any(|it| it == *id)
+                    || program(&it.task_template) == program(template)
             })
         };
-        for mount in template.runtime.program().volumes().filter(|it| !it.read_only) {
+        for mount in template.changed_volumes() {
             let named = || {
                 Some(
                     self.view
@@ -189,7 +237,9 @@ impl Judge<'_> {
         let Some(identity) = template.identity() else { return Ok(()) };
         // A template can have the service's labels as placeholders.
         if before.is_some_and(|it| {
-            it.labels == spec.labels && program(&it.task_template) == program(template)
+            it.labels == spec.labels
+                && it.task_metadata.images == spec.task_metadata.images
+                && program(&it.task_template) == program(template)
         }) {
             return Ok(());
         }
@@ -206,20 +256,9 @@ impl Judge<'_> {
         self.rights.check_files(self.view, id)
     }
 
-    /// Judges a change of a resource that tasks read. A service account with a cluster-wide binding is a
-    /// controller, whose job may be to fill the Secrets of others. A namespace's owner cannot make one.
+    /// Judges a change of a resource that tasks read.
     fn source(&self, key: &ResourceKey) -> Verdict {
         let (view, feature) = (self.view, Feature::Reads(&key.kind, &key.name));
-        let is_controller = || {
-            let name = self.rights.caller().to_string().parse::<AccountName>().ok();
-            let account = name
-                .filter(|it| it.namespace.is_some())
-                .and_then(|it| Some(view.access.account_named(&it)?.id));
-            account.is_some_and(|it| {
-                let grants = || view.access.grants_of(Grantee::Account(it));
-                grants().all(|it| it.binding.is_some()) && grants().any(|it| it.namespace.is_none())
-            })
-        };
         let of_services = view.services_with(feature).map(|it| (it.id, &it.spec.task_template));
         for (service, template) in
             of_services.chain(view.tasks_with(feature).map(|it| (it.service, &*it.template)))
@@ -230,7 +269,7 @@ impl Judge<'_> {
                     .iter()
                     .flat_map(|it| it.sources())
                     .any(|it| it.key(&service.spec.namespace) == *key)
-                && !is_controller()
+                && !self.rights.is_controller(&view.access)
             {
                 let account = identity.account_in(&service.spec.namespace);
                 self.rights.check_covers(

@@ -10,12 +10,14 @@ use swarm_model::ingress::INGRESS_ID;
 use swarm_model::kind::Kind;
 use swarm_model::kind::volume::VolumeSpec;
 use swarm_model::object::ObjectSpec;
+use swarm_model::owner::Owner;
 use swarm_model::place::Place;
 use swarm_model::plan::Change;
 use swarm_model::resource::ResourceKey;
 use swarm_model::service::{Service, ServiceMode, ServiceSpec};
 use swarm_model::slot::Slot;
 use swarm_model::tenant::NamespaceEdit;
+use swarm_model::transfer::TransferEdit;
 use swarm_model::view::View;
 
 use crate::action::Action;
@@ -26,6 +28,7 @@ use crate::resources::{
     PATCH, Resource, SERVICES, TASKS, UPDATE, VOLUMES,
 };
 use crate::rights::Rights;
+use crate::webhooks::{self, Deed};
 
 type Verdict = Result<(), Denial>;
 
@@ -76,6 +79,7 @@ fn by_objects(view: &View, rights: &Rights, op: &Op) -> Verdict {
             ] => judge.stop_task(task),
             _ => judge.admin("make plans"),
         },
+        Op::Transfer(edit) => judge.transfer(edit),
         Op::SettleLoss { data, .. } => judge.data(*data),
         // A deploy records existing data before it creates their service and volume.
         Op::ReportVolume { volume, .. } if !view.objects.contains_key(volume) => judge.writer(),
@@ -88,6 +92,8 @@ fn by_objects(view: &View, rights: &Rights, op: &Op) -> Verdict {
             let name = node.map(|it| it.description.hostname.clone());
             judge.check(&Action { name, ..Action::new(UPDATE, NODES, None) })
         }
+        Op::Backups(..) => judge.admin("change the settings of backups"),
+        Op::AddAddresses(_) | Op::RemoveAddresses(_) => judge.cluster(UPDATE, CLUSTER),
         Op::EditLogSink(_) => judge.admin("change log sinks"),
         Op::EditRecords(_) => judge.admin("change the records of sites and fleets"),
         Op::RemoveNode { .. } | Op::AbandonNode { .. } => judge.cluster(DELETE, NODES),
@@ -124,6 +130,20 @@ impl Judge<'_> {
         if similar.into_iter().any(is_allowed) { Ok(()) } else { self.rights.check(action) }
     }
 
+    fn transfer(&self, edit: &TransferEdit) -> Verdict {
+        let transfer = match edit {
+            TransferEdit::Begin(transfer) => Some(transfer),
+            TransferEdit::Cancel(id) => self.view.transfers.get(id).map(AsRef::as_ref),
+            TransferEdit::Report(..) => None,
+        };
+        match transfer {
+            // A move fills the disk and the link of a node that the caller chooses.
+            Some(it) if it.is_move() => self.cluster(UPDATE, NODES),
+            Some(it) => it.parts.iter().try_for_each(|part| self.data(part.volume)),
+            None => self.admin("make this change"),
+        }
+    }
+
     fn alerts(&self, edit: &AlertEdit) -> Verdict {
         if let Some(id) = edit.service() {
             let Some(service) = self.view.services.get(&id) else { return Ok(()) };
@@ -147,6 +167,12 @@ impl Judge<'_> {
         Err(Denial::Forbidden(format!(
             "{caller} may not {what}: this needs the role admin in the whole cluster"
         )))
+    }
+
+    /// Only an administrator, who could remove the webhooks, may get around them.
+    fn reviewed(&self, owner: &Owner, deed: Deed) -> Verdict {
+        let why = webhooks::bypassed(self.view, owner, deed).filter(|_| !self.rights.is_admin());
+        why.map_or(Ok(()), |it| Err(Denial::Forbidden(it)))
     }
 
     fn writer(&self) -> Verdict {
@@ -206,13 +232,21 @@ impl Judge<'_> {
         if !self.rights.is_admin() {
             match before.map(|it| (it, narrow_change(it, spec))) {
                 None => self.check(&Action::on_place(CREATE, &Place::of_service(spec)))?,
+                Some((before, Some(part @ "scale"))) => {
+                    self.steer(before, part)?;
+                    self.reviewed(&before.owner, Deed::Scale)?
+                }
                 Some((before, Some(part))) => self.steer(before, part)?,
                 Some((before, None)) => {
-                    self.check(&Action::on_place(UPDATE, &Place::of_service(before)))?
+                    self.check(&Action::on_place(UPDATE, &Place::of_service(before)))?;
+                    self.reviewed(&before.owner, Deed::Deploy)?
                 }
             }
             if spec.owner.resource.as_ref() != before.and_then(|it| it.owner.resource.as_ref()) {
                 self.admin(CLAIM)?;
+            }
+            if spec.slot_volumes != before.map_or(&[][..], |it| &it.slot_volumes) {
+                self.admin("change SlotVolumes")?;
             }
         }
         self.references(before, spec)
@@ -278,7 +312,8 @@ impl Judge<'_> {
 
     fn remove_service(&self, id: ServiceId) -> Verdict {
         let Some(service) = self.view.services.get(&id) else { return Ok(()) };
-        self.check(&Action::on_place(DELETE, &Place::of_service(&service.spec)))
+        self.check(&Action::on_place(DELETE, &Place::of_service(&service.spec)))?;
+        self.reviewed(&service.spec.owner, Deed::Delete)
     }
 
     fn put_object(&self, id: ObjectId, spec: &ObjectSpec) -> Verdict {
@@ -290,6 +325,7 @@ impl Judge<'_> {
             Some(before) => self.check(&Action::on_place(UPDATE, &Place::of_object(before)))?,
         }
         self.reserved(before, spec)?;
+        before.iter().try_for_each(|it| self.reviewed(it.owner(), Deed::Update))?;
         self.registry(id, Some(spec))
     }
 
@@ -325,6 +361,7 @@ impl Judge<'_> {
     fn remove_object(&self, id: ObjectId) -> Verdict {
         let Some(object) = self.view.objects.get(&id) else { return Ok(()) };
         self.check(&Action::on_place(DELETE, &Place::of_object(&object.spec)))?;
+        self.reviewed(object.spec.owner(), Deed::Delete)?;
         self.registry(id, None)
     }
 
@@ -336,9 +373,8 @@ impl Judge<'_> {
             Amend::DismissRun { service, .. } => Some(*service),
             Amend::Task { id, amendment, .. } => {
                 let task = self.view.tasks.get(id);
-                let guests =
-                    task.and_then(|it| it.amendment.as_ref()).map_or(0, |it| it.guests.len());
-                if amendment.guests.len() != guests {
+                let old = task.and_then(|it| it.amendment.clone()).unwrap_or_default();
+                if amendment.guests.len() != old.guests.len() || amendment.images != old.images {
                     self.rights.check_entry(self.view, *id)?;
                 }
                 task.map(|it| it.service)

@@ -20,6 +20,7 @@ pub mod resources;
 mod rights;
 pub mod roles;
 pub mod values;
+pub mod webhooks;
 
 pub use action::Action;
 pub use caller::{Caller, FromHub, account_of};

@@ -34,6 +34,10 @@ pub(super) fn check(data_dir: &Path) -> Vec<Finding> {
         findings.push(frames(&status));
         findings.extend(problems(&status));
         findings.push(subnets(&status.networks, &routes::here()));
+        if status.networks.contains_key("cluster.local") {
+            findings
+                .extend(local_users(&std::fs::read_to_string("/etc/passwd").unwrap_or_default()));
+        }
     }
     findings
 }
@@ -64,6 +68,20 @@ fn without_root() -> Finding {
                  can reach its networks, and there is no UDP, no DNS and usually no port below 1024";
     let fix = "run both the daemon and `swarm doctor` as root; or see docs/rootless.md";
     Finding::warn("networks", found, fix)
+}
+
+/// Warns about a machine that several people log in to. A single user is taken to be its administrator.
+fn local_users(passwd: &str) -> Option<Finding> {
+    let ids = passwd
+        .lines()
+        .filter(|it| it.ends_with("sh"))
+        .filter_map(|it| it.split(':').nth(2)?.parse().ok());
+    let count = ids.filter(|it: &u32| *it >= 1000).count();
+    let found = format!(
+        "{count} users can log in here, and reach the pods and Services outside of tenants"
+    );
+    let fix = "run pods that need no password in a tenant: see docs/tenants.md";
+    (count > 1).then(|| Finding::warn("local users", found, fix))
 }
 
 fn kernel(tried: io::Result<Vec<Missing>>) -> Finding {
@@ -184,6 +202,14 @@ fn subnets(networks: &BTreeMap<String, Subnet>, routes: &[Route]) -> Finding {
 mod tests {
     use super::*;
     use crate::doctor::Verdict;
+
+    #[test]
+    fn only_a_shared_machine_gets_the_warning_about_its_users() {
+        let own =
+            "root:x:0:0::/:/bin/sh\nann:x:1000:1::/:/bin/bash\nnobody:x:65534:1::/:/sbin/nologin\n";
+        assert!(local_users(own).is_none());
+        assert!(local_users(&format!("{own}bob:x:1001:1::/:/bin/sh")).is_some());
+    }
 
     #[test]
     fn missing_features_are_named_with_their_options() {

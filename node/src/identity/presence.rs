@@ -77,13 +77,22 @@ impl Identities {
         let view = keeper.view_with(|view| find(view).is_some()).await;
         let account = find(&view);
         let stored = account.as_ref().and_then(|it| view.access.account_named(it));
-        let has_token = match spec.token {
+        let needs_token = match spec.token {
             TokenMount::Always => true,
-            TokenMount::IfGranted => stored
-                .is_some_and(|it| view.access.grants_of(Grantee::Account(it.id)).next().is_some()),
+            TokenMount::IfGranted => {
+                stored.is_some_and(|it| {
+                    view.access.grants_of(Grantee::Account(it.id)).next().is_some()
+                }) || account.as_ref().is_some_and(|it| {
+                    !view.access.shared_grants(&view.namespaces, it, &[]).is_empty()
+                })
+            }
             TokenMount::Never => false,
         };
-        if !has_token && !spec.api_socket && spec.projections.is_empty() {
+        let has_token =
+            needs_token || spec.token == TokenMount::IfGranted && container.pod.is_some();
+        // A token that opens nothing must not keep a pod from starting. The keeper makes up for a failure.
+        let is_optional = !needs_token && !spec.api_socket && spec.projections.is_empty();
+        if is_optional && (!has_token || account.is_none()) {
             return Ok(None);
         }
         let namespace =
@@ -91,9 +100,10 @@ impl Identities {
         files
             .create(spec, &namespace, has_token)
             .map_err(|error| format!("cannot create the files of its account: {error}"))?;
-        let listeners = keeper.listen()?;
+        let listeners = if is_optional { keeper.listen().ok() } else { Some(keeper.listen()?) };
         let number = match keeper.renew().await {
             Ok(number) => Some(number),
+            Err(_) if is_optional => None,
             // A node that is cut off still starts its tasks. They get their tokens when a manager is back.
             Err(_)
                 if core.leader().is_none_or(|it| it != core.id && !core.heard().contains(&it)) =>
@@ -104,7 +114,7 @@ impl Identities {
         };
         files.mount(container, launch);
         address.iter().for_each(|it| files::advertise(*it, launch));
-        Ok(Some(keeper.spawn(Some(listeners), number)))
+        Ok(Some(keeper.spawn(listeners, number)))
     }
 
     /// Takes over the identity that an earlier daemon has given to a task.

@@ -1,19 +1,21 @@
 //! The policy for a service and its task template, at the levels below `privileged`.
 
+use swarm_model::mount::Mount;
 use swarm_model::resources::{Limits, ResourceRequirements, Resources};
 use swarm_model::runtime::RuntimeSpec;
 use swarm_model::service::{Priority, ServiceSpec};
 use swarm_model::task_template::TaskTemplate;
 use swarm_model::tenant::Allowance;
 
-use super::container;
 use super::review::Review;
+use super::{container, storage};
 
 pub(super) fn check(review: &mut Review<'_>, spec: &ServiceSpec) {
     let ServiceSpec {
         labels,
         task_template,
         priority,
+        slot_volumes,
         // The module `network` checks these.
         endpoint: _,
         ipv4_only_ports: _,
@@ -34,6 +36,7 @@ pub(super) fn check(review: &mut Review<'_>, spec: &ServiceSpec) {
         failover: _,
         rollout: _,
         run_rules: _,
+        is_orphaned: _,
         task_metadata: _,
     } = spec;
     review.labels("Labels", labels);
@@ -43,6 +46,11 @@ pub(super) fn check(review: &mut Review<'_>, spec: &ServiceSpec) {
         && !review.record.spec.allow.iter().any(covers)
     {
         review.lacks("Priority", &Allowance::Priority(priority.0));
+    }
+    for mount in &task_template.runtime.program().mounts {
+        for source in slot_volumes.iter().filter_map(|it| it.in_place_of(mount.volume()?)) {
+            storage::mount(review, &Mount { target: mount.target.clone(), source });
+        }
     }
     template(review, task_template);
 }

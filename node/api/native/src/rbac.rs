@@ -152,7 +152,10 @@ impl Mapping<'_> {
 
     fn grantee(&mut self, subject: &Reference, binding: &ResourceKey) -> Option<Grantee> {
         if subject.kind == "Group" {
-            return Grantee::group(&subject.name);
+            let is_known = |it: &Grantee| {
+                matches!(it, Grantee::Group(_)) || self.pass.view().all_run("0.10.0")
+            };
+            return Grantee::group(&subject.name).filter(is_known);
         }
         Some(Grantee::Account(self.account(account_name(subject, binding)?)))
     }

@@ -4,6 +4,7 @@ use axum::extract::{Path, State};
 use axum::response::Response;
 use http::StatusCode;
 
+use swarm_access::webhooks::{Deed, bypassed};
 use swarm_control::Counts;
 use swarm_control::schedule::next_run;
 use swarm_model::command::Op;
@@ -281,5 +282,7 @@ pub(super) async fn remove(
     let mut done = change.service(|id| Op::RemoveService { id }).await?;
     done.warnings
         .extend(done.id.parse().ok().and_then(|id| warnings::of_removal(&api, &before, id)));
+    let removed = done.id.parse().ok().and_then(|id: ServiceId| before.services.get(&id));
+    done.warnings.extend(removed.and_then(|it| bypassed(&before, &it.spec.owner, Deed::Delete)));
     Ok(answer::json(StatusCode::OK, &done))
 }

@@ -51,6 +51,7 @@ pub(crate) async fn can_i(State(api): State<Api>, params: Params) -> Result<Resp
         Some(subject) => {
             own.check(&Action::on_grants(LIST, action.namespace.as_ref()))?;
             Rights::of_subject(&access, grantee(&access, subject)?)
+                .with_shared_grants(&access, own, &[])
                 .with_tenants_of(own)
                 .predict(&action)
         }

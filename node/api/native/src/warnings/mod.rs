@@ -11,6 +11,7 @@ mod obstacles;
 mod shell_words;
 
 use futures::future::{join, join_all};
+use swarm_access::webhooks::{Deed, bypassed};
 use swarm_federation::site::revert_warning;
 use swarm_model::command::Op;
 use swarm_model::edit::Edit;
@@ -28,6 +29,10 @@ pub(super) async fn add(api: &Api, before: Option<&Service>, answer: &mut Writte
     let view = api.view_at(Revision(answer.version.0)).await;
     if let Some(service) = answer.id.parse().ok().and_then(|id: ServiceId| view.services.get(&id)) {
         answer.warnings.extend(Box::pin(of_service(api, &view, before, service)).await);
+        if let Some(old) = before.filter(|it| it.spec != service.spec) {
+            let deed = if old.template == service.template { Deed::Scale } else { Deed::Deploy };
+            answer.warnings.extend(bypassed(&view, &old.spec.owner, deed));
+        }
     }
 }
 
