@@ -6,10 +6,10 @@ use super::node::Node;
 use super::tools::with_tools;
 use super::traffic::object;
 
-const SIZE: &str = "accessModes: [ReadWriteOnce], resources: {requests: {storage: 2Gi}}";
+pub(super) const SIZE: &str = "accessModes: [ReadWriteOnce], resources: {requests: {storage: 2Gi}}";
 
 /// A workload whose pods each create a file with their name in the volume `data`.
-fn writer(kind: &str, name: &str, spec: &str, volumes: &str) -> String {
+pub(super) fn writer(kind: &str, name: &str, spec: &str, volumes: &str) -> String {
     let fields = format!("spec: {{{spec}, selector: {{matchLabels: {{app: {name}}}}},
          template: {{metadata: {{labels: {{app: {name}}}}}, spec: {{volumes: [{volumes}], containers: [{{
            name: a, image: 'web:1', command: [sh, -c, 'touch /data/$HOSTNAME && exec serve a'],
@@ -26,7 +26,7 @@ fn user(name: &str, replicas: u32) -> String {
     writer("Deployment", name, &format!("replicas: {replicas}"), &volume)
 }
 
-fn volume(node: &Node, name: &str, size: u32) -> String {
+pub(super) fn volume(node: &Node, name: &str, size: u32) -> String {
     let spec = format!(
         "spec: {{accessModes: [ReadWriteOnce], capacity: {{storage: {size}Gi}}, hostPath: {{path: {}}}}}",
         node.path(name).display()
@@ -65,7 +65,9 @@ fn claims_bind_volumes_and_keep_their_data() -> Result<()> {
                 .concat(),
         )?;
         node.soon_says("ls exact", "^db-0$")?;
-        node.refuses("kubectl scale sts db --replicas 2", "has a claim of this name")?;
+        node.says("swarm service scale db=2; swarm exec db.2 busybox ls /data | xargs", "^db-1$")?;
+        node.write("late.yaml", fixed("data-db-1"))?;
+        node.refuses("kubectl create -f late.yaml", "has a claim of this name")?;
 
         replicas_share_a_claim(node)?;
         node.says(

@@ -69,11 +69,17 @@ pub(crate) fn by(world: &ObjectIndex<'_>, key: &Key) -> BTreeSet<Key> {
         }
         _ => {}
     }
-    // A pending LoadBalancer takes over the ports that another one gives up.
+    if let Some(stem) = links::stem(&key.name).filter(|_| key.kind == CLAIM) {
+        found.extend(world.linked(&links::claims(&key.namespace, stem)));
+    }
+    // A pending LoadBalancer takes over the ports or the address that another one gives up.
     if root.get("spec.type").str() == "LoadBalancer" {
         let ports =
             root.get("spec.ports").items().into_iter().filter_map(|it| it.get("port").port());
         found.extend(ports.flat_map(|it| world.linked(&links::publishes(it))));
+        if !world.view.floating().is_empty() {
+            found.extend(crate::floating::waiting(world.view, world.linked(links::LOAD_BALANCERS)));
+        }
     }
     found.retain(|it| !world.view.separates(&key.home(), &it.key().home()));
     // A claim declares its volume again if the volume was removed, before a service makes one without an owner.

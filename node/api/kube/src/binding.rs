@@ -13,8 +13,8 @@ use swarm_model::view::View;
 use crate::cursor::Cursor;
 use crate::names::{Key, Names as _};
 use crate::object_index::ObjectIndex;
-use crate::quantity;
 use crate::selector::selects;
+use crate::{links, quantity};
 
 const CLAIM: &str = "PersistentVolumeClaim";
 const VOLUME: &str = "PersistentVolume";
@@ -128,17 +128,41 @@ fn choose(world: &ObjectIndex<'_>, claim: &Cursor<'_>, is_new: bool) -> Option<S
         };
         is_meant && !is_provisioned(it) && world.linked(&format!("{BINDS}{name}")).is_empty()
     });
-    volumes.iter().min_by_key(|it| (!is_reserved(it), size(it))).map(|it| it.key().name.clone())
+    let peers = if is_new && volumes.len() > 1 { peers(world, key) } else { Vec::new() };
+    let rank = |it: &&Cursor<'_>| {
+        let own = place(it);
+        let near = || peers.iter().filter(|peer| peer.1 == own);
+        (!is_reserved(it), !near().any(|peer| peer.0), near().count(), size(it))
+    };
+    volumes.iter().min_by_key(rank).map(|it| it.key().name.clone())
+}
+
+fn place(volume: &Cursor<'_>) -> serde_json::Value {
+    crate::record::json(&volume.get("spec.nodeAffinity"), "any")
+}
+
+/// For each bound claim of the same StatefulSet: whether it is for the same pod, and the [`place`] of its volume.
+/// One pod needs all its volumes on one node, and different pods should be apart.
+fn peers(world: &ObjectIndex<'_>, claim: &Key) -> Vec<(bool, serde_json::Value)> {
+    let Some(stem) = links::stem(&claim.name) else { return Vec::new() };
+    let sets = world.linked(&links::claims(&claim.namespace, stem));
+    let all = sets.iter().flat_map(links::of_claim_templates).flat_map(|it| world.linked(&it));
+    all.filter_map(|it| {
+        let bound = linked_name(&world.resources.get(it.key())?.spec)?;
+        let volume = world.get(&Key::new(VOLUME, "", bound))?;
+        Some((it.key().name.ends_with(&claim.name[stem.len()..]), place(&volume)))
+    })
+    .collect()
 }
 
 /// Whether a PersistentVolume is the stored copy of one that stands for a native volume.
-fn is_provisioned(volume: &Cursor<'_>) -> bool {
+pub(crate) fn is_provisioned(volume: &Cursor<'_>) -> bool {
     provisioned_for(&volume.key().name).is_some()
         && volume.get("spec.local.path").str().starts_with("volumes/")
 }
 
 /// Puts the links into the records of the claims among `keys`. Returns the changed records that the request does
-/// not store anyway. Only a request with a PersistentVolume changes those.
+/// not store anyway.
 pub(crate) fn bind(
     before: &ObjectIndex<'_>,
     after: &mut ObjectIndex<'_>,
@@ -161,12 +185,14 @@ pub(crate) fn bind(
         if linked_name(&record.spec) == Some(&name) {
             continue;
         }
+        // Without its link, an earlier claim would leave its data for a volume that is now reserved for it.
+        let is_contested = name.is_empty() && self::name(after, key).is_some();
         let mut record = Resource::clone(record);
         record.spec.links.retain(|it| !it.starts_with(BINDS));
         record.spec.links.push(format!("{BINDS}{name}"));
 
         changed.extend(
-            (has_volume && !name.is_empty() && !is_given && !record.spec.waits)
+            ((is_contested || has_volume && !name.is_empty()) && !is_given && !record.spec.waits)
                 .then(|| record.spec.clone()),
         );
         after.resources.put(Arc::new(record));

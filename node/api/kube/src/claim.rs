@@ -15,7 +15,7 @@ use crate::state::DELETION_CANCELLED;
 
 /// The native volume for a claim; empty if the claim is bound to a PersistentVolume.
 pub(crate) fn volume(world: &ObjectIndex<'_>, root: &Cursor<'_>) -> Vec<Native> {
-    claim_template::check_name(world, root);
+    claim_template::check_name(world, root, is_provisioned(world, root));
     if world.view.is_tenant(&root.key().home()) && binding::asked(root).is_some() {
         root.get("spec.volumeName")
             .refuse("a tenant binds no PersistentVolume: leave it out to get a new volume");
@@ -96,7 +96,12 @@ pub(crate) fn has_lost_volume(world: &ObjectIndex<'_>, natives: &[Native]) -> bo
 }
 
 /// Refuses a PersistentVolume that no pod could mount.
-pub(crate) fn check_volume(root: &Cursor<'_>) {
+pub(crate) fn check_volume(world: &ObjectIndex<'_>, root: &Cursor<'_>) {
+    let is_anywhere = ["spec.nfs", "spec.nodeAffinity"].iter().all(|it| root.get(it).is_empty());
+    if is_anywhere && world.view.nodes.len() > 1 && !binding::is_provisioned(root) {
+        root.get("spec")
+            .warn("has no nodeAffinity: a pod that starts on another node finds other files there");
+    }
     let sources =
         ["hostPath", "local", "nfs"].iter().filter_map(|it| root.get("spec").get(it).given());
     if sources.count() != 1 && !root.is_recorded() {
@@ -107,5 +112,6 @@ pub(crate) fn check_volume(root: &Cursor<'_>) {
 /// Whether a claim gets a native volume. Otherwise it is bound to a PersistentVolume, or waits for one.
 pub(crate) fn is_provisioned(world: &ObjectIndex<'_>, claim: &Cursor<'_>) -> bool {
     binding::name(world, claim.key()).is_none()
-        && (binding::has_native(world, claim.key(), true) || !binding::is_static(world, claim))
+        && (binding::has_native(world, claim.key(), true)
+            || !binding::is_static(world, claim) && !claim_template::is_static(world, claim.key()))
 }

@@ -24,6 +24,8 @@ pub(crate) const DEFAULT: &str = "default";
 pub(crate) const HISTORY: &str = "History.swarm";
 /// The suffix of the kind that holds the labels and annotations of single pods of a workload.
 pub(crate) const POD_METADATA: &str = "Pods.swarm";
+/// The suffix of the kind that lists the pods of a StatefulSet whose claims end with them.
+pub(crate) const EXPIRING: &str = "Claims.swarm";
 
 /// The identity of a Kubernetes object.
 pub(crate) type Key = swarm_model::resource::ResourceKey;

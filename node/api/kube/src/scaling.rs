@@ -1,6 +1,6 @@
 //! Translates HorizontalPodAutoscalers and PodDisruptionBudgets into settings of the targeted services.
 
-use swarm_model::autoscale::{Autoscale, DEFAULT_WINDOW_MS};
+use swarm_model::autoscale::{Autoscale, DEFAULT_WINDOW_MS, ScalePace, ScaleRules};
 use swarm_model::service::{ServiceMode, ServiceSpec};
 use swarm_model::share::Share;
 use swarm_model::update::Order;
@@ -9,9 +9,9 @@ use crate::cursor::Cursor;
 use crate::links;
 use crate::names::Names as _;
 use crate::names::SERVICE_LABEL;
-use crate::object_index::{ObjectIndex, WORKLOADS, pod_labels};
+use crate::object_index::{NEEDS_UPGRADE, ObjectIndex, WORKLOADS, is_upgraded, pod_labels};
 use crate::selector::selects;
-use crate::unmanaged_targets;
+use crate::{quantity, unmanaged_targets};
 
 pub(crate) const AUTOSCALER: &str = "HorizontalPodAutoscaler";
 pub(crate) const BUDGET: &str = "PodDisruptionBudget";
@@ -47,7 +47,7 @@ pub(crate) fn check(world: &ObjectIndex<'_>, root: &Cursor<'_>) {
     workloads.retain(|workload| is_for(root, workload));
     let spec = root.get("spec");
     if root.key().kind == AUTOSCALER {
-        target(&spec);
+        rules(world, &spec);
         let kind = spec.get("scaleTargetRef.kind");
         if !matches!(
             kind.str(),
@@ -80,21 +80,68 @@ fn check_native(world: &ObjectIndex<'_>, spec: &Cursor<'_>, has_workload: bool) 
     })
 }
 
-/// The target CPU utilization of an autoscaler, in percent.
-fn target(spec: &Cursor<'_>) -> u32 {
-    let percent = |it: &Cursor<'_>| {
-        let is_cpu = it.get("type").str() == "Resource" && it.get("resource.name").str() == "cpu";
-        it.get("resource.target.averageUtilization").count().filter(|_| is_cpu)
-    };
-    let metrics = spec.get("metrics").items();
-    let found = metrics.iter().find_map(percent);
-    for other in metrics.iter().filter(|it| percent(it).is_none()) {
-        match found {
-            Some(_) => other.warn("has no effect: only CPU utilization is used"),
-            None => other.refuse("not supported: only CPU utilization is used"),
+/// The target CPU utilization of an autoscaler in percent, and its other rules.
+fn rules(world: &ObjectIndex<'_>, spec: &Cursor<'_>) -> (u32, Option<ScaleRules>) {
+    let (mut cpu, mut rules) =
+        (spec.get("targetCPUUtilizationPercentage").count(), ScaleRules::default());
+    let (is_known, mut others) = (is_upgraded(world.view), Vec::new());
+    for metric in spec.get("metrics").items() {
+        let target = metric.get("resource.target");
+        let percent = target.get("averageUtilization").count().filter(|it| *it > 0);
+        let value = quantity::thousandths(target.get("averageValue").str()).filter(|it| *it > 0);
+        match (metric.get("resource.name").str(), percent, value) {
+            ("cpu", Some(_), _) => cpu = percent,
+            _ if !is_known => others.push(metric),
+            ("cpu", _, Some(it)) => rules.cpu_milli = it.try_into().unwrap_or(u32::MAX),
+            ("memory", Some(it), _) => rules.memory_percent = it,
+            ("memory", _, Some(it)) => {
+                rules.memory_bytes = it.div_ceil(1000).try_into().unwrap_or(u64::MAX)
+            }
+            _ => others.push(metric),
         }
     }
-    found.or(spec.get("targetCPUUtilizationPercentage").count()).unwrap_or(80)
+    let cpu = cpu.or((rules != ScaleRules::default()).then_some(0));
+    let why =
+        if is_known { "only the CPU and memory of whole pods are measured" } else { NEEDS_UPGRADE };
+    for other in others {
+        match cpu {
+            Some(_) => other.warn(format!("has no effect: {why}")),
+            None => other.refuse(format!("not supported: {why}")),
+        }
+    }
+    let up = spec.get("behavior.scaleUp");
+    rules.up_window_ms =
+        up.get("stabilizationWindowSeconds").count().unwrap_or(0).saturating_mul(1000);
+    (rules.up, rules.down) = (pace(&up), pace(&spec.get("behavior.scaleDown")));
+    let rules = Some(rules).filter(|it| *it != ScaleRules::default());
+    if rules.is_some() && !is_known {
+        spec.get("behavior").warn(format!("has no effect: {NEEDS_UPGRADE}"));
+    }
+    (cpu.unwrap_or(80), rules.filter(|_| is_known))
+}
+
+/// The policies of one direction.
+fn pace(at: &Cursor<'_>) -> ScalePace {
+    let (select, mut pace) = (at.get("selectPolicy").str(), ScalePace::default());
+    if select == "Disabled" {
+        return ScalePace { tasks_period_ms: 1, ..pace };
+    }
+    for policy in at.get("policies").items() {
+        let (value, period) = match policy.get("type").str() {
+            "Pods" => (&mut pace.tasks, &mut pace.tasks_period_ms),
+            _ => (&mut pace.percent, &mut pace.percent_period_ms),
+        };
+        match (policy.get("value").count(), policy.get("periodSeconds").count()) {
+            _ if *period > 0 => policy.warn("has no effect: the first policy of each type applies"),
+            (Some(count @ 1..), Some(seconds @ 1..=1800)) => {
+                (*value, *period) = (count, seconds * 1000)
+            }
+            _ => policy.refuse("needs a value above 0, and periodSeconds from 1 to 1800"),
+        }
+    }
+    let tolerance = at.get("tolerance").non_empty().and_then(quantity::thousandths);
+    let tolerance_percent = tolerance.map(|it| (it / 10).try_into().unwrap_or(u8::MAX));
+    ScalePace { is_strict: select == "Min", tolerance_percent, ..pace }
 }
 
 /// Adds the autoscaler of a workload to its service.
@@ -103,11 +150,18 @@ pub(crate) fn autoscale(world: &ObjectIndex<'_>, root: &Cursor<'_>, service: &mu
     // As in Kubernetes, a workload with zero replicas is not scaled.
     let ServiceMode::Replicated { replicas: replicas @ 1.. } = &mut service.mode else { return };
     let window = spec.get("behavior.scaleDown.stabilizationWindowSeconds").millis();
+    let (cpu_percent, rules) = rules(world, &spec);
+    if rules.is_some_and(|it| it.memory_percent > 0)
+        && service.task_template.resources.reservations.memory.0 == 0
+    {
+        spec.get("metrics").warn("the utilization of memory needs pods that request memory");
+    }
     let autoscale = Autoscale {
         min: spec.get("minReplicas").count().unwrap_or(1),
         max: spec.get("maxReplicas").count().unwrap_or(1),
-        cpu_percent: target(&spec),
+        cpu_percent,
         window_ms: window.unwrap_or(DEFAULT_WINDOW_MS),
+        rules,
     };
     let (nearest, given) = (autoscale.nearest(*replicas), root.get("spec.replicas"));
     let is_set = given.node.is_some() && !root.is_recorded();

@@ -28,11 +28,6 @@ pub(crate) fn rollout(world: &ObjectIndex<'_>, root: &Cursor<'_>) -> Option<Box<
     if strategy.get("type").str() == if is_deployment { "OnDelete" } else { "Recreate" } {
         strategy.get("type").refuse(format!("is not a strategy of a {kind}"));
     }
-    let retention = spec.get("persistentVolumeClaimRetentionPolicy.whenScaled");
-    if retention.str() == "Delete" {
-        retention
-            .warn("has no effect: delete the claims of removed pods with `kubectl delete pvc`");
-    }
     if kind == "Pod" || !is_upgraded(world.view) {
         Some(start).filter(|it| !it.is_empty()).inspect(|it| it.refuse(NEEDS_UPGRADE));
         return None;

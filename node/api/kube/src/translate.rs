@@ -27,7 +27,7 @@ use crate::object_index::{ObjectIndex, WORKLOADS};
 use crate::ownership::Ownership;
 use crate::record::OBJECT_BYTES_MAX;
 use crate::state::{Changes, Request};
-use crate::{affected, links, ownership, retention};
+use crate::{affected, floating, links, ownership, retention};
 use crate::{
     check, claim, data, dependents, history, holds, immutable, record, scaling, service, workload,
 };
@@ -52,7 +52,23 @@ pub fn translate(request: &Request, view: &View) -> Result<Changes, Vec<Finding>
     translate_also(request, view, BTreeSet::new())
 }
 
-/// Translates the objects that a request affects, and also those in `keys`, which must make no difference.
+/// The Services of the type LoadBalancer that have no floating address.
+pub fn without_address(view: &View) -> Vec<Key> {
+    let world = ObjectIndex::new(view);
+    floating::waiting(view, world.of_kind("Service", None))
+        .iter()
+        .map(|it| it.key().clone())
+        .collect()
+}
+
+/// The changes that give such a Service a floating address; `None` if it can get none.
+pub fn assign_address(view: &View, key: &Key) -> Option<Changes> {
+    translate_also(&Request::default(), view, [key.clone()].into())
+        .ok()
+        .filter(|it| !it.objects.is_empty())
+}
+
+/// Translates the objects that a request affects, and also those in `keys`.
 pub(crate) fn translate_also(
     request: &Request,
     view: &View,
@@ -138,10 +154,13 @@ fn store(request: &Request, before: &ObjectIndex<'_>, after: &mut ObjectIndex<'_
             )),
             _ => {}
         }
-        let spec = ResourceSpec {
+        let mut spec = ResourceSpec {
             body: record::body(object).into(),
             ..record::indexed(after, &root, set)
         };
+        if let Some((old, new)) = old.zip(object.admitted.as_ref()) {
+            crate::dormant::pass_on(&old.spec, new, &mut spec);
+        }
         if crate::traffic::KINDS.contains(&key.kind.as_str()) {
             if after.view.is_tenant(&key.home()) {
                 after.note(Query::Kind {
@@ -198,6 +217,7 @@ fn differences(
         } else if !is_whole
             && old.get(key) == Some(&natives)
             && !claim::has_lost_volume(after, &natives)
+            && !floating::is_new(after.view, key, &natives)
         {
             changes
                 .services
@@ -274,16 +294,16 @@ fn checked<'a>(request: &'a Request, world: &ObjectIndex<'_>) -> BTreeMap<&'a Ke
 
 /// The native objects for each Kubernetes object.
 fn natives<'a>(world: &ObjectIndex<'_>, keys: &'a BTreeSet<Key>) -> Made<'a> {
-    let mut node_ports = BTreeSet::new();
+    let (mut node_ports, mut addresses) = Default::default();
     let mut made = Made::new();
     for key in keys {
         let Some(root) = world.get(key).filter(|_| !world.is_lost(key)) else { continue };
         let mut natives = Vec::new();
         match key.kind.as_str() {
-            "Service" => natives = service::balancer(world, &root, &mut node_ports),
+            "Service" => natives = service::balancer(world, &root, &mut node_ports, &mut addresses),
             "Secret" => natives = data::secrets(world.view, &root),
             "PersistentVolumeClaim" => natives = claim::volume(world, &root),
-            "PersistentVolume" => claim::check_volume(&root),
+            "PersistentVolume" => claim::check_volume(world, &root),
             "ConfigMap" => drop(data::bytes(&root)),
             scaling::AUTOSCALER | scaling::BUDGET => scaling::check(world, &root),
             kind if WORKLOADS.contains(&kind) => natives = workload::service(world, &root),

@@ -71,7 +71,9 @@ pub fn template_of(service: &ServiceSpec, task: &TaskTemplate) -> Json {
         let all = task.runtime.container().into_iter().flat_map(|it| &it.companions);
         all.filter(move |it| it.runs_first == runs_first).map(|it| container(&it.name, &it.image))
     };
-    let first = container(&service.name, &task.runtime.image());
+    let named =
+        task.pod().and_then(|it| it.name.as_ref()).filter(|_| service.owner.resource.is_some());
+    let first = container(named.unwrap_or(&service.name), &task.runtime.image());
     let mut labels = json!(task.runtime.container().map(|it| &it.labels));
     labels[SERVICE_LABEL] = service.name.as_str().into();
     let restart = match task.restart_policy.condition {

@@ -63,6 +63,7 @@ pub(crate) fn service(world: &ObjectIndex<'_>, root: &Cursor<'_>) -> Vec<Native>
         scaling::budget(world, root, &mut service);
     }
     crate::kept::settle(world, root, &mut service.task_template, &mut natives);
+    service.slot_volumes = crate::slot_volumes::of(world, root, &service.task_template);
     if let Some(rules) = &mut service.rollout {
         // The pods of an older template have always started together, and may depend on that.
         rules.is_ordered &= service.task_template.pod().is_some();

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
+use swarm_kube::dormant::{self, WHEN_DELETED};
 use swarm_model::id::NodeId;
 use swarm_model::kind::Declaration as _;
 use swarm_model::kind::ObjectSpec;
@@ -104,9 +105,17 @@ pub(crate) async fn release(
     let node = Some(node).filter(|_| !is_dry);
     match (target.resource.kind(), record, claims::member(snapshot, target)) {
         ("Namespace", ..) => Ok(of_namespace(snapshot, &target.name, &now)),
-        ("StatefulSet", Some(set), _)
-            if set.text("/spec/persistentVolumeClaimRetentionPolicy/whenDeleted") == "Delete" =>
-        {
+        ("StatefulSet", Some(set), _) if set.text(WHEN_DELETED) == "Delete" => {
+            if snapshot
+                .view
+                .resources
+                .get(&set.key())
+                .is_none_or(|it| dormant::ignores(&it.spec, WHEN_DELETED))
+            {
+                let warning =
+                    "the claims stay, because `whenDeleted` was stored before version 0.10.0";
+                return Ok(Release { warnings: vec![warning.to_owned()], ..Release::default() });
+            }
             let own = claims::volumes(snapshot)
                 .map(|it| it.0)
                 .filter(|it| it.spec.owner().is(&set.key()));

@@ -11,6 +11,7 @@ use swarm_model::kind::Kind;
 use swarm_model::namespace::Home;
 use swarm_model::object::Object;
 use swarm_model::owner::Owner;
+use swarm_model::resource::ResourceKey;
 use swarm_model::slot::Slot;
 use swarm_model::task_state::DesiredState;
 use swarm_model::volume::VolumeSpec;
@@ -100,8 +101,10 @@ pub(crate) fn members(snapshot: &Snapshot) -> Vec<Member<'_>> {
             }
         }));
     }
-    let declared = snapshot.of_kind(CLAIM).map(|it| (it.namespace(), it.name().to_owned()));
-    let mut taken: BTreeSet<_> = declared.collect();
+    all.retain(|it| {
+        snapshot.view.resources.get(&ResourceKey::new(CLAIM, it.namespace, &it.name)).is_none()
+    });
+    let mut taken = BTreeSet::new();
     all.retain(|it| taken.insert((it.namespace, it.name.clone())));
     all
 }
@@ -141,6 +144,14 @@ fn of_set<'a>(snapshot: &'a Snapshot, record: &'a Record) -> Vec<Member<'a>> {
         let own = ["StatefulSet", namespace, set];
         let volume = volume.filter(|it| owner(it.spec.owner()).is_none_or(|it| it == own));
         let (volume, template) = (volume.map(AsRef::as_ref), Some((record, template)));
+        // The claims for PersistentVolumes are stored objects.
+        let mut own =
+            snapshot.service(record).into_iter().flat_map(|it| &it.service.spec.slot_volumes);
+        if own.any(|it| {
+            it.slot == 0 && volume.is_some_and(|own: &Object| own.spec.name().as_str() == it.volume)
+        }) {
+            continue;
+        }
         let mut bound = wanted.clone();
         bound.extend(slots(snapshot, volume).into_iter().map(|slot| (slot, true)));
         all.extend(bound.into_iter().map(|(slot, is_bound)| Member {

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::node::Node;
 use crate::reply::Error;
 use crate::resource::Resource;
-use crate::structural::{entries, items, text};
+use crate::stored::{entries, items, text};
 use crate::{admission, custom};
 
 const TIMEOUT: Duration = Duration::from_secs(30);

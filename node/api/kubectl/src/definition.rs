@@ -12,7 +12,8 @@ use swarm_model::id::ObjectId;
 use swarm_model::resource::{Resource, ResourceKey};
 use swarm_model::view::View;
 
-use crate::structural::{Schema, items, text};
+use crate::stored::{items, text};
+use crate::structural::Schema;
 
 pub(crate) const KIND: &str = "CustomResourceDefinition";
 

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use swarm_control::declare::STILL_USED;
 use swarm_kube::{Changes, Object, WORKLOADS, links};
 use swarm_model::edit::{Edit, Query};
+use swarm_model::feature::Feature;
 use swarm_model::resource::{Resource, ResourceKey};
 use swarm_model::view::View;
 
@@ -21,7 +22,7 @@ use crate::reply::{self, Error, Reply};
 use crate::resource::Target;
 use crate::snapshot::Snapshot;
 use crate::stored::{self, copy_meta, text};
-use crate::{claim_deletion, edit, store, write_locks};
+use crate::{claim_deletion, edit, orphans, store, write_locks};
 
 /// The kinds for which Kubernetes answers a removal with the object, instead of a `Status`.
 const ECHOED: &str = "PersistentVolume PersistentVolumeClaim Pod PodTemplate ResourceQuota Service \
@@ -232,13 +233,17 @@ fn check_allowed(view: &View, target: &Target, options: &Options) -> Result<(), 
                 && WORKLOADS.contains(&kind)
                 && options.policy == Some(Policy::Orphan) =>
         {
+            if !view.all_run("0.10.0") && kind == "StatefulSet" {
+                return Err(Error::bad("orphaning needs version 0.10.0 on all nodes"));
+            }
             let key = target.key();
             if view
                 .services_owned_by(Some(&key))
+                .filter(|it| it.spec.mode.is_job() || !view.all_run("0.10.0"))
                 .flat_map(|it| view.tasks_of(it.id))
                 .any(|it| it.is_active())
             {
-                return Err(Error::bad("orphaning pods is not supported"));
+                return Err(Error::bad("the running pods of this workload cannot be orphaned"));
             }
             return Ok(());
         }
@@ -265,6 +270,17 @@ pub(crate) async fn remove(
     let (snapshot, reading) = Snapshot::about(node, &Method::DELETE, target).await?;
     store::check_unchanged(view, &snapshot.view, &key)?;
     let (view, record) = (&snapshot.view, current::record(&snapshot, target));
+    let orphaned = view.services_owned_by(Some(&key)).find(|it| it.spec.is_orphaned);
+    if orphaned.is_some_and(|it| orphans::has_pods(view, it)) {
+        return store::edit(node, view, vec![Edit::RemoveResource { key }], is_dry)
+            .await
+            .map(|_| Vec::new());
+    }
+    // The claims of a StatefulSet are orphaned too.
+    let record = record.filter(|it| {
+        key.kind != "StatefulSet"
+            || orphaned.is_none() && !finalizers::of(&it.object.json).contains(&ORPHAN)
+    });
     let release = claim_deletion::release(node, target, &snapshot, record, is_dry).boxed().await?;
     let mut changes = Changes::default();
     let inside = (key.kind == "Namespace").then(|| links::inside(&key.name));
@@ -285,6 +301,13 @@ pub(crate) async fn remove(
     // It is normal for a Service or a budget to lose its pods when their workload is deleted first.
     changes.warnings.retain(|it| it.path != "spec.selector");
     changes.objects.extend(release.volumes);
+    if inside.is_some() {
+        let all = view.services_with(Feature::Namespace(&key.name));
+        let left = all.filter(|it| {
+            it.spec.is_orphaned && !it.removing && it.spec.namespace.as_str() == key.name
+        });
+        changes.removed.extend(left.map(|it| it.id.raw()));
+    }
     inside.into_iter().for_each(|it| changes.require(view, Query::Link(it)));
     let mut warnings = store::commit(node, &reading, target, changes, is_dry).await?;
     // The key of a Secret that is still in use is removed together with the last workload that uses it.

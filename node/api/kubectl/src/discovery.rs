@@ -9,7 +9,7 @@ use crate::catalog::{Catalog, split};
 use crate::openapi;
 use crate::reply::{self, Error, Reply};
 use crate::resource::{Resource, Target};
-use crate::structural::text;
+use crate::stored::text;
 
 /// The minor version of Kubernetes that the server reports. The tests use kubectl of this version.
 const MINOR: &str = "34";

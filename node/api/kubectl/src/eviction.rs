@@ -150,5 +150,9 @@ async fn stop(call: &Call, pod: &Located, options: &Options, query: &str) -> Res
         true => (Method::DELETE, format!("/v1/tasks/{id}?dry-run={is_dry}")),
         false => (Method::POST, format!("/v1/tasks/{id}/replace?dry-run={is_dry}&{query}")),
     };
-    call.node.send(method, &path, Bytes::new()).await.map(drop)
+    call.node.send(method, &path, Bytes::new()).await?;
+    if !is_dry {
+        crate::orphans::tidy(&call.node, pod.task.service).boxed().await;
+    }
+    Ok(())
 }

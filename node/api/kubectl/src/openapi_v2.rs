@@ -3,7 +3,8 @@
 
 use serde_json::{Value, json};
 
-use crate::structural::{INT_OR_STRING, JUNCTORS, PRESERVES, entries, items, text};
+use crate::stored::{entries, items, text};
+use crate::structural::{INT_OR_STRING, JUNCTORS, PRESERVES};
 
 /// The fields `swagger: "2.0"` and `info: {title: "swarm", version: "1"}`.
 pub(crate) const HEAD: &[u8] = b"\n\x032.0\x12\x0a\n\x05swarm\x12\x011";

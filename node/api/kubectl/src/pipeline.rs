@@ -4,7 +4,7 @@
 use futures::FutureExt as _;
 use http::StatusCode;
 use serde_json::{Value, json};
-use swarm_kube::links;
+use swarm_kube::{dormant, links};
 use swarm_model::resource::ResourceKey;
 use swarm_model::view::View;
 
@@ -72,6 +72,15 @@ pub(crate) async fn admit(
     }
     custom::validate(view, target, new, old, warnings).boxed().await?;
     namespace_limits::check(view, target, new, old)?;
+    warnings.extend(crate::owners::check(
+        &review,
+        view,
+        if scale.is_some() { &Value::Null } else { new },
+    )?);
+    warnings.extend(admission::limit_of(&review, new));
+    if let Some(record) = old.and_then(|_| view.resources.get(&target.key())) {
+        warnings.extend(dormant::kept(&record.spec, new).into_iter().map(dormant::warning));
+    }
     admission::validate(&review, scale.as_ref().unwrap_or(new), warnings).boxed().await?;
     // A request that would only change the times of managers changes nothing.
     if let Some(old) = old.filter(|old| server_fields::differ_only_in(old, new, &["managedFields"]))

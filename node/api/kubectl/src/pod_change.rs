@@ -1,5 +1,5 @@
-//! Changes of a running pod that become an amendment of its task: the metadata of a workload's pod, and the
-//! conditions and ephemeral containers of any pod. No such change restarts a container.
+//! Changes of a running pod that become an amendment of its task: the metadata and images of a workload's pod,
+//! and the conditions and ephemeral containers of any pod. Only a new image restarts a container.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ use crate::reply::{self, Error, Reply};
 use crate::resource::Target;
 use crate::show::{self, Pod};
 use crate::snapshot::Snapshot;
-use crate::structural::items;
+use crate::stored::items;
 use crate::{amend, write};
 
 type Texts = BTreeMap<String, String>;
@@ -136,12 +136,8 @@ impl Change<'_> {
                 self.add_guests(&mut amendment)?;
                 notes["spec"] = json!({"ephemeralContainers": new["spec"]["ephemeralContainers"]});
             }
-            _ if self.differs("/spec") || self.differs("/metadata/ownerReferences") => {
-                return Err(
-                    self.in_template("belongs to a workload, so only its metadata can change")
-                );
-            }
             _ => {
+                self.set_images(&mut amendment, &mut notes)?;
                 self.set_metadata(&mut amendment)?;
                 let metadata = &new["metadata"];
                 if amendment != before || self.differs("/metadata/finalizers") {
@@ -168,6 +164,24 @@ impl Change<'_> {
             return Err(self.target.error(StatusCode::FORBIDDEN, &why));
         }
         Ok((amendment != before).then_some(amendment))
+    }
+
+    fn set_images(&self, amendment: &mut Amendment, notes: &mut Value) -> Result<(), Error> {
+        let mut both = [self.old, self.new].map(|it| json!({"spec": it["spec"]}));
+        let [old, new] = both.each_mut().map(swarm_kube::take_images);
+        if !is_equivalent(&both[0], &both[1]) || self.differs("/metadata/ownerReferences") {
+            return Err(self
+                .in_template("belongs to a workload, so only its metadata and images can change"));
+        }
+        for (name, image) in new.into_iter().filter(|(name, image)| old.get(name) != Some(image)) {
+            if self.pod.task.task.template.pod().is_none() || self.pod.record.is_native() {
+                return Err(self.in_template("cannot get another image in place"));
+            }
+            // The amendment's image gets a digest.
+            notes["images"][&name] = image.as_str().into();
+            amendment.images.insert(name, image);
+        }
+        Ok(())
     }
 
     fn set_metadata(&self, amendment: &mut Amendment) -> Result<(), Error> {

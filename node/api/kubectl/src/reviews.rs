@@ -12,7 +12,7 @@ use crate::body_fields::Sent;
 use crate::call::Call;
 use crate::reply::{self, Error, Reply};
 use crate::resource::Resource;
-use crate::structural::{items, text};
+use crate::stored::{items, text};
 
 pub(crate) const AUTHENTICATION: &str = "authentication.k8s.io/v1";
 pub(crate) const AUTHORIZATION: &str = "authorization.k8s.io/v1";
@@ -61,7 +61,9 @@ pub(crate) fn user_info(rights: &Rights) -> Value {
 /// The rights of a user with these groups.
 fn rights_of(call: &Call, user: &str, groups: &[String]) -> Rights {
     let (name, subjects) = subjects(call, user, groups);
-    Rights::of_subjects(&call.node.0.backend().access(), name, subjects.into_iter())
+    let (access, own) = (call.node.0.backend().access(), call.node.0.backend().rights());
+    Rights::of_subjects(&access, name, subjects.into_iter())
+        .with_shared_grants(&access, own, groups)
 }
 
 /// The native name of a user, and the subjects whose grants the user has.
@@ -74,6 +76,8 @@ fn subjects(call: &Call, user: &str, groups: &[String]) -> (String, Vec<Grantee>
     let account =
         name.parse().ok().and_then(|it| Some(Grantee::Account(access.account_named(&it)?.id)));
     let groups = groups.iter().take(GROUPS_MAX).filter_map(|it| Grantee::group(it));
+    // The cluster decides who belongs to its own groups.
+    let groups = groups.filter(|it| matches!(it, Grantee::Group(_)));
     (name, account.into_iter().chain(groups).collect())
 }
 

@@ -1,11 +1,11 @@
 //! The fields that a request cannot set: identity, generation, the mark of deletion, and the parts that belong to
 //! another subresource. Pure.
 
-use serde_json::Value;
+use serde_json::{Map, Value};
 use swarm_kube::WORKLOADS;
 
 use crate::resource::Target;
-use crate::stored::{IDENTITY, copy_meta, items, set, set_meta};
+use crate::stored::{IDENTITY, copy_meta, entries, items, set, set_meta};
 
 /// The built-in kinds with a generation, besides the workloads.
 const WITH_GENERATION: &str = "CustomResourceDefinition EndpointSlice Ingress IngressClass NetworkPolicy \
@@ -52,7 +52,17 @@ pub(crate) fn copy_status(target: &Target, new: &mut Value, given: &Value) {
         _ if target.resource.custom().is_some() => {}
         // Labels of these kinds have effects.
         "Deployment" | "Namespace" | "Node" | "Pod" => copy_meta(new, given, &["annotations"]),
-        _ => copy_meta(new, given, &["annotations", "labels"]),
+        _ => {
+            // These labels decide what `--prune` and `stack rm` remove, or become settings of native objects.
+            let has_effect = |key: &str| {
+                ["swarm.", "com.docker.", "kubernetes.io/"].iter().any(|it| key.starts_with(it))
+            };
+            let kept = entries(&new["metadata"]["labels"]).filter(|it| has_effect(it.0));
+            let free = entries(&given["metadata"]["labels"]).filter(|it| !has_effect(it.0));
+            let all: Map<_, _> = kept.chain(free).map(|it| (it.0.clone(), it.1.clone())).collect();
+            set_meta(new, "labels", Some(all).filter(|it| !it.is_empty()).into());
+            copy_meta(new, given, &["annotations"]);
+        }
     }
 }
 

@@ -4,7 +4,8 @@ use serde_json::Value;
 use swarm_kube::schema::{self, Member};
 
 use crate::resource::Resource;
-use crate::structural::{EMBEDDED, LIST_KEYS, LIST_TYPE, MAP_TYPE, Schema, items, text};
+use crate::stored::{items, text};
+use crate::structural::{EMBEDDED, LIST_KEYS, LIST_TYPE, MAP_TYPE, Schema};
 
 /// The type of a value.
 #[derive(Debug, Clone, Copy)]

@@ -58,7 +58,11 @@ pub(crate) enum Source {
 impl Source {
     pub(crate) fn of_service(view: &View, service: &Service) -> Self {
         match service.spec.owner.resource.as_deref() {
-            Some(key) if service.removing || view.resources.get(key).is_some() => {
+            Some(key)
+                if service.removing
+                    || service.spec.is_orphaned
+                    || view.resources.get(key).is_some() =>
+            {
                 Self::Resource(key.clone())
             }
             Some(_) | None => Self::Native(service.spec.namespace.to_string(), service.id),
@@ -160,6 +164,11 @@ pub(crate) fn of_name(view: &View, key: &ResourceKey) -> BTreeSet<Source> {
         let removing = view.services_with(Feature::Removing);
         let removing =
             removing.filter(|it| it.spec.owner.resource.as_ref().is_some_and(|it| fits(&it.name)));
+        // Orphaned pods have only their service.
+        for parent in parents(kind) {
+            let key = ResourceKey::new(parent, namespace, stem);
+            all.extend(view.services_owned_by(Some(&key)).map(|it| Source::of_service(view, it)));
+        }
         let services = named.filter_map(|it| view.services.get(it.1)).chain(removing);
         all.extend(services.map(|it| Source::of_service(view, it)));
     }
@@ -168,7 +177,7 @@ pub(crate) fn of_name(view: &View, key: &ResourceKey) -> BTreeSet<Source> {
 }
 
 /// The entries that differ. A changed entry comes with its new value.
-fn differences<'a, K: Ord, V: PartialEq>(
+pub(crate) fn differences<'a, K: Ord, V: PartialEq>(
     old: &'a OrdMap<K, V>,
     new: &'a OrdMap<K, V>,
 ) -> impl Iterator<Item = (&'a K, &'a V)> {

@@ -61,8 +61,10 @@ pub(crate) fn spec(key: &ResourceKey, old: Option<&Resource>, body: &Value) -> R
         spec.set = (!set.is_empty()).then(|| set.to_owned());
         all.extend(spec.set.as_deref().map(links::member_of));
     }
+    spec.links = all.into_iter().collect();
+    old.inspect(|old| swarm_kube::dormant::pass_on(&old.spec, body, &mut spec));
     let body = serde_json::to_string(body).unwrap_or_default().into();
-    ResourceSpec { key: key.clone(), body, links: all.into_iter().collect(), ..spec }
+    ResourceSpec { key: key.clone(), body, ..spec }
 }
 
 /// Refuses a record that grows beyond the limit of an object.
@@ -112,7 +114,11 @@ pub(crate) async fn edit(
     is_dry: bool,
 ) -> Result<Revision, Error> {
     let queries = edits.iter().flat_map(|edit| match edit {
-        Edit::PutResource { spec, .. } => premises(view, &spec.key),
+        Edit::PutResource { spec, .. } => {
+            let mut all = premises(view, &spec.key);
+            all.extend(spec.owner.clone().map(Query::Resource));
+            all
+        }
         Edit::RemoveResource { key } => premises(view, key),
         _ => Vec::new(),
     });

@@ -5,6 +5,7 @@ use std::sync::OnceLock;
 use serde_json::Value;
 
 use crate::pattern::Pattern;
+use crate::stored::{entries, items, text};
 
 pub(crate) const PRESERVES: &str = "x-kubernetes-preserve-unknown-fields";
 pub(crate) const EMBEDDED: &str = "x-kubernetes-embedded-resource";
@@ -108,19 +109,4 @@ impl Schema {
             _ => None,
         }
     }
-}
-
-/// The items of a list; empty for any other value.
-pub(crate) fn items(list: &Value) -> &[Value] {
-    list.as_array().map_or(&[], Vec::as_slice)
-}
-
-/// The fields of an object; none for any other value.
-pub(crate) fn entries(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
-    object.as_object().into_iter().flatten()
-}
-
-/// A text; empty for any other value.
-pub(crate) fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
 }

@@ -23,9 +23,18 @@ const TARGET: &str = "targetCPUUtilizationPercentage";
 /// The target CPU utilization of an autoscaler without metrics, as in Kubernetes.
 const DEFAULT_PERCENT: u64 = 80;
 
-/// The target CPU utilization of an autoscaler in either version.
-pub(crate) fn cpu_percent(autoscaler: &Value) -> u64 {
-    convert(autoscaler.clone(), FIRST)["spec"][TARGET].as_u64().unwrap_or(DEFAULT_PERCENT)
+/// The targets of an autoscaler of any version, for its row in a table.
+pub(crate) fn targets(autoscaler: &Value) -> String {
+    let all = crate::stored::items(&autoscaler["spec"]["metrics"]).iter().filter_map(|it| {
+        let (name, target) = (it["resource"]["name"].as_str()?, &it["resource"]["target"]);
+        Some(match target["averageUtilization"].as_u64() {
+            Some(percent) => format!("{name}: {percent}%"),
+            None => format!("{name}: {}", target["averageValue"].to_string().trim_matches('"')),
+        })
+    });
+    all.reduce(|one, next| format!("{one}, {next}")).unwrap_or_else(|| {
+        format!("cpu: {}%", autoscaler["spec"][TARGET].as_u64().unwrap_or(DEFAULT_PERCENT))
+    })
 }
 
 /// Converts objects of any kind to the version of `wanted`.

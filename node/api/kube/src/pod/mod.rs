@@ -20,7 +20,9 @@ mod volumes;
 pub(crate) use draft::Pod;
 pub(crate) use env::starts_with_variable;
 pub(crate) use network::{named_port, protocol};
+pub(crate) use placement::required_by;
 pub(crate) use priority::priority;
+pub(crate) use storage::share;
 
 use swarm_model::companion::{COMPANIONS_MAX, CompanionSpec};
 use swarm_model::container::ContainerSpec;

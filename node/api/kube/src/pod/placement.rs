@@ -16,6 +16,20 @@ const ROLE: &str = "node.role";
 const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 
+/// The constraints for a node selector.
+pub(crate) fn required_by(view: &View, selector: &Cursor<'_>) -> Vec<String> {
+    let terms = selector.get("nodeSelectorTerms").items();
+    let terms: Vec<_> = terms.iter().map(|it| term(view, it)).filter(|it| !it.is_empty()).collect();
+    if terms.is_empty() && !selector.is_empty() {
+        selector.refuse("needs a term with an expression");
+    }
+    match &terms[..] {
+        [] => Vec::new(),
+        [only] => only.iter().map(|it| formula(&[vec![it.clone()]])).collect(),
+        _ => vec![formula(&terms)],
+    }
+}
+
 impl Pod<'_> {
     pub(super) fn placement(&self) -> Placement {
         let (spec, view) = (&self.spec, self.world.view);
@@ -33,16 +47,8 @@ impl Pod<'_> {
         }
         let affinity = spec.get("affinity.nodeAffinity");
         for selector in self.volume_affinities.iter().chain([&affinity.get(REQUIRED)]) {
-            let terms = selector.get("nodeSelectorTerms").items();
-            let terms: Vec<_> =
-                terms.iter().map(|it| term(view, it)).filter(|it| !it.is_empty()).collect();
-            match &terms[..] {
-                [] if !selector.is_empty() => selector.refuse("needs a term with an expression"),
-                [] => {}
-                [only] => required
-                    .extend(only.iter().map(|it| (formula(&[vec![it.clone()]]), selector.clone()))),
-                _ => required.push((formula(&terms), selector.clone())),
-            }
+            required
+                .extend(required_by(view, selector).into_iter().map(|it| (it, selector.clone())));
         }
         for at in affinity.get(PREFERRED).items() {
             let rules = Some(term(view, &at.get("preference")))

@@ -20,28 +20,26 @@ impl<'a> Pod<'a> {
         template: &Cursor<'a>,
         how: MountOptions<'a>,
     ) -> Option<MountSource> {
-        let (name, first) = (template.get("metadata.name"), claim_template::first_claim(template));
-        if claim_template::may_adopt(self.world, &self.root, template)
-            && let Some(claim) = self.world.get(&first)
-        {
-            return self.declared_claim(&claim, &name, how);
+        match self.adopted(template) {
+            Some(claim) => self.declared_claim(&claim, &template.get("metadata.name"), how),
+            None => Some(self.template_volume(template, how)),
         }
-        if binding::is_static(self.world, template) {
-            let advice =
-                format!("a single pod binds one if you declare the claim {} first", first.name);
-            template
-                .get("spec.storageClassName")
-                .warn(format!("binds no PersistentVolume: {advice}"));
-        }
-        Some(self.template_volume(template, how))
     }
 
-    /// Whether the only pod of a StatefulSet mounts a declared claim in place of its own.
-    pub(super) fn adopts_claim(&self) -> bool {
-        self.root.get("spec.volumeClaimTemplates").items().iter().any(|it| {
-            claim_template::may_adopt(self.world, &self.root, it)
-                && self.world.get(&claim_template::first_claim(it)).is_some()
+    /// The declared claim whose native volume the only pod of a StatefulSet mounts in place of its own.
+    fn adopted(&self, template: &Cursor<'a>) -> Option<Cursor<'a>> {
+        self.world.get(&claim_template::first_claim(template)).filter(|it| {
+            claim_template::may_adopt(self.world, &self.root, template)
+                && claim::is_provisioned(self.world, it)
         })
+    }
+
+    pub(super) fn adopts_claim(&self) -> bool {
+        self.root
+            .get("spec.volumeClaimTemplates")
+            .items()
+            .iter()
+            .any(|it| self.adopted(it).is_some())
     }
 
     /// The volume of a StatefulSet's claim template. Each pod has a directory in this volume. The labels of the
@@ -130,27 +128,17 @@ impl<'a> Pod<'a> {
     pub(super) fn nfs(
         &self,
         source: &Cursor<'_>,
-        mut options: Vec<&str>,
+        options: Vec<&str>,
         mut how: MountOptions<'a>,
     ) -> MountSource {
-        let (server, path) = (source.get("server").str(), source.get("path").str());
-        if !path.starts_with('/') {
-            source.get("path").refuse("must be an absolute path");
-        }
-        if !options.iter().any(|it| it.contains("vers=")) {
-            options.push("vers=auto");
-        }
-        let is_ipv6 = server.parse::<std::net::Ipv6Addr>().is_ok();
-        let device =
-            if is_ipv6 { format!("[{server}]:{path}") } else { format!("{server}:{path}") };
-        let options = options.join(",");
+        let share = share(source, options);
         let key = Key {
-            name: format!("nfs-{:016x}", hash(&format!("{device} {options}"))),
+            name: format!("nfs-{:016x}", hash(&format!("{} {}", share.device, share.options))),
             ..self.root.key().clone()
         };
         how.read_only |= source.get("readOnly").is_true();
         MountSource::Volume(VolumeSource {
-            file_system: Some(FileSystem { kind: "nfs".to_owned(), device, options }),
+            file_system: Some(share),
             // This creates a missing subpath. Otherwise the permissions are the server's business.
             writable_by_all: !how.subpath.is_empty() && !how.read_only,
             ..volume(key.native(self.world.view).as_str(), how)
@@ -171,4 +159,19 @@ impl<'a> Pod<'a> {
         let selector = self.spec.get("nodeSelector").map();
         !self.spec.get("nodeName").is_empty() || selector.contains_key("kubernetes.io/hostname")
     }
+}
+
+/// The file system of an `nfs` source.
+pub(crate) fn share(source: &Cursor<'_>, mut options: Vec<&str>) -> FileSystem {
+    let (server, path) = (source.get("server").str(), source.get("path").str());
+    if !path.starts_with('/') {
+        source.get("path").refuse("must be an absolute path");
+    }
+    if !options.iter().any(|it| it.contains("vers=")) {
+        options.push("vers=auto");
+    }
+    let is_ipv6 = server.parse::<std::net::Ipv6Addr>().is_ok();
+    let device = if is_ipv6 { format!("[{server}]:{path}") } else { format!("{server}:{path}") };
+    let options = options.join(",");
+    FileSystem { kind: "nfs".to_owned(), device, options }
 }

@@ -46,11 +46,9 @@ fn item(at: &Cursor<'_>) -> Option<String> {
     if !exists && key.is_empty() {
         at.get("operator").refuse("must be Exists if the key is empty");
     }
-    let seconds = at.get("tolerationSeconds");
-    match (seconds.int(), DOWN.contains(&key)) {
-        (None, _) => {}
-        (Some(0), _) | (Some(_), true) => return None,
-        (Some(_), false) => seconds.warn("has no effect: the taint is tolerated indefinitely"),
+    // A controller evicts the pod when any other time is over.
+    if at.get("tolerationSeconds").int().is_some_and(|it| it == 0 || DOWN.contains(&key)) {
+        return None;
     }
     let key = if key.is_empty() { "*" } else { key };
     let equals = if exists { "" } else { "=" };

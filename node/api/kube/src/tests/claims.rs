@@ -241,3 +241,35 @@ fn a_stateful_set_with_a_declared_claim_gets_no_second_writer() {
     let scaler = object("HorizontalPodAutoscaler", "web", scaler).replace("v1", "autoscaling/v1");
     assert!(translate(&request(&scaler).expect("is read"), &state.view()).is_err());
 }
+
+#[test]
+fn claim_of_an_earlier_release_keeps_its_data_when_a_volume_is_reserved_for_it() {
+    let (mut state, key) =
+        (State::default(), crate::names::Key::new("PersistentVolumeClaim", "default", "files"));
+    apply(&mut state, &claim());
+    let mut record = state.resources.get(&key).expect("is stored").as_ref().clone();
+    record.spec.links.retain(|it| !it.starts_with("binds "));
+    state.resources.put(record.into());
+    let mut view = state.view();
+    let volume = view.objects_owned_by(&key).next().expect("has a volume").id;
+    view.volume_data.insert(volume, Default::default());
+    let reserved =
+        object("PersistentVolume", "a", "spec: {hostPath: {path: /a}, claimRef: {name: files}}");
+    state.store(&translate(&patient(&reserved), &view).expect("is accepted"));
+    assert_eq!(crate::binding::volume_of(&state.view(), &key), None);
+}
+
+#[test]
+fn policy_of_an_earlier_release_deletes_nothing_until_it_is_set_again() {
+    use crate::dormant::{WHEN_DELETED, ignores};
+    let policy = "persistentVolumeClaimRetentionPolicy: {whenDeleted: Delete}\n  selector";
+    let (with, without) = (stateful_set().replace("selector", policy), stateful_set());
+    let mut state = State::default();
+    assert!(ignores(&apply(&mut state, &with).resources[0], WHEN_DELETED));
+    let ignored = [&with, &with, &without, &with].map(|text| {
+        let mut request = patient(text);
+        request.objects[0].admitted = Some(crate::declared(&request.objects[0]));
+        ignores(&change(&mut state, &request).expect("is accepted").resources[0], WHEN_DELETED)
+    });
+    assert_eq!(ignored, [true, true, false, false]);
+}

@@ -245,7 +245,7 @@ fn tolerations_become_one_label() {
         ("{operator: Exists}", Some("*"), 0),
         ("{key: a, value: b, effect: NoSchedule}, {key: c}", Some("a=b:NoSchedule,c="), 0),
         ("{key: a, operator: Exists, effect: NoExecute, tolerationSeconds: 0}", None, 0),
-        ("{key: a, effect: NoExecute, tolerationSeconds: 300}", Some("a=:NoExecute"), 1),
+        ("{key: a, effect: NoExecute, tolerationSeconds: 300}", Some("a=:NoExecute"), 0),
     ] {
         let changes = apply(&mut State::default(), &pod(list));
         let written = swarm_model::labels::Labelled::all_labels(container(&changes.services[0]))

@@ -21,6 +21,7 @@ pub(crate) use self::review::{Operation, Review};
 use crate::call::Call;
 use crate::reply::Error;
 use crate::resource::Target;
+use crate::stored::{items, text};
 
 /// Lets the mutating webhooks change `object`, which is null for a deletion. Returns whether one has changed it.
 pub(crate) async fn mutate(
@@ -88,6 +89,22 @@ pub(crate) async fn validate(
         warnings.extend(answer?.unwrap_or_default().warnings);
     }
     Ok(())
+}
+
+/// The warning for a new policy about pods, in a cluster with users to whom it may be meant to apply.
+pub(crate) fn limit_of(review: &Review<'_>, new: &Value) -> Option<String> {
+    if review.target.resource.kind() != VALIDATING || review.old.is_some() {
+        return None;
+    }
+    let rules = items(&new["webhooks"]).iter().flat_map(|it| items(&it["rules"]));
+    let mut resources = rules.flat_map(|it| items(&it["resources"])).map(text);
+    let has_users =
+        review.node.0.backend().access().accounts().values().any(|it| it.name.namespace.is_none());
+    let warning = "webhooks see neither native services nor `swarm exec`: confine users with a tenant, or with \
+        `swarm namespace update --level`";
+    (has_users
+        && resources.any(|it| matches!(it.split('/').next(), Some("pods" | "deployments" | "*"))))
+    .then(|| warning.to_owned())
 }
 
 /// Reviews a request that stores no object: a session, or an eviction. Other requests pass.

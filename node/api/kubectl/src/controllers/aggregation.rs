@@ -14,7 +14,7 @@ use swarm_model::view::View;
 use crate::node::Node;
 use crate::reply::Error;
 use crate::resource::Target;
-use crate::structural::items;
+use crate::stored::items;
 use crate::{stored, write};
 
 const KIND: &str = "ClusterRole";

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use serde_json::Value;
-use swarm_kube::{Object, WORKLOADS, links};
+use swarm_kube::{Object, WORKLOADS, dormant, links};
 use swarm_model::feature::Feature;
 use swarm_model::node::Reachability;
 use swarm_model::resource::{Resource, ResourceKey, ResourceSpec};
@@ -17,9 +17,9 @@ use super::runner::Next;
 use crate::deletion::{self, Policy};
 use crate::finalizers::{self, FOREGROUND, ORPHAN};
 use crate::node::Node;
-use crate::resource::{Resource as Kind, Target};
-use crate::stored::{self, is_terminating, items, set_meta, text};
-use crate::{current, show, store};
+use crate::owners::{Owner, owner, target_of};
+use crate::stored::{self, is_terminating, items, set_meta};
+use crate::{orphans, store};
 
 /// How often an object looks for an owner that has no record, like a Node or the Pod of a workload.
 const DERIVED_POLL: Duration = Duration::from_secs(10);
@@ -27,18 +27,6 @@ const DERIVED_POLL: Duration = Duration::from_secs(10);
 const PODS_POLL: Duration = Duration::from_millis(300);
 /// The number of owners that a search for a cycle visits.
 const CYCLE_MAX: usize = 1000;
-
-/// What has become of an owner.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Owner {
-    /// It has a record, or the reference cannot be resolved.
-    Stored,
-    /// It exists without a record.
-    Unwatched,
-    /// It is deleted in the foreground.
-    Waiting,
-    Gone,
-}
 
 fn has_owners(record: &Resource) -> bool {
     record.spec.links.iter().any(|it| it.starts_with(links::OWNED_BY))
@@ -49,6 +37,7 @@ fn dependents(view: &View, owner: &Resource) -> Vec<Arc<Resource>> {
     view.resources
         .linked(&link)
         .filter(|it| home.is_empty() || it.spec.key.namespace == *home)
+        .filter(|it| !dormant::ignores(&it.spec, dormant::OWNERS))
         .cloned()
         .collect()
 }
@@ -66,20 +55,6 @@ pub(super) fn wakes(view: &View, changed: &Resource) -> Vec<ResourceKey> {
     keys
 }
 
-/// The path of an owner; `None` if its kind is unknown, or cannot own `dependent`.
-fn target_of(view: &View, dependent: &ResourceKey, reference: &Value) -> Option<Target> {
-    let resource = Kind::of_object(view, text(&reference["apiVersion"]), text(&reference["kind"]))?;
-    let namespace =
-        if resource.is_namespaced() { dependent.namespace.clone() } else { String::new() };
-    let fits = resource.is_namespaced() != namespace.is_empty() && resource.of_hub().is_none();
-    fits.then(|| Target {
-        resource,
-        namespace,
-        name: text(&reference["name"]).to_owned(),
-        part: String::new(),
-    })
-}
-
 fn marked_owners<'a>(view: &'a View, dependent: &Resource) -> Vec<&'a Arc<Resource>> {
     let body = stored::body(dependent);
     let owners = items(&body["metadata"]["ownerReferences"]).iter().filter_map(|reference| {
@@ -89,67 +64,14 @@ fn marked_owners<'a>(view: &'a View, dependent: &Resource) -> Vec<&'a Arc<Resour
     owners.collect()
 }
 
-fn owner(node: &Node, view: &View, dependent: &ResourceKey, reference: &Value) -> Owner {
-    let uid = text(&reference["uid"]);
-    // A UUID was copied from another cluster. Earlier releases ignored such an owner, so applying the same
-    // manifest again must not delete the object and its data.
-    if uid.split('-').map(str::len).eq([8, 4, 4, 4, 12]) {
-        return Owner::Stored;
-    }
-    let Some(target) = target_of(view, dependent, reference) else {
-        // A uid of this cluster with an unknown group: the owner has gone with its definition.
-        let group = text(&reference["apiVersion"]).split('/').next().unwrap_or_default();
-        let is_custom = group.contains('.') && !crate::definition::is_reserved(group);
-        let is_unknown =
-            Kind::of_object(view, text(&reference["apiVersion"]), text(&reference["kind"]))
-                .is_none();
-        let id = uid.parse().ok().filter(|_| is_custom && is_unknown);
-        // The reference may also have a wrong type, and its owner may exist.
-        let is_gone =
-            id.is_some_and(|id| !has_custom(view, dependent, text(&reference["name"]), id));
-        return if is_gone { Owner::Gone } else { Owner::Stored };
-    };
-    match view.resources.get(&target.key()) {
-        // A namespace has its name as its uid until it is declared.
-        Some(it)
-            if it.id.to_string() != uid
-                && (it.spec.key.kind != "Namespace" || uid != target.name) =>
-        {
-            Owner::Gone
-        }
-        Some(it)
-            if is_terminating(it) && finalizers::of(&stored::body(it)).contains(&FOREGROUND) =>
-        {
-            Owner::Waiting
-        }
-        Some(_) => Owner::Stored,
-        None if target.resource.custom().is_some() => Owner::Gone,
-        None => match show::find(&current::snapshot(&node.0.replica().applied(), &target), &target)
-        {
-            Some(found) if found["metadata"]["uid"] == uid => Owner::Unwatched,
-            Some(_) | None => Owner::Gone,
-        },
-    }
-}
-
-/// Whether an object of any custom kind has this name and id.
-fn has_custom(
-    view: &View,
-    dependent: &ResourceKey,
-    name: &str,
-    id: swarm_model::id::ObjectId,
-) -> bool {
-    let kinds = crate::definition::records(view, None).map(|it| &it.spec.key.name);
-    let mut keys = kinds
-        .flat_map(|kind| [&*dependent.namespace, ""].map(|it| ResourceKey::new(kind, it, name)));
-    keys.any(|key| view.resources.get(&key).is_some_and(|it| it.id == id))
-}
-
 pub(super) async fn reconcile(node: &Node, view: &View, key: &ResourceKey) -> Next {
     let Some(record) = view.resources.get(key) else { return Ok(None) };
     let mut body = stored::body(record);
     if is_terminating(record) {
         return finish(node, view, record, &body).boxed().await;
+    }
+    if dormant::ignores(&record.spec, dormant::OWNERS) {
+        return Ok(None);
     }
     let references = items(&body["metadata"]["ownerReferences"]);
     let owners: Vec<Owner> = references.iter().map(|it| owner(node, view, key, it)).collect();
@@ -184,7 +106,7 @@ async fn finish(node: &Node, view: &View, record: &Resource, body: &Value) -> Ne
             set_meta(&mut body, "ownerReferences", rest.into());
             store::amend(node, dependent, body).await?;
         }
-        if !all.is_empty() {
+        if orphans::mark(node, view, key).boxed().await? || !all.is_empty() {
             return Ok(Some(Duration::ZERO));
         }
         ORPHAN

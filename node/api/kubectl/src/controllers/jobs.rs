@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use swarm_kube::dormant;
 use swarm_model::amendment::Amend;
 use swarm_model::resource::{Resource, ResourceKey};
 use swarm_model::view::View;
@@ -30,6 +31,9 @@ pub(super) async fn reconcile(
     let (object, is_job) = (stored::object(resource), key.kind == "Job");
     let spec = object.pointer("/spec/jobTemplate/spec").unwrap_or(&object["spec"]);
     let Some(ttl) = spec[TTL].as_u64().map(Duration::from_secs) else { return Ok(None) };
+    if dormant::ignores(&resource.spec, dormant::TTL[usize::from(!is_job)]) {
+        return Ok(None);
+    }
     let runs = view.runs_of(service).rev().take(if is_job { 1 } else { usize::MAX });
     let ended: Vec<_> = runs
         .filter(|it| !it.is_dismissed)

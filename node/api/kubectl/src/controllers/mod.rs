@@ -2,6 +2,7 @@
 //! find in the state.
 
 mod aggregation;
+mod claims;
 mod definitions;
 mod endpoints;
 mod events;
@@ -9,6 +10,7 @@ mod garbage;
 mod jobs;
 mod namespaces;
 mod runner;
+mod tolerations;
 mod volumes;
 
 use futures::FutureExt as _;
@@ -19,6 +21,7 @@ const ALL: &[Controller] = &[
     Controller(aggregation::wakes, |node, view, key| {
         aggregation::reconcile(node, view, key).boxed()
     }),
+    Controller(claims::wakes, |node, view, key| claims::reconcile(node, view, key).boxed()),
     Controller(definitions::wakes, |node, view, key| {
         definitions::reconcile(node, view, key).boxed()
     }),
@@ -27,6 +30,9 @@ const ALL: &[Controller] = &[
     Controller(garbage::wakes, |node, view, key| garbage::reconcile(node, view, key).boxed()),
     Controller(jobs::wakes, |node, view, key| jobs::reconcile(node, view, key).boxed()),
     Controller(namespaces::wakes, |node, view, key| namespaces::reconcile(node, view, key).boxed()),
+    Controller(tolerations::wakes, |node, view, key| {
+        tolerations::reconcile(node, view, key).boxed()
+    }),
     Controller(volumes::wakes, |node, view, key| volumes::reconcile(node, view, key).boxed()),
 ];
 

@@ -9,7 +9,6 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use http::StatusCode;
-use imbl::ordmap::DiffItem;
 use swarm_kube::links;
 use swarm_model::resource::{Resource, ResourceKey};
 use swarm_model::view::View;
@@ -17,6 +16,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::node::Node;
 use crate::reply::Error;
+use crate::source::differences;
 
 /// Changes are collected for this long.
 const DEBOUNCE: Duration = Duration::from_millis(20);
@@ -140,27 +140,24 @@ async fn perform(node: &Node, controller: &Controller, job: Job) -> (Job, Option
     (job, pause.map(|it| it.min(PAUSE_MAX)))
 }
 
-/// The resources that have changed, the Jobs and Pods whose tasks or runs have, and the holders of a changed CA.
+/// The resources that have changed, the workloads whose tasks, runs or taints have, and the holders of a new CA.
 fn changed<'a>(old: &'a View, new: &'a View) -> Vec<&'a Arc<Resource>> {
-    let of_tasks = old.tasks.diff(&new.tasks).map(|change| match change {
-        DiffItem::Add(_, it) | DiffItem::Remove(_, it) | DiffItem::Update { new: (_, it), .. } => {
-            it.service
+    let owner = |id| new.services.get(&id)?.spec.owner.resource.as_deref();
+    let mut owners =
+        BTreeSet::from_iter(differences(&old.runs, &new.runs).filter_map(|it| owner(it.0.0)));
+    for (_, task) in differences(&old.tasks, &new.tasks) {
+        owners.extend(owner(task.service).filter(|it| {
+            matches!(&*it.kind, "CronJob" | "Job" | "Pod" | "StatefulSet")
+                || !super::tolerations::taints(new, task).is_empty()
+        }));
+    }
+    for (id, node) in differences(&old.nodes, &new.nodes) {
+        if old.nodes.get(id).is_some_and(|it| it.spec.taints != node.spec.taints) {
+            owners.extend(new.tasks_on(*id).filter_map(|it| owner(it.service)));
         }
-    });
-    let of_runs = old.runs.diff(&new.runs).map(|change| match change {
-        DiffItem::Add(it, _) | DiffItem::Remove(it, _) | DiffItem::Update { new: (it, _), .. } => {
-            it.0
-        }
-    });
-    let owners = of_tasks
-        .chain(of_runs)
-        .filter_map(|id| new.services.get(&id)?.spec.owner.resource.as_deref());
+    }
     let mut all = new.resources.changed_since(&old.resources);
-    all.extend(
-        owners
-            .filter(|it| matches!(&*it.kind, "CronJob" | "Job" | "Pod"))
-            .filter_map(|it| new.resources.get(it)),
-    );
+    all.extend(owners.into_iter().filter_map(|it| new.resources.get(it)));
     let authority = |view: &View| Some(view.cluster.as_ref()?.port_authority.as_ref()?.number);
     if authority(old) != authority(new) {
         all.extend(new.resources.linked(links::PROVIDED));

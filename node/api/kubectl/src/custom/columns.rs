@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::values::plain;
 use crate::age::age;
 use crate::definition::Version;
-use crate::structural::{entries, items, text};
+use crate::stored::{entries, items, text};
 
 /// The `columnDefinitions` of a table.
 pub(crate) fn columns(version: &Version) -> Value {

@@ -8,7 +8,8 @@ use super::values::{STEPS_MAX, Validation};
 use crate::definition::{has_condition, is_reserved};
 use crate::formats::{is_label, is_subdomain};
 use crate::invalid::Cause;
-use crate::structural::{Schema, items, text};
+use crate::stored::{items, text};
+use crate::structural::Schema;
 
 const APPROVAL: &str = "api-approved.kubernetes.io";
 const LABEL: &str = "a DNS-1035 label must consist of lower case alphanumeric characters or '-', start with an \

@@ -8,7 +8,8 @@ use super::path::Path;
 use super::values::correlated;
 use crate::cel::{Program, Scope};
 use crate::invalid::{CAUSES_MAX, Cause};
-use crate::structural::{RULES, Schema, entries, items, text};
+use crate::stored::{entries, items, text};
+use crate::structural::{RULES, Schema};
 
 /// The time for all rules of one object.
 const TIME_MAX: Duration = Duration::from_secs(5);

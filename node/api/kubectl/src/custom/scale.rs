@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use crate::definition::Version;
 use crate::invalid::Cause;
 use crate::reply::Error;
-use crate::structural::text;
+use crate::stored::text;
 
 const SPEC: &str = "specReplicasPath";
 const STATUS: &str = "statusReplicasPath";

@@ -9,7 +9,7 @@ use swarm_model::view::View;
 use swarm_node::clock::SystemClock;
 
 use crate::definition::{Definition, has_condition};
-use crate::structural::{items, text};
+use crate::stored::{items, text};
 
 /// The finalizer that keeps a definition until its objects are gone.
 pub(crate) const CLEANUP: &str = "customresourcecleanup.apiextensions.k8s.io";

@@ -9,9 +9,9 @@ use super::values::Validation;
 use crate::cel::{Program, Unusable};
 use crate::invalid::{CAUSES_MAX, Cause};
 use crate::pattern::Pattern;
+use crate::stored::{items, text};
 use crate::structural::{
     EMBEDDED, INT_OR_STRING, JUNCTORS, LIST_KEYS, LIST_TYPE, MAP_TYPE, PRESERVES, RULES, Schema,
-    items, text,
 };
 
 const TYPES: [&str; 6] = ["array", "boolean", "integer", "number", "object", "string"];

@@ -7,7 +7,8 @@ use serde_json::{Map, Value};
 
 use super::path::Path;
 use crate::invalid::{CAUSES_MAX, Cause};
-use crate::structural::{EMBEDDED, INT_OR_STRING, JUNCTORS, Schema, items, text};
+use crate::stored::{items, text};
+use crate::structural::{EMBEDDED, INT_OR_STRING, JUNCTORS, Schema};
 use crate::{field_types, formats};
 
 /// The work for one object. A step takes about 100 ns.

@@ -39,8 +39,15 @@ pub(super) fn drafts<'a>(snapshot: &'a Snapshot) -> Vec<Draft<'a>> {
             pod_status::host(snapshot, task),
             snapshot.down_node(task).is_some(),
         );
-        let inputs =
-            (task.id, task.meta.version, pod.earlier.len(), node, added, snapshot.is_ready(task));
+        let inputs = (
+            task.id,
+            task.meta.version,
+            pod.earlier.len(),
+            node,
+            added,
+            snapshot.is_ready(task),
+            pod.record.id,
+        );
         let (namespace, name) = (pod.record.namespace(), pod.name.clone());
         Draft::new(namespace, name, move || Some(pod.json(snapshot))).stamped(inputs)
     };
@@ -226,7 +233,9 @@ impl<'a> Pod<'a> {
             crate::patch::merge(&mut metadata[field], &json!(overrides), false);
         }
         super::cluster::omit_empty(&mut metadata, &[]);
-        metadata["ownerReferences"] = owner.references();
+        if snapshot.view.services.get(&task.service).is_none_or(|it| !it.spec.is_orphaned) {
+            metadata["ownerReferences"] = owner.references();
+        }
         let mut object = json!({
             "kind": "Pod", "apiVersion": "v1", "metadata": metadata, "spec": template["spec"],
         });
@@ -275,6 +284,17 @@ impl<'a> Pod<'a> {
         let (task, notes) = (&self.task.task, Self::notes(&self.task.task));
         for part in ["metadata", "spec"].into_iter().filter(|it| notes[it].is_object()) {
             crate::patch::merge(&mut object[part], &notes[part], false);
+        }
+        for list in ["/spec/containers", "/spec/initContainers"] {
+            for container in
+                object.pointer_mut(list).and_then(Value::as_array_mut).into_iter().flatten()
+            {
+                if let Some(image) =
+                    container["name"].as_str().and_then(|it| notes["images"].get(it))
+                {
+                    container["image"] = image.clone();
+                }
+            }
         }
         object["status"] = pod_status::status(snapshot, self, &object["spec"]);
         crate::stored::merge_status(object, &notes);

@@ -12,6 +12,7 @@ use super::cluster::{condition, explained};
 use super::pod::Pod;
 use super::task_states::{self, INITIALIZING, waiting};
 use crate::snapshot::Snapshot;
+use crate::stored::items;
 
 /// The address of the task's node.
 pub(super) fn host(snapshot: &Snapshot, task: &Task) -> Option<String> {
@@ -19,14 +20,12 @@ pub(super) fn host(snapshot: &Snapshot, task: &Task) -> Option<String> {
     Some(address.ip().to_string())
 }
 
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
-}
-
 /// The status of a pod that has no task.
 pub(super) fn pending(spec: &Value) -> Value {
-    let all =
-        items(&spec["containers"]).chain(items(&spec["initContainers"])).map(|it| &it["resources"]);
+    let all = items(&spec["containers"])
+        .iter()
+        .chain(items(&spec["initContainers"]))
+        .map(|it| &it["resources"]);
     let amounts: Vec<_> = all
         .flat_map(|it| ["cpu", "memory"].map(|name| (&it["requests"][name], &it["limits"][name])))
         .collect();
@@ -58,7 +57,8 @@ pub(super) fn status(snapshot: &Snapshot, pod: &Pod<'_>, spec: &Value) -> Value 
     }
     // With `restartPolicy: Never`, each attempt of a job is a separate pod.
     let earlier = if spec["restartPolicy"] == "Never" { &[][..] } else { &pod.earlier[..] };
-    let inits = items(&spec["initContainers"]).filter(|it| it["restartPolicy"] != "Always").count();
+    let inits =
+        items(&spec["initContainers"]).iter().filter(|it| it["restartPolicy"] != "Always").count();
     for (list, field) in [
         ("initContainers", "initContainerStatuses"),
         ("containers", "containerStatuses"),
@@ -75,14 +75,15 @@ pub(super) fn status(snapshot: &Snapshot, pod: &Pod<'_>, spec: &Value) -> Value 
                 ),
                 None => task_states::container(task, earlier, inits, name, is_init),
             };
-            (entry["name"], entry["image"]) = (name.into(), it["image"].clone());
+            (entry["name"], entry["image"]) =
+                (name.into(), former_image(task, name).unwrap_or_else(|| it["image"].clone()));
             if !is_init && snapshot.down_node(task).is_some() {
                 entry["ready"] = false.into();
             }
             entry
         };
-        if items(&spec[list]).next().is_some() {
-            result[field] = items(&spec[list]).map(entry).collect();
+        if !items(&spec[list]).is_empty() {
+            result[field] = items(&spec[list]).iter().map(entry).collect();
         }
     }
     let (phase, is_initialized) = match task.status.containers.is_empty() {
@@ -110,6 +111,17 @@ pub(super) fn status(snapshot: &Snapshot, pod: &Pod<'_>, spec: &Value) -> Value 
         }
     }
     result
+}
+
+/// The image of a container that has got a new one, and has not restarted yet.
+fn former_image(task: &Task, name: &str) -> Option<Value> {
+    let new = task.amendment.as_ref()?.images.get(name)?;
+    let (_, status) = task.status.container(name)?;
+    let is_former = status.new_image.as_ref() != Some(new)
+        && !matches!(status.state, ContainerPhase::Waiting(_));
+    let image =
+        status.new_image.clone().or_else(|| task.template.image_of(name)).filter(|_| is_former)?;
+    image.split('@').next().map(Value::from)
 }
 
 /// The phase of a pod that reports its containers, and whether it is initialized.
@@ -141,7 +153,7 @@ fn conditions(snapshot: &Snapshot, task: &Task, status: &Value, is_initialized: 
     let is_ready = snapshot.is_ready(task);
     let are_ready =
         task.is_active() && task.status.is_ready() && snapshot.down_node(task).is_none();
-    let unready = items(&status["containerStatuses"]).filter(|it| it["ready"] != true);
+    let unready = items(&status["containerStatuses"]).iter().filter(|it| it["ready"] != true);
     let unready: Vec<&str> = unready.filter_map(|it| it["name"].as_str()).collect();
     let (reason, message) = match status["phase"].as_str() {
         Some("Succeeded") => ("PodCompleted", String::new()),
@@ -223,14 +235,14 @@ pub(super) fn summary(status: &Value, spec: &Value) -> String {
             .or(state["terminated"]["reason"].as_str())
             .map(str::to_owned)
     };
-    let mains = || items(&status["containerStatuses"]);
+    let mains = || items(&status["containerStatuses"]).iter();
     if mains().any(|it| it["state"]["waiting"]["reason"] == INITIALIZING) {
-        for (at, init) in items(&status["initContainerStatuses"]).enumerate() {
+        for (at, init) in items(&status["initContainerStatuses"]).iter().enumerate() {
             let is_sidecar = spec["initContainers"][at]["restartPolicy"] == "Always";
             if init["state"]["terminated"]["exitCode"] != 0
                 && !(is_sidecar && init["started"] == true)
             {
-                let count = format!("{at}/{}", items(&spec["initContainers"]).count());
+                let count = format!("{at}/{}", items(&spec["initContainers"]).len());
                 return format!(
                     "Init:{}",
                     reason(init).filter(|it| it != INITIALIZING).unwrap_or(count)
@@ -239,6 +251,7 @@ pub(super) fn summary(status: &Value, spec: &Value) -> String {
         }
     }
     let sidecar = items(&status["initContainerStatuses"])
+        .iter()
         .find_map(|it| it["state"]["waiting"]["reason"].as_str());
     let worst = mains().filter_map(reason).min_by_key(|it| it == "Completed");
     match status["reason"].as_str().map(str::to_owned).or(worst) {
@@ -256,9 +269,12 @@ pub(super) fn summary(status: &Value, spec: &Value) -> String {
 /// The column `READY`, which counts sidecars too.
 pub(super) fn readiness(pod: &Value) -> String {
     let (spec, status) = (&pod["spec"], &pod["status"]);
-    let sidecars =
-        items(&spec["initContainers"]).enumerate().filter(|it| it.1["restartPolicy"] == "Always");
-    let mains = items(&spec["containers"]).enumerate().map(|it| &status["containerStatuses"][it.0]);
+    let sidecars = items(&spec["initContainers"])
+        .iter()
+        .enumerate()
+        .filter(|it| it.1["restartPolicy"] == "Always");
+    let mains =
+        items(&spec["containers"]).iter().enumerate().map(|it| &status["containerStatuses"][it.0]);
     let all: Vec<&Value> =
         mains.chain(sidecars.map(|it| &status["initContainerStatuses"][it.0])).collect();
     format!("{}/{}", all.iter().filter(|it| it["ready"] == true).count(), all.len())
@@ -267,6 +283,7 @@ pub(super) fn readiness(pod: &Value) -> String {
 /// The column `RESTARTS`. An init container counts until it has succeeded.
 pub(super) fn restarts(status: &Value) -> u64 {
     let inits = items(&status["initContainerStatuses"])
+        .iter()
         .filter(|it| it["state"]["terminated"]["exitCode"] != 0);
     inits
         .chain(items(&status["containerStatuses"]))

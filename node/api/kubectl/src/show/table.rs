@@ -275,7 +275,7 @@ fn plain_cell(column: &str, object: &Value) -> String {
         "Message" => field("/message"),
         "Version" => field("/status/nodeInfo/kubeletVersion"),
         "Reference" => reference(&object["spec"]["scaleTargetRef"]),
-        "Target" => format!("cpu: {}%", versions::cpu_percent(object)),
+        "Target" => versions::targets(object),
         "MinPods" => field("/spec/minReplicas"),
         "MaxPods" => field("/spec/maxReplicas"),
         "Replicas" => field("/status/currentReplicas"),
