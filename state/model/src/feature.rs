@@ -28,6 +28,8 @@ use crate::volume::VolumeSpec;
 pub enum Feature<'a> {
     /// A service, task or balancer publishes a port with this number.
     Port(u16),
+    /// A balancer uses this floating address.
+    Address(core::net::IpAddr),
     /// A service or task refers to this object.
     Uses(ObjectId),
     /// A service, history or task refers to this version of an object.
@@ -149,6 +151,7 @@ impl Features {
         replace(&mut self.objects, id.raw(), both, |Object { spec, .. }| {
             let ports = BalancerSpec::of(spec).into_iter().flat_map(BalancerSpec::published);
             let others = [
+                BalancerSpec::of(spec).and_then(|it| Some(Feature::Address(it.address?.into()))),
                 ConfigSpec::of(spec).and_then(|it| it.mirror_of.as_deref()).map(Feature::Registry),
                 SecretSpec::of(spec).and_then(|it| it.registry.as_deref()).map(Feature::Registry),
                 VolumeSpec::of(spec)

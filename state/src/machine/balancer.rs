@@ -25,6 +25,7 @@ impl Change<'_> {
             || Rejection::NotFound { kind: Kind::Network, reference: spec.network.clone() };
         let network = network.ok_or_else(missing)?;
         let ports: Vec<Port> = spec.published().collect();
+        self.check_floating(id, spec)?;
         self.check_ports_of_services(None, &ports)?;
         self.check_ports_of_balancers(Some(id), Kind::Balancer, &ports)?;
         if !self.view.addresses.contains_key(&(network, Holder::Balancer(id))) {

@@ -129,6 +129,7 @@ fn balancer(review: &mut Review<'_>, spec: &BalancerSpec) {
         network,
         ports,
         namespace,
+        address,
         // The names exist only in the network, and a selector never matches across the border of a tenant.
         name: _,
         hostname: _,
@@ -147,6 +148,12 @@ fn balancer(review: &mut Review<'_>, spec: &BalancerSpec) {
             "Network",
             format!("network {network} belongs to another namespace: use one of {namespace}"),
         );
+    }
+    if review.record.is_sandboxed()
+        && let Some(reason) =
+            address.and_then(|it| review.view.floating_refusal(&review.record.spec, it))
+    {
+        review.refuse("Address", reason);
     }
     for &BalancerPort {
         published_port,

@@ -1,5 +1,6 @@
 //! Balancers: names and virtual addresses for the containers that match a label selector, across services.
 
+use core::net::Ipv4Addr;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
@@ -11,7 +12,7 @@ use crate::labels::validate_labels;
 use crate::name::Name;
 use crate::namespace::Namespace;
 use crate::owner::Owner;
-use crate::port::{PORTS_MAX, Port, Protocol, PublishMode};
+use crate::port::{HostPort, PORTS_MAX, Port, Protocol, PublishMode};
 use crate::spec_error::SpecError;
 use crate::traffic::AddressRange;
 
@@ -64,6 +65,10 @@ pub struct BalancerSpec {
     /// Whether the virtual address routes only to the tasks on the client's node.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub local_only: bool,
+    /// A floating IPv4 address. There, each Port leads to its PublishedPort.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(value_type = Option<String>))]
+    pub address: Option<Ipv4Addr>,
     /// Who manages it.
     #[serde(skip)]
     pub owner: Owner,
@@ -92,7 +97,27 @@ pub struct BalancerPort {
     pub target_label: Option<String>,
 }
 
+impl BalancerPort {
+    /// The port at the balancer's own addresses.
+    pub fn front(&self) -> HostPort {
+        HostPort { number: self.port, protocol: self.protocol }
+    }
+}
+
 impl BalancerSpec {
+    /// The balancer or its owner, as messages name it.
+    pub fn title(&self) -> String {
+        match &self.owner.resource {
+            Some(key) => format!("{} {}/{}", key.kind, key.namespace, key.name),
+            None => format!("balancer {}", self.name),
+        }
+    }
+
+    /// The first of `ports` that the balancer has, too.
+    pub fn common_port(&self, mut ports: impl Iterator<Item = HostPort>) -> Option<HostPort> {
+        ports.find(|port| self.ports.iter().any(|it| it.front() == *port))
+    }
+
     /// The ports that are published on all nodes.
     pub fn published(&self) -> impl Iterator<Item = Port> {
         self.ports.iter().filter_map(|it| {
@@ -142,6 +167,9 @@ impl Named for BalancerSpec {
             return Err(SpecError::new("Clients", reason));
         }
         let refuse = |reason: String| Err(SpecError::new("Ports", reason));
+        if self.address.is_some() && self.published().count() < self.ports.len() {
+            return refuse("with an Address, each port needs a PublishedPort".to_owned());
+        }
         if self.ports.len() > PORTS_MAX {
             return refuse(format!("a balancer has at most {PORTS_MAX} ports"));
         }
