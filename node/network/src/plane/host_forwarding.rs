@@ -40,10 +40,8 @@ impl HostForwarding {
 
     /// Turns forwarding on or off.
     pub(super) fn set(&mut self, is_needed: bool) -> io::Result<()> {
-        match self.is_needed.replace(is_needed) {
-            Some(before) if before == is_needed && self.is_done => Ok(()),
-            _ => self.update(),
-        }
+        self.is_done &= self.is_needed.replace(is_needed) == Some(is_needed);
+        if self.is_done { Ok(()) } else { self.update() }
     }
 
     /// The nftables table that holds the guard rule.
@@ -60,7 +58,7 @@ impl HostForwarding {
     /// Adapts to new interfaces and changed settings.
     pub(super) fn update(&mut self) -> io::Result<()> {
         let Some(is_needed) = self.is_needed else { return Ok(()) };
-        self.is_done = false;
+        let was_done = std::mem::take(&mut self.is_done);
         let (mut own, mut links, mut changes) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
         for entry in fs::read_dir(format!("{SETTINGS}/conf"))? {
             let Ok(name) = entry?.file_name().into_string() else { continue };
@@ -96,7 +94,8 @@ impl HostForwarding {
                 done => done?,
             }
         }
-        if !is_needed {
+        // Each removal is an event that causes the next update.
+        if !is_needed && !was_done {
             self.table.remove()?;
         }
         self.is_done = true;
