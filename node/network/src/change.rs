@@ -84,6 +84,9 @@ impl Change {
             groups,
             guarded_ports,
             node_access,
+            floating,
+            floating_ports,
+            metered,
         } = new;
         let on_host =
             |it: &PublishedPort| (it.protocol, it.published, it.is_reserved, it.addresses.clone());
@@ -92,6 +95,8 @@ impl Change {
             && (tenants, sandbox) == (&old.tenants, &old.sandbox)
             && (has_guards, guarded_ports, node_access)
                 == (&old.has_guards, &old.guarded_ports, &old.node_access)
+            && (floating, floating_ports, metered)
+                == (&old.floating, &old.floating_ports, &old.metered)
             && networks.keys().eq(old.networks.keys())
             && ports.iter().map(on_host).eq(old.ports.iter().map(on_host));
         let of_network = |(old, (id, new)): (&Network, (&ObjectId, &Network))| {

@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Read as _, Write as _};
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -20,6 +20,7 @@ use swarm_model::id::{NodeId, ObjectId, TaskId};
 use swarm_model::port::Protocol;
 use swarm_model::subnet::Subnet;
 
+use crate::floating::Standing;
 use crate::frames::{Start, Ticket};
 use crate::time::pause_before_connect;
 use crate::topology::Topology;
@@ -65,6 +66,8 @@ pub enum Request {
     Accept(NodeId, Hello),
     /// Keeps this connection open until the process ends. See [`Client::watch`].
     Watch,
+    /// Hands the floating addresses over to other nodes.
+    Resign,
     /// Exits the process. The network stays in place, so that another data plane can take over.
     End,
     /// Removes the network and exits the process.
@@ -94,7 +97,10 @@ pub enum Response {
 }
 
 /// The revision of the messages that describe a topology. It tells apart builds with the same version.
-pub const PROTOCOL: u32 = 4;
+pub const PROTOCOL: u32 = 5;
+
+/// Keys are replaced after this time.
+pub const KEY_LIFETIME: Duration = Duration::from_secs(3600);
 
 /// The state of a data plane.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -118,6 +124,8 @@ pub struct Status {
     pub networks: BTreeMap<String, Subnet>,
     /// Whether the rules that isolate containers are missing. The data plane connects no task without them.
     pub lacks_rules: bool,
+    /// The state of each floating address.
+    pub floating: BTreeMap<IpAddr, Standing>,
 }
 
 /// A published port that another program of the host uses.
@@ -143,6 +151,10 @@ pub struct PeerStatus {
     pub is_silent: bool,
     /// Whether frames to the node go through the mesh, because the direct path does not answer.
     pub is_relayed: bool,
+    /// Whether the path has a metered link. Keys are then agreed on only when packets need them.
+    pub is_metered: bool,
+    /// Whether packets on a metered path need a new key.
+    pub wants_key: bool,
     /// The round trip in microseconds; `None` before the first answer, and if a measurement got no answer.
     pub round_trip_us: Option<u64>,
     /// The share of frames to the node that are lost, in thousandths.
@@ -219,7 +231,8 @@ impl Client {
     }
 
     /// Opens a connection for notifications. The data plane sends one byte at once, and another byte whenever
-    /// [`Status::taken_ports`] changes. The connection closes when the data plane exits.
+    /// [`Status::taken_ports`] changes or a peer [wants a key](PeerStatus::wants_key). The connection closes when
+    /// the data plane exits.
     ///
     /// # Errors
     /// See [`Error`].

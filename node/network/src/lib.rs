@@ -9,6 +9,7 @@ mod change;
 pub mod control;
 mod device;
 mod dns;
+pub mod floating;
 mod frames;
 pub mod fuzz;
 pub mod guard;

@@ -12,6 +12,7 @@ use swarm_model::port::Protocol;
 use swarm_model::subnet::Subnet;
 
 use crate::dns::DNS_SERVER;
+use crate::floating::{Floating, FloatingPort};
 use crate::guard::{Guard, Membership};
 use crate::ipv6::{Ipv6, Prefix};
 
@@ -52,6 +53,12 @@ pub struct Topology {
     pub guarded_ports: BTreeSet<(Protocol, u16, Guard)>,
     /// The network that the programs of nodes reach, if there is one.
     pub node_access: Option<NodeAccess>,
+    /// The floating addresses; `None` if there are none.
+    pub floating: Option<Floating>,
+    /// The ports of single floating addresses. They take precedence over the published ports.
+    pub floating_ports: BTreeSet<FloatingPort>,
+    /// The peers whose path has a metered link at either end.
+    pub metered: BTreeSet<NodeId>,
 }
 
 /// Lets the programs of this node reach the containers, virtual addresses and names of one network.

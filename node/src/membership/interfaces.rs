@@ -132,6 +132,8 @@ fn read_part(
                 let code = u32_at(message, HEADER).unwrap_or_default().cast_signed();
                 return Err(io::Error::from_raw_os_error(-code));
             }
+            // A floating address can move at any time, so it never counts as an address of this machine.
+            RTM_NEWADDR if swarm_network::floating::is_floating_address(&message[HEADER..]) => {}
             RTM_NEWADDR => addresses.extend(read_address(&message[HEADER..], &name)),
             _ => {}
         }

@@ -57,6 +57,13 @@ pub(super) fn add(
         publish(topology, spec, &members, &|it| {
             limit.is_none_or(|all| all.contains(it.endpoint.address))
         });
+        // An administrator may have withdrawn the address from the tenant.
+        if let Some(floating) = spec.address.filter(|it| view.allows_floating(&spec.namespace, *it))
+        {
+            topology.floating_ports.extend(spec.ports.iter().filter_map(|it| {
+                Some((it.protocol, SocketAddrV4::new(floating, it.port), it.published_port?))
+            }));
+        }
         if let Some(network) = topology.networks.get_mut(&network) {
             let keys = (0..).map(|number| ServiceKey::Balancer(id, number));
             // Containers reach the outside only over IPv4.

@@ -15,15 +15,13 @@ use swarm_model::id::NodeId;
 use swarm_net::frame;
 use swarm_net::rpc::{Method, Refusal, RefusalCode};
 use swarm_net::transport::Peer;
-use swarm_network::control::{Hello, Request, Response};
+use swarm_network::control::{Hello, KEY_LIFETIME, Request, Response};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::{ask, status};
 use crate::core::Core;
 
-/// Keys are replaced after this time.
-const LIFETIME: Duration = Duration::from_secs(3600);
 /// The initial pause after a failure. The pause doubles up to a maximum, because calls to a node that never runs
 /// containers keep failing.
 const RETRY: Duration = Duration::from_millis(250);
@@ -34,7 +32,7 @@ const DEADLINE: Duration = Duration::from_secs(3);
 const CALLS: usize = 16;
 
 /// Agrees on keys with all reachable nodes, and replaces old keys. The value in `told` changes whenever this
-/// node's data plane has received a new state.
+/// node's data plane has received a new state, or wants a key.
 pub(super) async fn run(core: &Core, mut told: watch::Receiver<u64>) {
     let mut members = core.gossip.members();
     let mut retry = RETRY;
@@ -74,8 +72,11 @@ async fn renew(
     agreed: &mut BTreeSet<NodeId>,
 ) -> Option<Duration> {
     let peers = status(core).await.unwrap_or_default().peers;
-    let left = |age: Option<u64>| LIFETIME.checked_sub(Duration::from_secs(age?));
-    let of_peer = peers.into_iter().map(|(node, peer)| (node, left(peer.key_age_s)));
+    let left = |age: Option<u64>| KEY_LIFETIME.checked_sub(Duration::from_secs(age?));
+    // A metered path gets a key only when the data plane asks for one.
+    let peers = peers.into_iter().filter(|(_, peer)| !peer.is_metered || peer.wants_key);
+    let of_peer =
+        peers.map(|(node, peer)| (node, left(peer.key_age_s).filter(|_| !peer.wants_key)));
     let (fresh, due): (Vec<_>, Vec<_>) = of_peer.partition(|(node, left)| {
         agreed.contains(node) && left.is_some_and(|left| !left.is_zero())
     });
@@ -91,7 +92,7 @@ async fn renew(
     let have_all = results.iter().all(Option::is_some);
     agreed.extend(results.into_iter().flatten());
     let next = fresh.into_iter().filter_map(|(_, left)| left).min();
-    have_all.then(|| next.unwrap_or(LIFETIME))
+    have_all.then(|| next.unwrap_or(KEY_LIFETIME))
 }
 
 async fn agree(core: &Core, node: NodeId) -> Result<(), String> {

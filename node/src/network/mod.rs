@@ -7,6 +7,7 @@
 mod balancers;
 mod blocked_ports;
 pub(crate) mod firewalls;
+mod floating;
 mod frames_port;
 pub(crate) mod guests;
 mod hostname;
@@ -124,7 +125,7 @@ pub(crate) async fn run(core: Arc<Core>, listen: SocketAddr, read: Reader) {
 
 fn has_networks(view: &Arc<View>) -> bool {
     // The builds of a sandboxed tenant need the data plane, too.
-    view.networks().next().is_some() || tenants::has_sandbox(view)
+    view.networks().next().is_some() || tenants::has_sandbox(view) || !view.floating().is_empty()
 }
 
 /// Keeps a data plane running while the cluster has networks. Increments the counter in `told` each time the data
@@ -183,6 +184,7 @@ async fn follow(core: &Core, listen: SocketAddr, read: Reader, told: watch::Send
                 news = connection.read_u8() => match news {
                     Ok(_) => if let Some(status) = status(core).await {
                         taken_ports::tell(core, &status.taken_ports, &mut reported);
+                        told.send_if_modified(|_| status.peers.values().any(|it| it.wants_key));
                     },
                     Err(_closed) => {
                         let why = std::fs::read_to_string(core.data_dir.join(DIR).join(FAILURE));
@@ -296,6 +298,12 @@ fn ask_last(data_dir: &Path, request: &Request) -> bool {
         std::thread::sleep(ASK_AGAIN.1);
     }
     false
+}
+
+/// Hands the floating addresses of a stopped node over to other nodes. Blocking.
+pub fn hand_over_addresses(data_dir: &Path) {
+    // The request fails if the node has no data plane.
+    client(data_dir).ask(&Request::Resign, PATIENCE).ok();
 }
 
 /// Ends the data plane of a stopped node, and leaves the networks in place. The data plane ignores SIGTERM, so a

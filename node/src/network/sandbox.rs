@@ -28,6 +28,11 @@ pub(super) struct Facts {
 }
 
 impl Sandbox {
+    /// All addresses of all nodes; empty while the cluster has had no sandboxed tenant.
+    pub(crate) fn node_addresses(&self) -> Vec<IpAddr> {
+        self.0.borrow().nodes.iter().copied().collect()
+    }
+
     /// Whether the daemon may connect to `address` for a sandboxed tenant.
     pub(crate) fn may_reach(&self, address: IpAddr) -> bool {
         let (address, facts) = (address.to_canonical(), self.0.borrow());

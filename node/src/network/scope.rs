@@ -61,6 +61,7 @@ impl Scope {
     pub(super) fn between(old: &View, new: &View, meanings: [&Meanings; 2]) -> Option<Self> {
         let cluster = |view: &View| view.cluster.as_ref().map(|it| it.id);
         if cluster(old) != cluster(new)
+            || old.floating() != new.floating()
             || old.namespaces.all().diff(new.namespaces.all()).next().is_some()
             || old.nodes.diff(&new.nodes).next().is_some()
         {

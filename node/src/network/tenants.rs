@@ -89,8 +89,14 @@ pub(super) fn add_sandbox(topology: &mut Topology, view: &View, facts: &Facts) {
         return;
     }
     let advertised = view.nodes.values().filter_map(|it| it.status.addr.parse::<SocketAddr>().ok());
-    let others =
-        ipv4(advertised.map(|it| it.ip()).chain(facts.nodes.iter().copied()).chain(METADATA));
+    let floating = view.floating().iter().flat_map(|it| it.addresses());
+    let others = ipv4(
+        advertised
+            .map(|it| it.ip())
+            .chain(floating)
+            .chain(facts.nodes.iter().copied())
+            .chain(METADATA),
+    );
     topology.sandbox = Some(Sandbox { own: ipv4(facts.own.iter().copied()), others });
     if facts.guests.is_empty() {
         return;

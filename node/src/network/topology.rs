@@ -22,7 +22,7 @@ use swarm_network::topology::{
 use super::frames_port::for_frames;
 use super::meanings::Meanings;
 use super::scope::Scope;
-use super::{balancers, hostname, ipv6, lans, policies, ports, tenants};
+use super::{balancers, floating, hostname, ipv6, lans, policies, ports, tenants};
 use crate::proxy::{is_proxied, is_rootless};
 use crate::standalone_options::StandaloneOptions;
 
@@ -34,11 +34,18 @@ pub(super) fn of(
     own: NodeId,
     heard: &BTreeSet<NodeId>,
 ) -> Topology {
-    let others = view.nodes.values().filter(|node| node.id != own && !is_rootless(node));
+    let others = || {
+        view.nodes
+            .values()
+            .filter(|node| node.id != own && !is_rootless(node) && !node.is_witness())
+    };
+    let metered = others().filter(|it| it.is_metered() || view.nodes.is_metered(own));
     let place = |addr: &str| addr.parse::<SocketAddr>().ok().map(for_frames);
-    let peers = others.filter_map(|it| Some((it.id, place(&it.status.addr)?))).collect();
+    let peers = others().filter_map(|it| Some((it.id, place(&it.status.addr)?))).collect();
     Topology {
         peers,
+        metered: metered.map(|it| it.id).collect(),
+        floating: floating::of(view, own),
         node_access: node_access(view, own),
         ..part(view, meanings, &Scope::all(view), own, heard)
     }

@@ -5,8 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use swarm_model::floating::FLOATING_MAX;
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_net::rpc::{Method, Refusal, RefusalCode};
+use swarm_net::transport::Path;
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::Instant;
 
@@ -62,7 +64,29 @@ async fn measure(core: &Arc<Core>, question: Question) -> Result<Checkup, String
             };
             found.findings.clone_from(&latest.insert(fresh).1);
         }
-        Question::Paths => found.paths = crate::network::paths(core).await?,
+        Question::Paths => {
+            found.paths = crate::network::paths(core).await?;
+            let detour = |node: &NodeId| match core.transport.path(*node)? {
+                Path::Direct(_) => None,
+                Path::Tcp => Some((*node, None)),
+                Path::Relay(relay) => Some((*node, Some(relay))),
+            };
+            found.detours = found.paths.keys().filter_map(detour).collect();
+        }
+        Question::Addresses => {
+            found.addresses = crate::network::status(core).await.unwrap_or_default().floating
+        }
+        Question::Probe(_) if !rustix::process::geteuid().is_root() => {}
+        Question::Probe(range) => {
+            static TURN: Semaphore = Semaphore::const_new(1);
+            let (turn, all) =
+                (TURN.acquire().await, Vec::from_iter(range.addresses().take(FLOATING_MAX)));
+            let probe = move || {
+                let _turn = turn;
+                swarm_network::floating::probe(&all)
+            };
+            found.addresses = core.work.run(probe).await.map_err(|error| error.to_string())?;
+        }
         Question::Volumes(ids) => found.volumes = sizes(core, ids).await,
     }
     Ok(found)

@@ -2,10 +2,13 @@
 //! fields.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 use swarm_model::id::{NodeId, ObjectId};
+use swarm_model::traffic::AddressRange;
 use swarm_network::control::PeerStatus;
+use swarm_network::floating::Standing;
 
 use crate::doctor::Finding;
 
@@ -18,6 +21,10 @@ pub enum Question {
     Paths,
     /// The sizes of these volumes.
     Volumes(Vec<ObjectId>),
+    /// The states of the floating addresses.
+    Addresses,
+    /// Whether the node could hold these addresses.
+    Probe(AddressRange),
 }
 
 /// The result. Only the field for the question has entries.
@@ -28,6 +35,10 @@ pub struct Checkup {
     pub findings: Vec<Finding>,
     /// The paths to the other nodes.
     pub paths: BTreeMap<NodeId, PeerStatus>,
+    /// The nodes that the mesh does not reach over UDP, each with its relay, or with `None` for TCP.
+    pub detours: BTreeMap<NodeId, Option<NodeId>>,
+    /// The states of floating addresses.
+    pub addresses: BTreeMap<IpAddr, Standing>,
     /// The bytes of each volume that has a directory on the node.
     pub volumes: Vec<(ObjectId, u64)>,
 }

@@ -2,7 +2,7 @@
 //! wake-up.
 
 use std::io;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
 use std::time::Duration;
 
 use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll};
@@ -10,7 +10,10 @@ use rustix::io::{Errno, read, write};
 use rustix::net::netlink::SocketAddrNetlink;
 use rustix::net::{AddressFamily, RecvFlags, SocketFlags, SocketType, bind, recv, socket_with};
 
+use super::host_addresses::{NEW_ADDRESS, is_floating_address};
+use super::netlink::messages;
 use super::watch::Watch;
+use crate::time::now;
 
 /// `RTNLGRP_LINK`, `RTNLGRP_IPV4_IFADDR`, `RTNLGRP_IPV4_ROUTE`, `RTNLGRP_IPV4_NETCONF` and `RTNLGRP_IPV6_NETCONF`
 /// as a bit mask. These netlink groups report changes of interfaces, and of their addresses, routes and settings.
@@ -33,10 +36,22 @@ impl LinkEvents {
         Ok(Self(socket))
     }
 
-    /// Discards the pending events, and the error that reports an overflow of the kernel's buffer.
-    fn forget(&self) {
-        let mut message = [0; 4096];
-        while !matches!(recv(&self.0, &mut message, RecvFlags::TRUNC), Err(Errno::AGAIN)) {}
+    /// Discards the pending events, and the error that reports an overflow of the kernel's buffer. Returns whether
+    /// anything has happened, apart from the renewals of floating addresses.
+    pub(crate) fn take(&self) -> bool {
+        let (mut buffer, mut has_news) = ([0; 4096], false);
+        loop {
+            has_news |= match recv(&self.0, &mut buffer[..], RecvFlags::empty()) {
+                Ok((length, _)) => !matches!(messages(&buffer[..length])[..],
+                    [one] if one.kind == NEW_ADDRESS && is_floating_address(one.body)),
+                Err(Errno::AGAIN) => return has_news,
+                Err(_) => true,
+            };
+        }
+    }
+
+    pub(crate) fn socket(&self) -> BorrowedFd<'_> {
+        self.0.as_fd()
     }
 }
 
@@ -54,7 +69,11 @@ impl Wake {
         write(&self.0, &1_u64.to_ne_bytes()).ok();
     }
 
-    fn forget(&self) {
+    pub(crate) fn socket(&self) -> BorrowedFd<'_> {
+        self.0.as_fd()
+    }
+
+    pub(crate) fn forget(&self) {
         read(&self.0, &mut [0; 8]).ok();
     }
 }
@@ -69,18 +88,20 @@ pub(crate) fn wait(
 ) -> bool {
     let sockets = links.iter().map(|links| &links.0).chain([tables.socket(), &wake.0]);
     let mut sockets: Vec<_> = sockets.map(|it| PollFd::new(it, PollFlags::IN)).collect();
-    let (mut timeout, mut is_changed) = (timeout, false);
-    for _ in 0..SERIES_MAX {
-        let timespec = timeout.and_then(|timeout| Timespec::try_from(timeout).ok());
-        // Treat an interrupted call as an event. That is harmless, because the caller checks the current state
-        // anyway.
+    let (mut end, mut is_changed, mut events) = (timeout.map(|it| now() + it), false, 0);
+    while events < SERIES_MAX {
+        let timespec =
+            end.and_then(|end| Timespec::try_from(end.saturating_duration_since(now())).ok());
         if poll(&mut sockets, timespec.as_ref()).is_ok_and(|count| count == 0) {
             break;
         }
-        links.iter().for_each(LinkEvents::forget);
+        let has_news = links.iter().filter(|it| it.take()).count() > 0;
+        if !has_news && sockets[links.len()..].iter().all(|it| it.revents().is_empty()) {
+            continue;
+        }
         wake.forget();
         is_changed |= tables.is_changed();
-        timeout = Some(DEBOUNCE);
+        (end, events) = (Some(now() + DEBOUNCE), events + 1);
     }
     is_changed
 }

@@ -3,12 +3,14 @@
 //! Nothing here knows the cluster. All requests go straight to the kernel, so no program has to be installed.
 
 mod conntrack;
+mod discovery;
 mod docker_forward;
 mod events;
 mod expression;
 mod family;
 mod firewall;
 mod fragments;
+mod host_addresses;
 mod ipv6;
 mod key;
 mod legacy_filter;
@@ -26,12 +28,15 @@ mod verdict;
 mod watch;
 
 pub(crate) use conntrack::{Connections, Flows};
+pub(crate) use discovery::Discovery;
 pub(crate) use docker_forward::{is_ufw_active, set_docker_rules};
 pub(crate) use events::{LinkEvents, Wake, wait};
 pub(crate) use expression::{Expression, Field, Header, Reply};
 pub(crate) use family::Family;
 pub(crate) use firewall::{Chain, Firewall, Hook, Map, Table, Value};
 pub(crate) use fragments::{allow_fragments, forbid_fragments};
+pub use host_addresses::is_floating_address;
+pub(crate) use host_addresses::{HostAddress, HostLink};
 pub(crate) use ipv6::{Ipv6Route, ipv6_interfaces, ipv6_setting, set_ipv6};
 pub(crate) use key::{KeyField, interface_name};
 pub(crate) use legacy_filter::LegacyFilter;

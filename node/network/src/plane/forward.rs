@@ -5,8 +5,8 @@
 
 use std::io::{self, IoSliceMut};
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::thread;
 use std::time::Instant;
 
@@ -20,6 +20,7 @@ use super::paths::Paths;
 use super::peer::Peer;
 use super::peers::{Destination, Peers};
 use super::wire::{Sockets, Wire};
+use crate::floating::{Inbox, is_adverts};
 use crate::frames::{Joined, Message, OFFLOAD_LENGTH, OVERHEAD, Opener, Oversized, cut, oversized};
 use crate::kernel::TUN_HEADER;
 use crate::relay::{Frames, Listener};
@@ -47,6 +48,8 @@ pub(super) struct Forwarder<W = Sockets> {
     peers: Arc<Peers>,
     paths: Arc<Paths>,
     lost: AtomicU64,
+    /// Takes the advertisements of floating addresses.
+    pub(super) adverts: OnceLock<Arc<Inbox>>,
 }
 
 impl Forwarder {
@@ -131,7 +134,7 @@ impl Forwarder {
 
 impl<W: Wire> Forwarder<W> {
     pub(super) fn new(wire: W, peers: Arc<Peers>, paths: Arc<Paths>) -> Self {
-        Self { wire, peers, paths, lost: AtomicU64::new(0) }
+        Self { wire, peers, paths, lost: AtomicU64::new(0), adverts: OnceLock::new() }
     }
 
     /// Number of packets without a known destination.
@@ -162,8 +165,9 @@ impl<W: Wire> Forwarder<W> {
         packet: &[u8],
         frames: &mut Vec<u8>,
     ) -> Option<()> {
-        let sealer = peer.sealer()?;
+        peer.note_use();
         self.paths.note_packet();
+        let sealer = peer.sealer()?;
         let (limit, is_certain) = peer.limit();
         let most = limit - OVERHEAD - OFFLOAD_LENGTH;
         let oversized = (packet.len() > most && is_certain).then(|| {
@@ -292,6 +296,10 @@ impl<W: Wire> Forwarder<W> {
                 if way == Way::Mesh {
                     // Relayed frames are a reason to check the direct path.
                     self.paths.note_packet();
+                }
+                if is_adverts(content) {
+                    self.adverts.get().into_iter().for_each(|it| it.put(peer.node, content));
+                    continue;
                 }
                 if let Some(message) = Message::decode(content) {
                     self.hear(peer, way, message, opener);

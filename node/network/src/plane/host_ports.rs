@@ -11,6 +11,7 @@ use swarm_file::system_text::process_name;
 use swarm_model::port::Protocol;
 
 use crate::control::TakenPort;
+use crate::floating::FloatingPort;
 use crate::kernel::{Connections, Family, Flows, Reservation, listeners, owner};
 use crate::topology::PublishedPort;
 
@@ -59,6 +60,8 @@ pub(super) struct HostPorts {
     connections: Connections,
     /// The bindings of the published UDP ports at the last call of [`HostPorts::redirect`].
     datagrams: Bindings,
+    /// The ports at the last call of [`HostPorts::redirect_floating`].
+    floating: BTreeSet<FloatingPort>,
     reserved: BTreeMap<(Protocol, SocketAddrV4), Reservation>,
     taken: Vec<TakenPort>,
 }
@@ -66,8 +69,14 @@ pub(super) struct HostPorts {
 impl HostPorts {
     /// Creates an instance for the network namespace of the calling thread.
     pub(super) fn here() -> io::Result<Self> {
-        let (datagrams, reserved, taken) = Default::default();
-        Ok(Self { connections: Connections::of(Family::Ipv4)?, datagrams, reserved, taken })
+        let (datagrams, floating, reserved, taken) = Default::default();
+        Ok(Self {
+            connections: Connections::of(Family::Ipv4)?,
+            datagrams,
+            floating,
+            reserved,
+            taken,
+        })
     }
 
     /// Reserves each of `ports` that asks for a reservation and is not in use. Releases the reservations that are
@@ -140,6 +149,25 @@ impl HostPorts {
             matches!(from, SocketAddr::V4(from) if is_stale([before, &now], from, behind, is_local))
         })?;
         self.datagrams = now;
+        Ok(())
+    }
+
+    /// Like [`Self::redirect`], for the ports of floating addresses.
+    pub(super) fn redirect_floating(
+        &mut self,
+        ports: &BTreeSet<FloatingPort>,
+        behind: Ipv4Addr,
+    ) -> io::Result<()> {
+        let changed = self.floating.symmetric_difference(ports).filter(|it| it.0 == Protocol::Udp);
+        let stale: Vec<SocketAddr> = changed
+            .flat_map(|&(_, at, to)| {
+                [SocketAddr::V4(at), (behind, at.port()).into(), (behind, to).into()]
+            })
+            .collect();
+        if !stale.is_empty() {
+            self.connections.forget(Flows::Datagrams, &|from| stale.contains(&from))?;
+        }
+        self.floating.clone_from(ports);
         Ok(())
     }
 

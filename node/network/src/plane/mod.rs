@@ -17,6 +17,7 @@ mod lans;
 mod leftovers;
 mod lock;
 mod mac;
+mod neighbours;
 mod network;
 mod path;
 mod paths;
@@ -65,6 +66,7 @@ use self::watcher::Watcher;
 use self::wire::Sockets;
 use crate::control::Client;
 use crate::dns::Server;
+use crate::floating::Keeper;
 use crate::kernel::ignore_termination_signals;
 use crate::relay::Listener;
 use crate::requirements::with_missing_features;
@@ -140,9 +142,25 @@ fn start_and_serve(dir: &Path, node: &str, listen: SocketAddr) -> io::Result<()>
         .map_err(about("watch the networks of this host"))?;
     let (checking, changing) = (forwarder.clone(), reconciler.clone());
     let change = move || changing.refresh();
-    paths.clone().start(peers.clone(), move |peer| checking.check(peer), change)?;
+    let daemon = watcher.clone();
+    let check = move |peer: &peer::Peer| {
+        let next = checking.check(peer);
+        if peer.begins_to_want_key() {
+            daemon.notify();
+        }
+        next
+    };
+    paths.clone().start(peers.clone(), check, change)?;
+    let floating = Keeper::new(Arc::new(neighbours::Parts {
+        forwarder: forwarder.clone(),
+        peers: peers.clone(),
+        paths: paths.clone(),
+        reconciler: reconciler.clone(),
+    }))?;
+    forwarder.adverts.get_or_init(|| floating.inbox.clone());
     let ends = AtomicBool::new(false);
-    Arc::new(Plane { reconciler, peers, forwarder, shared, paths, watcher, ends }).serve(&listener);
+    Arc::new(Plane { reconciler, peers, forwarder, shared, paths, watcher, floating, ends })
+        .serve(&listener);
     fs::remove_file(&socket).ok();
     Listener::remove(dir);
     Ok(())

@@ -274,7 +274,7 @@ impl ContainerNetwork {
         self.host_ports.set(&topology.ports, &topology.closed.own);
         let ports = topology.ports.iter().filter(|port| !self.host_ports.is_taken(port));
         self.host_ipv6.choose(topology, ports.clone());
-        let mut outside = rules::outside(ports, device, self.behind);
+        let mut outside = rules::outside(ports, &topology.floating_ports, device, self.behind);
         rules::close(&mut outside, &topology.closed, device);
         let source = Subnet::one(self.interfaces.sandbox_source.into());
         self.sandbox = topology.sandbox.as_ref().map(|_| source);
@@ -296,6 +296,8 @@ impl ContainerNetwork {
             "delete conntrack entries of published ports",
             self.host_ports.redirect(&topology.ports, self.behind),
         );
+        let redirected = self.host_ports.redirect_floating(&topology.floating_ports, self.behind);
+        note("delete conntrack entries of floating addresses", redirected);
         note("publish ports over IPv6", self.update_host_ipv6());
     }
 

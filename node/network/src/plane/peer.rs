@@ -6,18 +6,21 @@
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use swarm_model::id::NodeId;
 use swarm_model::units;
 
 use super::path::{self, Path, Probe, Traffic, Way};
-use crate::control::PeerStatus;
+use crate::control::{KEY_LIFETIME, PeerStatus};
 use crate::frames::{Sealer, Ticket};
 use crate::time::now;
 
 /// A frame counts as large if it is within this many bytes of the path's limit, or if it exceeds [`path::LEAST`].
 const NEARLY: usize = 64;
+
+/// The shortest time between two keys for a silent node on a metered path.
+const REKEY_PAUSE: Duration = Duration::from_secs(10);
 
 /// The keys for frames to a node.
 #[derive(Debug, Default)]
@@ -58,6 +61,11 @@ pub(super) struct Peer {
     /// The part of `received` that has come through the mesh.
     relayed: AtomicU64,
     pub(super) refused: AtomicU64,
+    is_metered: AtomicBool,
+    /// Whether a packet was addressed to the node since the last key was installed.
+    is_used: AtomicBool,
+    /// Whether the daemon was asked for a new key.
+    has_asked: AtomicBool,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -91,7 +99,43 @@ impl Peer {
             received: AtomicU64::new(0),
             relayed: AtomicU64::new(0),
             refused: AtomicU64::new(0),
+            is_metered: AtomicBool::new(false),
+            is_used: AtomicBool::new(false),
+            has_asked: AtomicBool::new(false),
         }
+    }
+
+    /// Whether the path has a metered link.
+    pub(super) fn is_metered(&self) -> bool {
+        self.is_metered.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_metered(&self, is_metered: bool) {
+        self.is_metered.store(is_metered, Ordering::Relaxed);
+    }
+
+    /// Records that a packet is addressed to the node.
+    pub(super) fn note_use(&self) {
+        self.is_used.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether a metered path needs a new key. A silent node may have restarted, and lost its keys.
+    fn wants_key(&self) -> bool {
+        if !self.is_metered() {
+            return false;
+        }
+        let lifetime = match (self.is_used.load(Ordering::Relaxed), self.is_silent()) {
+            (false, false) => return false,
+            (true, true) => REKEY_PAUSE,
+            (true, false) | (false, true) => KEY_LIFETIME,
+        };
+        lock(&self.sealers).since.is_none_or(|since| now() >= since + lifetime)
+    }
+
+    /// Whether the daemon has to be asked for a new key now.
+    pub(super) fn begins_to_want_key(&self) -> bool {
+        let wants = self.wants_key();
+        !self.has_asked.swap(wants, Ordering::Relaxed) && wants
     }
 
     /// The address of the node.
@@ -105,6 +149,9 @@ impl Peer {
         let is_new = std::mem::replace(&mut *lock(&self.expected), place) != place;
         if is_new || self.is_silent() || self.way() == Way::Mesh {
             self.move_to(place);
+        }
+        if self.is_silent() {
+            self.note_use();
         }
         lock(&self.path).hurry(now());
     }
@@ -167,6 +214,7 @@ impl Peer {
         }
         self.confirms.store(confirms.unwrap_or_default(), Ordering::Relaxed);
         drop(sealers);
+        self.is_used.store(false, Ordering::Relaxed);
         lock(&self.path).request_probe();
     }
 
@@ -225,7 +273,10 @@ impl Peer {
             answered: load(&self.answered),
             large: load(&self.large),
         };
-        self.change_path(|path| path.check(now(), traffic, sealer.count()))
+        self.change_path(|path| match path.rest(now(), traffic).filter(|_| self.is_metered()) {
+            Some(end) => (Vec::new(), Some(end)),
+            None => path.check(now(), traffic, sealer.count()),
+        })
     }
 
     /// Records that this host cannot send this probe.
@@ -244,6 +295,7 @@ impl Peer {
     }
 
     pub(super) fn status(&self) -> PeerStatus {
+        let wants_key = self.wants_key();
         let path = lock(&self.path);
         let age = lock(&self.sealers).since.map(|since| millis(since) / 1000);
         let load = |count: &AtomicU64| count.load(Ordering::Relaxed);
@@ -252,6 +304,8 @@ impl Peer {
             address: Some(self.place()),
             is_silent: path.is_silent(),
             is_relayed: path.way() == Way::Mesh,
+            is_metered: self.is_metered(),
+            wants_key,
             round_trip_us: path
                 .round_trip()
                 .map(|time| u64::try_from(time.as_micros()).unwrap_or(u64::MAX)),

@@ -182,7 +182,9 @@ impl Peers {
             routes.peers.retain(|node, _| topology.peers.contains_key(node));
             for (node, place) in &topology.peers {
                 let new = || Arc::new(Peer::new(*node, *place));
-                routes.peers.entry(*node).or_insert_with(new).expect_at(*place);
+                let peer = routes.peers.entry(*node).or_insert_with(new);
+                peer.set_metered(topology.metered.contains(node));
+                peer.expect_at(*place);
             }
             let Routes { peers, numbers, entries, issued, order, .. } = routes;
             *numbers = entry::numbers(peers);
@@ -211,7 +213,11 @@ impl Peers {
             }
             routes.add_tasks(after);
             // Set the nodes' addresses again, because the change may mean that a silent node is back.
-            routes.all().zip(places.values()).for_each(|(peer, place)| peer.expect_at(*place));
+            routes
+                .all()
+                .zip(places.values())
+                .filter(|it| !it.0.is_metered())
+                .for_each(|(peer, place)| peer.expect_at(*place));
         });
     }
 

@@ -271,6 +271,11 @@ impl Reconciler {
         !self.lock().network.has_rules()
     }
 
+    /// Like [`Self::lacks_rules`], but never waits; `None` while the state is changing.
+    pub(super) fn lacks_rules_now(&self) -> Option<bool> {
+        self.state.try_lock().ok().map(|it| !it.network.has_rules())
+    }
+
     /// Creates the interface of a container. `inside` is its network namespace, and `pid` is its first process.
     pub(super) fn attach(
         &self,

@@ -20,7 +20,9 @@ use super::peers::Peers;
 use super::reconciler::Reconciler;
 use super::watcher::Watcher;
 use crate::control::{Request, Response, Status, read, write};
+use crate::floating::Keeper;
 use crate::shared::Shared;
+use crate::topology::Topology;
 
 /// How long a client may take for its request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -36,6 +38,7 @@ pub(super) struct Plane {
     pub(super) shared: Arc<Shared>,
     pub(super) paths: Arc<Paths>,
     pub(super) watcher: Arc<Watcher>,
+    pub(super) floating: Arc<Keeper>,
     /// Whether a request has told this process to exit.
     pub(super) ends: AtomicBool,
 }
@@ -93,8 +96,23 @@ impl Plane {
             problems,
             taken_ports,
             networks: self.shared.networks(),
+            floating: self.floating.status(),
             lacks_rules: self.reconciler.lacks_rules(),
         })
+    }
+
+    /// Replaces the topology, and returns the failed steps.
+    fn set(&self, mut topology: Topology) -> Vec<String> {
+        // The actual port differs from the configured port if the configured port was in use.
+        topology.closed.own.extend(self.forwarder.port().ok());
+        self.peers.set(&topology);
+        let floating = topology.floating.take();
+        let mut problems = self.reconciler.set(topology);
+        problems.extend(
+            self.floating.set(floating).err().map(|it| format!("hold floating addresses: {it}")),
+        );
+        self.paths.check();
+        problems
     }
 
     fn answer(&self, request: Request, from: &UnixStream) -> Result<Response, String> {
@@ -113,14 +131,7 @@ impl Plane {
                 }
                 Ok(Response::Status(status))
             }
-            Request::Set(mut topology) => {
-                // The actual port differs from the configured port if the configured port was in use.
-                topology.closed.own.extend(self.forwarder.port().ok());
-                self.peers.set(&topology);
-                let problems = self.reconciler.set(*topology);
-                self.paths.check();
-                Ok(Response::Done(problems))
-            }
+            Request::Set(topology) => Ok(Response::Done(self.set(*topology))),
             Request::Change(change) => {
                 let problems =
                     self.reconciler.change(&change).ok_or("there is no topology to change")?;
@@ -151,11 +162,20 @@ impl Plane {
                 Ok(Response::Done(Vec::new()))
             }
             Request::Watch => Ok(Response::Done(Vec::new())),
+            Request::Resign => {
+                self.floating.resign();
+                Ok(Response::Done(Vec::new()))
+            }
             Request::End => {
+                // A single node leaves its addresses to its next data plane.
+                if self.peers.routes().all().next().is_some() {
+                    self.floating.resign();
+                }
                 self.ends.store(true, Ordering::Relaxed);
                 Ok(Response::Done(Vec::new()))
             }
             Request::Remove => {
+                self.floating.resign();
                 self.reconciler.remove().map_err(why)?;
                 self.ends.store(true, Ordering::Relaxed);
                 Ok(Response::Done(Vec::new()))

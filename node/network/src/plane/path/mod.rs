@@ -164,6 +164,12 @@ impl Path {
         };
     }
 
+    /// Until when a metered path needs no check, because its node is silent; `None` if a check is due.
+    pub(super) fn rest(&self, now: Instant, traffic: Traffic) -> Option<Instant> {
+        let is_quiet = !self.is_probe_requested && traffic.received == self.last.received;
+        self.silence.next_if_metered().filter(|end| is_quiet && now < *end)
+    }
+
     /// Checks the path. Returns the probes to send, and the time of the next check. If that time is `None`, the
     /// next packet to the node triggers the check. `frames` is the number of frames sent with the current key.
     pub(super) fn check(

@@ -11,6 +11,7 @@ const SILENT_AFTER: Duration = Duration::from_millis(900);
 const PROBES: u32 = 4;
 /// The longest pause between probes to a silent node.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
+const METERED_PAUSE_MAX: Duration = Duration::from_secs(120);
 
 /// Whether another node answers.
 #[derive(Debug, Default)]
@@ -35,6 +36,13 @@ impl Silence {
     /// The time of the next probe.
     pub(super) fn next(&self) -> Option<Instant> {
         self.next
+    }
+
+    /// The time of the next probe to a silent node on a metered path. The pauses grow with the silence.
+    pub(super) fn next_if_metered(&self) -> Option<Instant> {
+        let (since, next) =
+            self.since.zip(self.next).filter(|_| self.is_silent && self.asked > PROBES)?;
+        Some(next + (next.saturating_duration_since(since) / 4).min(METERED_PAUSE_MAX))
     }
 
     /// Records that a frame has arrived from the node.

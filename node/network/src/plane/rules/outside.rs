@@ -1,8 +1,10 @@
 //! The rules of the host's own network: published ports, and outbound traffic of containers.
 
+use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use super::{LOCAL, Maps, NEW, REDIRECTED, any, bytes, chain, named, only, port, read, rule};
+use crate::floating::FloatingPort;
 use crate::kernel::KeyField::{Address, Port, Protocol};
 use crate::kernel::{Expression, Field, Firewall, Hook, Value};
 use crate::topology::PublishedPort;
@@ -12,6 +14,7 @@ use crate::topology::PublishedPort;
 /// of that link.
 pub(in crate::plane) fn outside<'a>(
     ports: impl Iterator<Item = &'a PublishedPort>,
+    floating: &BTreeSet<FloatingPort>,
     device: &str,
     behind: Ipv4Addr,
 ) -> Firewall {
@@ -32,7 +35,10 @@ pub(in crate::plane) fn outside<'a>(
             maps.put("published", key, Value::None);
         }
     }
-    let inward = |set| inward(set, behind);
+    let inward = |sets: &[&str]| -> Vec<_> {
+        let floating = floating.iter().map(|it| to_published(*it, behind));
+        floating.chain(sets.iter().map(|set| inward(set, behind))).collect()
+    };
     let from_loopback = [
         &named(Field::OutputName, device)[..],
         &loopback(Field::Source),
@@ -68,8 +74,8 @@ pub(in crate::plane) fn outside<'a>(
     let chains = vec![
         chain("loopback", Hook::Raw, local.into()),
         chain("direct", Hook::Forward, vec![direct]),
-        chain("arriving", Hook::PreroutingNat, ["published", "bound"].map(inward).into()),
-        chain("own", Hook::OutputNat, ["published", "bound", "bound-loopback"].map(inward).into()),
+        chain("arriving", Hook::PreroutingNat, inward(&["published", "bound"])),
+        chain("own", Hook::OutputNat, inward(&["published", "bound", "bound-loopback"])),
         chain("leaving", Hook::PostroutingNat, vec![from_loopback, from_containers]),
     ];
     Firewall { maps: maps.0, chains }
@@ -89,6 +95,21 @@ fn inward(set: &str, behind: Ipv4Addr) -> Vec<Expression> {
             Expression::Dnat { at: 0, has_port: false },
         ],
     )
+}
+
+/// The rule for a port of a floating address. It applies on every node, so local clients need no holder.
+fn to_published((protocol, at, published): FloatingPort, behind: Ipv4Addr) -> Vec<Expression> {
+    vec![
+        read(Field::Destination, 0),
+        Expression::Is { at: 0, value: bytes(*at.ip()) },
+        read(Field::Protocol, 0),
+        Expression::Is { at: 0, value: port(protocol, 0)[..1].to_vec() },
+        read(Field::Port, 0),
+        Expression::Is { at: 0, value: at.port().to_be_bytes().into() },
+        Expression::Load { value: behind.octets(), at: 0 },
+        Expression::LoadPort { value: published, at: 1 },
+        Expression::Dnat { at: 0, has_port: true },
+    ]
 }
 
 /// The part of a rule that matches packets whose field `address` is a loopback address.

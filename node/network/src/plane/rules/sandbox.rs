@@ -21,6 +21,9 @@ const HERE: &str = "published-here";
 const EVERYWHERE: &str = "published-everywhere";
 const THERE: &str = "published-there";
 
+/// The ports of floating addresses, which the own host forwards.
+const FLOATING: &str = "floating";
+
 const PORT: [Field; 2] = [Field::Protocol, Field::Port];
 
 fn is_in(fields: &[Field], set: &str) -> Vec<Expression> {
@@ -56,7 +59,9 @@ pub(super) fn inside(
     let redirect =
         [is_in(&[Field::Source], SANDBOXED), to(OTHERS), is_in(&PORT, EVERYWHERE), to_host];
     let accept = |condition: Vec<Expression>| [condition, vec![Expression::Accept]].concat();
+    let floating = accept(is_in(&[Field::Destination, Field::Protocol, Field::Port], FLOATING));
     let mut rules = vec![
+        floating.clone(),
         accept(vec![
             read(Field::Source, 0),
             Expression::NotIn { set: SANDBOXED.to_owned(), at: 0 },
@@ -75,15 +80,21 @@ pub(super) fn inside(
         rules.extend(refuse(&[is_leaving(interfaces), closed].concat(), Reply::Prohibited));
     }
     [
-        chain("sandbox-ports", Hook::PreroutingNat, vec![redirect.concat()]),
+        chain("sandbox-ports", Hook::PreroutingNat, vec![floating, redirect.concat()]),
         chain("sandbox", Hook::Forward, rules),
     ]
 }
 
 fn fill(topology: &Topology, nodes: &Sandbox, maps: &mut Maps) {
-    for (set, length) in
-        [(SANDBOXED, 4), (OWN, 4), (OTHERS, 4), (HERE, 8), (EVERYWHERE, 8), (THERE, 12)]
-    {
+    for (set, length) in [
+        (SANDBOXED, 4),
+        (OWN, 4),
+        (OTHERS, 4),
+        (HERE, 8),
+        (EVERYWHERE, 8),
+        (THERE, 12),
+        (FLOATING, 12),
+    ] {
         maps.add(set, length, None);
     }
     let mut put = |set, key| maps.put(set, key, Value::None);
@@ -92,6 +103,9 @@ fn fill(topology: &Topology, nodes: &Sandbox, maps: &mut Maps) {
     nodes.own.iter().chain([&NODE_ADDRESS]).for_each(|it| put(OWN, bytes(*it)));
     nodes.others.difference(&nodes.own).for_each(|it| put(OTHERS, bytes(*it)));
     topology.ports.iter().for_each(|it| put(HERE, port(it.protocol, it.published)));
+    for (protocol, at, _) in &topology.floating_ports {
+        put(FLOATING, [bytes(*at.ip()), port(*protocol, at.port())].concat());
+    }
     for (at, protocols) in &topology.exposed {
         for key in protocols.iter().map(|it| port(*it, at.port())) {
             match *at.ip() {
