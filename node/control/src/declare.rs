@@ -144,9 +144,10 @@ fn frees_a_declared_port(view: &View, declared: &Declared, step: &Step) -> bool 
     {
         let others =
             declared.objects.iter().filter_map(BalancerSpec::of).filter(|it| it.name != old.name);
-        return others
-            .flat_map(BalancerSpec::published)
-            .any(|port| old.published().any(|it| port.excludes(&it)));
+        return others.clone().any(|it| it.address.is_some() && it.address == old.address)
+            || others
+                .flat_map(BalancerSpec::published)
+                .any(|port| old.published().any(|it| port.excludes(&it)));
     }
     let Some(Edit::RemoveService { id, .. }) = &step.edit else { return false };
     let Some(removed) = view.services.get(id) else { return false };

@@ -15,10 +15,10 @@ use crate::output::list::{self, Column, Cut, Row, ShowOptions};
 ///
 /// Measures the round trip to each node that runs containers in networks. Tasks on nodes that do not answer get no
 /// new connections from this node. VIA is `mesh` if the direct path to a node does not answer, so that packets
-/// take the slower way through the cluster port.
+/// take the slower way through the cluster port. It is `tcp` or `relay NODE` if that port does not answer either.
 ///
-/// JSON fields: NodeID Hostname Address State Via RoundTripUs LostPermille MTU SentBytes ReceivedBytes
-/// RefusedPackets.
+/// JSON fields: NodeID Hostname Address State Via Relay Reason RoundTripUs LostPermille MTU SentBytes
+/// ReceivedBytes RefusedPackets.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm network status\n  \
@@ -28,7 +28,7 @@ pub(super) struct NetworkStatus {
     show: ShowOptions,
 }
 
-const COLUMNS: [Column; 9] = [
+const COLUMNS: [Column; 10] = [
     ("Hostname", "NODE", Cut::No),
     ("Address", "ADDRESS", Cut::No),
     ("State", "STATE", Cut::No),
@@ -38,6 +38,7 @@ const COLUMNS: [Column; 9] = [
     ("MTU", "MTU", Cut::No),
     ("SentBytes", "SENT", Cut::No),
     ("ReceivedBytes", "RECEIVED", Cut::No),
+    ("Reason", "REASON", Cut::No),
 ];
 
 #[derive(Debug, Serialize)]
@@ -57,6 +58,7 @@ impl Row for PathRow {
             "LostPermille" => {
                 path.lost_permille.map(|lost| format!("{}.{} %", lost / 10, lost % 10))
             }
+            "Via" => Some(format!("relay {}", path.relay.as_ref()?)),
             "MTU" => path.mtu.map(|mtu| mtu.to_string()),
             "SentBytes" => Some(Bytes(path.sent_bytes).to_string()),
             "ReceivedBytes" => Some(Bytes(path.received_bytes).to_string()),
@@ -95,6 +97,8 @@ mod tests {
             address: "10.0.0.1:4789".parse().ok(),
             state: PathState::Up,
             via: PathVia::Mesh,
+            relay: None,
+            reason: String::new(),
             round_trip_us: Some(1234),
             lost_permille: Some(25),
             mtu: None,

@@ -163,6 +163,7 @@ pub(crate) fn of(root: &Cursor<'_>, resources: &Resources) -> BTreeSet<String> {
         "PersistentVolumeClaim" => links.extend(stem(name).map(|it| claims(namespace, it))),
         "Service" => {
             let is_published = root.get("spec.type").str() == "LoadBalancer";
+            links.extend(is_published.then(|| LOAD_BALANCERS.to_owned()));
             for port in root.get("spec.ports").items() {
                 links.extend(port.get("nodePort").port().map(publishes));
                 links.extend(port.get("port").port().filter(|_| is_published).map(publishes));
@@ -175,6 +176,9 @@ pub(crate) fn of(root: &Cursor<'_>, resources: &Resources) -> BTreeSet<String> {
     }
     links
 }
+
+/// The link of all Services of the type LoadBalancer.
+pub(crate) const LOAD_BALANCERS: &str = "load-balancers";
 
 /// The link of the records that have passed the write pipeline of version 0.10.0 or later.
 const ADMITTED: &str = "admitted";

@@ -1,6 +1,7 @@
 //! Chooses the ports of all nodes for the Services of the types NodePort and LoadBalancer.
 //!
 //! As on k3s, a LoadBalancer also gets its own port numbers on all nodes, and is pending while they are taken.
+//! With a floating address, it gets only node ports, to which the ports of that address lead.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -10,6 +11,7 @@ use swarm_model::feature::Feature;
 use swarm_model::port::{HostPort, PORTS_MAX};
 
 use crate::cursor::Cursor;
+use crate::floating::{self, Front};
 use crate::links;
 use crate::names::{Key, Names as _, hash};
 use crate::object_index::ObjectIndex;
@@ -29,7 +31,7 @@ pub(crate) fn of(
     world: &ObjectIndex<'_>,
     root: &Cursor<'_>,
     at: &Cursor<'_>,
-    is_served: bool,
+    (front, is_served): (Front, bool),
     chosen: &mut Chosen,
 ) -> Vec<u16> {
     let (spec, given, tenant) =
@@ -43,8 +45,13 @@ pub(crate) fn of(
         return Vec::new();
     };
     let (port, mut all) = (HostPort { number, protocol: protocol(at) }, Vec::new());
+    // Clients may rely on a port that the Service had on all nodes before it got its address.
+    let is_on_nodes = front == Front::Nodes
+        || floating::live(world.view, root.key())
+            .is_some_and(|it| it.published().any(|it| it.host() == port));
     // A tenant gets only a node port instead of a port like 80, so that several tenants can install one chart.
-    if kind == BALANCER && !is_served && tenant.is_none_or(|it| it.has_port(number)) {
+    if kind == BALANCER && is_on_nodes && !is_served && tenant.is_none_or(|it| it.has_port(number))
+    {
         match user(world, root.key(), port, chosen) {
             Some(user) => at
                 .get("port")
@@ -55,6 +62,7 @@ pub(crate) fn of(
     let has_room = tenant.is_none() && spec.get("ports").items().len() * 2 <= PORTS_MAX;
     let is_wanted = kind != BALANCER
         || tenant.is_some()
+        || front != Front::Nodes
         || spec.get("allocateLoadBalancerNodePorts").flag() != Some(false);
     if let Some(number) = given.port() {
         check(world, &given, HostPort { number, ..port }, chosen);

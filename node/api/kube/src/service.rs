@@ -8,6 +8,7 @@ use swarm_model::traffic::AddressRange;
 
 use crate::cursor::Cursor;
 use crate::fingerprint::{self, Fingerprint};
+use crate::floating::{self, Assigned, Front};
 use crate::links::{self, HASH_LABELS};
 use crate::names::{NAMESPACE_LABEL, Names as _, is_dns, port_label};
 use crate::native::{Native, labels};
@@ -27,6 +28,7 @@ pub(crate) fn balancer(
     world: &ObjectIndex<'_>,
     root: &Cursor<'_>,
     chosen: &mut Chosen,
+    assigned: &mut Assigned,
 ) -> Vec<Native> {
     let (spec, key) = (root.get("spec"), root.key());
     if (&*key.namespace, &*key.name) == ("default", "kubernetes")
@@ -40,6 +42,7 @@ pub(crate) fn balancer(
     if !is_headless && spec.get("ports").is_empty() {
         spec.get("ports").refuse("is required");
     }
+    let front = floating::front(world, root, assigned);
     let (mut ports, mut names) = (Vec::new(), BTreeSet::new());
     for at in spec.get("ports").items() {
         let (Some(port), target, name) =
@@ -64,7 +67,7 @@ pub(crate) fn balancer(
         // Such pods already answer at this port of their nodes.
         let is_served =
             plain.target_port == port && pods.iter().any(|it| it.get("hostNetwork").is_true());
-        let published = published_ports::of(world, root, &at, is_served, chosen);
+        let published = published_ports::of(world, root, &at, (front, is_served), chosen);
         ports.extend(
             published.iter().map(|it| BalancerPort { published_port: Some(*it), ..plain.clone() }),
         );
@@ -82,10 +85,14 @@ pub(crate) fn balancer(
         include_unready: spec.get("publishNotReadyAddresses").is_true(),
         namespace: Default::default(),
         alias_of,
+        address: if let Front::Floating(address) = front { Some(address) } else { None },
         clients: clients(&spec),
         local_only: spec.get("internalTrafficPolicy").str() == "Local",
         owner: Default::default(),
     };
+    assigned.extend(
+        balancer.address.map(|_| BalancerSpec { namespace: key.home(), ..balancer.clone() }),
+    );
     vec![Native::Object(balancer.into())]
 }
 

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use swarm_model::id::NodeId;
 use swarm_model::view::View;
 use swarm_network::control::PeerStatus;
-use swarm_node::remote::checkup_messages::Question;
+use swarm_node::remote::checkup_messages::{Checkup, Question};
 use utoipa::ToSchema;
 
 use super::answer;
@@ -29,6 +29,8 @@ pub enum PathState {
     Silent,
     /// The nodes have not agreed on keys yet.
     Connecting,
+    /// The path has a metered link, and no container has used it yet.
+    Idle,
 }
 
 /// How the packets of containers travel to another node.
@@ -40,6 +42,10 @@ pub enum PathVia {
     Direct,
     /// Through the daemons and the cluster port, because the direct path does not answer. This is slower.
     Mesh,
+    /// Through the daemons and a TCP connection.
+    Tcp,
+    /// Through the daemons and that of a third node.
+    Relay,
 }
 
 /// The path to another node.
@@ -60,6 +66,12 @@ pub struct PathEntry {
     /// How packets travel to the other node.
     #[serde(default)]
     pub via: PathVia,
+    /// The host name of the node that relays the packets.
+    #[serde(default)]
+    pub relay: Option<String>,
+    /// Why packets do not travel directly; empty if they do.
+    #[serde(default)]
+    pub reason: String,
     /// Round-trip time, in microseconds; `None` if the node has not answered.
     pub round_trip_us: Option<u64>,
     /// Packet loss on the path, in thousandths; `None` until it has been measured.
@@ -86,26 +98,37 @@ pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Respo
     if view.networks().next().is_none() {
         return Ok(answer::json(StatusCode::OK, &[(); 0]));
     }
-    let peers = checkup::ask(&api, node, Question::Paths).await?.paths;
+    let found = checkup::ask(&api, node, Question::Paths).await?;
     let mut paths: Vec<_> =
-        peers.into_iter().map(|(node, peer)| entry(&view, node, peer)).collect();
+        found.paths.iter().map(|(node, peer)| entry(&view, *node, *peer, &found)).collect();
     paths.sort_by(|a, b| (&a.hostname, a.node_id).cmp(&(&b.hostname, b.node_id)));
     Ok(answer::json(StatusCode::OK, &paths))
 }
 
-fn entry(view: &View, node_id: NodeId, peer: PeerStatus) -> PathEntry {
-    let node = view.nodes.get(&node_id);
+fn entry(view: &View, node_id: NodeId, peer: PeerStatus, found: &Checkup) -> PathEntry {
+    let hostname = |id: &NodeId| view.nodes.get(id).map(|it| it.description.hostname.clone());
+    let (via, relay, reason) = match found.detours.get(&node_id) {
+        _ if !peer.is_relayed => (PathVia::Direct, None, ""),
+        None => (PathVia::Mesh, None, "the UDP port for networks does not answer"),
+        Some(None) => (PathVia::Tcp, None, "UDP is blocked"),
+        Some(Some(relay)) => {
+            (PathVia::Relay, hostname(relay), "neither node can connect to the other")
+        }
+    };
     let state = match peer.key_age_s {
+        None if peer.is_metered && !peer.wants_key => PathState::Idle,
         None => PathState::Connecting,
         Some(_) if peer.is_silent => PathState::Silent,
         Some(_) => PathState::Up,
     };
     PathEntry {
         node_id,
-        hostname: node.map(|node| node.description.hostname.clone()).unwrap_or_default(),
+        hostname: hostname(&node_id).unwrap_or_default(),
         address: peer.address,
         state,
-        via: if peer.is_relayed { PathVia::Mesh } else { PathVia::Direct },
+        via,
+        relay,
+        reason: reason.to_owned(),
         round_trip_us: peer.round_trip_us,
         lost_permille: peer.lost_permille,
         mtu: peer.mtu,

@@ -45,9 +45,14 @@ pub(super) fn complete(snapshot: &Snapshot, record: &Record, object: &mut Value)
     Some(json!({"spec": spec}))
 }
 
-/// The addresses of the nodes that serve a LoadBalancer; null while it is pending.
+/// The floating address of a LoadBalancer, or else those of the nodes; null while it is pending.
 fn ingress(snapshot: &Snapshot, record: &Record, balancer: &BalancerSpec) -> Value {
     let (view, ports) = (&snapshot.view, items(&record.object.json["spec"]["ports"]));
+    if let Some(address) =
+        balancer.address.filter(|it| view.allows_floating(&balancer.namespace, *it))
+    {
+        return json!([{"ip": address.to_string(), "ipMode": "VIP"}]);
+    }
     let is_published = view.is_sandboxed(&balancer.namespace)
         || ports
             .iter()
