@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use swarm_chaos::real::{Storefront, wait_until};
 
+use crate::pages::{commands, page};
 use crate::support::LONG;
 
 const ADDRESS: &str = "10.66.0.50";
@@ -19,7 +20,11 @@ async fn refuses(shop: &Storefront, line: &str, reason: &str) -> Result<()> {
 
 async fn with_addresses(nodes: usize) -> Result<Storefront> {
     let shop = Storefront::start(nodes).await?;
-    shop.run(0, "address create 10.66.0.50").await?;
+    let manual = page("docs/addresses.md")?.replace("192.168.1.", "10.66.0.");
+    let lines = commands(&manual, "Create an address")?;
+    for line in lines.iter().filter_map(|it| it.strip_prefix("swarm ")) {
+        shop.run(0, line).await?;
+    }
     shop.run(0, "address create fd66::50").await?;
     Ok(shop)
 }

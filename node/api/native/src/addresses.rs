@@ -99,11 +99,16 @@ async fn entries(api: &Api, wanted: Option<AddressRange>) -> Vec<AddressEntry> {
         for address in range.addresses().filter(|it| wanted.is_none_or(|all| all.contains(*it))) {
             let all = reports.remove(&address).unwrap_or_default();
             let holders = all.iter().filter(|it| matches!(it.0, Standing::Held(_)));
+            // A node that gets no advertisements knows the holder only as a device, and still takes over.
+            let is_held = holders.clone().next().is_some();
+            let stands_by = |it: &Standing| {
+                *it == Standing::Standby || is_held && matches!(it, Standing::InUse(_))
+            };
             entries.push(AddressEntry {
                 address: address.to_string(),
                 range: range.to_string(),
                 holder: Vec::from_iter(holders.map(|it| it.1.as_str())).join(", "),
-                standby: all.iter().filter(|it| it.0 == Standing::Standby).count(),
+                standby: all.iter().filter(|it| stands_by(&it.0)).count(),
                 used_by: view.balancers_on(address).map(|it| it.1.title()).collect(),
                 error: match all.first() {
                     Some((Standing::Held(_), _)) => String::new(),
