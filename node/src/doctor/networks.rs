@@ -34,9 +34,9 @@ pub(super) fn check(data_dir: &Path) -> Vec<Finding> {
         findings.push(frames(&status));
         findings.extend(problems(&status));
         findings.push(subnets(&status.networks, &routes::here()));
-        if status.networks.contains_key("cluster.local") {
-            findings
-                .extend(local_users(&std::fs::read_to_string("/etc/passwd").unwrap_or_default()));
+        if status.networks.contains_key(swarm_model::traffic::POD_NETWORK) {
+            let passwd = std::fs::read("/etc/passwd").unwrap_or_default();
+            findings.extend(local_users(&String::from_utf8_lossy(&passwd)));
         }
     }
     findings

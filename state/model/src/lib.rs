@@ -96,6 +96,7 @@ pub mod share;
 mod signal;
 pub mod similar;
 pub mod slot;
+mod slot_mounts;
 pub mod slot_volume;
 pub mod spec_error;
 pub mod standalone;

@@ -3,8 +3,6 @@
 //! These settings are not part of the template, so a further slot replaces no task. A task keeps those that it had
 //! when it got its node.
 
-use std::sync::Arc;
-
 use serde::{Deserialize, Serialize};
 
 use crate::file_system::FileSystem;
@@ -12,11 +10,7 @@ use crate::fnv;
 use crate::id::ObjectId;
 use crate::mount::{BindSource, MountSource, VolumeSource};
 use crate::placement::Constraint;
-use crate::service::ServiceSpec;
-use crate::slot::Slot;
 use crate::spec_error::SpecError;
-use crate::task::Task;
-use crate::task_template::TaskTemplate;
 
 /// The storage of one slot for one volume. With neither `directory` nor `share`, the slot waits.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -83,30 +77,5 @@ impl SlotVolumeSpec {
                     .to_owned()),
             };
         verdict.map_err(|reason| SpecError::new("SlotVolumes", reason))
-    }
-}
-
-impl ServiceSpec {
-    /// The entries of `slot_volumes` that apply to `slot`.
-    pub fn volumes_of(&self, slot: Slot) -> Vec<&SlotVolumeSpec> {
-        let with = |number| self.slot_volumes.iter().filter(move |it| it.slot == number);
-        let Slot::Replica(number) = slot else { return Vec::new() };
-        let others = with(0).filter(|it| with(number).all(|own| own.volume != it.volume));
-        with(number).chain(others).collect()
-    }
-}
-
-impl Task {
-    /// The template with the storage of the task's slot.
-    pub fn mounted(&self) -> Arc<TaskTemplate> {
-        let mut template = self.template.clone();
-        for own in self.amendment.iter().flat_map(|it| &it.volumes) {
-            for mount in &mut Arc::make_mut(&mut template).runtime.program_mut().mounts {
-                if let Some(source) = mount.volume().and_then(|it| own.in_place_of(it)) {
-                    mount.source = source;
-                }
-            }
-        }
-        template
     }
 }

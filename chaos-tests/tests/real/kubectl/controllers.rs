@@ -45,7 +45,7 @@ fn a_new_leader_finishes_the_deletions_of_the_old_one() -> Result<()> {
     let counts =
         format!(r"{kubectl} get configmaps -o name | sed 's,.*/,,; s/[0-9]*$//' | uniq -c | xargs");
     node.soon_says(&counts, "^1 front 1 front- 1 kube-root-ca.crt 100 orphan-$")?;
-    node.soon_says(&format!("{kubectl} get namespace shop -o yaml"), "a.example/hold in 1")?;
+    node.soon_says(&format!("{kubectl} get namespace shop -o json"), "a.example/hold in 1")?;
     for held in ["front-0", "-n shop held"] {
         node.run(&format!("{kubectl} patch configmap {held} -p 'metadata: {{finalizers: null}}'"))?;
     }
