@@ -14,7 +14,7 @@ use swarm_state::codec::{decode_command, encode_command};
 use swarm_state::machine::{Machine, governed};
 
 use crate::backend::ProposeError;
-pub(crate) use violations::{check_users, frozen, of_service, of_task};
+pub(crate) use violations::{check_users, frozen, of_guests, of_service, of_task};
 
 /// Whether `op` has to be judged.
 pub(crate) fn is_needed(view: &View, op: &Op) -> bool {

@@ -13,6 +13,7 @@ use swarm_model::feature::Feature;
 use swarm_model::id::{ObjectId, ServiceId};
 use swarm_model::ingress::INGRESS_ID;
 use swarm_model::kind::{Kind, ObjectSpec};
+use swarm_model::namespace::Namespace;
 use swarm_model::resource::ResourceKey;
 use swarm_model::service::{Service, ServiceSpec};
 use swarm_model::spec_error::SpecError;
@@ -38,6 +39,18 @@ pub(crate) fn of_task(view: &View, task: &Task) -> Vec<SpecError> {
         view,
         &ServiceSpec { task_template: task.template_with_guests(), ..(*service.spec).clone() },
     )
+}
+
+/// The violations of the first running task of a service that has some and has ephemeral containers.
+pub(crate) fn of_guests(view: &View, service: ServiceId) -> Vec<SpecError> {
+    let Some(_) =
+        view.services.get(&service).and_then(|it| view.namespaces.get(&it.spec.namespace))
+    else {
+        return Vec::new();
+    };
+    let has_guests = |it: &Task| it.amendment.as_ref().is_some_and(|it| !it.guests.is_empty());
+    let tasks = view.tasks_of(service).filter(|it| it.holds_node() && has_guests(it));
+    tasks.map(|it| of_task(view, it)).find(|it| !it.is_empty()).unwrap_or_default()
 }
 
 /// The violations of the earlier templates from which `service` can still get tasks.
@@ -113,6 +126,33 @@ impl<'a> Touched<'a> {
         Self { before, after, services, objects }
     }
 
+    /// The violations of new ephemeral containers. Fails if a task with violations gets other images, or other
+    /// labels or annotations, which it can mount.
+    fn of_tasks(&self, is_admin: bool) -> Result<Vec<(&'a Namespace, String)>, String> {
+        let (before, after, mut lines) = (self.before, self.after, Vec::new());
+        for id in changed(&before.tasks, &after.tasks) {
+            let Some((former, task)) = before.tasks.get(&id).zip(after.tasks.get(&id)) else {
+                continue;
+            };
+            let Some(spec) = after.services.get(&task.service).map(|it| &it.spec) else { continue };
+            let [old, new] = [former, task].map(|it| it.amendment.clone().unwrap_or_default());
+            if old.guests.len() != new.guests.len() {
+                let found = of_task(after, task).into_iter();
+                lines.extend(
+                    found.map(|it| (&spec.namespace, format!("a task of {}: {it}", spec.name))),
+                );
+            } else if !is_admin
+                && (old.images != new.images
+                    || old.labels != new.labels
+                    || old.annotations != new.annotations)
+                && let Some(first) = of_task(after, task).first()
+            {
+                return Err(frozen(spec, first, "change it"));
+            }
+        }
+        Ok(lines)
+    }
+
     /// Refuses the change, with a line for each offending field.
     pub(super) fn check(&self, is_admin: bool) -> Result<(), String> {
         let (before, after, mut lines) = (self.before, self.after, Vec::new());
@@ -137,7 +177,7 @@ impl<'a> Touched<'a> {
             lines.extend(
                 found.map(|it| (&new.spec.namespace, format!("service {}: {it}", new.spec.name))),
             );
-            written.extend(new.template.runtime.program().written_volumes());
+            written.extend(new.template.changed_volumes().filter_map(|it| it.volume));
         }
         for new in self.objects.iter().filter_map(|id| after.objects.get(id)) {
             let (spec, old) = (&new.spec, before.objects.get(&new.id).filter(|_| is_admin));
@@ -149,18 +189,7 @@ impl<'a> Touched<'a> {
                 }));
             written.extend(matches!(spec.kind(), Kind::Config | Kind::Secret).then_some(new.id));
         }
-        for task in changed(&before.tasks, &after.tasks).iter().filter_map(|id| after.tasks.get(id))
-        {
-            let guests = |it: &Task| it.amendment.as_ref().map_or(0, |it| it.guests.len());
-            if before.tasks.get(&task.id).is_some_and(|old| guests(old) != guests(task))
-                && let Some(spec) = after.services.get(&task.service).map(|it| &it.spec)
-            {
-                let found = of_task(after, task).into_iter();
-                lines.extend(
-                    found.map(|it| (&spec.namespace, format!("a task of {}: {it}", spec.name))),
-                );
-            }
-        }
+        lines.extend(self.of_tasks(is_admin)?);
         if let Some((namespace, _)) = lines.first() {
             let all: Vec<&str> = lines.iter().take(LINES_MAX).map(|it| it.1.as_str()).collect();
             return Err(format!(
@@ -208,6 +237,7 @@ fn check_user(view: &View, user: &Service) -> Result<(), String> {
     let mut found = of_service(view, &user.spec)
         .into_iter()
         .chain(of_earlier(view, user))
+        .chain(of_guests(view, user.id))
         .chain(older.flat_map(|it| of_task(view, it)));
     found.next().map_or(Ok(()), |first| Err(frozen(&user.spec, &first, "change what it mounts")))
 }

@@ -70,13 +70,14 @@ impl Options {
             supply = Arc::new(TaskImages(sources.clone(), supply.clone()));
             Arc::new(Inputs::new(sources, self.volumes.volumes.data_dir(), self.work))
         });
-        let order = launch::container(assignment, &here).map_err(invalid)?.map(|spec| Order {
+        let mut order = launch::container(assignment, &here).map_err(invalid)?.map(|spec| Order {
             templated: launch::templated_subpaths(assignment, &spec),
             spec,
             confinement: assignment.confinement.clone(),
             supply,
             volumes: self.volumes.clone(),
         });
+        order.iter_mut().for_each(|it| it.replace_images(&record.new_images()));
         let renewer = Renewer {
             records: renewals,
             node: self.node,

@@ -1,5 +1,7 @@
 //! The agent's record of one task on disk. A restarted node uses the record to continue without the leader.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use swarm_model::assignment::{Assignment, AssignmentMessage};
 use swarm_model::companion::CompanionSpec;
@@ -70,6 +72,11 @@ impl Record {
             all.push(guest);
         }
         all
+    }
+
+    /// The images that replace those of a pod's template, by container.
+    pub(super) fn new_images(&self) -> BTreeMap<String, String> {
+        self.assignment.amendment.as_ref().map(|it| it.images.clone()).unwrap_or_default()
     }
 
     /// The ids under which the runtime knows the containers of a pod.

@@ -57,7 +57,11 @@ impl Pass {
         // Workers are less trusted, so an answer counts only for its own node, and for what was asked.
         match (&mut answer, question) {
             (Answer::Sample(sample), Question::Sample) => {
-                sample.tasks.retain(|it, _| view.tasks.contains_key(it));
+                let containers = view
+                    .tasks_on(node)
+                    .flat_map(|it| it.id.relatives().take(it.status.containers.len()));
+                let containers = BTreeSet::from_iter(containers);
+                sample.tasks.retain(|it, _| view.tasks.contains_key(it) || containers.contains(it));
                 sample.machine = sample.machine.filter(|_| sees_machines);
             }
             (Answer::Scrape(series, _), Question::Scrape { with_node, .. }) => {

@@ -77,7 +77,10 @@ impl Pass {
         let services =
             shown.services.values().filter(|it| it.spec.namespace == *namespace && !it.removing);
         let found = services
-            .map(|it| (it, admission::of_service(&whole, &it.spec)))
+            .map(|it| match admission::of_service(&whole, &it.spec) {
+                own if own.is_empty() => (it, admission::of_guests(&whole, it.id)),
+                own => (it, own),
+            })
             .filter(|it| !it.1.is_empty());
         found
             .map(|(it, fields)| {
@@ -118,7 +121,7 @@ impl Pass {
                 self.check_compliance(service, Some(*task))
             }
             Reach::Volume(ask) => admission::check_users(&view, ask.volume),
-            Reach::Upgrade(_) => Ok(()),
+            Reach::Backup(_) | Reach::Upgrade(_) => Ok(()),
         }
     }
 }

@@ -89,9 +89,15 @@ fn needed_by_all(view: &View, images: &NodeImages) -> BTreeMap<Option<Tenant>, B
     let before = view.histories.values().flat_map(|history| history.records());
     let mut all = BTreeMap::<_, BTreeSet<_>>::new();
     for spec in now.chain(before.map(|record| &*record.spec)) {
-        let names = spec.task_template.runtime.images();
+        let names = spec.images();
         let digests = names.filter_map(|name| name.parse::<Reference>().ok()?.digest());
         all.entry(view.namespaces.tenant(&spec.namespace)).or_default().extend(digests);
+    }
+    for task in view.tasks.values().filter(|it| it.holds_node()) {
+        let names = task.amendment.iter().flat_map(|it| it.images.values());
+        for digest in names.filter_map(|name| name.parse::<Reference>().ok()?.digest()) {
+            all.entry(super::tenant_of(view, task)).or_default().insert(digest);
+        }
     }
     for hold in images.holds(view) {
         all.entry(hold.tenant).or_default().insert(hold.digest);

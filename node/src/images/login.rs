@@ -124,7 +124,7 @@ fn needs(view: &View, node: NodeId, tenant: Option<Tenant>, registry: &str) -> b
     let active = view
         .tasks_on(node)
         .filter(|task| task.is_active() && super::tenant_of(view, task) == tenant);
-    let mut images = active.flat_map(|task| task.template.runtime.images());
+    let mut images = active.flat_map(|task| task.images());
     images.any(|image| image.parse::<Reference>().is_ok_and(|it| it.registry() == registry))
 }
 

@@ -6,6 +6,7 @@
 //!
 //! A *loaded* image did not come from a registry. For example, a user has loaded it from a file.
 
+mod backup;
 mod build;
 mod build_sandbox;
 pub(crate) mod cluster;
@@ -354,7 +355,7 @@ fn tenant_of(view: &View, task: &swarm_model::task::Task) -> Option<Tenant> {
 /// Whether a node is about to pull the image for a task.
 fn is_starting(view: &View, node: NodeId, tenant: Option<Tenant>, image: &Reference) -> bool {
     view.tasks_on(node).any(|task| {
-        let mut names = task.template.runtime.images();
+        let mut names = task.images();
         let is_same = names.any(|name| name.parse::<Reference>().is_ok_and(|name| name == *image));
         is_same
             && tenant_of(view, task) == tenant

@@ -10,6 +10,19 @@ use super::messages::TaskUse;
 use super::meter::{Meter, Times};
 use crate::core::Core;
 
+/// What a sample measures: the tasks of this node, and the containers of the pods that run more than one.
+pub(super) fn subjects(core: &Core) -> Vec<TaskId> {
+    let (view, mut all) = (core.consensus.view(), Vec::new());
+    for task in view.tasks_on(core.id).filter(|it| it.holds_node()) {
+        let running = || task.id.relatives().zip(&task.status.containers).filter(|it| it.1.runs());
+        all.push(task.id);
+        if running().count() > 1 {
+            all.extend(running().map(|it| it.0));
+        }
+    }
+    all
+}
+
 /// Asks the runtimes in turn. Each runtime is asked only about the tasks that no earlier runtime knew.
 pub(super) async fn read(core: &Core, tasks: Vec<TaskId>, detail: Detail) -> TaskCounters {
     let mut known = TaskCounters::new();

@@ -66,7 +66,7 @@ pub enum Answer {
 pub struct Sample {
     /// The machine; `None` on a simulated node.
     pub machine: Option<Gauges>,
-    /// The running tasks.
+    /// The running tasks, and the containers of the pods that run more than one.
     pub tasks: BTreeMap<TaskId, TaskUse>,
 }
 

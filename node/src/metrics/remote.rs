@@ -62,10 +62,8 @@ async fn answer(core: Arc<Core>, question: Question) -> Result<Answer, String> {
 
 /// The newest sample, and the tasks that have started since.
 async fn sample(core: &Core) -> Sample {
-    let (mut sample, view) = (core.sampler.newest.borrow().clone(), core.consensus.view());
-    let new =
-        view.tasks_on(core.id).filter(|it| it.holds_node() && !sample.tasks.contains_key(&it.id));
-    let new: Vec<_> = new.map(|it| it.id).collect();
+    let (mut sample, mut new) = (core.sampler.newest.borrow().clone(), counters::subjects(core));
+    new.retain(|it| !sample.tasks.contains_key(it));
     sample.tasks.extend(counters::measure(core, &mut Meter::default(), new).await);
     sample
 }

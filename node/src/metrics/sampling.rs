@@ -36,10 +36,10 @@ struct Recorder {
 pub(crate) async fn run(core: Arc<Core>) {
     let (stop, own, mut meter) = (core.tasks.token(), core.clone(), Meter::default());
     let mut recorder = core.work.run(move || Recorder::open(own)).await;
-    counters::measure(&core, &mut meter, tasks(&core)).await;
+    counters::measure(&core, &mut meter, counters::subjects(&core)).await;
     let (mut pause, interval) = (WARM_UP, units::millis(INTERVAL));
     while stop.run_until_cancelled(sleep(pause)).await.is_some() {
-        let used = counters::measure(&core, &mut meter, tasks(&core)).await;
+        let used = counters::measure(&core, &mut meter, counters::subjects(&core)).await;
         recorder = core.work.run(move || recorder.record(used)).await;
         pause =
             Duration::from_millis(interval + PHASE_MS - core.clock.now().as_millis() % interval);
@@ -47,11 +47,6 @@ pub(crate) async fn run(core: Arc<Core>) {
     if !core.dismissed.is_cancelled() {
         core.work.run(move || recorder.save(Archive::close)).await;
     }
-}
-
-fn tasks(core: &Core) -> Vec<TaskId> {
-    let view = core.consensus.view();
-    view.tasks_on(core.id).filter(|it| it.holds_node()).map(|it| it.id).collect()
 }
 
 impl Recorder {

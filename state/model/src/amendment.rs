@@ -70,7 +70,6 @@ pub struct Amendment {
     /// Containers that were added to the running task. Each runs once.
     pub guests: Vec<CompanionSpec>,
     /// The storage that the task's slot had when the task got its node.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub volumes: Vec<SlotVolumeSpec>,
     /// Images that replace those of a pod's template, by container.
     pub images: BTreeMap<String, String>,

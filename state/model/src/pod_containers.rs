@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::companion::{self, COMPANIONS, CompanionSpec};
 use crate::container::ContainerSpec;
 use crate::image_name::validate_image;
-use crate::mount::MountSource;
+use crate::mount::{Mount, MountSource, VolumeSource};
 use crate::name::Name;
 use crate::pod::{ContainerRole, Lifecycle, PodSpec};
 use crate::probe::Probe;
@@ -93,6 +93,25 @@ impl TaskTemplate {
             (pod.name, pod.lifecycle) = (Some(own.name), life);
         }
         template
+    }
+
+    /// The image that the template of a pod has for one of its containers.
+    pub fn image_of(&self, container: &str) -> Option<String> {
+        self.containers().into_iter().find(|it| it.name.as_str() == container).map(|it| it.image)
+    }
+
+    /// The named volumes in which a task can create files. A pod creates mount points in read-only volumes too.
+    pub fn changed_volumes(&self) -> impl Iterator<Item = &VolumeSource> {
+        let mounts = &self.runtime.program().mounts;
+        let has_inner = move |outer: &Mount| {
+            mounts
+                .iter()
+                .filter_map(|it| it.target.strip_prefix(&outer.target))
+                .any(|it| it.starts_with('/'))
+        };
+        mounts.iter().filter_map(move |mount| {
+            mount.volume().filter(|it| !it.read_only || self.pod().is_some() && has_inner(mount))
+        })
     }
 
     /// Checks the settings of a pod, and that other tasks have none of them.

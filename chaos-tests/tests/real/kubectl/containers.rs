@@ -68,10 +68,14 @@ fn containers_restart_in_their_pod() -> Result<()> {
             &format!("{FIRST}/lastState/terminated/exitCode {FIRST}/lastState/terminated/message"),
             "7 bye",
         )?;
-        node.says("kubectl logs kept -c a | xargs", "^set init a a$")?;
-        node.says("kubectl logs kept -c a --previous | xargs", "^set init a$")?;
+        node.soon_says("kubectl logs kept -c a | xargs", "^set init a a$")?;
+        node.soon_says("kubectl logs kept -c a --previous | xargs", "^set init a$")?;
         node.refuses("kubectl logs kept -c b --previous", "previous terminated container")?;
-        node.says("swarm service logs --raw kept", r"^\[b\] b$")?;
+        node.soon_says("swarm service logs --raw kept", r"^\[b\] b$")?;
+        node.soon_says(
+            "kubectl top pod kept --containers | xargs",
+            "kept a [0-9]+m [0-9]+Mi kept b [0-9]+m ",
+        )?;
         node.run("kubectl debug pod/kept --image app:2 -c guest --target b --profile baseline -- busybox ps")?;
         node.soon_says("kubectl logs kept -c guest", "sleep 999")?;
 
@@ -83,12 +87,36 @@ fn containers_restart_in_their_pod() -> Result<()> {
         ))?;
         node.restart()?;
         node.has("pods/kept", &counts, "2 1 true true")?;
-        node.says("kubectl logs kept -c a | xargs", "^set init a a init a$")?;
+        node.soon_says("kubectl logs kept -c a | xargs", "^set init a a init a$")?;
         ensure!(node.field("pods/kept", identity)? == before, "the pod was replaced");
         node.delete("pod kept")?;
+        a_new_image_restarts_only_its_container(node)?;
         a_native_pod_of_a_tenant_restarts_in_place(node)?;
         node.soon_says("ls n0/tasks | xargs", "^$")
     })
+}
+
+fn a_new_image_restarts_only_its_container(node: &Node) -> Result<()> {
+    node.run("echo new >app/mark; tar -C app -cf new.tar .; swarm image import new.tar app:new")?;
+    let first = container("a", "cat /mark; exec sleep 999", "imagePullPolicy: Never")
+        .replace("app:1", "app:typo");
+    node.apply(
+        &pod("swap", "", &(first + &container("b", "sleep 999", "")), "restartPolicy: Never"),
+        "created",
+    )?;
+    node.shows("pods", "^swap 0/2 (ErrImage|ImagePull)")?;
+    let fields =
+        format!("{FIRST}/image {ALL}/restartCount {ALL}/ready {FIRST}/state/waiting/reason");
+    for (image, state) in [
+        ("app:1", "0 0 true true"),
+        ("app:none", "0 0 false true ImagePullBackOff"),
+        ("app:new", "1 0 true true"),
+    ] {
+        node.says(&format!("kubectl set image pod/swap a={image}"), "updated")?;
+        node.has("pods/swap", &fields, &format!("{image} {state}"))?;
+    }
+    node.soon_says("swarm service logs --raw --container a swap.1", "^new$")?;
+    node.delete("pod swap")
 }
 
 fn a_native_pod_of_a_tenant_restarts_in_place(node: &Node) -> Result<()> {
@@ -101,7 +129,7 @@ fn a_native_pod_of_a_tenant_restarts_in_place(node: &Node) -> Result<()> {
         "swarm --namespace shop service logs --raw --container main own.1 | xargs",
         "^pre run run$",
     )?;
-    node.says("swarm -n shop exec -c side own.1 busybox cat /proc/self/uid_map", " 65536$")?;
+    node.soon_says("swarm -n shop exec -c side own.1 busybox cat /proc/self/uid_map", " 65536$")?;
     // A rollback needs a version that the leader has seen running.
     node.soon_says("swarm -n shop service ls", " 1/1")?;
     node.refuses("swarm -n shop service update --entrypoint /missing own", "roll")?;
@@ -123,7 +151,26 @@ fn a_native_pod_of_a_tenant_restarts_in_place(node: &Node) -> Result<()> {
         )?;
         node.refuses("swarm -n shop apply pod.yaml", reason)?;
     }
-    node.run("swarm -n shop service rm own").map(drop)
+    let service = |lifecycle: &str| {
+        let sidecar =
+            format!("{{Name: side, Command: [sleep, '999'], Lifecycle: {{{lifecycle}}}}}");
+        let container = format!(
+            "Image: 'app:1', Pod: {{}}, Program: {{Command: [app], Sidecars: [{sidecar}]}}"
+        );
+        let template = format!("StopGraceMs: 0, Runtime: {{Container: {{{container}}}}}");
+        node.write(
+            "pod.yaml",
+            format!(
+                "Services: [{{Name: able, Mode: {{Global: {{}}}}, TaskTemplate: {{{template}}}}}]"
+            ),
+        )
+    };
+    service("AppArmorProfile: unconfined")?;
+    node.refuses("swarm -n shop apply pod.yaml", "other profiles")?;
+    service("PostStart: {Run: {Command: [sh, -c, 'echo begun >/note']}}")?;
+    node.run("swarm -n shop apply pod.yaml")?;
+    node.soon_says("swarm -n shop exec -c side able cat /note", "^begun$")?;
+    node.run("swarm -n shop service rm own able").map(drop)
 }
 
 #[test]
@@ -151,8 +198,8 @@ fn each_container_has_its_own_probes_handlers_and_limits() -> Result<()> {
         let link = container("init", "busybox ln -s .. /data/out", DATA);
         let through_link =
             container("a", ":", "volumeMounts: [{name: data, mountPath: /out, subPath: out}]");
-        let sees =
-            container("a", "exec sleep 987", "") + &container("b", "busybox killall sleep", "");
+        let sees = container("a", "exec sleep 987", "")
+            + &container("b", "until busybox killall sleep; do busybox usleep 100000; done", "");
         let pods = [
             pod("ends", "", &ends.concat(), never),
             pod("link", &link, &through_link, ""),

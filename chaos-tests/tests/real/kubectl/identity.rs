@@ -107,9 +107,7 @@ fn tokens(sh: &Shell) -> Result<()> {
              -- sh -c 'echo port=$KUBERNETES_SERVICE_PORT'"
         )
     };
-    sh.says(&count("plain", ""), "port=$")?;
-    sh.run("swarm grant add metrics --to account:default/default")?;
-    sh.says(&count("granted", ""), "port=443")?;
+    sh.says(&count("plain", ""), "port=443")?;
     sh.says(&count("opted-out", r#""automountServiceAccountToken": false"#), "port=$")
 }
 
@@ -201,6 +199,7 @@ fn editors_gain_nothing(sh: &Shell) -> Result<()> {
     let on_pod = [
         "kubectl exec deployment/robot -- cat /version",
         "kubectl set env deployment/robot A=b",
+        "kubectl set image pods -l app=robot '*=app:2'",
         r#"kubectl patch configmap script -p '{"data": {"run": "false"}}'"#,
     ];
     on_proxy

@@ -61,7 +61,7 @@ fn a_suspended_cron_job_runs_on_request(node: &Node) -> Result<()> {
     node.patch("cronjob report", r#"{"spec": {"suspend": false}}"#)?;
     node.soon_says("swarm service inspect report", r#""NextRunAt": ""#)?;
     node.delete("cronjob report")?;
-    node.refuses("kubectl get job manual", "NotFound")
+    node.has("jobs?fieldSelector=metadata.name=manual", "/items", "[]")
 }
 
 #[test]

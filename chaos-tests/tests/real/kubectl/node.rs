@@ -139,6 +139,19 @@ impl Node {
         self.shell.block_on(self.cluster.node(0).serving())
     }
 
+    /// Kills the daemon with this number and its tasks, and starts the daemon as after a boot of its machine.
+    pub(super) fn reboot(&mut self, number: usize) -> Result<()> {
+        self.cluster.node(number).lose_machine()?;
+        let memory = swarm_node::disk::memory_dir(&self.path(&format!("n{number}")));
+        std::fs::remove_dir_all(memory)?;
+        self.run("cat /proc/sys/kernel/random/uuid >boot_id")?;
+        let booted = crate::reboots::booted(&self.path("boot_id").display().to_string());
+        let daemon = self.cluster.node(number);
+        daemon.wrap([self.shell.wrapper(), booted].concat());
+        daemon.restart()?;
+        self.shell.block_on(daemon.serving())
+    }
+
     /// Builds an image whose default command serves "I am NAME" on port 80.
     pub(super) fn stand_in(&self, name: &str) -> Result<()> {
         self.run(&format!(r#"source "$SCRIPTS/examples.sh"; stand_in {name}"#)).map(drop)

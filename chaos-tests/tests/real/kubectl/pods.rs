@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 
 use super::api::select;
-use super::manifests::{IDLE, SERVER, object, pod, workload};
+use super::manifests::{IDLE, SERVER, object, pod, pod_spec, workload, workload_of};
 use super::node::{Node, with_node};
 
 fn service(name: &str, selector: &str) -> String {
@@ -28,6 +28,7 @@ fn unchanged_objects_and_new_labels_replace_no_pod() -> Result<()> {
             service("canary", "track: canary"),
         ];
         node.apply(&objects.concat(), "created")?;
+        node.rolled_out("deploy/web")?;
         node.run("swarm service update --stop-grace-period 1s web")?;
         node.rolled_out("deploy/web")?;
         node.wait_for("ready", "pod/bare")?;
@@ -73,7 +74,12 @@ fn one_pod_of_a_workload_has_its_own_metadata(node: &Node) -> Result<()> {
     node.refuses("kubectl replace -f stale.yaml", "Conflict")?;
     let advice = "has app from its workload.*kubectl edit -n default deployment/web";
     node.refuses(&label("app-"), advice)?;
-    node.refuses(&format!("kubectl set image {one} main=app:2"), "only its metadata can change")?;
+    let deadline = format!("kubectl patch {one} -p 'spec: {{activeDeadlineSeconds: 9}}'");
+    node.refuses(&deadline, "only its metadata and images can change")?;
+    node.says(&format!("kubectl set image {one} main=app:2"), "updated")?;
+    let fields =
+        ["image", "restartCount", "ready"].map(|it| format!("/status/containerStatuses/0/{it}"));
+    node.has(&one, &fields.join(" "), "app:2 1 true")?;
     node.apply(&service("late", "debug: 'no'"), "created")?;
     node.has("endpoints/late", "/subsets/0/addresses/*/targetRef/name", &name)?;
     node.says(&label("debug-"), "unlabeled")?;
@@ -114,8 +120,13 @@ fn the_status_of_a_pod_says_why_it_is_not_ready() -> Result<()> {
 }
 
 fn the_pods_of_a_deleted_workload_are_shown_until_they_end(node: &Node) -> Result<()> {
-    let stubborn = "command: [sh, -c, 'trap : TERM; while :; do sleep 1; done']";
-    let slow = workload("StatefulSet", "slow", stubborn, "").replace("Seconds: 0", "Seconds: 5");
+    let stubborn = "command: [sh, -c, 'trap : TERM; until test -e /gate/open; do sleep 0.3; done'], \
+        volumeMounts: [{name: gate, mountPath: /gate, readOnly: true}]";
+    node.run("mkdir gate")?;
+    let gate =
+        format!("volumes: [{{name: gate, hostPath: {{path: {}}}}}]", node.path("gate").display());
+    let slow = workload_of("StatefulSet", "slow", &pod_spec(stubborn, &gate), "")
+        .replace("Seconds: 0", "Seconds: 600");
     node.apply(&slow, "created")?;
     let labels = "statefulset.kubernetes.io/pod-name=slow-0,apps.kubernetes.io/pod-index=0";
     node.shows(&format!("pods?labelSelector={labels}"), "^slow-0 1/1")?;
@@ -124,6 +135,7 @@ fn the_pods_of_a_deleted_workload_are_shown_until_they_end(node: &Node) -> Resul
     node.delete("svc slow-0")?;
     node.delete("sts slow")?;
     node.shows("pods?labelSelector=app=slow", "^slow-0 ./1 Terminating")?;
+    node.write("gate/open", "")?;
     node.run("kubectl wait --for delete pod/slow-0 --timeout 60s")?;
     node.soon_says("kubectl get pods", "No resources found")
 }

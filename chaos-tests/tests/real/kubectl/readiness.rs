@@ -44,7 +44,10 @@ fn a_rollout_continues_by_itself_after_a_crash(node: &Node) -> Result<()> {
         }],
     });
     node.patch("deploy frail", &template_patch(&gated))?;
-    node.refuses("kubectl rollout status deploy/frail --timeout 3s", "timed out")?;
+    node.refuses(
+        "kubectl rollout status deploy/frail --timeout 3s",
+        "timed out|deadline exceeded",
+    )?;
     node.shows("deployments", "^frail 2/2 ")?;
     node.write("gate/open", "")?;
     node.rolled_out("deploy/frail")?;
@@ -85,7 +88,10 @@ fn a_crashing_second_container_holds_a_rollout_back() -> Result<()> {
         for command in [json!(["sh", "-c", "exit 1"]), json!(["/missing"])] {
             let crashing = json!({"containers": [{"name": "app", "command": command}]});
             node.patch("deploy pair", &template_patch(&crashing))?;
-            node.refuses("kubectl rollout status deploy/pair --timeout 4s", "timed out")?;
+            node.refuses(
+                "kubectl rollout status deploy/pair --timeout 4s",
+                "timed out|deadline exceeded",
+            )?;
             node.shows("pods", "^pair-[a-z0-9]+ 1/2 CrashLoopBackOff")?;
             node.shows("pods", &format!("^{old} 2/2 Running"))?;
         }

@@ -115,7 +115,7 @@ fn read(node: &Node) -> Result<()> {
     node.refuses("kubectl delete configmaps -l 'app!=a app!=b'", "invalid label selector")?;
     let by_name = "kubectl get namespaces -l kubernetes.io/metadata.name=default -o name";
     node.says(by_name, "^namespace/default$")?;
-    node.says("kubectl top pods", "^box +[0-9]+m ")?;
+    node.soon_says("kubectl top pods", "^box +[0-9]+m ")?;
     node.says("kubectl top nodes", "^one +[0-9]+m ")
 }
 

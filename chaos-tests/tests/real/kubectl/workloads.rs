@@ -156,6 +156,7 @@ fn a_label_moves_a_service_and_a_finalizer_keeps_a_pod(node: &Node) -> Result<()
 
 fn a_bare_pod_is_debugged_and_ends_gracefully(node: &Node) -> Result<()> {
     let id = "/status/containerStatuses/0/containerID";
+    node.shows("pods", "^bare 1/1")?;
     let before = node.field("pods/bare", id)?;
     let debug = "echo 'echo $((40 + 2))' | kubectl debug bare -i -c guest --image app:1 --profile general \
         -- sh -c 'read a; eval $a'";

@@ -1,9 +1,12 @@
-//! Keeps a bare Pod running when only its labels or annotations change. A bare Pod is a Pod that belongs to no
-//! workload.
+//! Keeps a bare Pod running when only its labels, annotations or images change. A bare Pod is a Pod that belongs
+//! to no workload.
 //!
 //! The task keeps its template, and gets the changes as metadata. While a member is too old for that, the task is
 //! replaced if a Service's selector depends on a changed label.
 
+use std::collections::BTreeMap;
+
+use serde_json::Value as Json;
 use swarm_model::amendment::Overrides;
 use swarm_model::runtime::RuntimeSpec;
 use swarm_model::service::{ServiceMode, ServiceSpec};
@@ -71,6 +74,9 @@ pub(crate) fn configure(world: &ObjectIndex<'_>, root: &Cursor<'_>, service: &mu
     for spec in both.iter_mut().filter_map(|it| it.get_mut("spec")?.as_object_mut()) {
         spec.retain(|name, _| !matches!(name.as_str(), "tolerations" | "activeDeadlineSeconds"));
     }
+    let [old_images, mut images] = both.each_mut().map(take_images);
+    service.task_metadata.clone_from(&live.task_metadata);
+    service.task_metadata.images.retain(|name, _| old_images.get(name) == images.get(name));
     let [old, new] = &both;
     let is_declared =
         Fingerprint::of(&live.task_template).is_some_and(|it| it.matches(&live.task_template));
@@ -79,6 +85,8 @@ pub(crate) fn configure(world: &ObjectIndex<'_>, root: &Cursor<'_>, service: &mu
         && is_equivalent(&old["spec"], &new["spec"])
     {
         service.task_template.clone_from(&live.task_template);
+        images.retain(|name, image| old_images.get(name) != Some(image));
+        service.task_metadata.images.extend(images);
     }
     let follow = |field: &str, overrides: &mut Overrides| {
         let (old, new) = (&old["metadata"][field], &new["metadata"][field]);
@@ -87,7 +95,22 @@ pub(crate) fn configure(world: &ObjectIndex<'_>, root: &Cursor<'_>, service: &mu
             overrides.insert(key.clone(), new[key].as_str().map(str::to_owned));
         }
     };
-    service.task_metadata.clone_from(&live.task_metadata);
     follow("labels", &mut service.task_metadata.labels);
     follow("annotations", &mut service.task_metadata.annotations);
+}
+
+/// Removes the images from a Pod, and returns them by container. Also removes the pull policies, whose default
+/// depends on the image.
+pub fn take_images(pod: &mut Json) -> BTreeMap<String, String> {
+    let mut images = BTreeMap::new();
+    for list in ["/spec/containers", "/spec/initContainers"] {
+        let all = pod.pointer_mut(list).and_then(Json::as_array_mut).into_iter().flatten();
+        for fields in all.filter_map(Json::as_object_mut) {
+            let text =
+                |name| fields.get(name).and_then(Json::as_str).unwrap_or_default().to_owned();
+            images.insert(text("name"), text("image"));
+            fields.retain(|name, _| name != "image" && name != "imagePullPolicy");
+        }
+    }
+    images
 }

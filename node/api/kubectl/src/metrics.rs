@@ -42,8 +42,11 @@ pub(crate) async fn answer(call: &Call, target: &Target) -> Result<Reply, Error>
         });
         if kind == "Pod" {
             let entry = by_task.get(tasks.get(&(text("namespace"), text("name")))?)?;
-            let used = usage(entry.cpu_milli, entry.memory);
-            metrics["containers"] = json!([{"name": containers(object), "usage": used}]);
+            let one = |name: &str, cpu, memory| json!({"name": name, "usage": usage(cpu, memory)});
+            metrics["containers"] = match &entry.containers[..] {
+                [] => json!([one(&containers(object), entry.cpu_milli, entry.memory)]),
+                all => all.iter().map(|it| one(&it.name, it.cpu_milli, it.memory)).collect(),
+            };
             return Some(metrics);
         }
         let node = &snapshot.nodes.iter().find(|it| it.node.id.to_string() == text("uid"))?.node;
@@ -63,7 +66,7 @@ pub(crate) async fn answer(call: &Call, target: &Target) -> Result<Reply, Error>
     Ok(reply::ok(&answer))
 }
 
-/// One name for all containers of a pod, like `web+proxy`, because the containers are measured together.
+/// One name for all containers of a task that is measured only as a whole, like `web+proxy`.
 fn containers(pod: &Value) -> String {
     let list = |name: &str| pod["spec"][name].as_array().into_iter().flatten();
     let sidecars = list("initContainers").filter(|it| it["restartPolicy"] == "Always");

@@ -7,13 +7,16 @@ use axum::response::Response;
 use futures::future::join_all;
 use http::StatusCode;
 use swarm_images::{Credentials, Digest, Error, Login, Reference};
+use swarm_model::amendment::Amendment;
 use swarm_model::history::SpecRecord;
+use swarm_model::id::TaskId;
 use swarm_model::inputs::PullPolicy;
 use swarm_model::namespace::Namespace;
 use swarm_model::secret::{ANY_REGISTRY, SecretSpec};
 use swarm_model::service::{Service, ServiceSpec};
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
+use swarm_node::pull_policy::pull_policy_of;
 use tokio::time::timeout;
 
 use super::answer;
@@ -73,6 +76,26 @@ pub(super) async fn pin_with(
     is_fresh: bool,
 ) -> Result<(ServiceSpec, Vec<String>), ApiError> {
     let namespace = before.map_or_else(|| namespace_of(api, &spec), |it| it.spec.namespace.clone());
+    if let Some(old) = before.map(|it| &it.spec) {
+        // A new image in the template ends its replacement.
+        spec.task_metadata.images.retain(|name, image| {
+            old.task_metadata.images.get(name) != Some(image)
+                || old.task_template.image_of(name) == spec.task_template.image_of(name)
+        });
+    }
+    for (name, image) in &mut spec.task_metadata.images {
+        if before.is_none_or(|it| it.spec.task_metadata.images.get(name) != Some(image)) {
+            Box::pin(pin_one(
+                api,
+                &namespace,
+                image,
+                pull_policy_of(&spec.task_template, name),
+                None,
+                is_fresh,
+            ))
+            .await?;
+        }
+    }
     if spec.task_template.inputs().is_some() {
         Box::pin(pin_at_best(api, &namespace, &mut spec, before, is_fresh)).await?;
         return Ok((spec, Vec::new()));
@@ -125,46 +148,80 @@ async fn pin_at_best(
     before: Option<&Service>,
     is_fresh: bool,
 ) -> Result<(), ApiError> {
-    const WITHIN: Duration = Duration::from_secs(3);
     let policies = spec.task_template.inputs().map(|it| it.pull.clone()).unwrap_or_default();
     let mut lookups = Vec::new();
     for image in spec.task_template.runtime.images_mut() {
         // A later digest would replace the tasks.
         let is_kept =
             before.is_some_and(|it| it.spec.task_template.runtime.images().any(|it| it == image));
-        let name = image.parse::<Reference>().ok().filter(|it| it.digest().is_none() && !is_kept);
-        let (Some(name), policy) = (name, policies.get(image).copied().unwrap_or_default()) else {
-            continue;
-        };
-        let (images, access) = Access::for_lookup(api, namespace)?;
-        let running = before.and_then(|it| running_in(&api.backend.view(), it, &name));
-        lookups.push(Box::pin(async move {
-            let mut digest = images.at_hand(&name).await;
-            if policy == PullPolicy::Always
-                || policy == PullPolicy::Missing && (is_fresh || digest.is_none())
-            {
-                let how = access.pull(&images, &name).await;
-                let resolved = timeout(
-                    if is_fresh { PATIENCE } else { WITHIN },
-                    images.resolve(&name, &how, running),
-                )
-                .await;
-                digest = resolved.ok().and_then(Result::ok).map(|it| it.0).or(digest);
-            }
-            match (digest, access) {
-                (Some(digest), _) => *image = name.pinned(digest).familiar(),
-                // The node would look it up with the cluster's login.
-                (None, Access::Public) if images.login(&name).await.is_some() => {
-                    return Err(ApiError::forbidden(format!(
-                        "{image} needs a login that the caller may not use"
-                    )));
-                }
-                (None, _) => {}
-            }
-            Ok(())
-        }));
+        if !is_kept {
+            let policy = policies.get(image).copied().unwrap_or_default();
+            lookups.push(Box::pin(pin_one(api, namespace, image, policy, before, is_fresh)));
+        }
     }
     join_all(lookups).await.into_iter().collect()
+}
+
+/// Pins the images that an amendment adds to a running pod.
+pub(super) async fn pin_amendment(
+    api: &Api,
+    id: TaskId,
+    new: &mut Amendment,
+) -> Result<(), ApiError> {
+    let view = api.backend.view();
+    let found = view.tasks.get(&id).and_then(|it| Some((it, view.services.get(&it.service)?)));
+    let Some((task, service)) = found else { return Ok(()) };
+    let (old, mut added) = (task.amendment.clone().unwrap_or_default(), Vec::new());
+    for (name, image) in &mut new.images {
+        if old.images.get(name) != Some(image) {
+            added.push((image, pull_policy_of(&task.template, name)));
+        }
+    }
+    added.extend(
+        new.guests.iter_mut().skip(old.guests.len()).map(|it| (&mut it.image, PullPolicy::Missing)),
+    );
+    for (image, policy) in added {
+        pin_one(api, &service.spec.namespace, image, policy, None, false).await?;
+    }
+    Ok(())
+}
+
+/// Pins an image of a pod, if it can be found at once.
+async fn pin_one(
+    api: &Api,
+    namespace: &Namespace,
+    image: &mut String,
+    policy: PullPolicy,
+    before: Option<&Service>,
+    is_fresh: bool,
+) -> Result<(), ApiError> {
+    const WITHIN: Duration = Duration::from_secs(3);
+    let Some(name) = image.parse::<Reference>().ok().filter(|it| it.digest().is_none()) else {
+        return Ok(());
+    };
+    let (images, access) = Access::for_lookup(api, namespace)?;
+    let running = before.and_then(|it| running_in(&api.backend.view(), it, &name));
+    let mut digest = images.at_hand(&name).await;
+    if policy == PullPolicy::Always
+        || policy == PullPolicy::Missing && (is_fresh || digest.is_none())
+    {
+        let how = access.pull(&images, &name).await;
+        let resolved =
+            timeout(if is_fresh { PATIENCE } else { WITHIN }, images.resolve(&name, &how, running))
+                .await;
+        digest = resolved.ok().and_then(Result::ok).map(|it| it.0).or(digest);
+    }
+    match (digest, access) {
+        (Some(digest), _) => *image = name.pinned(digest).familiar(),
+        // The node would look it up with the cluster's login.
+        (None, Access::Public) if images.login(&name).await.is_some() => {
+            return Err(ApiError::forbidden(format!(
+                "{image} needs a login that the caller may not use"
+            )));
+        }
+        (None, _) => {}
+    }
+    Ok(())
 }
 
 /// Looks up the digest that a new service would get for an image's name. Pulls no layer.

@@ -20,6 +20,7 @@ use hyper_util::service::TowerToHyperService;
 use tokio::net::UnixStream;
 
 use swarm_access::{Action, Caller, Need, Selection};
+use swarm_model::amendment::Amend;
 use swarm_model::config::Data;
 use swarm_model::edit::Edit;
 use swarm_model::meta::{Revision, Version};
@@ -117,7 +118,16 @@ impl Native {
     ///
     /// # Errors
     /// Like [`Self::commit`].
-    pub async fn store(&self, edits: Vec<Edit>, is_dry: bool) -> Result<Revision, Refusal> {
+    pub async fn store(&self, mut edits: Vec<Edit>, is_dry: bool) -> Result<Revision, Refusal> {
+        for edit in &mut edits {
+            if let Edit::Amend(change) = edit
+                && let Amend::Task { id, amendment, .. } = &mut **change
+            {
+                Box::pin(super::image_pins::pin_amendment(self.api(), *id, amendment))
+                    .await
+                    .map_err(refusal)?;
+            }
+        }
         Box::pin(super::manifests::store(self.api(), edits, is_dry)).await.map_err(refusal)
     }
 

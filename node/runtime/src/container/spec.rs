@@ -86,6 +86,9 @@ pub struct InPod {
     pub sharing: Sharing,
     /// The file in the container for the program's last message.
     pub message_path: Option<String>,
+    /// The targets of the mounts that get the mount points of inner mounts, even if they are read-only.
+    #[serde(default)]
+    pub outer_mounts: Vec<String>,
     /// The run directory of the sandbox. The runtime sets it.
     #[serde(with = "path_text")]
     pub dir: PathBuf,

@@ -168,6 +168,7 @@ pub(super) fn attach_all(
         (0..mounts.len()).filter(|it| !is_for_companion(&mounts[*it])).collect();
     order.sort_by_key(|index| depth(&mounts[*index]));
     fill_all(root, spec, &opened)?;
+    make_mount_points(spec, &opened);
     let mut unlocked = Vec::new();
     for index in order {
         let (part, Mount { target, source }) = (Part::Mount(at(index)), &mounts[index]);
@@ -224,6 +225,32 @@ pub(super) fn attach_all(
         attach(mount, place).of(part)?;
     }
     unlocked.into_iter().try_for_each(|(part, mount)| super::mounts::read_only(mount).of(part))
+}
+
+/// Creates mount points in the read-only volumes of a pod, which are still writable in `opened`. No link leads out
+/// of its volume. If a mount point cannot be created, attaching its mount reports the error.
+fn make_mount_points(spec: &Container, opened: &[Option<OwnedFd>]) {
+    let Some(pod) = &spec.pod else { return };
+    let all = || spec.mounts.iter().zip(opened);
+    for (inner, source) in all() {
+        let around = all()
+            .filter_map(|it| Some((it, Path::new(&inner.target).strip_prefix(&it.0.target).ok()?)));
+        let nearest =
+            around.filter(|it| it.1 != Path::new("")).min_by_key(|it| it.1.as_os_str().len());
+        if let Some(((outer, Some(volume)), rest)) = nearest
+            && matches!(
+                outer.source,
+                Source::Bind { read_only: true, .. } | Source::Volume { read_only: true, .. }
+            )
+            && pod.outer_mounts.contains(&outer.target)
+            && !is_input(spec, &outer.source)
+        {
+            let is_file = matches!(inner.source, Source::File { .. })
+                || source.as_ref().is_some_and(|it| is_directory(it) == Ok(false));
+            path_lookup::made(volume, rest, if is_file { Kind::File } else { Kind::Directory })
+                .ok();
+        }
+    }
 }
 
 fn is_input(spec: &Container, source: &Source) -> bool {

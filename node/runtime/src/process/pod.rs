@@ -92,6 +92,10 @@ pub(super) fn group(
     } else {
         cgroups.complete(&mut group, launch.task);
     }
+    if let Some(dir) = group.unified.as_ref().filter(|_| sandbox.is_some()) {
+        // As in Kubernetes, a container that runs out of memory ends as a whole. Only cgroup v2 has this file.
+        fs::write(dir.join("memory.oom.group"), "1").ok();
+    }
     Ok(group)
 }
 

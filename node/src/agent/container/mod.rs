@@ -10,6 +10,7 @@ mod image_provider;
 mod isolation;
 mod volumes;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
@@ -41,6 +42,20 @@ pub(super) struct Order {
 }
 
 impl Order {
+    /// Replaces images of a pod, by the names of their containers.
+    pub(super) fn replace_images(&mut self, images: &BTreeMap<String, String>) {
+        let ContainerSpec { pod: Some(pod), image, program, companions, .. } = &mut self.spec
+        else {
+            return;
+        };
+        let first = (pod.name.as_ref().map_or("main", |it| it.as_str()), image);
+        let others =
+            program.companions_mut().chain(companions).map(|it| (it.name.as_str(), &mut it.image));
+        for (name, image) in others.chain([first]) {
+            images.get(name).into_iter().for_each(|it| image.clone_from(it));
+        }
+    }
+
     /// Provides the task's images and volumes, and applies the defaults of the images to `launch` and `probes`.
     ///
     /// # Errors

@@ -8,10 +8,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use swarm_images::Reference;
 use swarm_model::catalog::{Catalog, Value};
 use swarm_model::id::TaskId;
-use swarm_model::inputs::{InputsSpec, SourceSpec};
+use swarm_model::inputs::{InputsSpec, PullPolicy, SourceSpec};
 use swarm_model::meta::Version;
 use swarm_model::view::View;
 use swarm_net::late::Late;
@@ -23,6 +22,7 @@ use crate::agent::container::{Image, ImageProvider, Progress};
 use crate::agent::hindrance::{Awaited, Hindrance};
 use crate::agent::record::Record;
 use crate::agent::secrets::Secrets;
+use crate::pull_policy::{pull_policy, pull_policy_of};
 
 /// How long the replica may lag behind an assignment, or the reverse.
 const REPLICATION: Duration = Duration::from_secs(2);
@@ -161,15 +161,15 @@ impl ImageProvider for TaskImages {
         progress: Progress,
     ) -> BoxFuture<'static, Result<Image, Hindrance>> {
         let (sources, images) = (self.0.clone(), self.1.clone());
-        let parse = |text: &str| text.parse::<Reference>().ok();
-        // The cluster may have added a digest to the name.
-        let names = [parse(&image), parse(&image).and_then(|it| it.tagged())];
-        let found = sources
-            .spec
-            .pull
-            .iter()
-            .find(|(name, _)| parse(name).is_some_and(|it| names.contains(&Some(it))));
-        let policy = found.map(|it| *it.1).unwrap_or_default();
+        let record = sources.records.borrow().clone();
+        let replaced = record.new_images().into_iter().find(|(_, it)| *it == image);
+        let policy =
+            match replaced.map(|(name, _)| pull_policy_of(&record.assignment.template, &name)) {
+                // The digest may be the user's own.
+                Some(PullPolicy::Always) if image.contains('@') => PullPolicy::Missing,
+                Some(policy) => policy,
+                None => pull_policy(&record.assignment.template, &image),
+            };
         async move {
             let tables = sources.read(sources.spec.logins.iter().collect(), false).await;
             let tables = tables.map_err(|why| Hindrance::Waits(Awaited::Node, why))?;

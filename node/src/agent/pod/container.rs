@@ -3,6 +3,7 @@
 //! The state `Creating` is stored after the previous run is cleared, and before the next one starts. So in the
 //! states `Creating` and `Running`, a run that the next daemon finds is the current one.
 
+use std::any::Any;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -15,7 +16,7 @@ use swarm_model::task::ExitStatus;
 use swarm_runtime::{Failure, Started};
 use tokio::time::{Instant, sleep};
 
-use super::rules;
+use super::rules::{self, Cause};
 use super::shared::Member;
 use crate::agent::container::Ready;
 use crate::agent::hindrance::{Awaited, Hindrance};
@@ -26,8 +27,8 @@ const GRACE_MIN: Duration = Duration::from_secs(2);
 
 /// The result of a start.
 enum Start {
-    /// The program runs, and has this stop signal.
-    Runs(Started, Signal),
+    /// The program runs, and has this stop signal. The lease keeps its image on the node.
+    Runs(Started, Signal, Box<dyn Any + Send + Sync>),
     Failed(String),
     /// The pod stops.
     Unwanted,
@@ -42,17 +43,20 @@ impl Member<'_> {
                 Some(start) => start,
                 None => self.start().boxed().await,
             };
-            let (end, is_faulty) = match start {
-                Start::Runs(started, signal) => self.attend(started, signal).boxed().await,
+            let (end, cause) = match start {
+                Start::Runs(started, signal, _lease) => self.attend(started, signal).boxed().await,
                 Start::Failed(message) => {
                     let now = self.pod.actor.clock.now();
-                    (ContainerEnd { exit: None, started_at: now, ended_at: now, message }, false)
+                    (
+                        ContainerEnd { exit: None, started_at: now, ended_at: now, message },
+                        Cause::Own,
+                    )
                 }
                 Start::Unwanted => break,
             };
             let policy = self.pod.current_policy().await;
             self.update(&count_start);
-            self.pod.statuses.send_modify(|all| policy.end_run(all, self.position, end, is_faulty));
+            self.pod.statuses.send_modify(|all| policy.end_run(all, self.position, end, cause));
         }
         self.update(&|own| {
             if own.end().is_none() {
@@ -73,13 +77,12 @@ impl Member<'_> {
             (Err(_unknown), ContainerPhase::Running(at)) => Started { pid: 0, at },
             (Err(_unknown), ContainerPhase::Waiting(_) | ContainerPhase::Ended(_)) => return None,
         };
-        let plan = self.plan().ok()?;
-        let launch = plan
-            .order
-            .again(&plan.launch, &Probes::default())
-            .await
-            .map_or(plan.launch, |it| it.launch);
-        Some(Start::Runs(started, self.spec.lifecycle.stop_signal.unwrap_or(launch.stop_signal)))
+        let mut plan = self.plan().ok()?;
+        plan.order.spec.image = status.new_image.unwrap_or(plan.order.spec.image);
+        let ready = plan.order.again(&plan.launch, &Probes::default()).await.ok();
+        let usual = ready.as_ref().map_or(&plan.launch, |it| &it.launch).stop_signal;
+        let signal = self.spec.lifecycle.stop_signal.unwrap_or(usual);
+        Some(Start::Runs(started, signal, Box::new(ready.map(|it| it.lease))))
     }
 
     /// Waits until the container has to stop, and returns since when.
@@ -103,7 +106,9 @@ impl Member<'_> {
         if own.state == ContainerPhase::Waiting(WaitReason::Turn) {
             self.pod.until(&|all| rules::may_start(all, self.position)).await;
         } else {
-            sleep(self.pod.policy.rest_of_delay(&own, self.pod.actor.clock.now())).await;
+            if own.new_image == self.new_image() {
+                sleep(self.pod.policy.rest_of_delay(&own, self.pod.actor.clock.now())).await;
+            }
             self.store().await;
         }
     }
@@ -113,14 +118,19 @@ impl Member<'_> {
         let (mut unwanted, mut pause, mut pauses) =
             (self.unwanted().boxed(), self.await_turn().boxed(), 0_u32);
         loop {
+            let image = self.new_image();
             let provided = tokio::select! {
                 biased;
                 _since = &mut unwanted => return Start::Unwanted,
-                provided = pause.then(|()| self.provide()) => provided,
+                () = self.image_changes(image.clone()) => {
+                    (pause, pauses) = (self.await_turn().boxed(), 0);
+                    continue;
+                }
+                provided = pause.then(|()| self.provide(image.clone())) => provided,
             };
             let is_provided = provided.is_ok();
             let started = match provided {
-                Ok(ready) => self.create(ready).await,
+                Ok(ready) => self.create(ready, image).await,
                 Err(hindrance) => Err(hindrance),
             };
             let (reason, why) = match started {
@@ -141,7 +151,7 @@ impl Member<'_> {
         }
     }
 
-    async fn create(&self, ready: Ready) -> Result<Start, Hindrance> {
+    async fn create(&self, ready: Ready, new_image: Option<String>) -> Result<Start, Hindrance> {
         let (runtime, launch) = (&self.pod.actor.runtime, Arc::new(ready.launch));
         let started = match runtime.reset(self.id).await {
             // The stored status was outdated.
@@ -155,6 +165,9 @@ impl Member<'_> {
                     (own.state, own.image_id) =
                         (ContainerPhase::Waiting(WaitReason::Creating), image.clone());
                     own.message.clear();
+                    if own.new_image != new_image {
+                        (own.new_image, own.streak) = (new_image.clone(), 0);
+                    }
                 });
                 self.store().await;
                 runtime.start(launch.clone()).await
@@ -165,7 +178,7 @@ impl Member<'_> {
                 if let Some(fresh) = ready.fresh {
                     fresh.settle().await;
                 }
-                Ok(Start::Runs(started, launch.stop_signal))
+                Ok(Start::Runs(started, launch.stop_signal, ready.lease))
             }
             Err(failure) => match Hindrance::from(&failure) {
                 Hindrance::Rejects(why) if !matches!(failure, Failure::Container { .. }) => {
@@ -179,9 +192,9 @@ impl Member<'_> {
         }
     }
 
-    /// Watches a run until it has ended. Also returns whether a probe or a handler has stopped it.
-    async fn attend(&self, started: Started, signal: Signal) -> (ContainerEnd, bool) {
-        let (runtime, mut is_faulty) = (&self.pod.actor.runtime, false);
+    /// Watches a run until it has ended. Also returns what has ended it.
+    async fn attend(&self, started: Started, signal: Signal) -> (ContainerEnd, Cause) {
+        let (runtime, mut cause) = (&self.pod.actor.runtime, Cause::Own);
         let life = self.plan().map(|it| it.lifecycle).unwrap_or_default();
         self.show_pid(started.pid);
         let watch = async {
@@ -196,17 +209,23 @@ impl Member<'_> {
             }
             self.probe(&life, started.at).await
         };
+        let serves = matches!(life.role, ContainerRole::Main | ContainerRole::Sidecar);
         let stop = async {
             let (since, grace_ms) = tokio::select! {
                 since = self.unwanted() => (since, None),
                 (why, grace_ms) = watch => {
-                    is_faulty = true;
+                    cause = Cause::Fault;
                     self.update(&|own| (own.ready, own.message) = (false, why.clone()));
                     (Instant::now(), grace_ms)
                 }
+                () = self.image_changes(self.status().new_image), if serves => {
+                    cause = Cause::NewImage;
+                    self.update(&|own| own.ready = false);
+                    (Instant::now(), None)
+                }
                 never = self.renew() => match never {},
             };
-            self.stop(&life, signal, (since, grace_ms), !is_faulty).boxed().await;
+            self.stop(&life, signal, (since, grace_ms), cause == Cause::Own).boxed().await;
             runtime.wait(self.id).await
         };
         let exit = tokio::select! {
@@ -221,7 +240,7 @@ impl Member<'_> {
             ExitStatus { code: exit.code, signal: exit.signal, oom_killed: exit.oom_killed };
         (
             ContainerEnd { exit: Some(status), started_at: started.at, ended_at: exit.at, message },
-            is_faulty,
+            cause,
         )
     }
 

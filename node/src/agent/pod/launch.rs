@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 
+use swarm_model::mount::{Mount, MountSource};
 use swarm_model::pod::{ContainerRole, Lifecycle, PodSpec, Processes};
 use swarm_model::resources::Limits;
 use swarm_model::task_template::OnChange;
@@ -88,7 +89,7 @@ impl Member<'_> {
     }
 
     /// Provides the image, the volumes and the secrets for one start.
-    pub(super) async fn provide(&self) -> Result<Ready, Hindrance> {
+    pub(super) async fn provide(&self, new_image: Option<String>) -> Result<Ready, Hindrance> {
         let (actor, record) = (self.pod.actor, self.pod.record());
         if let Some(confinement) = &record.assignment.confinement
             && let Some(why) =
@@ -96,13 +97,14 @@ impl Member<'_> {
         {
             return Err(Hindrance::Waits(Awaited::Disk, why));
         }
-        let Plan { launch, order, secrets, .. } = self.plan()?;
+        let Plan { launch, mut order, secrets, .. } = self.plan()?;
+        order.spec.image = new_image.unwrap_or(order.spec.image);
         let mut ready =
             Box::pin(order.fill(&launch, &Probes::default(), Arc::new(drop::<String>))).await?;
         if !secrets.is_empty() {
             ready.launch.secrets = actor.store.files(&secrets).await?;
         }
-        self.join_sandbox(&mut ready.launch)?;
+        self.join_sandbox(&mut ready.launch, self.outer_mounts(&order))?;
         if let Some(inputs) = &actor.inputs {
             Box::pin(inputs.provide(&self.spec, &mut ready.launch)).await.map_err(|missing| {
                 match missing {
@@ -114,7 +116,21 @@ impl Member<'_> {
         Ok(ready)
     }
 
-    fn join_sandbox(&self, launch: &mut Launch) -> Result<(), String> {
+    /// The value of [`InPod::outer_mounts`]. A namespace may be allowed to only read a directory or a share.
+    fn outer_mounts(&self, order: &Order) -> Vec<String> {
+        let template = &self.pod.record().assignment.template;
+        let is_outer = |mount: &&Mount| match &mount.source {
+            MountSource::Volume(volume) => {
+                (volume.file_system.is_none() || order.confinement.is_none())
+                    && (volume.name.is_empty()
+                        || template.changed_volumes().any(|it| it.volume == volume.volume))
+            }
+            MountSource::Bind(_) | MountSource::Tmpfs(_) => false,
+        };
+        order.spec.program.mounts.iter().filter(is_outer).map(|it| it.target.clone()).collect()
+    }
+
+    fn join_sandbox(&self, launch: &mut Launch, outer_mounts: Vec<String>) -> Result<(), String> {
         let (own, sandbox, task) =
             (&self.spec.lifecycle, &self.pod.sandbox, self.pod.actor.launch.task);
         let (Some(container), Some(pod)) = (&mut launch.container, &self.pod.order.spec.pod) else {
@@ -140,6 +156,7 @@ impl Member<'_> {
         container.pod = Some(Box::new(InPod {
             task,
             sharing,
+            outer_mounts,
             message_path: own.message_path.clone(),
             ..InPod::default()
         }));

@@ -24,22 +24,34 @@ pub(super) struct Policy {
     pub(super) restarts_max: Option<u32>,
 }
 
+/// What has ended a run of a container.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Cause {
+    /// The program, or the end of its pod.
+    Own,
+    /// A probe or a handler.
+    Fault,
+    /// The container has got another image, and restarts whatever the policy says.
+    NewImage,
+}
+
 impl Policy {
-    /// Records the end of a run of a container. `is_faulty` says that a probe or handler stopped it.
+    /// Records the end of a run of a container.
     pub(super) fn end_run(
         self,
         all: &mut [ContainerStatus],
         position: usize,
         end: ContainerEnd,
-        is_faulty: bool,
+        cause: Cause,
     ) {
         let has_attempts = self.restarts_max.is_none_or(|most| restarts(all) < most);
         let own = &mut all[position];
         let is_restarted = match (own.role, self.condition) {
+            _ if cause == Cause::NewImage => true,
             (Sidecar, _) => true,
             (Post | Ephemeral, _) | (_, RestartCondition::None) => false,
             (Main, RestartCondition::Any) => has_attempts,
-            (Main | Init, _) => has_attempts && (is_faulty || !end.is_success()),
+            (Main | Init, _) => has_attempts && (cause == Cause::Fault || !end.is_success()),
         };
         (own.started, own.ready) = (false, own.role == Init && !is_restarted && end.is_success());
         if end.ended_at.since(end.started_at) >= LONG_RUN {
@@ -89,7 +101,7 @@ impl Policy {
                     ended_at: now,
                     message: String::new(),
                 };
-                Self { restarts_max: None, ..self }.end_run(all, position, end, false);
+                Self { restarts_max: None, ..self }.end_run(all, position, end, Cause::Own);
             }
         }
         if self.decisive(all).is_none() {
@@ -164,14 +176,14 @@ mod tests {
         let (mut all, policy, now) = (pod(&[Main]), Policy::default(), Timestamp::default());
         for (streak, seconds) in [(0, 0), (1, 10), (2, 20), (5, 160), (6, 300), (u32::MAX, 300)] {
             all[0].streak = streak;
-            policy.end_run(&mut all, 0, exit(1), false);
+            policy.end_run(&mut all, 0, exit(1), Cause::Own);
             assert_eq!(policy.rest_of_delay(&all[0], now).as_secs(), seconds);
         }
         policy.end_run(
             &mut all,
             0,
             ContainerEnd { ended_at: now.after(LONG_RUN), ..exit(1) },
-            false,
+            Cause::Own,
         );
         assert_eq!(policy.rest_of_delay(&all[0], now), Duration::ZERO);
     }
@@ -180,9 +192,9 @@ mod tests {
     fn pod_without_restarts_ends_with_its_last_main_container() {
         let mut all = pod(&[Main, Sidecar, Main]);
         let policy = Policy { condition: RestartCondition::None, ..Policy::default() };
-        policy.end_run(&mut all, 2, exit(3), false);
+        policy.end_run(&mut all, 2, exit(3), Cause::Own);
         assert_eq!(policy.decisive(&all), None);
-        policy.end_run(&mut all, 0, exit(0), false);
+        policy.end_run(&mut all, 0, exit(0), Cause::Own);
         assert_eq!(policy.decisive(&all), Some(&all[2]));
     }
 
@@ -190,17 +202,17 @@ mod tests {
     fn pod_fails_when_its_restarts_are_used_up() {
         let (mut all, policy) =
             (pod(&[Main, Main]), Policy { restarts_max: Some(1), ..Policy::default() });
-        policy.end_run(&mut all, 0, exit(1), false);
+        policy.end_run(&mut all, 0, exit(1), Cause::Own);
         assert_eq!(policy.decisive(&all), None);
         all[0].restarts = 1;
-        policy.end_run(&mut all, 1, exit(1), false);
+        policy.end_run(&mut all, 1, exit(1), Cause::Own);
         assert_eq!(policy.decisive(&all), Some(&all[1]));
     }
 
     #[test]
     fn init_containers_run_again_in_a_new_sandbox() {
         let (mut all, policy) = (pod(&[Main, Init]), Policy::default());
-        policy.end_run(&mut all, 1, exit(0), false);
+        policy.end_run(&mut all, 1, exit(0), Cause::Own);
         assert!(may_start(&all, 0));
         all[0].state = ContainerPhase::Running(Timestamp::default());
         policy.begin_again(&mut all, Timestamp::default());

@@ -117,6 +117,21 @@ impl Member<'_> {
         self.pod.statuses.borrow()[self.position].clone()
     }
 
+    /// The image that replaces the template's.
+    pub(super) fn new_image(&self) -> Option<String> {
+        self.pod.record().new_images().remove(self.spec.name.as_str())
+    }
+
+    /// Waits until [`Self::new_image`] differs from `known`.
+    pub(super) async fn image_changes(&self, known: Option<String>) {
+        let mut records = self.pod.actor.renewer.records.clone();
+        while self.new_image() == known {
+            if records.changed().await.is_err() {
+                return std::future::pending().await;
+            }
+        }
+    }
+
     pub(super) fn update(&self, change: &dyn Fn(&mut ContainerStatus)) {
         self.pod.statuses.send_if_modified(|all| {
             let before = all[self.position].clone();

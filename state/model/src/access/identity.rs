@@ -38,7 +38,7 @@ pub enum TokenMount {
     /// At each start.
     #[default]
     Always,
-    /// If the account has a grant when the task starts.
+    /// If the account has a grant when the task starts. A pod always gets it, but otherwise does not wait for it.
     IfGranted,
     /// Only through projections.
     Never,

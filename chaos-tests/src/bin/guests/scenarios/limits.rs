@@ -26,6 +26,7 @@ pub(super) fn run(trial: &Trial<'_>) -> Result {
     trial.check("Java sizes its heap from the limit", java_sees_the_limit(&guest));
     trial.check("a process over the limit dies alone", only_the_culprit_dies(&guest));
     trial.check("CPU and process limits take effect", other_limits_work(&guest));
+    trial.check("each container of a pod has its limits", pods_are_limited(&guest));
     trial.check("limits outlast a reload of systemd", systemd_leaves_limits_alone(&guest));
     trial.check("nested cgroups are removed", nested_cgroups_are_removed(&guest));
     trial.check("a 32-bit program runs", old_programs_run(&guest));
@@ -86,6 +87,28 @@ fn other_limits_work(guest: &Guest<'_>) -> Result {
     let fork = "for i in $(seq 40); do sleep 600 & done";
     let forked = guest.attempt(&format!("{run} --pids-limit 20 busybox sh -c '{fork}'"))?;
     forked.failed()?.has("can't fork").map(drop)
+}
+
+fn pods_are_limited(guest: &Guest<'_>) -> Result {
+    let container = |name: &str, limits: &str| {
+        format!(
+            "{{name: {name}, image: busybox, command: [sleep, 1d], resources: {{limits: {{{limits}}}}}}}"
+        )
+    };
+    let both =
+        [container("a", "memory: 64Mi, cpu: 400m"), container("b", "memory: 16Mi, cpu: 500m")]
+            .join(", ");
+    let pod = format!(
+        "{{apiVersion: v1, kind: Pod, metadata: {{name: pair}}, spec: {{containers: [{both}]}}}}"
+    );
+    guest.run(&format!("echo '{pod}' >pair.yaml; swarm apply -f pair.yaml"))?;
+    let limits = "pair cat /sys/fs/cgroup/memory.max /sys/fs/cgroup/cpu.max";
+    guest.run(&format!("swarm exec -c a {limits}"))?.is("67108864\n40000 100000")?;
+    guest.run("swarm exec -c a pair touch /first; swarm exec -c b pair touch /first")?;
+    guest.attempt("swarm exec -c b pair tail /dev/zero")?.failed()?;
+    wait::until(|| guest.run("swarm exec -c b pair test ! -e /first"))?;
+    guest.run(&format!("swarm exec -c b {limits}"))?.is("16777216\n50000 100000")?;
+    guest.run("swarm exec -c a pair test -e /first").map(drop)
 }
 
 /// systemd rewrites `cgroup.subtree_control` of the groups that it manages.

@@ -1,5 +1,7 @@
 //! `/v1/usage`: the newest sample of each node and task.
 
+use std::collections::BTreeMap;
+
 use axum::extract::State;
 use axum::response::Response;
 use futures::future::join_all;
@@ -15,7 +17,7 @@ use crate::answer;
 use crate::errors::ApiError;
 use crate::request::Params;
 use crate::state::Api;
-use crate::types::{ErrorBody, NodeUsage, TaskUsage, UsageReport};
+use crate::types::{ContainerUsage, ErrorBody, NodeUsage, TaskUsage, UsageReport};
 
 /// What the nodes and the running tasks used during the last 10 seconds.
 #[utoipa::path(get, path = "/v1/usage", tag = "metrics",
@@ -28,7 +30,7 @@ pub(crate) async fn usage(State(api): State<Api>, params: Params) -> Result<Resp
         if let Answer::Sample(sample) = answer {
             nodes.extend(sample.machine.map(|it| of_node(node, it)));
             tasks.extend(
-                sample.tasks.into_iter().filter_map(|(task, it)| of_task(&view, node, task, it)),
+                sample.tasks.keys().filter_map(|task| of_task(&view, node, *task, &sample.tasks)),
             );
         }
     };
@@ -54,10 +56,29 @@ fn of_node(node: NodeId, it: Gauges) -> NodeUsage {
     }
 }
 
-fn of_task(view: &View, node: NodeId, task: TaskId, used: TaskUse) -> Option<TaskUsage> {
-    let service =
-        view.tasks.get(&task).filter(|it| it.node == Some(node) && it.holds_node())?.service;
-    Some(TaskUsage { task, service, node, cpu_milli: used.cpu_milli, memory: used.memory })
+fn of_task(
+    view: &View,
+    node: NodeId,
+    task: TaskId,
+    all: &BTreeMap<TaskId, TaskUse>,
+) -> Option<TaskUsage> {
+    let known = view.tasks.get(&task).filter(|it| it.node == Some(node) && it.holds_node())?;
+    let running =
+        Vec::from_iter(task.relatives().zip(&known.status.containers).filter(|it| it.1.runs()));
+    let containers = running.iter().filter_map(|(id, status)| {
+        let TaskUse { cpu_milli, memory } =
+            *all.get(if running.len() == 1 { &task } else { id })?;
+        Some(ContainerUsage { name: status.name.clone(), cpu_milli, memory })
+    });
+    let TaskUse { cpu_milli, memory } = *all.get(&task)?;
+    Some(TaskUsage {
+        task,
+        service: known.service,
+        node,
+        cpu_milli,
+        memory,
+        containers: containers.collect(),
+    })
 }
 
 /// A node before version 0.9.0 takes no samples, but lists its processes.
@@ -71,7 +92,7 @@ async fn of_older_node(api: &Api, view: &View, node: NodeId) -> Vec<TaskUsage> {
     let sums = all.iter().filter(|it| !it.processes.is_empty()).filter_map(|top| {
         let cpu_milli = top.processes.iter().map(|it| it.cpu_milli).sum();
         let memory = top.processes.iter().map(|it| it.process.memory).sum();
-        of_task(view, node, top.task, TaskUse { cpu_milli, memory })
+        of_task(view, node, top.task, &[(top.task, TaskUse { cpu_milli, memory })].into())
     });
     sums.collect()
 }

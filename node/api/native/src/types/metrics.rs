@@ -68,6 +68,22 @@ pub struct TaskUsage {
     pub cpu_milli: u64,
     /// The working set in bytes.
     pub memory: u64,
+    /// The running containers of a pod.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub containers: Vec<ContainerUsage>,
+}
+
+/// The use of one container of a pod.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct ContainerUsage {
+    /// The container.
+    pub name: String,
+    /// CPU use in thousandths of a core.
+    #[serde(rename = "CPUMilli")]
+    pub cpu_milli: u64,
+    /// The working set in bytes.
+    pub memory: u64,
 }
 
 /// A node whose samples are missing from an answer.
