@@ -109,7 +109,9 @@ async fn run(core: &Arc<Core>, ids: &[ObjectId], options: BackupRun) -> Results 
                 _ => drop(volumes.remove_snapshot(id, &name)),
             })
             .await;
-        if let Some(plan) = view.backups.get(&id) {
+        // A run that the daemon's stop has cancelled is no failure.
+        let counts = result.is_ok() || !core.tasks.token().is_cancelled();
+        if let Some(plan) = view.backups.get(&id).filter(|_| counts) {
             record(core, id, plan, result).await;
         }
     }
@@ -267,7 +269,11 @@ impl Job {
             Err(error) => warnings.push(format!("cannot read the backup back: {error}")),
         }
         if *id != CLUSTER && policy.target == BackupTarget::Node(core.id) {
-            warnings.push("the backups are on the same node as the data: choose another target with --backup-to".to_owned());
+            warnings.push(
+                "the backups are on the same node as the data: \
+                           choose another target with --backup-to"
+                    .to_owned(),
+            );
         }
         let point = points::of_backup(core, &target::repository(view, *id, core.id), &made);
         Ok(RestorePoints { points: vec![point], warnings })

@@ -273,7 +273,9 @@ fn renewed(
         keys.access_key = new.access_key.unwrap_or(keys.access_key);
         keys.secret_key = new.secret_key.unwrap_or(keys.secret_key);
         if keys.access_key.is_empty() || keys.secret_key.is_empty() {
-            return Err("S3 needs a key: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or use --s3-credentials-file".to_owned());
+            return Err("S3 needs a key: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, \
+                        or use --s3-credentials-file"
+                .to_owned());
         }
         target::outside(to, &keys, &Default::default())?;
     }

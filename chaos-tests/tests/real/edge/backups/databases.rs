@@ -31,16 +31,18 @@ check() {
 }"#;
 
 const SQLITE: &str = r#"
+export SQLITE_TMPDIR=/dev/shm
 sql() { sqlite3 -bail -cmd '.timeout 60000' "$@"; }
-count() { sql /data/wal.db 'select count(*) from log'; }
+count() { test -e /data/ready; sql /data/wal.db 'select count(*) from log'; }
 serve() {
   for mode in delete wal; do
     sql /data/$mode.db "pragma journal_mode=$mode; create table a(id integer primary key, n, pad);
       create index by_n on a(n); insert into a select value, 0, randomblob(500) from generate_series(0, 9999);
       create table log(n)"
     while echo "begin; update a set n = n + 1, pad = randomblob(500) where id % 500 = $((RANDOM % 500));
-      insert into log values(20); commit;"; do :; done | sql -cmd 'pragma mmap_size=99999999' /data/$mode.db &
+      insert into log values(20); commit;"; do :; done | sql -mmap 99999999 /data/$mode.db &
   done
+  : >/data/ready
   wait
 }
 check() {

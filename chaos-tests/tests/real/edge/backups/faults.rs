@@ -80,12 +80,17 @@ fn is_frozen(pid: i32) -> bool {
 async fn freeze_ends_without_the_daemon_and_fails_no_probe() -> Result<()> {
     let Some(mut rig) = Rig::long(0).await? else { return Ok(()) };
     rig.serve(
-        "--health-cmd 'sleep 1' --health-interval 100ms --health-timeout 8s --health-retries 1",
+        "--health-cmd 'sleep 2' --health-interval 10s --health-timeout 10s --health-retries 1",
     )
     .await?;
     let pids = Vec::from_iter(rig.cluster.node(0).task_processes()?.iter().map(|it| it.pid));
     let frozen = || pids.iter().any(|it| is_frozen(*it));
     for dies in [false, true] {
+        wait_until("a probe runs", LONG, async || {
+            let all = rig.cluster.nodes()[0].task_processes().ok()?;
+            (dies || all.iter().any(|it| it.command.ends_with("sleep 2"))).then_some(())
+        })
+        .await?;
         let mut attempts = 0..50;
         let mut snapshot = loop {
             attempts.next().context("no freeze was seen")?;

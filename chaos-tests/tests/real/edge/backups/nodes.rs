@@ -20,7 +20,7 @@ async fn peer_stores_ciphertext_within_its_quota_and_outlives_the_node() -> Resu
             !String::from_utf8_lossy(&fs::read(file).unwrap_or_default()).contains("confidential")
         );
     }
-    rig.fails("node rm $0", "stores the backups of volume data").await?;
+    rig.fails("leave", "stores the backups of volume data").await?;
     rig.ok(&noise("big", 3)).await?;
     rig.fails("volume backup data", "--backup-quota").await?;
     rig.says("alert ls", "backup of volume data has a problem").await?;

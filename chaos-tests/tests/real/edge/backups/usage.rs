@@ -6,6 +6,7 @@ use anyhow::{Result, ensure};
 use swarm_chaos::real::Cluster;
 
 use super::rig::{Rig, restic};
+use crate::pages::{commands, page, run};
 
 const COMPOSE: &str = "{services: {db: {image: 'app:1', command: /bin/app, volumes: ['data:/data', 'wal:/wal']}}, volumes: {data: {}, wal: {}}}";
 const CLAIM: &str = "
@@ -108,5 +109,20 @@ async fn tasks_are_stopped_or_left_alone_and_backups_outlive_their_volume() -> R
     rig.ok("volume update data --backup-password-file $S/password").await?;
     rig.ok(&format!("volume restore data --from {name}")).await?;
     rig.ok("service create --name db --monitor 0s -v data:/data app:1 /bin/app").await?;
+    rig.has("db", "first").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_page_works() -> Result<()> {
+    let Some(rig) = Rig::long(1).await? else { return Ok(()) };
+    rig.serve("-v uploads:/uploads").await?;
+    let page = page("docs/backups.md")?
+        .replace("pgdata", "data")
+        .replace("box2", "self")
+        .replace("14:00", "0s");
+    for line in [commands(&page, "First steps")?, commands(&page, "Snapshots")?].concat() {
+        run(&rig.dir, &line).await?;
+        rig.says("volume ls", " ago").await?;
+    }
     rig.has("db", "first").await
 }
