@@ -298,8 +298,8 @@ pub trait Transport: Send + Sync + Debug + 'static {
     fn round_trip(&self, node: NodeId) -> Option<Duration>;
 
     /// The way to `node`, while there is a connection.
-    fn path(&self, _node: NodeId) -> Option<Path> {
-        None
+    fn path(&self, node: NodeId) -> Option<Path> {
+        self.address(node).map(Path::Direct)
     }
 
     /// Sets the nodes with metered links, which may include this node. They do not relay, and their connections

@@ -56,7 +56,7 @@ pub(super) const ALL: [Scenario; 10] = [
     Scenario {
         number: 5,
         name: "bridge",
-        injects: "two followers that cannot reach each other; all other links work",
+        injects: "two followers that cannot reach each other directly; all other links work",
         figure: "throughput stays at ≥ 90 % of the throughput without the fault",
         needs: &[Requirement::Nft],
         run: Run::Real(|ask| Box::pin(bridge(ask))),
@@ -64,7 +64,7 @@ pub(super) const ALL: [Scenario; 10] = [
     Scenario {
         number: 6,
         name: "ring",
-        injects: "a ring of majorities: each manager reaches only its two neighbours",
+        injects: "a ring of majorities: each manager reaches only its two neighbours without a relay",
         figure: "writes acknowledged in ≥ 50 % of the seconds",
         needs: &[Requirement::Nft],
         run: Run::Real(|ask| Box::pin(ring(ask))),

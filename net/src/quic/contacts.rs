@@ -92,6 +92,13 @@ impl Directory {
         hosts
     }
 
+    /// Whether the tunnel to the TCP port `host` of `node` is open.
+    pub(super) fn has_tunnel(&self, node: NodeId, host: &Host) -> bool {
+        let attempts = self.attempts.lock().unwrap_or_else(PoisonError::into_inner);
+        let found = attempts.get(&(node, Way::Tcp, host.clone()));
+        found.is_some_and(|it| it.has_changed().is_ok() && matches!(*it.borrow(), Some(Ok(_))))
+    }
+
     /// Resolves a name, or opens a tunnel. All lanes share the attempt, and it outlives their dials.
     pub(super) async fn addresses(
         &self,

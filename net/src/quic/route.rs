@@ -88,7 +88,7 @@ impl Choice {
 
     /// Records that `relay` has delivered something from the peer.
     pub(super) fn heard(&mut self, relay: NodeId, is_pong: bool, now: Instant, pace: Pace) {
-        if self.current.is_none_or(|it| it.0 == relay || now - it.1 >= pace.quiet) {
+        if self.is_lost || self.current.is_none_or(|it| it.0 == relay || now - it.1 >= pace.quiet) {
             self.current = Some((relay, now));
         }
         if std::mem::take(&mut self.is_lost) {
@@ -112,14 +112,14 @@ impl Choice {
             self.lose();
         }
         match self.current {
-            Some((relay, at)) if now - at < pace.quiet => vec![relay],
+            Some((relay, at)) if !self.is_lost && now - at < pace.quiet => vec![relay],
             _ => self.relays.clone(),
         }
     }
 
     pub(super) fn lose(&mut self) {
         if !std::mem::replace(&mut self.is_lost, true) {
-            (self.rounds, self.current) = (0, None);
+            self.rounds = 0;
         }
     }
 

@@ -109,8 +109,7 @@ impl Link {
     ) -> FuturesUnordered<BoxFuture<'a, Progress>> {
         let (node, lookups) = (self.node, FuturesUnordered::new());
         for (way, host) in shared.directory.hosts(node, addr) {
-            let is_proven = way == Way::Udp
-                || shared.pool.addresses(node).iter().any(|it| Way::of(*it) == Way::Tcp);
+            let is_proven = way == Way::Udp || shared.directory.has_tunnel(node, &host);
             let lookup = async move {
                 sleep(if is_proven { limits::HEAD_START } else { tunnel::HEAD_START }).await;
                 let Shared { directory, switch, tasks, .. } = shared;

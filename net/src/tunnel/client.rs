@@ -26,7 +26,11 @@ pub const HEAD_START: Duration = Duration::from_secs(1);
 /// Time limit for opening a tunnel, which takes up to six round trips.
 const OPENING: Duration = Duration::from_secs(7);
 /// The shortest time between two connections of one tunnel.
-const RECONNECT: Duration = Duration::from_secs(1);
+const RECONNECT: Duration = Duration::from_millis(500);
+/// How long a broken tunnel of the mesh keeps connecting. A restarted leader waits only seconds for its members.
+const MESH_PATIENCE: Duration = Duration::from_secs(120);
+/// The same for sites, which must not all return to their hub at once.
+const SITE_PATIENCE: Duration = Duration::from_secs(2);
 /// The port that most firewalls and proxies allow.
 const HTTPS: u16 = 443;
 
@@ -169,11 +173,21 @@ impl Tunnel {
     /// Carries packets while the tunnel is in use. QUIC's connections survive the loss of a TCP connection.
     pub(crate) async fn run(self) {
         let Self { pipe, mut stream, target } = self;
+        let patience = if target.service == Service::Mesh { MESH_PATIENCE } else { SITE_PATIENCE };
         let mut began = Instant::now();
         while carry(stream, &pipe, Side::Client).await {
-            sleep_until(began + RECONNECT).await;
-            began = Instant::now();
-            let Ok(next) = target.connect().await else { return };
+            let again = async {
+                let lost = Instant::now();
+                loop {
+                    sleep_until(began + RECONNECT).await;
+                    began = Instant::now();
+                    let connected = target.connect().await;
+                    if connected.is_ok() || lost.elapsed() > patience {
+                        return connected;
+                    }
+                }
+            };
+            let Some(Ok(next)) = pipe.outlet.ended.run_until_cancelled(again).await else { return };
             // QUIC would take the wait of these packets for the round trip.
             pipe.outlet.queue.clear();
             stream = next;

@@ -9,7 +9,7 @@ use swarm_model::id::{Incarnation, NodeId};
 use swarm_model::node::{Node, NodeLink, Reachability};
 use swarm_model::task::TaskStatus;
 use swarm_net::gossip::{Liveness, MemberInfo, MemberView, StatusKey};
-use swarm_net::transport::Members as _;
+use swarm_net::transport::{Members as _, Path};
 use swarm_net::{allowance, frame};
 use tokio::time::Instant;
 
@@ -25,6 +25,11 @@ const MAJORITY_PROVED: Duration = Duration::from_secs(2);
 /// How long a stopped daemon is given to start again. Its tasks keep running meanwhile, so an upgrade or a
 /// recovery does not cause the tasks to be replaced.
 const RESTART: Duration = Duration::from_secs(10);
+/// How long gossip must report a node behind NAT, a tunnel or a relay as down. Members that have lost their relay
+/// report each other, and a node whose link has changed needs time to find another way.
+const DETOUR: Duration = Duration::from_secs(10);
+/// How long a new leader waits for a node without a connection, which it may be unable to dial.
+const FIRST_CALL: Duration = Duration::from_secs(6);
 /// Interval between checks while gossip reports nothing new.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
 
@@ -40,6 +45,7 @@ async fn nodes(core: &Core, leadership: &Leadership) {
     let mut members = core.gossip.members();
     let mut views = core.consensus.cluster_views();
     let epoch = core.members.epoch().unwrap_or_default();
+    let began = Instant::now();
     let patient_until =
         Instant::now() + time_to_follow(epoch, core.consensus.status_now().voters.len());
     loop {
@@ -68,6 +74,7 @@ async fn nodes(core: &Core, leadership: &Leadership) {
                 Verdict::Set(Reachability::Down, _)
                     if !may_condemn(core, &heard)
                         || core.members.has_stopped(node.id, core.stretch(RESTART))
+                        || may_be_on_its_way(core, node, &heard, entry.2, began)
                         || Instant::now() < patient_until =>
                 {
                     waiting = true;
@@ -139,6 +146,25 @@ impl Metered {
             }
             Reachability::Ready | Reachability::Unknown | Reachability::Down => Verdict::Same,
         })
+    }
+}
+
+/// Whether a node that seems down may only be looking for a way to this leader, whose term `began` then. The
+/// node's record is unchanged `since` then.
+fn may_be_on_its_way(
+    core: &Core,
+    node: &Node,
+    heard: &MemberView,
+    since: Instant,
+    began: Instant,
+) -> bool {
+    let plain = |it: std::net::SocketAddr| (it.ip().to_canonical(), it.port());
+    match core.transport.path(node.id) {
+        None => began.elapsed() < FIRST_CALL,
+        Some(Path::Direct(addr)) if node.status.addr.parse().map(plain) == Ok(plain(addr)) => false,
+        Some(Path::Direct(_) | Path::Tcp | Path::Relay(_)) => {
+            heard.get(&node.id).map_or(since.elapsed(), |it| it.since.elapsed()) < DETOUR
+        }
     }
 }
 

@@ -10,7 +10,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::future::LocalBoxFuture;
 use swarm_model::clock::Clock;
 use swarm_model::cluster::ClusterSpec;
@@ -357,6 +356,7 @@ pub(crate) fn check_port(addr: SocketAddr) -> Result<(), SetupError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use bytes::Bytes;
 
     fn addr(last: u8) -> SocketAddr {
         SocketAddr::from(([127, 0, 0, last], 2377))

@@ -16,6 +16,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy_bidirectional};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 use crate::federation::lab::Place;
+use crate::pages::{commands, page};
 
 /// The proxy's port for everybody, and the port that demands the login `me:p@ss`.
 pub(super) const PROXY: &str = "192.0.2.254:3128";
@@ -77,11 +78,15 @@ impl Internet {
         if delay_ms == 0 {
             self.on_router(number, "ip link add inner type veth peer name cable")?;
         } else {
-            let line = format!(
-                "dpipe vde_plug tap://inner = wirefilter -d {delay_ms} = vde_plug tap://cable"
+            // Between pipes, wirefilter loses the borders of packets. The programs end with their input.
+            let script = format!(
+                "for end in inner cable; do sleep 3600 | vde_switch --hub -s $PWD/$end{number} -t $end & done
+                 until [ -S inner{number}/ctl -a -S cable{number}/ctl ]; do sleep 0.1; done
+                 sleep 3600 | wirefilter -d {delay_ms} -v $PWD/inner{number}:$PWD/cable{number}"
             );
             let mut cable = tokio::process::Command::new("nsenter");
-            cable.arg(self.place.enter(self.uplinks.len() + number)).args(line.split(' '));
+            cable.arg(self.place.enter(self.uplinks.len() + number)).args(["sh", "-c", &script]);
+            cable.current_dir(&self.place.files).stdout(std::process::Stdio::null());
             self.cables.push(cable.process_group(0).spawn()?);
         }
         let machine = self.place.lan.network(&number.to_string());
@@ -150,7 +155,7 @@ impl Internet {
     /// Starts a cluster on the first machine.
     pub(super) async fn init(&mut self) -> Result<()> {
         self.add()?;
-        self.start(0, "init --advertise-addr hub.test --listen-tcp 443 --max-voters 3", "").await?;
+        self.start(0, &from_manual(0)?, "").await?;
         self.place.cluster.settled().await
     }
 
@@ -169,6 +174,13 @@ impl Drop for Internet {
             kill_process_group(group, Signal::KILL).ok();
         }
     }
+}
+
+/// The arguments of `swarm` in a line of the manual's example.
+pub(super) fn from_manual(line: usize) -> Result<String> {
+    let manual = page("docs/links.md")?.replace("hub.example.org", "hub.test");
+    let lines = commands(&manual, "Join from anywhere")?;
+    Ok(lines[line].split_once("swarm ").context("no command")?.1.to_owned())
 }
 
 fn socket_in(namespace: &str) -> Result<TcpSocket> {

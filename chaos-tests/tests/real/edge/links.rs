@@ -7,7 +7,7 @@ use swarm_chaos::real::{busybox, wait_until};
 use swarm_model::node::Role;
 
 use super::internet::Uplink::{Nat, NoUdp, Open, ProxyOnly, RandomPorts};
-use super::internet::{Internet, STRICT_PROXY};
+use super::internet::{Internet, STRICT_PROXY, from_manual};
 use crate::federation::lab::{Lab, Place};
 use crate::support::LONG;
 
@@ -22,8 +22,8 @@ async fn works(place: &Place, node: usize, line: &str) -> Result<String> {
     let mut last = String::new();
     let done = wait_until(&format!("n{node}: {line}"), LONG, async || {
         place.output_on(node, line).await.ok()?.ok().map_err(|it| last = it.to_string()).ok()
-    });
-    let done = done.await;
+    })
+    .await;
     done.with_context(|| format!("{last}\n{}", place.cluster.nodes()[node].log_end()))
 }
 
@@ -73,6 +73,9 @@ async fn each_pair_of_uplinks_works_and_a_killed_relay_moves_no_task() -> Result
         for to in (0..uplinks.len()).filter(|it| *it != from) {
             talk(place, from, to).await?;
         }
+    }
+    for (from, to, via) in [(2, 0, "direct"), (6, 0, "tcp"), (2, 4, "relay n[01]")] {
+        works(place, from, &format!("swarm network status | grep 'n{to} .* {via}'")).await?;
     }
     let large = "swarm exec s8.1 busybox timeout 60 busybox wget -qO- http://s4/bin/busybox | cmp - /bin/busybox";
     works(place, 2, large).await?;
@@ -137,6 +140,31 @@ async fn a_node_behind_nat_follows_the_name_of_its_manager_and_survives_the_loss
     deploy_process(&net.place, "blocked").await
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_return_of_the_only_relay_moves_no_task() -> Result<()> {
+    if !is_wanted() {
+        return Ok(());
+    }
+    let mut net = Internet::build(&[Open, Nat, RandomPorts, NoUdp, ProxyOnly], 0)?;
+    net.init().await?;
+    for _ in 1..5 {
+        net.join(Role::Worker, "hub.test").await?;
+    }
+    let place = &mut net.place;
+    place.cluster.settled().await?;
+    place
+        .run("swarm service create --name web --runtime process --replicas 5 -- sleep 86400")
+        .await?;
+    let before = place.run("swarm service ps -q web | sort").await?;
+    place.cluster.node(0).kill()?;
+    // The workers begin to report each other as down.
+    tokio::time::sleep(Duration::from_secs(15)).await;
+    place.restart().await?;
+    works(place, 0, "for n in 1 2 3 4 5; do swarm exec web.$n true; done; sleep 12").await?;
+    ensure!(place.run("swarm service ps -q web | sort").await? == before, "tasks have moved");
+    Ok(())
+}
+
 async fn deploy_process(place: &Place, name: &str) -> Result<()> {
     let options = format!("--name {name} --runtime process --constraint node.hostname==n1");
     place.run(&format!("swarm service create -d {options} -- sleep 86400")).await?;
@@ -150,7 +178,7 @@ async fn a_proxy_that_demands_a_login_is_named_and_the_login_is_kept() -> Result
     }
     let mut net = Internet::build(&[Open, ProxyOnly], 0)?;
     net.init().await?;
-    let join = format!("join --token {} hub.test", net.place.cluster.token(Role::Worker).await?);
+    let join = from_manual(2)?.replace("TOKEN", &net.place.cluster.token(Role::Worker).await?);
     net.add()?;
     for (login, expected) in [("", "it requires a login"), ("me:wrong@", "it refuses the login")] {
         let joined = net.start(1, &join, &format!("http://{login}{STRICT_PROXY}")).await;

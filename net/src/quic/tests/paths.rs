@@ -118,6 +118,7 @@ impl Internet for Loopback {
     fn connect<'a>(&'a self, host: &'a Host) -> BoxFuture<'a, io::Result<Box<dyn Duplex>>> {
         Box::pin(async {
             let stream = TcpStream::connect((any_port().ip(), host.port)).await?.into_std()?;
+            stream.set_nodelay(true)?;
             self.connections.lock().unwrap().push(stream.try_clone()?);
             Ok(Box::new(TcpStream::from_std(stream)?) as Box<dyn Duplex>)
         })
