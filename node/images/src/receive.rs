@@ -1,6 +1,7 @@
 //! Receives images part by part, in the order of a push to a registry: first the blobs, then the manifest.
 
 use std::io::{self, Read};
+use std::path::Path;
 
 use crate::manifest::Document;
 use crate::store::{ByUser, Way};
@@ -10,6 +11,23 @@ impl Images {
     /// The size of a blob; `None` if it is not stored here.
     pub fn blob_size(&self, digest: Digest) -> Option<u64> {
         self.blobs().size(digest)
+    }
+
+    /// Links or copies the blob `digest` into `dir`, and for an image its other intact blobs.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub fn link_blobs(&self, digest: Digest, dir: &Path) -> io::Result<()> {
+        let mut lease = self.lease();
+        lease.add(digest);
+        for part in self.parts(digest) {
+            let (from, to) = (self.blobs().path(part), dir.join(part.hex()));
+            if from.exists() && !to.exists() && !self.blobs().discard_damaged(part) {
+                std::fs::hard_link(&from, &to)
+                    .or_else(|_other_disk| std::fs::copy(&from, &to).map(drop))?;
+            }
+        }
+        Ok(())
     }
 
     /// Stores a blob, and returns its digest and size. If no image references the blob, the blob is removed after

@@ -39,6 +39,8 @@ struct Restore<'a> {
     path: PathBuf,
     /// The first names of the files that have several, by device and inode.
     links: BTreeMap<(u64, u64), PathBuf>,
+    /// The memory that `links` takes.
+    link_bytes: usize,
     /// The lengths of the large chunks that are all zeros.
     holes: BTreeMap<Id, u64>,
 }
@@ -53,8 +55,15 @@ pub(crate) fn run(
     let root = &fs::open(into, DIRECTORY, Mode::empty())
         .map_err(|why| Error::of_file("open", into, &why))?;
     let (reader, path) = (Reader::new(store)?, PathBuf::from("."));
-    let mut restore =
-        Restore { reader, reserve, root, path, links: BTreeMap::new(), holes: BTreeMap::new() };
+    let mut restore = Restore {
+        reader,
+        reserve,
+        root,
+        path,
+        links: BTreeMap::new(),
+        link_bytes: 0,
+        holes: BTreeMap::new(),
+    };
     let node = restore.reader.find(snapshot, sub)?.filter(|it| it.subtree.is_some());
     let node = node.ok_or_else(|| Error::Files(format!("the backup has no directory {sub:?}")))?;
     restore.directory(root, &node, TREE_MAX)?;
@@ -118,6 +127,10 @@ impl Restore<'_> {
                     AtFlags::empty(),
                 )?;
                 return Ok(None);
+            }
+            self.link_bytes += self.path.as_os_str().len() + 64;
+            if self.link_bytes > 2 * TREE_MAX {
+                return Err(io::Error::other("the backup has too many hard links: use restic"));
             }
             self.links.insert((node.device_id, node.inode), self.path.clone());
         }

@@ -25,8 +25,9 @@ use crate::pack::Kind;
 use crate::store::Store;
 use crate::tree::{Node, ROOT, TREE_MAX, TYPES, go_mode, quote, time_text};
 
-/// The least, usual and largest size of a chunk. Small chunks suit databases, which change scattered pages.
-const CHUNKS: [u32; 3] = [32 << 10, 128 << 10, 512 << 10];
+/// The least size of a chunk, the mean distance from there to its end, and its largest size. Small chunks suit
+/// databases. Without normalization, the cuts after a change return sooner to those of the last backup.
+const CHUNKS: [u32; 3] = [64 << 10, 64 << 10, 512 << 10];
 /// Beyond this offset, chunks are four times as large, which keeps the index of a huge file small.
 const LARGE_FROM: u64 = 2 << 30;
 const BUFFER: usize = 4 << 20;
@@ -46,6 +47,8 @@ struct Walk<'a> {
     buffer: Vec<u8>,
     /// The numbers of the files with several names, by device and inode.
     links: BTreeMap<(u64, u64), u64>,
+    /// The memory that a restore needs for their paths.
+    link_bytes: usize,
     holes: [Option<Id>; 2],
     bytes: u64,
 }
@@ -55,7 +58,8 @@ pub(crate) fn run<'a>(store: &'a Store, dir: &Path, sink: Sink<'a>) -> Result<(I
     let root =
         fs::open(dir, DIRECTORY, Mode::empty()).map_err(|why| Error::of_file("open", dir, &why))?;
     let (path, buffer, links) = (PathBuf::from("."), vec![0; BUFFER], BTreeMap::new());
-    let mut walk = Walk { store, sink, path, buffer, links, holes: [None; 2], bytes: 0 };
+    let mut walk =
+        Walk { store, sink, path, buffer, links, link_bytes: 0, holes: [None; 2], bytes: 0 };
     let node = walk.node(root, ROOT.as_bytes(), TREE_MAX - 4096)?.unwrap_or_default();
     Ok((walk.tree(&node)?, walk.bytes))
 }
@@ -68,9 +72,11 @@ impl Walk<'_> {
     /// What remains of the `room` for unfinished directories after `used` bytes.
     fn rest(&self, room: usize, used: usize) -> Result<usize, Error> {
         self.store.control.check()?;
-        let rest = room.checked_sub(used + 64 * self.links.len()).map(|_| room - used);
+        let rest = room.checked_sub(used + self.link_bytes).map(|_| room - used);
         rest.ok_or_else(|| {
-            self.failed(&"one directory has too many or too large files: use subdirectories")
+            self.failed(
+                &"one directory has too many or too large files, or there are too many hard links",
+            )
         })
     }
 
@@ -104,6 +110,8 @@ impl Walk<'_> {
             let next = self.links.len() as u64 + 1;
             node.inode = *self.links.entry((about.dev(), about.ino())).or_insert(next);
             node.links = about.nlink();
+            self.link_bytes +=
+                if node.inode == next { self.path.as_os_str().len() + 64 } else { 0 };
         }
         if kind == FileType::Symlink {
             let target = fs::readlinkat(&found, "", Vec::new()).map_err(|why| self.failed(&why))?;
@@ -201,7 +209,7 @@ impl Walk<'_> {
             let (data, seed) = (&self.buffer[..filled], self.store.key.seed());
             let is_last = at + filled as u64 == size;
             for chunk in
-                FastCDC::with_level_and_seed(data, least, usual, most, Normalization::Level2, seed)
+                FastCDC::with_level_and_seed(data, least, usual, most, Normalization::Level0, seed)
             {
                 // A chunk that the buffer has cut short is read again.
                 if is_last || chunk.offset + chunk.length < filled {

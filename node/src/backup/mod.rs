@@ -8,6 +8,9 @@
 pub mod envelope;
 pub mod omissions;
 pub mod restore;
+pub mod site;
+pub(crate) mod stage;
+pub mod succession;
 
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};

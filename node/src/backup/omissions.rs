@@ -30,6 +30,15 @@ impl Omissions {
         }
     }
 
+    /// The volumes on the `lost` nodes that have no scheduled backups.
+    pub fn unsaved(view: &View, lost: &std::collections::BTreeSet<NodeId>) -> Self {
+        let volumes = view.objects_of(Kind::Volume).filter(|it| {
+            let data = view.volume_data.get(&it.id).filter(|_| !view.backups.contains_key(&it.id));
+            data.is_some_and(|data| data.nodes.keys().any(|it| lost.contains(it)))
+        });
+        Self { volumes: volumes.map(|it| it.spec.name().to_string()).collect(), images: Vec::new() }
+    }
+
     /// The part that a restore of `view` loses, because the restore keeps only the workers.
     pub fn lost_by_restore(view: &View) -> Self {
         let stays =

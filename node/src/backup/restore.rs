@@ -24,6 +24,7 @@ use swarm_state::store::{self, Position, Store};
 
 use crate::agent::node_settings::Offers;
 use crate::agent::resources;
+use crate::backup::site::Site;
 use crate::backup::{Backup, sha256};
 use crate::config::{self, NodeConfig, Peers};
 use crate::membership::authority::authorities;
@@ -80,6 +81,9 @@ pub enum RestoreError {
         #[source]
         source: io::Error,
     },
+    /// The images cannot be read or stored.
+    #[error("the images cannot be restored")]
+    Images(#[source] io::Error),
     /// The state in the backup does not allow a recovery.
     #[error("the cluster cannot continue from this backup")]
     Rejected(#[from] Rejection),
@@ -91,20 +95,25 @@ pub enum RestoreError {
     },
 }
 
-/// Restores `backup`, which the caller has already read completely and verified. Blocks on the disk.
+/// Restores `backup`, which the caller has already read completely and verified. A scheduled backup comes with
+/// its `site`. Blocks on the disk and on the target.
 ///
 /// # Errors
 /// See [`RestoreError`].
 pub fn restore(
     options: &RestoreOptions,
     backup: &Backup,
+    site: Option<&Site>,
     clock: &dyn Clock,
     draw: &mut dyn FnMut() -> u128,
 ) -> Result<Restored, RestoreError> {
     let claim = LockedDirectory::take(&options.data_dir)?;
     check_port(options.listen)?;
     let node_id = NodeId::from_raw(draw());
-    let begun = begin(options, backup, node_id, clock, draw())?;
+    let begun = begin(options, backup, site.is_some_and(|it| it.is_whole), node_id, clock, draw())?;
+    if let Some(site) = site {
+        site.furnish(claim.path()).map_err(RestoreError::Images)?;
+    }
     let (config, state_sha256) = furnish(claim.path(), options, backup, &begun, clock)?;
     // Save the settings last, because a node can start in the directory as soon as the settings exist. A node that
     // started without the restored state could make workers join an empty cluster.
@@ -131,10 +140,12 @@ struct Begun {
     key: NodeKey,
 }
 
-/// The initial state of the next epoch: the backup's state, with the new node in place of all managers.
+/// The initial state of the next epoch: the backup's state, with the new node in place of all managers, or with
+/// `is_whole` of all members.
 fn begin(
     options: &RestoreOptions,
     backup: &Backup,
+    is_whole: bool,
     node_id: NodeId,
     clock: &dyn Clock,
     draw: u128,
@@ -143,7 +154,7 @@ fn begin(
     let key = NodeKey::generate().map_err(SetupError::from)?;
     let public_key = key.public().map_err(SetupError::from)?;
     let before = view.cluster.as_ref().map_or(Epoch::FIRST, |cluster| cluster.epoch);
-    let managers = view.nodes.values().filter(|node| node.spec.role != Role::Worker);
+    let lost = view.nodes.values().filter(|node| is_whole || node.spec.role != Role::Worker);
     let spec = NodeSpec {
         role: Role::Manager,
         availability: options.availability,
@@ -162,7 +173,7 @@ fn begin(
             token: None,
             public_key: node_key::readable(view, node_id, node_id, public_key),
         }),
-        lost: managers.map(|node| node.id).collect(),
+        lost: lost.map(|node| node.id).collect(),
     };
     let last = Position { index: backup.manifest.index, term: backup.manifest.term.0 };
     let at = beyond(Position { index: last.index.max(view.revision.0), ..last });
@@ -272,21 +283,25 @@ mod tests {
         let (dir, founder) = (home.path().join("d"), NodeId::from_raw(9));
         std::fs::create_dir(&dir).expect("made");
         let options = options(&dir);
-        let begun = begin(&options, &backup, founder, &SystemClock, 7 << 64).expect("a state");
+        let begun =
+            begin(&options, &backup, false, founder, &SystemClock, 7 << 64).expect("a state");
         let (_, sha256) = furnish(&dir, &options, &backup, &begun, &SystemClock).expect("written");
         // A crash would leave behind a directory without settings. No daemon starts in such a directory, and no
         // other program deletes it.
         let none = |result| matches!(result, Err(ConfigError::NoNode { .. }));
         assert!(none(NodeConfig::load(&dir).map(drop)));
-        let again = restore(&options, &backup, &SystemClock, &mut || 8).expect_err("not empty");
+        let again =
+            restore(&options, &backup, None, &SystemClock, &mut || 8).expect_err("not empty");
         assert!(matches!(again, RestoreError::Setup(SetupError::NotEmpty { .. })), "{again}");
         assert!(dir.join("epoch.json").exists(), "a refused restore must not delete files");
 
         std::fs::remove_dir_all(&dir).expect("removed");
-        let restored = restore(&options, &backup, &SystemClock, &mut || 7 << 64).expect("restored");
+        let restored =
+            restore(&options, &backup, None, &SystemClock, &mut || 7 << 64).expect("restored");
         assert_eq!((restored.state_sha256.len(), sha256.len()), (64, 64));
         assert_eq!(examine(&dir).expect("a readable replica").epoch, restored.epoch.number);
-        let occupied = restore(&options, &backup, &SystemClock, &mut || 8).expect_err("occupied");
+        let occupied =
+            restore(&options, &backup, None, &SystemClock, &mut || 8).expect_err("occupied");
         assert!(matches!(occupied, RestoreError::Setup(SetupError::Occupied { .. })), "{occupied}");
         assert!(!matches!(examine(&dir), Err(RecoverError::Config(_))));
     }

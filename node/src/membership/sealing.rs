@@ -173,6 +173,19 @@ pub(crate) async fn open(core: &Core, secret: ObjectId, sealed: &Data) -> Result
     opened.map(|data| data.to_vec().into()).map_err(|error| error.to_string())
 }
 
+/// Changes an encrypted value in the state of a backup. `None` if `keys` do not open it.
+pub(crate) fn edit(
+    keys: &ManagerKeys,
+    secret: ObjectId,
+    sealed: &Data,
+    change: &dyn Fn(&[u8]) -> Option<Vec<u8>>,
+) -> Option<Data> {
+    let ((id, value), context) = (split(sealed)?, context(keys.root.cluster_id(), secret));
+    let key = keys.sealing_key(id)?;
+    let sealed = key.seal(&context, &change(&key.open(&context, value).ok()?)?).ok()?;
+    Some([&id.raw().to_be_bytes()[..], &sealed].concat().into())
+}
+
 fn held(core: &Core, id: SealingKeyId) -> Option<SealKey> {
     core.keys.keys()?.sealing_key(id).cloned()
 }

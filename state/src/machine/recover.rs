@@ -4,8 +4,13 @@
 //! majority. Instead, it is applied to the state of a stopped node, and the result becomes the first snapshot of
 //! the new epoch.
 
+use std::sync::Arc;
+
 use swarm_model::actor::Actor;
+use swarm_model::backup::BackupTarget;
+use swarm_model::config::Data;
 use swarm_model::epoch::{Encounter, Recovery};
+use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::meta::Revision;
 use swarm_model::node::Role;
 use swarm_model::outcome::{Kind, Rejection};
@@ -40,6 +45,23 @@ impl Machine {
         self.view = view;
         Ok(())
     }
+
+    /// Before a recovery: the backups of the plan `id` are now at `target`, and perhaps have other keys.
+    pub fn relocate_backups(&mut self, id: ObjectId, target: &BackupTarget, sealed: Option<Data>) {
+        if let Some(plan) = self.view.backups.get_mut(&id).map(Arc::make_mut) {
+            plan.version = Revision(self.view.revision.0 + 1).into();
+            plan.policy.target = target.clone();
+            plan.sealed = sealed.unwrap_or_else(|| plan.sealed.clone());
+        }
+    }
+
+    /// Before a recovery: records data of `volume` on a node that is `lost`, so that its tasks wait for them.
+    pub fn expect_data(&mut self, volume: ObjectId, lost: NodeId) {
+        Arc::make_mut(self.view.volume_data.entry(volume).or_default())
+            .nodes
+            .entry(lost)
+            .or_default();
+    }
 }
 
 impl Change<'_> {
@@ -66,6 +88,10 @@ impl Change<'_> {
             self.abandon_node(*id)?;
             gone.push((*id, node.status.addr.clone()));
         }
+        // A transfer between lost nodes never ends, and would stand in the way of a restore.
+        let transfers = std::mem::take(&mut self.view.transfers).into_iter();
+        self.view.transfers =
+            transfers.filter(|it| !it.1.nodes().all(|id| recovery.lost.contains(&id))).collect();
         self.with_cluster(|cluster| {
             if cluster.epoch.meet(recovery.epoch) != Encounter::Newer {
                 return Err(refuse("Epoch", "it must be newer than the one before"));

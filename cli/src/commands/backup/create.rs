@@ -33,7 +33,8 @@ const EXTENSION: &str = "swarmbak";
 /// owner and, unless --plain is given, encrypted with a passphrase (Argon2id, ChaCha20-Poly1305). The file gets
 /// its final name only after it has been verified.
 ///
-/// The file holds no volumes and no images. The command names those that you have to save separately.
+/// The file holds no volumes and no images. The command names those that you have to save separately. For
+/// scheduled backups with the images, see `swarm backup update`.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm backup create --passphrase-file ./secret cluster.swarmbak\n  \
@@ -119,7 +120,7 @@ impl Create {
         super::omissions::warn_of(
             &lacks,
             "the backup lacks",
-            "save them with `swarm volume export`",
+            "save them with `swarm volume update --backup-to` or `swarm volume export`",
             "save",
         );
         super::omissions::warn_of_fleets(read.machine.view(), "the backup lacks", "save");

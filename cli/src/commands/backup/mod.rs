@@ -4,6 +4,8 @@ mod create;
 mod omissions;
 mod passphrase;
 mod restore;
+mod scheduled;
+mod site;
 
 use clap::Subcommand;
 
@@ -18,14 +20,16 @@ pub(crate) use passphrase::PassphraseFile;
     swarm backup restore --passphrase-file ./secret --data-dir /var/lib/swarm /mnt/usb/x.swarmbak")]
 pub(crate) enum Backup {
     Create(create::Create),
-    Restore(restore::Restore),
+    Restore(Box<restore::Restore>),
+    #[command(flatten)]
+    Scheduled(scheduled::Scheduled),
 }
 
 impl Backup {
     /// Whether a node runs in this process.
     pub(crate) fn is_daemon(&self) -> bool {
         match self {
-            Self::Create(_) => false,
+            Self::Create(_) | Self::Scheduled(_) => false,
             Self::Restore(command) => command.is_daemon(),
         }
     }
@@ -36,6 +40,7 @@ impl Backup {
     /// The reason for the failure. No incomplete file or directory is left behind.
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
         match self {
+            Self::Scheduled(command) => Box::pin(command.run(&global.client()?)).await,
             Self::Create(command) => command.run(&global.client()?).await,
             Self::Restore(command) => Box::pin(command.run(&global.data_dir()?)).await,
         }

@@ -26,8 +26,7 @@ pub(super) fn warn_of(missing: &Omissions, subject: &str, advice: &str, verb: &s
 }
 
 /// Names the images that a hub's fleets offer to sites. The records do not say which of them a registry has.
-/// Returns whether there is any fleet.
-pub(super) fn warn_of_fleets(view: &View, subject: &str, verb: &str) -> bool {
+pub(super) fn warn_of_fleets(view: &View, subject: &str, verb: &str) {
     let (mut hub, mut images) = (Hub::default(), BTreeSet::new());
     hub.advance(view);
     for (id, fleet) in hub.fleets() {
@@ -41,5 +40,4 @@ pub(super) fn warn_of_fleets(view: &View, subject: &str, verb: &str) -> bool {
             Vec::from_iter(images).join(", ")
         ));
     }
-    hub.fleets().next().is_some()
 }

@@ -4,21 +4,23 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use serde_json::json;
+use serde_json::{Value, json};
+use swarm_file::blocking::Blocking;
 use swarm_model::node::Availability;
 use swarm_node::backup::omissions::Omissions;
 use swarm_node::backup::restore::{RestoreOptions, Restored};
+use swarm_node::backup::succession::Succession;
 use swarm_node::backup::{self, BackupError, envelope};
 use swarm_node::membership::interfaces;
 use swarm_options::address::{self, LocalAddress};
 
 use super::PassphraseFile;
-use crate::client::Client;
+use crate::client::{Client, Endpoint};
 use crate::commands::recover;
 use crate::exit::{Exit, Failure};
 use crate::hosting::{addresses, backend, serving};
 use crate::output::format::Format;
-use crate::output::{inspect, line};
+use crate::output::{inspect, line, note, warning};
 
 /// Restore a cluster from a backup
 ///
@@ -30,14 +32,18 @@ use crate::output::{inspect, line};
 /// command fails if the original cluster is still running, because the restored cluster would shut the original
 /// cluster down.
 ///
-/// To try out a backup, restore it on a machine that cannot reach the managers.
+/// From the target of scheduled backups, the command also restores the images and the lost volumes. With
+/// --all-lost, it brings a whole site back on new machines. Repeat it to continue after an interruption.
+///
+/// To try out a backup, restore the file or a copy of the target on a machine that cannot reach the cluster.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm backup restore --passphrase-file ./secret /mnt/usb/cluster.swarmbak\n  \
+    swarm backup restore --passphrase-file ./secret --all-lost --nodes 2 s3://bucket/site7\n  \
     swarm backup restore --data-dir /tmp/a --advertise-addr 127.0.0.1 plain.swarmbak")]
 pub(crate) struct Restore {
-    /// The backup file; - is stdin
-    #[arg(value_name = "FILE")]
+    /// The backup file, where - is stdin; or the directory or s3://BUCKET/PATH of scheduled backups
+    #[arg(value_name = "FILE|TARGET")]
     from: PathBuf,
     #[command(flatten)]
     passphrase: PassphraseFile,
@@ -59,6 +65,8 @@ pub(crate) struct Restore {
     /// json (one line) or a template like '{{.Revision}}'
     #[arg(long, value_name = "FORMAT")]
     format: Option<Format>,
+    #[command(flatten)]
+    site: super::site::SiteOptions,
 }
 
 impl Restore {
@@ -73,14 +81,50 @@ impl Restore {
     /// The reason for the failure. If the restore succeeds but the daemon does not start, the node is kept. Other
     /// failures leave nothing behind.
     pub(crate) async fn run(self, data_dir: &Path) -> Result<(), Failure> {
-        let file = self.read()?;
-        let passphrase = self.passphrase.read()?;
-        let opened = match &passphrase {
-            Some(passphrase) => passphrase.open(&file),
-            None => envelope::open(&file, None),
+        let is_target = self.site.is_target(&self.from)?;
+        let mut result = None;
+        if is_target && Succession::load(data_dir).is_some() {
+            note("Continuing the restore that has begun in this data directory.");
+            let client = Client::new(Endpoint::of_data_dir(data_dir));
+            if client.get::<Value>("/v1/ping", &[]).await.is_ok() {
+                return Box::pin(self.site.volumes(&client, data_dir)).await;
+            }
+        } else {
+            result = Some(Box::pin(self.prepare(data_dir, is_target)).await?);
+        }
+        let announce = async |client: &Client| {
+            result.iter().try_for_each(|(restored, lacks)| self.show(restored, lacks))?;
+            if !is_target {
+                return Ok(());
+            }
+            let volumes = Box::pin(self.site.volumes(client, data_dir)).await;
+            if let (Err(failure), true) = (&volumes, self.foreground) {
+                warning(&failure.message);
+                return Ok(());
+            }
+            volumes
         };
-        let read = opened.and_then(|archive| backup::read(&archive));
-        let backup = read.map_err(|error| refused(&self.from, &error))?;
+        if self.foreground {
+            return serving::in_foreground_kept(data_dir, announce).await;
+        }
+        let started = recover::start(data_dir).await;
+        let client = started.map_err(|failure| stays(&failure, data_dir))?;
+        serving::until_ready(&client).await;
+        announce(&client).await
+    }
+
+    /// Fills the data directory.
+    async fn prepare(
+        &self,
+        data_dir: &Path,
+        is_target: bool,
+    ) -> Result<(Restored, Omissions), Failure> {
+        let (backup, site) = match is_target {
+            true => {
+                self.site.read(&self.from, &self.passphrase).await.map(|it| (it.0, Some(it.1)))?
+            }
+            false => (self.open()?, None),
+        };
         let machine = interfaces::list().unwrap_or_default();
         let (listen, advertise) = (self.listen_addr.as_ref(), self.advertise_addr.as_ref());
         let decided = addresses::decide(listen, advertise, None, &machine)?;
@@ -93,25 +137,39 @@ impl Restore {
         if !self.force {
             backend::check_ended(&backup).await?;
         }
-        let restored = backend::restore(&options, &backup)?;
-        let lacks = Omissions::lost_by_restore(backup.machine.view());
-        let advice =
-            "their tasks wait for `swarm volume import --replace` or `swarm service accept-loss`";
-        super::omissions::warn_of(&lacks, "the restored cluster lacks", advice, "load");
-        if super::omissions::warn_of_fleets(backup.machine.view(), "the restored hub lacks", "load")
-        {
-            crate::output::warning(
-                "all fleets are paused until `swarm fleet resume`: see `swarm fleet ls`",
-            );
+        let view = backup.machine.view().clone();
+        let restored = Blocking::Threads
+            .run(move || backend::restore(&options, &backup, site.as_ref()))
+            .await?;
+        let lacks = if is_target {
+            Omissions::unsaved(&view, &restored.lost)
+        } else {
+            Omissions::lost_by_restore(&view)
+        };
+        if !is_target {
+            let advice = "their tasks wait for `swarm volume restore`, `swarm volume import --replace` or `swarm \
+                          service accept-loss`";
+            super::omissions::warn_of(&lacks, "the restored cluster lacks", advice, "load");
+            super::omissions::warn_of_fleets(&view, "the restored hub lacks", "load");
         }
-        if self.foreground {
-            let announce = async |_: &Client| self.show(&restored, &lacks);
-            return serving::in_foreground_kept(data_dir, announce).await;
+        let mut hub = swarm_fleet::Hub::default();
+        hub.advance(&view);
+        if hub.fleets().next().is_some() {
+            warning("all fleets are paused until `swarm fleet resume`: see `swarm fleet ls`");
         }
-        let started = recover::start(data_dir).await;
-        let client = started.map_err(|failure| stays(&failure, data_dir))?;
-        serving::until_ready(&client).await;
-        self.show(&restored, &lacks)
+        Ok((restored, lacks))
+    }
+
+    /// Reads and verifies a backup file.
+    fn open(&self) -> Result<backup::Backup, Failure> {
+        let file = self.read()?;
+        let opened = match &self.passphrase.read()? {
+            Some(passphrase) => passphrase.open(&file),
+            None => envelope::open(&file, None),
+        };
+        opened
+            .and_then(|archive| backup::read(&archive))
+            .map_err(|error| refused(&self.from, &error))
     }
 
     /// The bytes of the backup.
@@ -143,15 +201,16 @@ impl Restore {
             "LeftOut": restored.lost,
             "Lacks": lacks,
         });
+        let kind = if self.site.all_lost { "node" } else { "manager" };
         match &self.format {
             Some(format) if *format != Format::Table => return inspect::one(&object, format),
             Some(_) | None => line(&format!(
                 "Restored: this node ({}) is the first manager of epoch {}, at revision {}.\n\
                  State verified: sha256 {}.\n\
-                 Former managers excluded: {}. To add one again, run `swarm leave --force` \
+                 Former {kind}s excluded: {}. To add one again, run `swarm leave --force` \
                  on it, then `swarm join`.\n\
                  Their tasks may still run beside the replacements here: `swarm leave --force` stops \
-                 them. That command also deletes the volumes on the former manager: save them first.",
+                 them. That command also deletes the volumes on the former {kind}: save them first.",
                 restored.prepared.node_id,
                 restored.epoch,
                 restored.revision,

@@ -1,0 +1,216 @@
+//! A whole site comes back on new machines.
+
+use std::fs;
+
+use anyhow::{Context as _, Result, ensure};
+use swarm_chaos::real::site::{Site, can_build};
+use swarm_chaos::real::{Cluster, Output, Swarm, busybox, wait_until};
+
+use crate::edge::seaweed::{BUCKET, Seaweed};
+use crate::edge::tools;
+use crate::images::can_run;
+use crate::support::{LONG, fails, skip};
+use crate::volumes::says;
+
+/// Prints what it finds at its start.
+const APP: &str = "echo \"found [$(cat /data/mark)]\"; trap 'exit 0' TERM; sleep 86400 & wait";
+
+struct Machines {
+    cluster: Cluster,
+    site: Site,
+    /// The node that gets the commands.
+    manager: usize,
+}
+
+impl Machines {
+    async fn new() -> Result<Self> {
+        let mut new = Self { cluster: Cluster::isolated()?, site: Site::build(5)?, manager: 0 };
+        fs::write(new.cluster.scratch().join("password"), "correct horse battery")?;
+        busybox(new.cluster.scratch(), "app", APP)
+            .and_then(|it| Ok(fs::rename(it, new.cluster.scratch().join("image"))?))?;
+        new.start("box1", "init").await?;
+        new.ok("image import ~/image app:1").await?;
+        Ok(new)
+    }
+
+    fn expand(&self, words: &str) -> String {
+        words.replace('~', &self.cluster.scratch().to_string_lossy())
+    }
+
+    /// Runs a command that becomes the daemon of the next machine.
+    async fn start(&mut self, host: &str, words: &str) -> Result<()> {
+        let enter =
+            format!("--net=/run/netns/{}", self.site.network(&self.cluster.len().to_string()));
+        let (words, node) = (self.expand(words) + " --foreground", self.cluster.add_place()?);
+        let script = "hostname $0; exec \"$@\"";
+        node.wrap(
+            ["nsenter", &enter, "unshare", "--uts", "sh", "-ec", script, host]
+                .map(str::to_owned)
+                .into(),
+        );
+        node.spawn(&Vec::from_iter(words.split(' ')))?;
+        self.logs(
+            self.cluster.len() - 1,
+            if words.starts_with("backup") { "Restored:" } else { "" },
+        )
+        .await?;
+        self.cluster.node(self.cluster.len() - 1).serving().await
+    }
+
+    async fn join(&mut self, host: &str) -> Result<()> {
+        let token = self.ok("join-token worker -q").await?;
+        self.start(host, &format!("join --token {} 10.66.0.{}", token.trim(), self.manager + 1))
+            .await
+    }
+
+    fn lose_all(&mut self) -> Result<()> {
+        self.manager = self.cluster.len();
+        (0..self.manager).try_for_each(|it| self.cluster.node(it).lose_machine())
+    }
+
+    async fn run(&self, words: &str) -> Result<Output> {
+        let dir = self.cluster.scratch().join(format!("n{}", self.manager));
+        Swarm::at(&dir, &Vec::from_iter(self.expand(words).split(' '))).run().await
+    }
+
+    async fn ok(&self, words: &str) -> Result<String> {
+        self.run(words).await?.ok().context(words.to_owned())
+    }
+
+    async fn says(&self, words: &str, text: &str) -> Result<()> {
+        says(&self.cluster.nodes()[self.manager].dir, &Vec::from_iter(words.split(' ')), text).await
+    }
+
+    async fn logs(&self, number: usize, text: &str) -> Result<()> {
+        let node = &self.cluster.nodes()[number];
+        let has_it =
+            async || fs::read_to_string(node.log_file()).ok()?.contains(text).then_some(());
+        wait_until(text, LONG, has_it).await.with_context(|| node.log_end())
+    }
+
+    /// Creates a service with a volume of the same name, and marks the data of each task with its node's name.
+    async fn service(&self, name: &str, options: &str) -> Result<()> {
+        let common = "--monitor 0s -e HOST={{.Node.Hostname}}";
+        self.ok(&format!(
+            "service create --name {name} {common} {options} -v {name}:/data app:1 /bin/app"
+        ))
+        .await?;
+        for task in self.ok(&format!("service ps -q {name}")).await?.lines() {
+            self.ok(&format!("exec {task} sh -c echo\t{name}-$HOST>/data/mark")).await?;
+        }
+        Ok(())
+    }
+
+    /// The tasks of `name` have found the data of `hosts`, and none has started without data.
+    async fn has_data(&self, name: &str, hosts: &[&str]) -> Result<()> {
+        let logs = async || Some(self.run(&format!("service logs {name}")).await.ok()?.stdout);
+        let has_all = |logs: &String| {
+            hosts.iter().all(|host| logs.contains(&format!("found [{name}-{host}]")))
+        };
+        let found = wait_until(name, LONG, async || logs().await.filter(has_all)).await;
+        let tasks = self.ok(&format!("service ps --no-trunc {name}")).await?;
+        ensure!(!found.context(tasks)?.contains("found []"), "{name} has started empty");
+        Ok(())
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_command_brings_a_site_back_from_a_bucket() -> Result<()> {
+    let Some(tools) = tools() else { return Ok(()) };
+    let mut site = Machines::new().await?;
+    let weed = Seaweed::start(&tools, &site.site, 4).await?;
+    site.join("box2").await?;
+    site.ok("node update --label-add disk=fast box2").await?;
+    site.service("db", "--constraint node.labels.disk==fast").await?;
+    site.service("agent", "--mode global").await?;
+    site.service("unsaved", "--mode global").await?;
+    let (endpoint, key) = (&weed.endpoint, weed.credentials.display());
+    let target =
+        format!("s3://{BUCKET}/site7 --s3-endpoint {endpoint} --s3-credentials-file {key}");
+    for volume in ["db", "agent"] {
+        site.ok(&format!("volume update {volume} --backup-to {target}")).await?;
+        site.ok(&format!("volume backup {volume}")).await?;
+    }
+    site.ok(&format!("backup update --backup-password-file ~/password --backup-to {target}"))
+        .await?;
+    site.says("backup ls", "box1").await?;
+    site.ok("exec db.1 sh -c echo\tdb-later>/data/mark").await?;
+    site.ok("volume backup db").await?;
+    site.lose_all()?;
+
+    site.start(
+        "box1",
+        &format!("backup restore --all-lost --nodes 2 --passphrase-file ~/password {target}"),
+    )
+    .await?;
+    site.logs(2, "swarm join --token").await?;
+    site.says("service ps --no-trunc agent", "volume agent was on a removed node").await?;
+    site.join("box2").await?;
+    site.logs(2, "volumes that have backups are restored").await?;
+    site.has_data("db", &["later"]).await?;
+    site.has_data("agent", &["box1", "box2"]).await?;
+    site.logs(2, "volume unsaved has no backups").await?;
+    ensure!(!site.run("service logs unsaved").await?.stdout.contains("found"));
+    site.ok("service accept-loss unsaved").await?;
+    site.cluster.converged(2, "unsaved", LONG).await?;
+    site.ok("backup now").await?;
+    site.ok("volume backup db").await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_from_a_moved_directory_continues_after_a_failure() -> Result<()> {
+    if !can_run() || !can_build() {
+        return skip("containers and network namespaces need root");
+    }
+    let mut site = Machines::new().await?;
+    let home = site.cluster.scratch().to_owned();
+    fs::create_dir(home.join("usb"))?;
+    site.service("db", "--replicas 1").await?;
+    site.ok("volume update db --backup-to ~/usb").await?;
+    site.ok("volume backup db").await?;
+    site.ok("backup update --backup-password-file ~/password --backup-to ~/usb").await?;
+    site.says("backup ls", "box1").await?;
+    site.lose_all()?;
+    fs::rename(home.join("usb"), home.join("disk"))?;
+    fs::rename(home.join("disk/volumes"), home.join("away"))?;
+    fs::write(home.join("wrong"), "another password")?;
+
+    let restore = "backup restore --all-lost --passphrase-file ~/password ~/disk";
+    fails(
+        &site.run(&restore.replace("~/password", "~/wrong")).await?,
+        1,
+        "password of the backup repository is wrong",
+    )?;
+    fails(&site.run(&restore.replace("~/disk", "~/away")).await?, 1, "no backup of a cluster")?;
+    fails(&site.run(&format!("{restore} --at 24h")).await?, 1, "no such backup")?;
+    site.start("other", restore).await?;
+    site.logs(1, "repeat this command").await?;
+    fails(&site.run(restore).await?, 1, "volume db is not restored")?;
+    fs::rename(home.join("away"), home.join("disk/volumes"))?;
+    site.ok(restore).await?;
+    site.has_data("db", &["box1"]).await?;
+    site.ok("image inspect app:1").await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_volume_that_got_its_first_data_after_the_clusters_backup_is_restored() -> Result<()> {
+    let Some(_tools) = tools() else { return Ok(()) };
+    let mut site = Machines::new().await?;
+    fs::create_dir(site.cluster.scratch().join("usb"))?;
+    for words in [
+        "node update --availability pause self",
+        "service create -d --name db -v db:/data app:1 /bin/app",
+        "volume update db --backup-to ~/usb",
+        "backup update --backup-password-file ~/password --backup-to ~/usb",
+        "backup now",
+        "backup update --backup-off",
+        "node update --availability active self",
+    ] {
+        site.ok(words).await?;
+    }
+    site.says("exec db.1 sh -c echo\tdb-late>/data/mark", "").await?;
+    site.ok("volume backup db").await?;
+    site.lose_all()?;
+    site.start("box1", "backup restore --all-lost --passphrase-file ~/password ~/usb").await?;
+    site.has_data("db", &["late"]).await
+}

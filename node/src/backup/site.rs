@@ -1,0 +1,181 @@
+//! Reads a scheduled backup of the cluster from its target, for a restore without a daemon. All calls block.
+//!
+//! The volumes follow once the node runs: see [`super::succession`].
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::Arc;
+use std::{fs, io};
+
+use swarm_file::{DiskReserve, RESERVE_BYTES};
+use swarm_model::backup::{BackupKeys, BackupTarget, CLUSTER};
+use swarm_model::units::Timestamp;
+use swarm_repository::{Backend, Control, Error, Repository, Snapshot};
+
+use crate::backup::stage::{IMAGES, STATE, WARNINGS};
+use crate::backup::succession::Succession;
+use crate::backup::{self, Backup, envelope};
+use crate::images::NodeImages;
+use crate::membership::sealing;
+use crate::volume_backup::target;
+
+/// The largest file that is read into memory.
+const STATE_MAX: usize = 1 << 30;
+
+/// Which backup to restore, and how.
+#[derive(Debug)]
+pub struct SiteRequest {
+    /// A directory or a bucket.
+    pub target: BackupTarget,
+    /// The password of the cluster's backups, and the key for S3.
+    pub keys: BackupKeys,
+    /// The latest acceptable instant, also for the volumes.
+    pub at: Option<Timestamp>,
+    /// The beginning of the backup's id.
+    pub name: Option<String>,
+    /// Whether the workers are lost, too.
+    pub is_whole: bool,
+}
+
+/// What a scheduled backup has besides the state.
+#[derive(Debug)]
+pub struct Site {
+    /// What the restore will not bring back.
+    pub warnings: Vec<String>,
+    pub(super) is_whole: bool,
+    succession: Succession,
+    repository: Arc<Repository>,
+    snapshot: Snapshot,
+}
+
+fn directories(backend: &dyn Backend, dir: &str) -> Result<Vec<String>, String> {
+    let all = backend.list(dir).map_err(|why| format!("cannot list the backups: {why}"))?;
+    Ok(all.iter().filter(|it| it.size.is_none()).map(|it| format!("{dir}/{}", it.name)).collect())
+}
+
+impl SiteRequest {
+    /// Reads the state, and prepares it for the restore. This needs tokio's context.
+    ///
+    /// # Errors
+    /// The reason, for users.
+    pub fn read(&self) -> Result<(Backup, Site), String> {
+        let backend = target::outside(&self.target, &self.keys, &Control::default())?;
+        let (repository, snapshot) = self.choose(&backend)?;
+        let read = |name| {
+            repository.read(&snapshot, name, STATE_MAX).map_err(|it| unreadable(&snapshot, &it))
+        };
+        let backup = envelope::open(&read(STATE)?, None).and_then(|it| backup::read(&it));
+        let mut backup = backup.map_err(|it| it.to_string())?;
+        let mut warnings =
+            Vec::from_iter(String::from_utf8_lossy(&read(WARNINGS)?).lines().map(str::to_owned));
+        self.adapt(&mut backup, &*backend)?;
+        let view = backup.machine.view();
+        let known: BTreeSet<_> = view.backups.keys().map(|id| target::parent(view, *id)).collect();
+        for namespace in directories(&*backend, "volumes")? {
+            let unknown =
+                directories(&*backend, &namespace)?.into_iter().filter(|it| !known.contains(it));
+            warnings
+                .extend(unknown.map(|it| {
+                    format!("{it} is not restored: the saved state has no such backups")
+                }));
+        }
+        let succession = Succession::new(view, self.at);
+        Ok((backup, Site { warnings, is_whole: self.is_whole, succession, repository, snapshot }))
+    }
+
+    /// The newest suitable backup. Each manager has its own repository, named `CLUSTER-NODE`.
+    fn choose(&self, backend: &Arc<dyn Backend>) -> Result<(Arc<Repository>, Snapshot), String> {
+        let (mut found, mut failures) = (Vec::new(), Vec::new());
+        let fits = |it: &Snapshot| {
+            self.at.is_none_or(|at| it.time_ms <= at.as_millis())
+                && self.name.as_ref().is_none_or(|name| it.id.starts_with(name))
+        };
+        let paths = directories(&**backend, "cluster")?;
+        for path in &paths {
+            let opened =
+                Repository::open(backend.clone(), path, &self.keys.password, Control::default());
+            let cluster = path.split('-').next();
+            match opened.and_then(|it| Ok((it.snapshots()?.into_iter().rfind(fits), Arc::new(it))))
+            {
+                Ok((newest, repository)) => {
+                    found.extend(newest.map(|it| (cluster, repository, it)))
+                }
+                Err(Error::Missing) => {}
+                Err(error) => failures.push((cluster, format!("{path}: {error}"))),
+            }
+        }
+        let Some((cluster, repository, newest)) = found.iter().max_by_key(|it| it.2.time_ms) else {
+            let such = if paths.is_empty() { "" } else { "such " };
+            return Err(failures
+                .pop()
+                .map_or_else(|| format!("it has no {such}backup of a cluster"), |it| it.1));
+        };
+        let several =
+            found.iter().any(|it| it.0 != *cluster).then_some("it has backups of several clusters");
+        let doubt =
+            several.or_else(|| Some(failures.iter().find(|it| it.0 == *cluster)?.1.as_str()));
+        if let Some(doubt) = doubt.filter(|_| self.name.is_none()) {
+            let names = Vec::from_iter(found.iter().map(|it| describe(&it.2))).join(", ");
+            return Err(format!("{doubt}; choose with --from: {names}"));
+        }
+        Ok((repository.clone(), newest.clone()))
+    }
+
+    /// The target may have been copied or mounted elsewhere, and its key may be new. A volume may also have got its
+    /// first data after the state was saved.
+    fn adapt(&self, backup: &mut Backup, backend: &dyn Backend) -> Result<(), String> {
+        let view = backup.machine.view().clone();
+        let with_key = |old: &[u8]| {
+            let BackupKeys { password, .. } = serde_json::from_slice(old).ok()?;
+            serde_json::to_vec(&BackupKeys { password, ..self.keys.clone() }).ok()
+        };
+        for (&id, plan) in &view.backups {
+            let is_here =
+                view.backups.get(&CLUSTER).is_some_and(|it| it.policy.target == plan.policy.target);
+            if is_here {
+                let sealed = sealing::edit(&backup.keys, id, &plan.sealed, &with_key);
+                backup.machine.relocate_backups(id, &self.target, sealed);
+            }
+            if self.is_whole && id != CLUSTER && !view.volume_data.contains_key(&id) {
+                let (stem, all) =
+                    (target::stem(&view, id), directories(backend, &target::parent(&view, id))?);
+                if !is_here || all.iter().any(|it| it.starts_with(&stem)) {
+                    backup.machine.expect_data(id, backup.manifest.node_id);
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn describe(snapshot: &Snapshot) -> String {
+    format!("{:.12} ({}, {})", snapshot.id, snapshot.host, Timestamp::from_millis(snapshot.time_ms))
+}
+
+fn unreadable(snapshot: &Snapshot, error: &Error) -> String {
+    let advice =
+        if matches!(error, Error::Damaged(_)) { "; choose an earlier one with --at" } else { "" };
+    format!("cannot read the backup {}: {error}{advice}", describe(snapshot))
+}
+
+impl Site {
+    /// Adds the images and the [`Succession`] to a data directory in which no node runs yet.
+    pub(super) fn furnish(&self, data_dir: &Path) -> io::Result<()> {
+        let dir = data_dir.join("restored-images");
+        fs::create_dir(&dir)?;
+        let restored =
+            self.repository.restore(&self.snapshot, IMAGES, &dir, DiskReserve::new(RESERVE_BYTES));
+        let mut succession = self.succession.clone();
+        match restored {
+            Ok(()) => NodeImages::open(data_dir).map_err(io::Error::other)?.unstage(&dir)?,
+            // Earlier backups share the damaged chunk, and the volumes matter more.
+            Err(why @ Error::Damaged(_)) => {
+                succession.damage =
+                    Some(format!("the images are not restored, as {why}: use `swarm image load`"));
+            }
+            Err(why) => return Err(io::Error::other(why)),
+        }
+        fs::remove_dir_all(&dir)?;
+        succession.save(data_dir)
+    }
+}

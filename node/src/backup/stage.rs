@@ -1,0 +1,39 @@
+//! The files of a scheduled backup of the cluster. `crate::volume_backup` stores them like those of a volume.
+
+use std::fs;
+use std::path::Path;
+
+use crate::backup::{self, envelope};
+use crate::core::Core;
+use crate::recovery::running_node;
+
+/// The same file as that of `swarm backup create --plain`. The repository encrypts it.
+pub(super) const STATE: &str = "cluster.swarmbak";
+pub(super) const IMAGES: &str = "images";
+/// What the backup lacks, a sentence on each line.
+pub(super) const WARNINGS: &str = "warnings.txt";
+
+/// Fills the empty, private directory `dir`. A missing image does not keep the state from being saved.
+pub(crate) async fn fill(core: &Core, dir: &Path) -> Result<(), String> {
+    // The state of a deposed leader must not become the newest backup.
+    crate::propose::read_barrier(core).await.map_err(|it| it.to_string())?;
+    let archive = running_node::backup(core, false).await.map_err(|it| it.to_string())?;
+    let verify = move || Ok((backup::read(&archive)?.machine, envelope::seal(archive, None)?));
+    let (machine, file) =
+        core.work.run(verify).await.map_err(|it: backup::BackupError| it.to_string())?;
+    let (dir, mut warnings) = (dir.to_owned(), Vec::new());
+    if let Some(images) = &core.images {
+        warnings = Box::pin(images.stage(machine.view(), &dir.join(IMAGES))).await;
+    }
+    let write = move || {
+        fs::create_dir_all(dir.join(IMAGES))?;
+        fs::write(dir.join(WARNINGS), warnings.join("\n"))?;
+        fs::write(dir.join(STATE), file)
+    };
+    core.work.run(write).await.map_err(|why| format!("cannot prepare the backup: {why}"))
+}
+
+/// What the backup in `dir` lacks. Blocks on the disk.
+pub(crate) fn warnings(dir: &Path) -> Vec<String> {
+    fs::read_to_string(dir.join(WARNINGS)).unwrap_or_default().lines().map(str::to_owned).collect()
+}
