@@ -70,8 +70,8 @@ impl Repository {
         }
     }
 
-    /// Makes the empty directory `into` a copy of the saved one, or of its subdirectory `sub`. The caller syncs the
-    /// files, and removes them after a failure.
+    /// Makes the empty directory `into` a copy of the saved one, or of its subdirectory `sub`. The caller syncs
+    /// the files, and removes them after a failure.
     pub fn restore(
         &self,
         snapshot: &Snapshot,
@@ -95,8 +95,8 @@ impl Repository {
         Ok(bytes)
     }
 
-    /// Removes the backups with the ids `forget`, and the data that no backup needs. The newest complete backup and
-    /// all later ones always stay. Returns the freed bytes.
+    /// Removes the backups with the ids `forget`, and the data that no backup needs. The newest complete backup
+    /// and all later ones always stay. Returns the freed bytes.
     pub fn prune(&self, forget: &[String]) -> Result<u64, Error> {
         self.locked(true, &|| maintenance::prune(&self.0, forget))
     }

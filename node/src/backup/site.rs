@@ -121,7 +121,7 @@ impl SiteRequest {
         Ok((repository.clone(), newest.clone()))
     }
 
-    /// The target may have been copied or mounted elsewhere, and its key may be new. A volume may also have got its
+    /// The target may have been copied or mounted elsewhere, and its key may be new. A volume may have got its
     /// first data after the state was saved.
     fn adapt(&self, backup: &mut Backup, backend: &dyn Backend) -> Result<(), String> {
         let view = backup.machine.view().clone();

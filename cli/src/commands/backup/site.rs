@@ -139,12 +139,12 @@ impl SiteOptions {
         }
         if succession.former.iter().any(|it| view.nodes.contains_key(&it.id)) {
             note(
-                "The workers keep their volumes. If one is lost, use `swarm node rm --force` and `swarm volume restore`.",
+                "The workers keep their volumes. If one is lost, use `node rm --force` and `volume restore`.",
             );
         }
         if !succession.due(&view).is_empty() {
             return Err(Failure::failed(
-                "the cluster runs, but some tasks wait for their volumes: remove the cause, and repeat this command",
+                "the cluster runs, but tasks wait for their volumes: remove the cause, and repeat this command",
             ));
         }
         Succession::finish(data_dir);

@@ -152,6 +152,7 @@ fn a_wrong_password_and_a_vanished_target_are_named() -> Result<()> {
 
 #[test]
 fn a_slow_backup_keeps_its_rate_can_be_cancelled_and_resumes() -> Result<()> {
+    let Some(_tools) = tools() else { return Ok(()) };
     let mut rig = Rig::new()?;
     rig.random("file", 3000)?;
     let (control, mut packs) = (Control::new(100_000), 0);

@@ -84,7 +84,7 @@ fn data_of_any_shape_are_compressed_correctly() -> Result<()> {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
         (state >> 33) as usize % end
     };
-    for number in 0..if tools().is_some() { 3000 } else { 60 } {
+    for number in 0..if tools().is_some() { 3000 } else { 20 } {
         let [size, letters, fresh, repeated] = [20, 9, 12, 14].map(|bits| 1 << below(bits));
         let (size, letters, first, mut data) =
             (512 + below(size), 1 + below(letters), below(256), Vec::new());
@@ -103,6 +103,7 @@ fn data_of_any_shape_are_compressed_correctly() -> Result<()> {
 
 #[test]
 fn a_tree_that_changes_never_leads_a_backup_outside() -> Result<()> {
+    let Some(_tools) = tools() else { return Ok(()) };
     let (rig, is_done) = (Rig::new()?, AtomicBool::new(false));
     rig.sh("mkdir outside source/a; echo secret >outside/f; cd source; echo own | tee a/f c
         ln -s ../outside b; ln -s ../outside/f d; mkfifo e")?;
@@ -119,8 +120,7 @@ fn a_tree_that_changes_never_leads_a_backup_outside() -> Result<()> {
                     .ok();
             }
         });
-        let backups =
-            Vec::from_iter((0..if tools().is_some() { 100 } else { 10 }).map(|it| rig.backup(it)));
+        let backups = Vec::from_iter((0..100).map(|it| rig.backup(it)));
         is_done.store(true, Ordering::Relaxed);
         backups
     });

@@ -1,4 +1,4 @@
-//! Repositories in restic's format, and the recovery of a site from them. With the tools, restic judges each result.
+//! Repositories in restic's format, and the recovery of a site from them. restic is the judge.
 
 mod faults;
 mod files;

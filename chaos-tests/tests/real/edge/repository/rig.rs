@@ -117,7 +117,8 @@ impl Rig {
     /// Both programs accept the repository, and restore `expected` from its newest backup.
     pub(super) fn judge(&self, expected: &Listing) -> Result<()> {
         if tools().is_some() {
-            self.sh("rm -rf out; restic --no-lock check --read-data; restic --no-lock restore latest --sparse -t out")?;
+            self.sh("rm -rf out; restic --no-lock check --read-data")?;
+            self.sh("restic --no-lock restore latest --sparse -t out")?;
             same(&listing(&self.path("out/data"))?, expected).context("restic")?;
         }
         self.repository.check(0, 1)?;

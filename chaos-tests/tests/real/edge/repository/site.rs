@@ -6,9 +6,10 @@ use anyhow::{Context as _, Result, ensure};
 use swarm_chaos::real::site::{Site, can_build};
 use swarm_chaos::real::{Cluster, Output, Swarm, busybox, wait_until};
 
-use crate::edge::seaweed::{BUCKET, Seaweed};
+use crate::edge::seaweed::Seaweed;
 use crate::edge::tools;
 use crate::images::can_run;
+use crate::pages::page;
 use crate::support::{LONG, fails, skip};
 use crate::volumes::says;
 
@@ -125,24 +126,23 @@ async fn one_command_brings_a_site_back_from_a_bucket() -> Result<()> {
     site.service("agent", "--mode global").await?;
     site.service("unsaved", "--mode global").await?;
     let (endpoint, key) = (&weed.endpoint, weed.credentials.display());
-    let target =
-        format!("s3://{BUCKET}/site7 --s3-endpoint {endpoint} --s3-credentials-file {key}");
+    let page = page("docs/site-recovery.md")?.replace("./password", "~/password");
+    let block = page.split_once("Bringing a site back").context("the heading")?.1;
+    let lines = block.lines().filter_map(|it| it.strip_prefix("swarm ")?.split("  ").next());
+    let manual = Vec::from_iter(
+        lines.map(|it| format!("{it} --s3-endpoint {endpoint} --s3-credentials-file {key}")),
+    );
     for volume in ["db", "agent"] {
-        site.ok(&format!("volume update {volume} --backup-to {target}")).await?;
+        site.ok(&manual[1].replace("pgdata", volume)).await?;
         site.ok(&format!("volume backup {volume}")).await?;
     }
-    site.ok(&format!("backup update --backup-password-file ~/password --backup-to {target}"))
-        .await?;
+    fs::write(site.expand("~/password"), site.ok(&manual[0]).await?)?;
     site.says("backup ls", "box1").await?;
     site.ok("exec db.1 sh -c echo\tdb-later>/data/mark").await?;
     site.ok("volume backup db").await?;
     site.lose_all()?;
 
-    site.start(
-        "box1",
-        &format!("backup restore --all-lost --nodes 2 --passphrase-file ~/password {target}"),
-    )
-    .await?;
+    site.start("box1", &format!("{} --nodes 2", manual[2])).await?;
     site.logs(2, "swarm join --token").await?;
     site.says("service ps --no-trunc agent", "volume agent was on a removed node").await?;
     site.join("box2").await?;
