@@ -118,19 +118,16 @@ fn parts(
     points: &[RestorePoint],
     wish: &Wish,
 ) -> Result<Vec<Part>, String> {
-    let is_by = |it: &RestorePoint, node| match it.repository.as_str() {
-        "" => it.found_on == node,
-        path => path == repository(view, id, node),
-    };
+    let is_by = |it: &RestorePoint, node| is_made_by(view, id, it, node);
     let nodes = Vec::from_iter(
         view.volume_data.get(&id).into_iter().flat_map(|it| it.nodes.keys().copied()),
     );
-    // A node that is cut off goes on with its backups after its volume was restored elsewhere.
-    let is_diverged = |it: &RestorePoint| {
-        let mut reports = view.backups.get(&id).into_iter().flat_map(|it| &it.reports);
-        reports.any(|(node, last)| {
-            !holds(view, id, *node) && is_by(it, *node) && Some(it.time) > last.good_at
-        })
+    // An unknown writer belongs to a restored copy of this cluster, unless this state is the restored one.
+    let is_state_old = from.is_none() || wish.from.is_some_and(|it| !view.nodes.contains_key(&it));
+    let writers = view.nodes.keys().chain(view.removed_nodes.iter()).chain(nodes.iter());
+    let known = Vec::from_iter(writers.map(|node| repository(view, id, *node)));
+    let is_known = |it: &RestorePoint| {
+        is_state_old || it.repository.is_empty() || known.contains(&it.repository)
     };
     let newest = |wanted: &[u32]| {
         let is_own = |it: &RestorePoint| from.is_some_and(|node| is_by(it, node));
@@ -153,7 +150,8 @@ fn parts(
             None => {
                 !it.by_name_only
                     && has_slot(it)
-                    && !is_diverged(it)
+                    && !is_diverged(view, id, it)
+                    && is_known(it)
                     && is_on(it, wish.to.or(from))
                     && wish.at.is_none_or(|at| it.time <= at)
             }
@@ -170,6 +168,23 @@ fn parts(
         return Ok(vec![(id, wish.slot.filter(|_| from.is_none()), newest(&own)?)]);
     }
     own.into_iter().map(|slot| Ok((id, Some(slot), newest(&[slot])?))).collect()
+}
+
+fn is_made_by(view: &View, id: ObjectId, point: &RestorePoint, node: NodeId) -> bool {
+    match point.repository.as_str() {
+        "" => point.found_on == node,
+        path => path == repository(view, id, node),
+    }
+}
+
+/// A node that is cut off goes on with its backups after its volume was restored elsewhere.
+fn is_diverged(view: &View, id: ObjectId, point: &RestorePoint) -> bool {
+    let mut reports = view.backups.get(&id).into_iter().flat_map(|it| &it.reports);
+    reports.any(|(node, last)| {
+        !holds(view, id, *node)
+            && is_made_by(view, id, point, *node)
+            && Some(point.time) > last.good_at
+    })
 }
 
 fn absence(points: &[RestorePoint], wish: &Wish) -> String {
@@ -246,16 +261,15 @@ pub(super) mod tests {
     fn a_restore_takes_the_newest_backup_of_the_same_data() {
         let check = |holders: &[(u128, u32)], wish: Wish| {
             let view = view(holders);
-            let points =
-                [(1, 1, 10), (2, 1, 20), (1, 1, 30), (9, 2, 40)].map(|(writer, slot, time)| {
-                    RestorePoint {
-                        name: format!("b{time}"),
-                        time: minute(time),
-                        slots: vec![slot],
-                        repository: repository(&view, VOLUME, node(writer)),
-                        ..RestorePoint::default()
-                    }
-                });
+            let points = [(1, 1, 10), (2, 1, 20), (1, 1, 30), (9, 2, 40), (8, 1, 50)].map(
+                |(writer, slot, time)| RestorePoint {
+                    name: format!("b{time}"),
+                    time: minute(time),
+                    slots: vec![slot],
+                    repository: repository(&view, VOLUME, node(writer)),
+                    ..RestorePoint::default()
+                },
+            );
             let found = RestorePoints { points: points.into(), warnings: Vec::new() };
             let chosen = choose(&view, &[(VOLUME, found)], &wish);
             chosen.map_or_else(

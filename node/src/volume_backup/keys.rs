@@ -17,7 +17,7 @@ use swarm_net::frame;
 use swarm_net::rpc::{Method, Refusal, RefusalCode};
 use tokio::time::timeout;
 
-use super::target::holds;
+use super::target::is_entrusted;
 use crate::core::Core;
 use crate::membership::key_distribution::other_managers;
 use crate::membership::sealing;
@@ -75,16 +75,21 @@ pub(crate) async fn serve(core: Arc<Core>, caller: NodeId, body: Bytes) -> Resul
     let (id, version): (ObjectId, Version) =
         frame::decode(&body).map_err(|it| Refusal::new(RefusalCode::Malformed, it.to_string()))?;
     let find = |view: &View| {
-        let mut transfers =
-            view.transfers.values().filter(|it| it.to == caller && it.result().is_none());
-        let is_needed = holds(view, id, caller)
+        let mut transfers = view.transfers.values().filter(|it| {
+            it.to == caller && !it.is_pause() && !it.is_move() && it.result().is_none()
+        });
+        let is_needed = is_entrusted(view, id, caller)
             || transfers.any(|it| it.parts.iter().any(|it| it.volume == id));
         view.backups.get(&id).filter(|it| is_needed && it.version == version).cloned()
     };
     // The caller's replica may be ahead.
     drop(timeout(DEADLINE / 2, core.consensus.views().wait_for(|it| find(it).is_some())).await);
-    let refusal =
-        || Refusal::new(RefusalCode::NotFound, "the node has no data with these settings");
+    let refusal = || {
+        Refusal::new(
+            RefusalCode::NotFound,
+            "no task has used the volume on this node, or the settings have changed",
+        )
+    };
     let plan = find(&core.consensus.view()).ok_or_else(refusal)?;
     let text = sealing::open(&core, id, &plan.sealed).await;
     Ok(text.map_err(|why| Refusal::new(RefusalCode::Unavailable, why))?.as_slice().to_vec().into())

@@ -21,7 +21,7 @@ use swarm_repository::{Backend, Directory, Entry, FILE_MAX};
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
-use super::target::{holds, host, parent, repository};
+use super::target::{host, is_entrusted, parent, repository};
 use crate::core::Core;
 
 /// The target in the data directory of a node.
@@ -185,7 +185,7 @@ fn check(
         _ if id == CLUSTER && !is_manager => false,
         StoreVerb::List | StoreVerb::Read(..) => is_in(parent(view, id)),
         StoreVerb::Write(_) | StoreVerb::Remove => {
-            is_in(repository(view, id, caller)) && (id == CLUSTER || holds(view, id, caller))
+            is_in(repository(view, id, caller)) && (id == CLUSTER || is_entrusted(view, id, caller))
         }
     };
     let plan = view
@@ -260,7 +260,8 @@ mod tests {
 
     #[test]
     fn only_the_owner_of_a_repository_changes_it() {
-        let view = view(&[(1, 1), (2, 2)]);
+        let mut view = view(&[(1, 1), (2, 2)]);
+        Arc::make_mut(view.volume_data.get_mut(&VOLUME).unwrap()).nodes.entry(node(3)).or_default();
         let may = |own, caller, path: &str, verb| {
             check(&view, node(own), node(caller), (VOLUME, path, verb)).is_ok()
         };
@@ -269,7 +270,7 @@ mod tests {
             assert!(may(3, 1, &file(1), verb));
             assert!(!may(2, 1, &file(1), verb), "node 2 is not the target");
             assert!(!may(3, 2, &file(1), verb), "node 2 has its own repository");
-            assert!(!may(3, 3, &file(3), verb), "node 3 has no data");
+            assert!(!may(3, 3, &file(3), verb), "node 3 only says that it has data");
             assert!(!may(3, 1, &(file(1) + "/../../x"), verb));
         }
         assert!(may(3, 2, &file(1), StoreVerb::Read(0, 1)));

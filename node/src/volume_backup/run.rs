@@ -245,7 +245,12 @@ impl Job {
         let failed = |error: Error| format!("{}: {error}", target::text(view, &policy.target));
         let mut made = match repository.backup(source, &about) {
             Err(Error::Full(_)) if self.prune(time, true).is_ok_and(|freed| freed > 0) => {
-                repository.backup(source, &about)
+                let again = repository.backup(source, &about);
+                if matches!(again, Err(Error::Full(_))) {
+                    // The unfinished backup must not take the room of other volumes.
+                    self.prune(time, true).ok();
+                }
+                again
             }
             result => result,
         }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use swarm_model::backup::{BackupKeys, BackupTarget, CLUSTER};
 use swarm_model::id::{NodeId, ObjectId};
+use swarm_model::node::Role;
 use swarm_model::view::View;
 use swarm_repository::{Backend, Control, Directory, S3, S3Settings};
 
@@ -109,6 +110,18 @@ pub(super) fn repository(view: &View, id: ObjectId, node: NodeId) -> String {
 /// Whether `node` has data of the volume.
 pub(super) fn holds(view: &View, id: ObjectId, node: NodeId) -> bool {
     view.volume_data.get(&id).is_some_and(|it| it.nodes.contains_key(&node))
+}
+
+/// Like [`holds`], but a worker's own report does not make it one more holder: the leader must have placed a task
+/// or a slot there.
+pub(super) fn is_entrusted(view: &View, id: ObjectId, node: NodeId) -> bool {
+    let Some(data) = view.volume_data.get(&id) else { return false };
+    let is_manager = view.nodes.get(&node).is_some_and(|it| it.spec.role == Role::Manager);
+    let mut tasks = crate::volume_users::services(view, id).flat_map(|it| view.tasks_of(it.id));
+    let has_task = tasks.any(|it| it.node == Some(node));
+    data.nodes
+        .get(&node)
+        .is_some_and(|slots| !slots.is_empty() || data.nodes.len() == 1 || is_manager || has_task)
 }
 
 /// The slots that have data of the volume on `node`.
