@@ -240,6 +240,12 @@ pub(crate) fn write_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
     file.write_all(bytes)
 }
 
+/// Whether the node in `data_dir` is a witness. Blocks on the disk.
+pub(crate) fn is_witness(data_dir: &Path) -> bool {
+    swarm_net::ca::Identity::load(data_dir)
+        .is_ok_and(|it| it.role() == swarm_model::node::Role::Witness)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

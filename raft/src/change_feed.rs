@@ -56,6 +56,8 @@ impl SharedFeed {
 /// The sending side; the state machine owns it.
 #[derive(Debug)]
 pub(crate) struct Publisher {
+    /// False on a witness, which has no watchers and little memory.
+    pub(crate) keeps_history: bool,
     views: watch::Sender<Arc<View>>,
     cluster_views: watch::Sender<Arc<View>>,
     news: broadcast::Sender<Arc<News>>,
@@ -80,6 +82,7 @@ pub(crate) fn channel() -> (Publisher, Published) {
     let (news, _) = broadcast::channel(NEWS_KEPT);
     let (kept, journal) = (SharedFeed::default(), Journal::default());
     let publisher = Publisher {
+        keeps_history: true,
         views,
         cluster_views,
         news: news.clone(),
@@ -94,7 +97,9 @@ fn is_same_cluster(old: &View, new: &View) -> bool {
         && old.nodes.ptr_eq(&new.nodes)
         && Arc::ptr_eq(&old.alerts, &new.alerts)
         && Arc::ptr_eq(&old.log_sinks, &new.log_sinks)
+        && old.transfers.ptr_eq(&new.transfers)
         && old.records.ptr_eq(&new.records)
+        && old.backups.ptr_eq(&new.backups)
         && Arc::ptr_eq(&old.access, &new.access)
         && old.removed_nodes.ptr_eq(&new.removed_nodes)
         && old.namespaces.all().ptr_eq(new.namespaces.all())
@@ -104,6 +109,9 @@ impl Publisher {
     /// Stores the events, then publishes the view, then notifies the listeners. With this order, a notified
     /// listener always finds the change in the view, and a reader of the view always finds the matching events.
     pub(crate) fn publish(&self, view: Arc<View>, news: News) {
+        if !self.keeps_history {
+            self.kept.add(&News::Replaced { at: self.views.borrow().revision });
+        }
         self.kept.add(&news);
         self.journal.published(&view);
         let old = self.views.send_replace(view.clone());

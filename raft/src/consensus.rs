@@ -96,6 +96,7 @@ async fn restore(
     tables: Tables,
     schedule: &SnapshotSchedule,
     work: Blocking,
+    is_witness: bool,
 ) -> Result<Restored, Error> {
     let (user, store_closed) = users();
     let held = Held::look(&tables.log, &tables.vote, &tables.snapshots);
@@ -103,7 +104,8 @@ async fn restore(
     let mut log = log.map_err(Error::Start)?;
     log.save_time = peers.tuner.save_time.clone();
     let archive = Archive::new(log.reader());
-    let (publisher, published) = change_feed::channel();
+    let (mut publisher, published) = change_feed::channel();
+    publisher.keeps_history = !is_witness;
     let snapshots = Snapshots::new(tables.snapshots, work, user);
     let newest = snapshots.newest().await.map_err(Error::Start)?;
     let coherent = held.check(log.vote(), newest.as_ref().map(|newest| &newest.meta));
@@ -158,7 +160,15 @@ impl Consensus {
         let due = SnapshotSchedule::new(options.snapshot_interval.max(1));
         let tuner = Tuner::new(options.transport.clone());
         let peers = Peers::new(options.transport.clone(), tuner.clone());
-        let restoring = restore(Id(options.node_id), config, peers, options.tables, &due, work);
+        let restoring = restore(
+            Id(options.node_id),
+            config,
+            peers,
+            options.tables,
+            &due,
+            work,
+            options.is_witness,
+        );
         let Restored { raft, published, archive, store_closed } = restoring.await?;
         let contact = Contact::new();
         let lease = Lease::new(raft.clone(), contact.clone(), tuner.clone());

@@ -80,7 +80,9 @@ impl StateMachine {
             }
         };
         self.last = Some(at);
-        self.publisher.journal.applied(self.machine.view(), bytes);
+        if self.publisher.keeps_history {
+            self.publisher.journal.applied(self.machine.view(), bytes);
+        }
         Ok(answer)
     }
 

@@ -25,10 +25,11 @@ pub(super) async fn run(report: &mut Report) -> Result<()> {
     let [first, _, witness, worker] = cluster.nodes() else { anyhow::bail!("a node is missing") };
     let image = busybox(cluster.scratch(), "app", "exec busybox sleep 9999")?;
     for words in [
-        &format!("node update --link metered {}", worker.info().await?.node_id),
         &format!("image import {} app:1", image.display()),
         "network create shop",
         "service create --name app --mode global --network shop app:1 /bin/app",
+        // The switch closes the connections of the setup, which would otherwise last for minutes.
+        &format!("node update --link metered {}", worker.info().await?.node_id),
     ] {
         Swarm::at(&first.dir, &Vec::from_iter(words.split(' '))).run().await?.ok()?;
     }

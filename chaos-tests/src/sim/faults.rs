@@ -295,7 +295,7 @@ fn change_availability(spec: &mut NodeSpec) {
 fn change_role(spec: &mut NodeSpec) {
     spec.role = match spec.role {
         Role::Manager => Role::Worker,
-        Role::Worker => Role::Manager,
+        Role::Worker | Role::Witness => Role::Manager,
     };
 }
 

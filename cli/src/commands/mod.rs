@@ -2,6 +2,7 @@
 //! commands use.
 
 pub(crate) mod access;
+pub(crate) mod address;
 pub(crate) mod alert;
 pub(crate) mod apply;
 pub(crate) mod audit;
@@ -96,6 +97,8 @@ pub(crate) fn run(cli: Cli) -> Result<(), Failure> {
         _ => false,
     };
     let mut builder = if is_daemon {
+        // The parser of the options has freed megabytes, which the other threads cannot use.
+        Allocator::trim();
         let mut builder = Builder::new_multi_thread();
         builder.worker_threads(DAEMON_THREADS).thread_stack_size(DAEMON_STACK);
         // Only the workers park, so the many threads for blocking work get no cache.
@@ -237,6 +240,7 @@ async fn dispatch(global: &Global, command: Command) -> Result<(), Failure> {
         Command::Context(command) => Box::pin(command.run(global)).await,
         Command::Access(command) => Box::pin(command.run(global)).await,
         Command::Audit(command) => Box::pin(command.run(global)).await,
+        Command::Address(command) => Box::pin(command.run(global)).await,
         Command::LogSink(command) => Box::pin(command.run(global)).await,
         Command::DockerEnv(command) => Box::pin(command.run(global)).await,
         Command::Kubeconfig(command) => Box::pin(command.run(global)).await,

@@ -109,7 +109,7 @@ impl Gossip {
         self.shared.with(|core, now| core.seed_peers(now, peers));
     }
 
-    /// Sets the nodes across a metered link. Gossip exchanges no datagrams with them, and reports the given states.
+    /// Sets the nodes across a metered link. Gossip sends them no datagrams, and reports the given states.
     pub fn set_unprobed(&self, nodes: &BTreeMap<NodeId, MemberInfo>) {
         self.shared.with(|core, now| core.set_unprobed(now, nodes));
     }

@@ -44,7 +44,11 @@ impl Platforms {
         let images = service.template.runtime.images().filter_map(|image| self.0.get(image));
         let lacks: Lacks<&str> =
             images.flatten().map(|(machine, need)| (machine.as_str(), need.as_str())).collect();
-        let can_run = || view.nodes.values().any(|it| !lacks.contains_key(&*it.description.arch));
+        let can_run = || {
+            view.nodes
+                .values()
+                .any(|it| !it.is_witness() && !lacks.contains_key(&*it.description.arch))
+        };
         if lacks.is_empty() || can_run() { lacks } else { Lacks::new() }
     }
 }

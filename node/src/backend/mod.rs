@@ -3,6 +3,7 @@
 //!
 //! A running node implements the interface. Tests implement it with a state machine that has no peers.
 
+mod errors;
 mod logs;
 mod recovery;
 mod tokens;
@@ -27,7 +28,7 @@ use swarm_model::event::Event;
 use swarm_model::id::{ClusterId, NodeId, ObjectId, RequestId, TaskId};
 use swarm_model::meta::{Revision, Term};
 use swarm_model::node::Role;
-use swarm_model::outcome::{Done, Rejection};
+use swarm_model::outcome::Done;
 use swarm_model::port::HostPort;
 use swarm_model::timing::Timing;
 use swarm_model::units::Timestamp;
@@ -49,6 +50,7 @@ pub use crate::network::firewalls::Traffic;
 use crate::remote::checkup_messages::{Checkup, Question};
 use crate::remote::cpu_use::TaskTop;
 use crate::remote::request::{Reach, ReachError};
+pub use errors::{ProposeError, ReadError};
 use swarm_runtime::logs::LogQuery;
 use swarm_shipping::SinkStatuses;
 
@@ -434,67 +436,6 @@ pub struct Applied {
     pub revision: Revision,
     /// The result.
     pub done: Done,
-}
-
-/// Why a change was not made, or why its result is unknown.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum ProposeError {
-    /// The state does not allow the change. Nothing was changed, and repeating the request gives the same result.
-    #[error(transparent)]
-    Rejected(#[from] Rejection),
-    /// No majority of the voters accepted the change in time. Retry later with the same request id.
-    #[error("no majority of the voters answered within {waited:?}")]
-    NoQuorum {
-        /// How long the change was tried.
-        waited: Duration,
-        /// Whether the change may still take effect once a majority is available again.
-        may_apply: bool,
-    },
-    /// The leader changed during the request, so the change may or may not have been applied. To find out, repeat
-    /// the request with the same request id.
-    #[error("contact with the leader was lost, so it is unknown whether the change was made")]
-    Unknown,
-    /// The caller lacks the permission. Nothing was changed.
-    #[error("{reason}")]
-    Forbidden {
-        /// The reason for the refusal, and which node has the permission.
-        reason: String,
-    },
-    /// A member runs a version of the program that cannot read the change. Nothing was changed. Upgrade that
-    /// member first.
-    #[error("{reason}")]
-    Unreadable {
-        /// The node, and what it cannot read.
-        reason: String,
-    },
-    /// The change exceeds the size limit of a log entry. Nothing was changed.
-    #[error("{size} bytes are over the limit of {limit} bytes for one change")]
-    TooLarge {
-        /// The size of the change in bytes.
-        size: usize,
-        /// The size limit in bytes.
-        limit: usize,
-    },
-    /// This node cannot propose now: it is starting or stopping, or is no longer a member. Nothing was changed.
-    #[error("{reason}")]
-    Unavailable {
-        /// The reason, and what to do.
-        reason: String,
-    },
-}
-
-/// Why a linearizable read is impossible now. The local view can still be read.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum ReadError {
-    /// There is no leader, or the leader has no majority.
-    #[error("no leader with a majority can be reached")]
-    NoQuorum,
-    /// This node cannot ask the leader now.
-    #[error("{reason}")]
-    Unavailable {
-        /// The reason.
-        reason: String,
-    },
 }
 
 /// Lengthens the time limit of a write for distant voters. The write must outlast the old leader's lease, and

@@ -23,6 +23,8 @@ use std::path::Path;
 use swarm_model::units::Timestamp;
 use swarm_net::ca::Identity;
 
+use crate::config::is_witness;
+
 pub use finding::{Finding, Inputs, Verdict};
 
 /// Runs all checks, always in the same order. Blocks on the disk for a moment.
@@ -48,10 +50,6 @@ pub fn examine(inputs: &Inputs) -> Vec<Finding> {
     findings.extend(impostors::check(&inputs.impersonated));
     findings.extend(node::check(inputs));
     findings
-}
-
-fn is_witness(data_dir: &Path) -> bool {
-    Identity::load(data_dir).is_ok_and(|it| it.role() == swarm_model::node::Role::Witness)
 }
 
 /// The findings that need action on the machine of a new node. Leaves out the checks that take long, and those

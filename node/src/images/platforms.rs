@@ -20,7 +20,8 @@ const PATIENCE_IN_USE: Duration = Duration::from_secs(1);
 /// Whether the nodes have different architectures. With a single architecture, an image runs either on all nodes
 /// or on none.
 pub(crate) fn is_mixed(view: &View) -> bool {
-    let mut machines = view.nodes.values().map(|node| &node.description.arch);
+    let mut machines =
+        view.nodes.values().filter(|node| !node.is_witness()).map(|node| &node.description.arch);
     let first = machines.next();
     machines.any(|other| Some(other) != first)
 }

@@ -96,8 +96,8 @@ async fn share_statuses(core: &Core) {
                 frame::encode(&keys.map(|key| own.get(&key))),
                 leader.iter().filter_map(|id| view.nodes.get(id)).collect(),
             )
-        } else if leader == Some(core.id) && !core.sandbox.0.borrow().nodes.is_empty() {
-            (frame::encode(&core.sandbox.0.borrow().nodes), all(&view).collect())
+        } else if leader == Some(core.id) && !core.sandbox.node_addresses().is_empty() {
+            (frame::encode(&core.sandbox.node_addresses()), all(&view).collect())
         } else {
             continue;
         };

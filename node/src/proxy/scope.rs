@@ -20,9 +20,10 @@ const LABEL_PORTS_MAX: usize = 64;
 /// Opening a port below this one usually needs root.
 const FIRST_UNPRIVILEGED_PORT: u16 = 1024;
 
-/// Whether the daemon of `node` does not run as root.
+/// Whether `node` runs tasks without root.
 pub(crate) fn is_rootless(node: &Node) -> bool {
-    node.description.labels.get(ROOTLESS_LABEL).is_some_and(|value| value == "true")
+    !node.is_witness()
+        && node.description.labels.get(ROOTLESS_LABEL).is_some_and(|value| value == "true")
 }
 
 /// Whether `task` is a host program on a node without root. Such a task can only be reached through the proxy.

@@ -83,7 +83,16 @@ impl Home for RealHome<'_> {
     /// If the agent's table is damaged, it is simply replaced by an empty table. The leader sends the assignments
     /// again, and the agent then adopts the running tasks.
     fn open(&self) -> Result<Store, store::Error> {
-        match Store::open(self.0) {
+        let mut options = store::LogOptions::default();
+        if crate::config::is_witness(self.0) {
+            // A witness rarely sends records, and has little memory.
+            options.cache_bytes /= 32;
+        }
+        match Store::open_on(
+            std::sync::Arc::new(store::disk::RealDisk::locked(self.0)?),
+            self.0,
+            options,
+        ) {
             Err(error) if error.impact() == store::Impact::Agent => {
                 tracing::error!(%error, "the agent's table is lost, and is replaced by an empty one");
                 Store::set_aside(self.0, Table::Agent)?;

@@ -113,7 +113,9 @@ impl Swim {
         self.heard.remove(&node);
         self.announced.remove(&node);
         self.timers
-            .retain(|due| !matches!(due, Due::Overdue(of) | Due::GiveUp(of) | Due::TellSuspect(of) if *of == node));
+            .retain(|due| {
+            !matches!(due, Due::Overdue(of) | Due::GiveUp(of) | Due::TellSuspect(of) if *of == node)
+        });
         if let Some(id) = self.known(node).map(|member| *member.id()) {
             let gone = std::iter::once(Member::down(id));
             let applied = self.foca.apply_many(gone, false, &mut self.runtime);

@@ -109,6 +109,15 @@ impl Allocator {
         with_cache(|cache| cache.is_open.set(true));
     }
 
+    /// Returns the C library's free pages to the kernel. musl does that by itself.
+    pub fn trim() {
+        // SAFETY: the function has no preconditions.
+        #[cfg(target_env = "gnu")]
+        unsafe {
+            libc::malloc_trim(0);
+        }
+    }
+
     /// Frees the cache of the calling thread, if it has one.
     pub fn close_cache() {
         with_cache(|cache| {
