@@ -64,6 +64,11 @@ impl JoinToken {
         if self.rotate {
             line(&format!("The {role} token was replaced.\n"))?;
         }
+        if role == Role::Witness {
+            crate::output::note(
+                "A witness can read and lead the cluster: protect it and its token like a manager.",
+            );
+        }
         line(&text(&answer))
     }
 }

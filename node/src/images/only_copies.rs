@@ -34,7 +34,7 @@ impl NodeImages {
         let uncopied = |view: &View| -> BTreeSet<String> {
             let only = loaded_images(view)
                 .into_iter()
-                .filter(|image| image.tenant == self.tenant() && image.holders == [own]);
+                .filter(|image| image.tenant == self.tenant() && image.is_only_on(view, own));
             only.map(|image| familiar(image.name)).collect()
         };
         drop(timeout(PATIENCE, views.wait_for(|view| uncopied(view).is_empty())).await);
@@ -58,7 +58,8 @@ impl NodeImages {
 
 /// Whether the state shows that a member other than `own` has the image with this key.
 fn is_known_elsewhere(view: &View, key: &str, own: NodeId) -> bool {
-    let is_other = |node: &NodeId| *node != own && view.nodes.contains_key(node);
+    let is_other =
+        |node: &NodeId| *node != own && view.nodes.get(node).is_some_and(|it| !it.is_metered());
     if let Some(holders) = view.image_copies.get(key) {
         return holders.iter().any(is_other);
     }

@@ -86,7 +86,8 @@ pub(crate) fn standing(cluster: &Cluster, secrets: &TokenSecrets, role: Role) ->
     let current = cluster.tokens.of(role);
     let drawn = unlimited(cluster, role);
     let drawn: Vec<_> = drawn.filter_map(|(id, it)| secrets.opened(current, id, it)).collect();
-    if drawn.is_empty() && cluster.authority.number == 0 {
+    // A witness token exists only once a user has asked for it.
+    if drawn.is_empty() && cluster.authority.number == 0 && role != Role::Witness {
         return vec![secrets.managers().token_secret(role, current)];
     }
     drawn
@@ -226,6 +227,7 @@ mod tests {
         }
         assert!(was_replaced(&cluster, &secrets(), &before[0]));
         assert!(!was_replaced(&cluster, &secrets(), &[0; 16]));
+        assert!(standing(&cluster, &secrets(), Role::Witness).is_empty());
         let worker = standing(&cluster, &secrets(), Role::Worker);
         assert_eq!(
             worker,

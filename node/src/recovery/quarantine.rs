@@ -84,7 +84,7 @@ impl Home for RealHome<'_> {
     /// again, and the agent then adopts the running tasks.
     fn open(&self) -> Result<Store, store::Error> {
         let mut options = store::LogOptions::default();
-        if crate::config::is_witness(self.0) {
+        if config::is_witness(self.0) {
             // A witness rarely sends records, and has little memory.
             options.cache_bytes /= 32;
         }

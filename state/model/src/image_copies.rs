@@ -23,6 +23,14 @@ pub struct LoadedImage<'a> {
     pub holders: Vec<NodeId>,
 }
 
+impl LoadedImage<'_> {
+    /// Whether `node` has the image, and no other node could pass it on. Metered nodes serve no images.
+    pub fn is_only_on(&self, view: &View, node: NodeId) -> bool {
+        let mut others = self.holders.iter().filter(|id| **id != node);
+        self.holders.contains(&node) && others.all(|id| view.nodes.is_metered(*id))
+    }
+}
+
 /// The names and digests of the images that `service` may need on any node. A standalone container never leaves
 /// its node, so it has none.
 pub fn images_of(service: &Service) -> impl Iterator<Item = (&str, &str)> {

@@ -269,7 +269,10 @@ pub(super) async fn remove(
              load it on another node, or discard it with --force"
         )));
     }
-    if !force && let Some(why) = lost_data::forgets_folders(&view, this, id) {
+    if !force
+        && let Some(why) =
+            lost_data::forgets_folders(&view, this, id).or_else(|| api.backend.loses_backups(id))
+    {
         return Err(ApiError::conflict(format!("node {reference} {why}")));
     }
     let op = lost_data::removal(&view, this, id, force);
@@ -310,7 +313,7 @@ pub(super) async fn remove(
 
 /// The images of services that only `node` has, as a list for messages; `None` if there are none.
 fn only_copies_on(view: &View, node: NodeId) -> Option<String> {
-    let only = loaded_images(view).into_iter().filter(|image| image.holders == [node]);
+    let only = loaded_images(view).into_iter().filter(|image| image.is_only_on(view, node));
     let names: Vec<_> = only.map(|image| format!("image {}", familiar(image.name))).collect();
     (!names.is_empty()).then(|| names.join(", "))
 }
