@@ -11,7 +11,7 @@ use swarm_model::edit::Edit;
 use swarm_model::node::Role;
 use swarm_model::plan::Change;
 use swarm_model::task_state::DesiredState;
-use swarm_model::transfer::TransferEdit;
+use swarm_model::transfer::{Transfer, TransferEdit};
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 use swarm_net::rpc::{Refusal, RefusalCode};
@@ -128,6 +128,19 @@ fn may_ask(role: Role, askers: Askers, workers: WorkerChanges) -> bool {
     }
 }
 
+/// Whether `transfer` only stops the users of data that its node has. Its size is then bounded, too.
+fn is_own_pause(core: &Core, transfer: &Transfer) -> bool {
+    let view = core.consensus.view();
+    let own: Vec<_> = view.volumes_on(transfer.to).map(|it| it.id).collect();
+    transfer.is_pause()
+        && transfer.stopped.is_empty()
+        && (1..=own.len()).contains(&transfer.parts.len())
+        && transfer
+            .parts
+            .iter()
+            .all(|it| own.contains(&it.volume) && it.slots.is_empty() && it.origin.len() < 200)
+}
+
 /// Checks whether the node `from` may request the change `op` from this leader.
 ///
 /// # Errors
@@ -159,7 +172,7 @@ pub(super) fn check(core: &Core, from: Peer, op: &Op) -> Result<(), Refusal> {
         return Ok(());
     }
     if let Op::Transfer(edit) = op
-        && matches!(&**edit, TransferEdit::Begin(it) if it.is_pause() && it.to == node_id && it.stopped.is_empty())
+        && matches!(&**edit, TransferEdit::Begin(it) if it.to == node_id && is_own_pause(core, it))
     {
         return Ok(());
     }

@@ -148,6 +148,7 @@ async fn fetch(core: &Arc<Core>, transfer: &Arc<Transfer>) -> Result<(), String>
     let mut broken_since = None;
     loop {
         let began = Instant::now();
+        let was_filling = report::is_filling(core, transfer.id);
         let Err(error) = link::fetch(core, transfer).await else { return Ok(()) };
         let step = core.consensus.view().transfers.get(&transfer.id).map(|it| it.step.clone());
         let patience = match (&error, step) {
@@ -156,7 +157,10 @@ async fn fetch(core: &Arc<Core>, transfer: &Arc<Transfer>) -> Result<(), String>
                 broken_since.take_if(|_| began.elapsed() > PATIENCE / 10);
                 PATIENCE
             }
-            (Error::Link(_), Some(TransferStep::Stopping)) => core.stretch(STOPPED_PATIENCE),
+            (Error::Link(_), Some(TransferStep::Stopping)) => {
+                broken_since.take_if(|_| was_filling);
+                core.stretch(STOPPED_PATIENCE)
+            }
             _final => Duration::ZERO,
         };
         if broken_since.get_or_insert_with(Instant::now).elapsed() >= patience {

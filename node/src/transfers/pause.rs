@@ -55,7 +55,10 @@ impl Pause {
     /// # Errors
     /// When they could run before.
     pub(crate) async fn end(self) -> Result<(), String> {
-        report::catch_up(&self.core).await;
+        let stop = self.core.tasks.token();
+        stop.run_until_cancelled(report::catch_up(&self.core))
+            .await
+            .ok_or("the daemon is stopping")?;
         self.check()
     }
 

@@ -163,7 +163,7 @@ impl Volumes {
         for volume in volume.map_or_else(|| ids_in(&self.snapshots_dir()), |id| vec![id]) {
             let dir = self.snapshots_dir().join(volume.to_string());
             found.extend(names_in(&dir).into_iter().filter_map(|name| {
-                let text = fs::read(dir.join(&name).join(ABOUT)).ok()?;
+                let text = swarm_file::read(&dir.join(&name).join(ABOUT)).ok()?;
                 let About { kind, created_at } = serde_json::from_slice(&text).ok()?;
                 let path = dir.join(&name).join(DATA);
                 path.is_dir().then_some(Snapshot { volume, name, kind, created_at, path })

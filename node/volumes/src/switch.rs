@@ -96,7 +96,7 @@ impl Volumes {
     pub fn sealed(&self) -> Result<Vec<TransferPart>, Error> {
         let mut parts = Vec::new();
         for path in self.transfers().into_iter().map(|id| self.transfer_dir(id).join(SEALED)) {
-            match fs::read(&path)
+            match swarm_file::read(&path)
                 .and_then(|text| Ok(serde_json::from_slice::<Vec<TransferPart>>(&text)?))
             {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}

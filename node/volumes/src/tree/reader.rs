@@ -25,6 +25,11 @@ const CTIME_STEP: Duration = Duration::from_secs(2);
 /// Elsewhere, each pass reads all content.
 const TRACKS_MAPPINGS: [u32; 4] = [0xef53, 0x5846_5342, 0x9123_683e, 0xf2f5_2010];
 
+/// The memory for the paths of files, and again for those of hard links. Each pass copies further files anew.
+const PATHS_MAX: usize = 256 << 20;
+/// The memory of a path besides its bytes.
+const PATH_COST: usize = 128;
+
 /// The kinds of passes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Pass {
@@ -77,9 +82,11 @@ impl Reader {
         }
         let (mut before, buffer) = (std::mem::take(&mut self.known), vec![0; PIECE_MAX as usize]);
         let mut emitter = Emitter { sink, pass, settled, hasher: &self.hasher, buffer };
+        let mut used = 0_usize;
         walk(&self.root, &self.only, &mut |path, found| {
             let known = emitter.entry(path, found, before.remove(path).unwrap_or_default())?;
-            self.known.extend(known.map(|it| (path.to_vec(), it)));
+            used = used.saturating_add(path.len() + PATH_COST);
+            self.known.extend(known.filter(|_| used < PATHS_MAX).map(|it| (path.to_vec(), it)));
             Ok(())
         })
     }
@@ -118,6 +125,7 @@ fn walk(root: &Path, only: &[String], visit: &mut Visitor<'_>) -> Result<(), Err
     entries.retain(|name| only.is_empty() || only.iter().any(|it| it.as_bytes() == name));
     let mut open = vec![(top, b".".to_vec(), entries.into_iter())];
     let mut links: BTreeMap<(u64, u64), Vec<u8>> = BTreeMap::new();
+    let mut used = 0;
     while let Some((dir, parent, entries)) = open.last_mut() {
         let Some(name) = entries.next() else {
             // Other slots may change the top directory meanwhile, which the empty path expresses.
@@ -150,7 +158,16 @@ fn walk(root: &Path, only: &[String], visit: &mut Visitor<'_>) -> Result<(), Err
             visit(&path, Found::Link(first))?;
         } else if !about.file_type().is_socket() {
             visit(&path, Found::Leaf(&file, &about))?;
-            links.extend((about.nlink() > 1).then(|| ((about.dev(), about.ino()), path)));
+            if about.nlink() > 1 {
+                used += path.len() + PATH_COST;
+                if used > PATHS_MAX {
+                    return Err(Error::refused(
+                        as_path(&path),
+                        "the volume has too many hard links",
+                    ));
+                }
+                links.insert((about.dev(), about.ino()), path);
+            }
         }
     }
     Ok(())
