@@ -232,6 +232,16 @@ impl Job {
 
     fn store(&self, source: &Path, time: Timestamp) -> Result<RestorePoints, String> {
         let Self { core, id, view, repository, .. } = self;
+        // The copy must have the slots that the tags name.
+        let present = target::slots(&core.consensus.view(), *id, core.id);
+        let mut switches = view.transfers.values().filter(|it| !it.is_pause() && it.locks(core.id));
+        if switches.any(|it| it.parts.iter().any(|it| it.volume == *id))
+            || target::slots(view, *id, core.id).iter().any(|it| !present.contains(it))
+        {
+            return Err(
+                "the data on this node were moved or replaced meanwhile: try again".to_owned()
+            );
+        }
         let policy = &self.access.plan.policy;
         let mut tags = Vec::from_iter(
             target::slots(view, *id, core.id).iter().map(|it| format!("{SLOT}{it}")),

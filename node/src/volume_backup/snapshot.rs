@@ -134,6 +134,7 @@ pub(super) async fn take(
                         "{error}: free some space, or use --backup-live, which makes no copy"
                     ));
                 }
+                Err(Error::Torn { .. }) if !stops && attempts.next().is_some() => {}
                 Err(_) if rest.is_spoiled && attempts.next().is_some() => {}
                 result => return result.map_err(|it| it.to_string()),
             }
