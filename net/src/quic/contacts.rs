@@ -63,7 +63,10 @@ pub(crate) struct Directory {
 
 impl Directory {
     pub(super) fn learn(&self, node: NodeId, contact: Contact) {
-        if contact.host.as_ref().is_none_or(Host::is_valid) {
+        let is_name = |it: &Host| {
+            it.is_valid() && it.name.contains('.') && it.name.parse::<std::net::IpAddr>().is_err()
+        };
+        if contact.host.as_ref().is_none_or(is_name) {
             self.contacts
                 .send_if_modified(|all| all.told.insert(node, contact.clone()) != Some(contact));
         }

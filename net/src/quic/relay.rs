@@ -15,7 +15,7 @@ use swarm_model::node::Role;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::envelope::{self, Label, PING, PONG};
-use super::route::{Pace, Route, SEARCH_PAUSE};
+use super::route::{LIKELY, LIKELY_FOR_METERED, Pace, Route, SEARCH_PAUSE};
 use super::shared::Shared;
 use crate::rpc::Lane;
 use crate::transport::Membership;
@@ -126,7 +126,9 @@ fn search(shared: &Arc<Shared>, route: &Route, is_in_use: bool) {
     }
     let mut candidates = candidates(shared);
     candidates.retain(|it| *it != peer);
-    let mut asked = route.choice().search(now, &candidates);
+    let likely =
+        if shared.relays(shared.me) && !shared.relays(peer) { LIKELY_FOR_METERED } else { LIKELY };
+    let mut asked = route.choice().search(now, &candidates, likely);
     // Streams stay on their relayed connection when a better way opens. They then need no third member.
     if is_in_use && shared.is_neighbour(peer) && !asked.contains(&peer) {
         asked.push(peer);

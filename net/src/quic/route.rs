@@ -12,7 +12,9 @@ use crate::tunnel::switch::Pipe;
 
 const RELAYS: usize = 2;
 /// A search asks this many of the likeliest candidates.
-const LIKELY: usize = 3;
+pub(super) const LIKELY: usize = 3;
+/// The same for a metered peer, which only the leader and one other member may reach.
+pub(super) const LIKELY_FOR_METERED: usize = 8;
 /// The pause after the first search. It doubles with each search.
 pub(super) const SEARCH_PAUSE: Duration = Duration::from_millis(250);
 /// A route is dialed only if the peer was heard on it within this time.
@@ -77,6 +79,8 @@ pub(super) struct Choice {
     /// The packets since then, and the time of the third.
     unanswered: (u32, Option<Instant>),
     is_lost: bool,
+    /// When all relays were last used. A member that only pretends to deliver cannot attract every packet.
+    spread: Option<Instant>,
     pub(super) searched: Option<Instant>,
     rounds: u32,
 }
@@ -111,9 +115,15 @@ impl Choice {
         if self.unanswered.0 >= 3 && now - *self.unanswered.1.get_or_insert(now) >= LOST {
             self.lose();
         }
+        let is_spread_due = self.spread.is_none_or(|at| now - at >= pace.quiet);
         match self.current {
-            Some((relay, at)) if !self.is_lost && now - at < pace.quiet => vec![relay],
-            _ => self.relays.clone(),
+            Some((relay, at)) if !self.is_lost && !is_spread_due && now - at < pace.quiet => {
+                vec![relay]
+            }
+            _ => {
+                self.spread = Some(now);
+                self.relays.clone()
+            }
         }
     }
 
@@ -135,10 +145,15 @@ impl Choice {
 
     /// Begins a search, and returns the members to ask. The unlikely candidates take turns, and only rarely once
     /// the peer seems dead.
-    pub(super) fn search(&mut self, now: Instant, candidates: &[NodeId]) -> Vec<NodeId> {
+    pub(super) fn search(
+        &mut self,
+        now: Instant,
+        candidates: &[NodeId],
+        likely: usize,
+    ) -> Vec<NodeId> {
         let mut asked = self.relays.clone();
         if self.is_lost || self.answers < RELAYS {
-            let (likely, rest) = candidates.split_at(LIKELY.min(candidates.len()));
+            let (likely, rest) = candidates.split_at(likely.min(candidates.len()));
             asked.extend(likely);
             let turn = match self.rounds as usize {
                 round @ 0..8 => round.checked_sub(1),
@@ -147,7 +162,7 @@ impl Choice {
             asked.extend(turn.and_then(|it| rest.get(it.checked_rem(rest.len())?)));
             self.rounds = self.rounds.saturating_add(1);
         }
-        (self.searched, self.answers) = (Some(now), 0);
+        (self.searched, self.spread, self.answers) = (Some(now), Some(now), 0);
         asked.sort();
         asked.dedup();
         asked
@@ -163,15 +178,17 @@ mod tests {
         let (start, pace, mut choice) = (Instant::now(), Pace::of(false), Choice::default());
         let at = |ms| start + Duration::from_millis(ms);
         let all @ [a, b, c, d] = [1, 2, 3, 4].map(NodeId::from_raw);
-        assert_eq!(choice.search(start, &all), [a, b, c]);
+        assert_eq!(choice.search(start, &all, LIKELY), [a, b, c]);
         [c, a, b].into_iter().for_each(|it| choice.heard(it, true, start, pace));
         assert_eq!(choice.send(at(50), pace), [c]);
         assert_eq!(choice.send(at(150), pace), [c, a]);
         choice.heard(a, false, at(160), pace);
-        (0..3).for_each(|_| assert_eq!(choice.send(at(170), pace), [a]));
+        choice.heard(a, false, at(250), pace);
+        assert_eq!(choice.send(at(260), pace), [c, a]);
+        (0..3).for_each(|_| assert_eq!(choice.send(at(270), pace), [a]));
         assert!(!choice.is_search_due(at(2000), pace));
         choice.send(at(2000), pace);
         assert!(choice.is_search_due(at(2000), pace) && !choice.is_fresh(at(2000)));
-        assert!((0..2).any(|_| choice.search(at(2000), &all).contains(&d)));
+        assert!((0..2).any(|_| choice.search(at(2000), &all, LIKELY).contains(&d)));
     }
 }

@@ -97,7 +97,8 @@ pub async fn fall_back<'a, T>(
     let mut attempts = FuturesUnordered::new();
     for host in hosts {
         // No firewall blocks loopback, and port 443 there belongs to some other program.
-        let is_local = host.name.parse().is_ok_and(|it: IpAddr| it.is_loopback());
+        let is_local =
+            host.name == "localhost" || host.name.parse().is_ok_and(|it: IpAddr| it.is_loopback());
         let usual = (!is_local && host.port != HTTPS).then_some(HTTPS);
         for port in usual.into_iter().chain([host.port]) {
             let (host, attempt) = (host.at(port), tcp(host.at(port)));
@@ -179,7 +180,7 @@ impl Tunnel {
             let again = async {
                 let lost = Instant::now();
                 loop {
-                    sleep_until(began + RECONNECT).await;
+                    sleep_until(began + (lost.elapsed() / 8).clamp(RECONNECT, RECONNECT * 6)).await;
                     began = Instant::now();
                     let connected = target.connect().await;
                     if connected.is_ok() || lost.elapsed() > patience {
