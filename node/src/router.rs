@@ -150,7 +150,9 @@ fn member(core: Arc<Core>, peer: Peer, method: Method, body: Bytes) -> Answer {
         }
         Method::NodeStatus => async move { maintenance::serve_status(&core) }.boxed(),
         Method::Clock => async move { Ok(peer_clocks::serve(&core)) }.boxed(),
-        Method::Checkup => async move { remote::checkup::serve(&core, &body).await }.boxed(),
+        Method::Checkup => {
+            async move { remote::checkup::serve(&core, peer.role, &body).await }.boxed()
+        }
         Method::Readmit => readmission::serve(core, peer, body).boxed(),
         Method::Incarnation => async move { incarnation::serve(&core, peer, &body) }.boxed(),
         Method::RegistryLogin => images::login::serve(core, peer, body).boxed(),

@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use swarm_model::floating::FLOATING_MAX;
 use swarm_model::id::{NodeId, ObjectId};
+use swarm_model::node::Role;
 use swarm_net::rpc::{Method, Refusal, RefusalCode};
 use swarm_net::transport::Path;
 use tokio::sync::{Mutex, Semaphore};
@@ -44,9 +45,15 @@ pub(crate) async fn ask(
 }
 
 /// Answers [`Method::Checkup`].
-pub(crate) async fn serve(core: &Arc<Core>, body: &[u8]) -> Result<Bytes, Refusal> {
+pub(crate) async fn serve(core: &Arc<Core>, caller: Role, body: &[u8]) -> Result<Bytes, Refusal> {
     let question = serde_json::from_slice(body)
         .map_err(|error| Refusal::new(RefusalCode::Malformed, error.to_string()))?;
+    if matches!(question, Question::Probe(_)) && caller != Role::Manager {
+        return Err(Refusal::new(
+            RefusalCode::NotAllowed,
+            "only managers may probe a LAN".to_owned(),
+        ));
+    }
     let found = measure(core, question).await;
     let text = found.and_then(|it| serde_json::to_vec(&it).map_err(|error| error.to_string()));
     text.map(Bytes::from).map_err(|why| Refusal::new(RefusalCode::Unavailable, why))

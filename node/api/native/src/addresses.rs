@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use swarm_control::node_names::NodeNames;
 use swarm_model::command::Op;
 use swarm_model::id::RequestId;
+use swarm_model::node::Role;
 use swarm_model::traffic::AddressRange;
 use swarm_model::view::View;
 use swarm_network::floating::Standing;
@@ -178,7 +179,10 @@ pub(super) async fn create(
     let (range, mut warnings) = (parse(&request.range)?, Vec::new());
     let view = Read::new(&api, None).await?.view;
     // Otherwise the cluster refuses the command, or recognises a repeated request.
-    if view.floating_obstacle(range).is_none() && swarm_kube::is_upgraded(&view) {
+    if api.backend.facts().role == Role::Manager
+        && view.floating_obstacle(range).is_none()
+        && swarm_kube::is_upgraded(&view)
+    {
         warnings.extend(judge(range, &ask(&api, &view, Question::Probe(range)).await)?);
     }
     let applied = api.propose(&write, Op::AddAddresses(range)).await?;

@@ -36,18 +36,21 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The advertisements that have arrived, each with its sender and the time.
+/// A frame's sender, source address, time of arrival and content.
+type Frame = (NodeId, IpAddr, Instant, Vec<u8>);
+
+/// The advertisements that have arrived.
 #[derive(Debug)]
 pub(crate) struct Inbox {
-    frames: Mutex<Vec<(NodeId, Instant, Vec<u8>)>>,
+    frames: Mutex<Vec<Frame>>,
     wake: Wake,
 }
 
 impl Inbox {
-    pub(crate) fn put(&self, from: NodeId, content: &[u8]) {
+    pub(crate) fn put(&self, from: NodeId, source: IpAddr, content: &[u8]) {
         let mut frames = lock(&self.frames);
         if frames.len() < FRAMES_MAX {
-            frames.push((from, now(), content.to_vec()));
+            frames.push((from, source, now(), content.to_vec()));
             self.wake.notify();
         }
     }
@@ -116,9 +119,12 @@ impl Keeper {
                 state.survey();
             }
             let frames = std::mem::take(&mut *lock(&self.inbox.frames));
-            for (from, at, content) in frames {
+            for (from, source, at, content) in frames {
                 for (ip, advert) in advert::decode(&content) {
-                    state.step(ip, &|it| it.hear(from, advert, at));
+                    let Some(Ok((link, _))) = state.seats.get(&ip) else { continue };
+                    if state.lan.is_near(link.index, source) {
+                        state.step(ip, &|it| it.hear(from, advert, at));
+                    }
                 }
             }
             let (next, sockets) = (state.tick(), state.lan.sockets.clone());
@@ -144,7 +150,8 @@ struct State {
     neighbours: Arc<dyn Neighbours>,
     lan: Lan,
     seats: BTreeMap<IpAddr, Seat>,
-    outbox: Vec<(IpAddr, Advert)>,
+    /// The advertisements to send, by interface.
+    outbox: BTreeMap<u32, Vec<(IpAddr, Advert)>>,
     lacks_rules: bool,
     beat: Instant,
     next_survey: Instant,
@@ -220,7 +227,9 @@ impl State {
                 // The address expires anyway, and announcements are repeated.
                 Output::Drop => drop(lan.kernel.set_floating(link.index, ip, None)),
                 Output::Announce => drop(lan.socket(ip)?.announce(link, ip)),
-                Output::Advertise(advert) => outbox.push((ip, advert)),
+                Output::Advertise(advert) => {
+                    outbox.entry(link.index).or_default().push((ip, advert))
+                }
                 Output::Suspect(node) => neighbours.suspect(node),
             }
             io::Result::Ok(())
@@ -232,11 +241,12 @@ impl State {
         }
     }
 
-    /// Only nodes in a LAN of this host are told. A distant LAN with the same subnet needs a holder of its own.
+    /// Only nodes in the LAN of an address are told, since each part of a split LAN needs a holder.
     fn advertise(&mut self) {
-        for content in advert::encode(&self.outbox) {
-            self.neighbours.send(&|it| self.lan.is_near(it), &content);
+        for (index, all) in std::mem::take(&mut self.outbox) {
+            for content in advert::encode(&all) {
+                self.neighbours.send(&|it| self.lan.is_near(index, it), &content);
+            }
         }
-        self.outbox.clear();
     }
 }

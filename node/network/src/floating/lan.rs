@@ -58,9 +58,9 @@ impl Lan {
             .min_by_key(|(link, own)| (!link.has_carrier, host_mask(own), link.index))
     }
 
-    /// Whether this host reaches `ip` without a router or a tunnel.
-    pub(super) fn is_near(&self, ip: IpAddr) -> bool {
-        ip.is_loopback() || self.subnet(ip).is_some()
+    /// Whether this host reaches `ip` at the interface `index`, without a router or a tunnel.
+    pub(super) fn is_near(&self, index: u32, ip: IpAddr) -> bool {
+        ip.is_loopback() || self.subnet(ip).is_some_and(|it| it.0.index == index)
     }
 
     /// Whether `link` has the floating address `ip`.

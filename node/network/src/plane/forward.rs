@@ -298,7 +298,9 @@ impl<W: Wire> Forwarder<W> {
                     self.paths.note_packet();
                 }
                 if is_adverts(content) {
-                    self.adverts.get().into_iter().for_each(|it| it.put(peer.node, content));
+                    if let (Some(inbox), Source::Direct(from)) = (self.adverts.get(), source) {
+                        inbox.put(peer.node, from.ip().to_canonical(), content);
+                    }
                     continue;
                 }
                 if let Some(message) = Message::decode(content) {
