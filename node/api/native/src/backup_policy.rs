@@ -72,8 +72,8 @@ pub(super) async fn show(
     params: Params,
 ) -> Result<Response, ApiError> {
     params.allow(&[])?;
-    let (id, view) = (subject(&api, reference).await?, api.backend.view());
     require_admin(&api, "see the settings of backups")?;
+    let (id, view) = (subject(&api, reference).await?, api.backend.view());
     let Some(plan) = api.backend.backup_plan(id) else {
         return Ok(answer::json(StatusCode::OK, &BackupSettings::default()));
     };

@@ -129,7 +129,8 @@ async fn power_cut_at_each_step_of_backup_and_prune_leaves_a_good_backup() -> Re
     let mut rig =
         Rig::on(Cluster::start_on(1, 1, &[], |at| Disk::ext4(at, 700).map(Some)).await?).await?;
     rig.serve("").await?;
-    let change = "exec db sh -c 'cd /data; busybox head -c 300000 /dev/urandom >new; busybox md5sum new old >sums; busybox sync sums new .'";
+    let change = "exec db sh -c 'cd /data; busybox head -c 300000 /dev/urandom >new; \
+                  busybox md5sum new old >sums; busybox sync sums new .'";
     rig.ok(&noise("old", 1)).await?;
     rig.ok(change).await?;
     rig.protect("data", "--backup-to $0 --backup-keep 1").await?;

@@ -118,7 +118,8 @@ impl Rig {
 
     /// Sets up backups that no schedule repeats during the test, and waits for the first.
     pub(super) async fn protect(&self, volume: &str, options: &str) -> Result<()> {
-        self.ok(&format!("volume update {volume} --backup-password-file $S/password --backup-schedule '@every 24h' {options}")).await?;
+        let usual = "--backup-password-file $S/password --backup-schedule '@every 24h'";
+        self.ok(&format!("volume update {volume} {usual} {options}")).await?;
         self.says(
             &format!("volume inspect {volume} --format '{{{{json .Status.Backup}}}}'"),
             "\"LastAt\":\"",

@@ -8,12 +8,16 @@ use swarm_chaos::real::Cluster;
 use super::rig::{Rig, restic};
 use crate::pages::{commands, page, run};
 
-const COMPOSE: &str = "{services: {db: {image: 'app:1', command: /bin/app, volumes: ['data:/data', 'wal:/wal']}}, volumes: {data: {}, wal: {}}}";
+const COMPOSE: &str =
+    "{services: {db: {image: 'app:1', command: /bin/app, volumes: ['data:/data', 'wal:/wal']}},
+  volumes: {data: {}, wal: {}}}";
 const CLAIM: &str = "
-{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: files}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}
+{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: files},
+  spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}
 ---
 {apiVersion: apps/v1, kind: Deployment, metadata: {name: web}, spec: {selector: {matchLabels: {app: web}},
-  template: {metadata: {labels: {app: web}}, spec: {volumes: [{name: v, persistentVolumeClaim: {claimName: files}}],
+  template: {metadata: {labels: {app: web}},
+  spec: {volumes: [{name: v, persistentVolumeClaim: {claimName: files}}],
   containers: [{name: app, image: 'app:1', command: [/bin/app], volumeMounts: [{name: v, mountPath: /data}]},
     {name: busy, image: 'app:1', volumeMounts: [{name: v, mountPath: /other}],
      command: [sh, -c, 'trap exit TERM; while echo x >>/other/busy; do busybox usleep 1000; done']}]}}}}";

@@ -22,6 +22,22 @@ async fn tenants() -> (User, User) {
 }
 
 #[tokio::test]
+async fn tenant_chooses_no_target_for_backups_and_restores_no_other_volume() {
+    let (root, editor) = tenants().await;
+    editor.ok("POST /v1/volumes/create", &json!({"Name": "own"})).await;
+    let other = root.within("blog").get("/v1/volumes/private").await["ID"].clone();
+    for (route, body, expected) in [
+        ("backup/policy", json!({"Target": "/srv/backups", "Password": "x"}), 403),
+        ("backup/points", json!({}), 403),
+        ("snapshots", json!({"With": [other]}), 404),
+        ("restore", json!({"With": [other]}), 404),
+    ] {
+        let (status, text) = editor.send(&format!("POST /v1/volumes/own/{route}"), &body).await;
+        assert_eq!(status, expected, "{route}: {text}");
+    }
+}
+
+#[tokio::test]
 async fn ids_guesses_and_suggestions_reveal_nothing() {
     let (root, editor) = tenants().await;
     let blog = root.within("blog");
