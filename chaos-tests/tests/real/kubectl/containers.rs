@@ -115,7 +115,7 @@ fn a_new_image_restarts_only_its_container(node: &Node) -> Result<()> {
         node.says(&format!("kubectl set image pod/swap a={image}"), "updated")?;
         node.has("pods/swap", &fields, &format!("{image} {state}"))?;
     }
-    node.soon_says("swarm service logs --raw --container a swap.1", "^new$")?;
+    node.soon_says("kubectl logs swap -c a", "^new$")?;
     node.delete("pod swap")
 }
 

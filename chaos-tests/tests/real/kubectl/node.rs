@@ -143,6 +143,8 @@ impl Node {
     pub(super) fn reboot(&mut self, number: usize) -> Result<()> {
         self.cluster.node(number).lose_machine()?;
         let memory = swarm_node::disk::memory_dir(&self.path(&format!("n{number}")));
+        let mounts = format!("findmnt -rno TARGET | {{ grep '^{}/' || :; }}", memory.display());
+        self.run(&format!("{mounts} | sort -r | xargs -r umount -l"))?;
         std::fs::remove_dir_all(memory)?;
         self.run("cat /proc/sys/kernel/random/uuid >boot_id")?;
         let booted = crate::reboots::booted(&self.path("boot_id").display().to_string());

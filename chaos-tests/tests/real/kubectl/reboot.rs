@@ -1,8 +1,11 @@
 //! A pod on a worker that has lost its manager. The pod has mounts inside read-only volumes.
 
 use anyhow::{Result, ensure};
+use serde_json::json;
 
+use super::api::JSON;
 use super::node::with_node;
+use super::shell::matches;
 
 const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
@@ -29,11 +32,13 @@ fn a_pod_needs_no_manager_to_restart_or_to_return_after_a_reboot() -> Result<()>
         node.restart()?;
         node.shows("pods", &format!("^alone 1/1 Running 3 .* {address} "))?;
         ensure!(node.run("swarm service ps -q alone")? == task, "the pod was replaced");
-        let review = format!(
-            "grep -v client- .kube/config >bare; \
-             kubectl --kubeconfig bare --token \"$(swarm exec alone cat {ACCOUNT}/token)\" auth whoami"
-        );
-        node.run("swarm update --api-listen on")?;
-        node.soon_says(&review, "system:serviceaccount:default:default")
+        let read = format!("swarm exec alone cat {ACCOUNT}/token");
+        node.soon_says(&read, "^ey")?;
+        let review = json!({"spec": {"token": node.run(&read)?}}).to_string();
+        let path = "/apis/authentication.k8s.io/v1/tokenreviews";
+        matches(
+            &node.send("POST", path, JSON, review.as_bytes())?,
+            "serviceaccount:default:default",
+        )
     })
 }
