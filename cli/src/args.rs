@@ -95,6 +95,8 @@ pub(crate) enum Command {
     Audit(commands::audit::Audit),
     #[command(subcommand)]
     LogSink(commands::log_sink::LogSink),
+    #[command(subcommand)]
+    Address(commands::address::Address),
     DockerEnv(commands::docker_env::DockerEnv),
     Kubeconfig(commands::kubeconfig::Kubeconfig),
     Version(commands::version::Version),

@@ -1,6 +1,7 @@
 //! Benchmarks of the real binary, one per file. Where a baseline exists, it is measured in the same run.
 
 mod addresses;
+mod backups;
 mod build;
 mod containers;
 mod crash;
@@ -41,7 +42,7 @@ pub use samples::Samples;
 use anyhow::{Result, bail};
 
 /// All benchmarks, in the order in which they run.
-pub const NAMES: [&str; 26] = [
+pub const NAMES: [&str; 27] = [
     "size",
     "view",
     "scheduler",
@@ -68,6 +69,7 @@ pub const NAMES: [&str; 26] = [
     "idle",
     "edge",
     "sites",
+    "backups",
 ];
 
 /// Runs one benchmark and adds its rows. `runs` is the number of repetitions.
@@ -77,6 +79,7 @@ pub const NAMES: [&str; 26] = [
 pub async fn run(name: &str, runs: usize, report: &mut Report) -> Result<()> {
     // The futures are boxed, because otherwise the future of this function would be very large.
     match name {
+        "backups" => backups::run(report),
         "size" => size::run(report),
         "view" => view::run(report),
         "scheduler" => scheduler::run(runs, report),

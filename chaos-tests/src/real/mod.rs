@@ -23,6 +23,7 @@ pub mod processes;
 mod registry;
 pub mod site;
 pub mod spec;
+mod storefront;
 mod wait;
 
 pub use address::Block;
@@ -41,4 +42,5 @@ pub use mock_site::MockSite;
 pub use node::NodeProcess;
 pub use partition::{Partition, all_links, can_partition};
 pub use registry::{BUSYBOX, Outage, PASSWORD, Registry, architecture, busybox};
+pub use storefront::Storefront;
 pub use wait::{Stopwatch, wait_until};

@@ -37,6 +37,7 @@ mod doctor;
 mod documents;
 mod drained_updates;
 mod duplicate_nodes;
+mod edge;
 mod exec;
 mod federation;
 mod first_steps;

@@ -144,9 +144,13 @@ fn follow_objects(lens: &Lens, shown: &mut View, old: &View, new: &View) {
     let has = |id: &ObjectId| shown.objects.contains_key(id);
     map(&mut shown.object_names, [&old.object_names, &new.object_names], |_, id| has(id));
     set(&mut shown.object_owners, [&old.object_owners, &new.object_owners], |it| has(&it.1));
+    map(&mut shown.backups, [&old.backups, &new.backups], |id, _| has(id));
     // The record of a folder has no object. Only the record of a removed volume has a name.
     map(&mut shown.volume_data, [&old.volume_data, &new.volume_data], |_, data| {
         data.removed.as_ref().is_none_or(|it| shows(&it.spec))
+    });
+    map(&mut shown.transfers, [&old.transfers, &new.transfers], |_, it| {
+        it.parts.iter().all(|part| has(&part.volume))
     });
     for change in old.resources.all().diff(new.resources.all()) {
         match change {

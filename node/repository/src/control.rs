@@ -17,7 +17,7 @@ struct State {
     is_cancelled: bool,
     sent: u64,
     received: u64,
-    /// When the rate allows the next write.
+    /// When the rate allows the next call.
     due: Option<Instant>,
 }
 
@@ -49,7 +49,7 @@ pub(crate) fn now() -> OffsetDateTime {
 }
 
 impl Control {
-    /// Limits writes to `rate` bytes a second on average; 0 means no limit.
+    /// Limits reads and writes to `rate` bytes a second on average; 0 means no limit.
     pub fn new(rate: u64) -> Self {
         Self(Arc::new((Mutex::new(State { rate, ..State::default() }), Condvar::new())))
     }
@@ -92,15 +92,20 @@ impl Control {
         self.check()
     }
 
-    pub(crate) fn receive(&self, bytes: usize) {
+    pub(crate) fn receive(&self, bytes: usize) -> Result<(), Error> {
         self.state().received += bytes as u64;
+        self.pace(bytes)
     }
 
-    /// Waits until `bytes` may be sent.
-    #[expect(clippy::disallowed_methods, reason = "blocking threads wait in real time")]
     pub(crate) fn send(&self, bytes: usize) -> Result<(), Error> {
+        self.state().sent += bytes as u64;
+        self.pace(bytes)
+    }
+
+    /// Waits until the earlier bytes have had their time, and counts `bytes`.
+    #[expect(clippy::disallowed_methods, reason = "blocking threads wait in real time")]
+    fn pace(&self, bytes: usize) -> Result<(), Error> {
         let (mut state, now) = (self.state(), Instant::now());
-        state.sent += bytes as u64;
         let micros = (bytes as u64 * 1_000_000).checked_div(state.rate).unwrap_or(0);
         let start = state.due.unwrap_or(now).max(now);
         state.due = Some(start + Duration::from_micros(micros));

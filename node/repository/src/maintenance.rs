@@ -26,6 +26,8 @@ struct Survey<'a> {
     reader: Reader<'a>,
     /// The trees that were followed, and whether all below them is there.
     trees: BTreeMap<Id, bool>,
+    /// Whether a stored tree could not be read, so that its blobs look unused.
+    is_unsure: bool,
 }
 
 impl Survey<'_> {
@@ -43,6 +45,7 @@ impl Survey<'_> {
             ));
         }
         let Some((place, json)) = intact(self.reader.blob(Kind::Tree, tree))? else {
+            self.is_unsure |= !self.reader.index.find(Kind::Tree, tree).is_empty();
             return Ok(false);
         };
         self.keep(place);
@@ -122,7 +125,8 @@ impl Survey<'_> {
 }
 
 pub(crate) fn prune(store: &Store, forget: &[String]) -> Result<u64, Error> {
-    let mut survey = Survey { reader: Reader::new(store)?, trees: BTreeMap::new() };
+    let mut survey =
+        Survey { reader: Reader::new(store)?, trees: BTreeMap::new(), is_unsure: false };
     let ((snapshots, unreadable), before) = (Snapshot::all(store)?, survey.size());
     let (mut has_good, mut expired) = (false, Vec::new());
     for snapshot in snapshots.iter().rev() {
@@ -132,7 +136,10 @@ pub(crate) fn prune(store: &Store, forget: &[String]) -> Result<u64, Error> {
             has_good |= survey.follow(snapshot.tree, 0)?;
         }
     }
-    if !has_good && snapshots.len() + unreadable.len() > 0 {
+    if survey.is_unsure || !unreadable.is_empty() {
+        let why = "a backup cannot be read, so nothing was removed: make a backup with --check";
+        return Err(Error::Damaged(why.to_owned()));
+    } else if !has_good && !snapshots.is_empty() {
         return Err(Error::Damaged("no backup is complete, so nothing was removed".to_owned()));
     }
     for dir in ["data", "index", "snapshots", "locks"] {
@@ -161,7 +168,8 @@ pub(crate) fn prune(store: &Store, forget: &[String]) -> Result<u64, Error> {
 }
 
 pub(crate) fn check(store: &Store, part: u32, of: u32) -> Result<(), Error> {
-    let mut survey = Survey { reader: Reader::new(store)?, trees: BTreeMap::new() };
+    let mut survey =
+        Survey { reader: Reader::new(store)?, trees: BTreeMap::new(), is_unsure: false };
     let is_due =
         |id: Id| u32::from(u16::from_le_bytes([id.0[0], id.0[1]])) % of.max(1) == part % of.max(1);
     let mut damaged = Vec::new();

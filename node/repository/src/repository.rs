@@ -62,12 +62,14 @@ impl Repository {
 
     /// The backups, oldest first. [`Self::check`] reports those whose description is damaged.
     pub fn snapshots(&self) -> Result<Vec<Snapshot>, Error> {
-        match Snapshot::all(&self.0)? {
-            (all, damaged) if all.is_empty() && !damaged.is_empty() => {
-                Err(Error::Damaged(format!("snapshots/{} has changed", damaged[0])))
-            }
-            (all, _damaged) => Ok(all),
-        }
+        let (all, damage) = self.listing()?;
+        damage.filter(|_| all.is_empty()).map_or(Ok(all), Err)
+    }
+
+    /// Like [`Self::snapshots`], with the damage that may hide a newer backup.
+    pub fn listing(&self) -> Result<(Vec<Snapshot>, Option<Error>), Error> {
+        let (all, damaged) = Snapshot::all(&self.0)?;
+        Ok((all, damaged.first().map(|it| Error::Damaged(format!("snapshots/{it} has changed")))))
     }
 
     /// Makes the empty directory `into` a copy of the saved one, or of its subdirectory `sub`. The caller syncs

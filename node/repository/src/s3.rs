@@ -95,6 +95,11 @@ impl S3 {
             settings.endpoint = format!("https://s3.{}.amazonaws.com", settings.region);
         }
         let mut url = WebUrl::parse(&settings.endpoint).map_err(Error::Unavailable)?;
+        if url.path != "/" || url.login.is_some() {
+            return Err(Error::Unavailable(
+                "the URL of the S3 server must have no path and no login".to_owned(),
+            ));
+        }
         // The signature covers the header `Host`, which has no default port.
         url.port.take_if(|it| *it == if url.scheme == "https" { 443 } else { 80 });
         settings.endpoint = url.origin().to_ascii_lowercase();

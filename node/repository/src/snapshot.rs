@@ -79,6 +79,11 @@ impl Snapshot {
                 None => damaged.push(id),
             }
         }
+        if !damaged.is_empty() {
+            // A prune may have removed them meanwhile.
+            let listed = store.ids("snapshots")?;
+            damaged.retain(|it| listed.contains(it));
+        }
         Ok((all, damaged))
     }
 }

@@ -126,7 +126,7 @@ impl Store {
             let wanted = (length - all.len()).min(all.len().clamp(1 << 20, READ_MAX));
             let part =
                 self.attempt(path, &|it| self.backend.read(it, offset + all.len() as u64, wanted))?;
-            self.control.receive(part.len());
+            self.control.receive(part.len())?;
             all.extend_from_slice(&part[..part.len().min(wanted)]);
             if part.len() < wanted || all.len() == length {
                 return Ok(all);

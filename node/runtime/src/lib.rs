@@ -170,10 +170,7 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
     ///
     /// # Errors
     /// When the record of a run cannot be read.
-    fn writers(
-        &self,
-        dirs: Vec<std::path::PathBuf>,
-    ) -> BoxFuture<'static, Result<Vec<Writer>, Failure>> {
+    fn writers(&self, dirs: Vec<PathBuf>) -> BoxFuture<'static, Result<Vec<Writer>, Failure>> {
         let _unused = dirs;
         Box::pin(async { Ok(Vec::new()) })
     }

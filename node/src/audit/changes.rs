@@ -95,6 +95,18 @@ fn of_op(view: &View, op: &Op) -> Option<Changed> {
         Op::RemoveConfig { id } | Op::RemoveObject { id, .. } => {
             object(DELETE, &view.objects.get(id)?.spec)
         }
+        Op::AddAddresses(range) => changed(CREATE, None, format!("address {range}")),
+        Op::RemoveAddresses(range) => changed(DELETE, None, format!("address {range}")),
+        Op::Backups(id, edit) => {
+            let swarm_model::backup::BackupEdit::Set { settings, .. } = &**edit else {
+                return None;
+            };
+            let to = settings.as_ref().map_or("off".to_owned(), |it| {
+                crate::volume_backup::target::text(view, &it.0.target)
+            });
+            let name = view.objects.get(id).map_or("the cluster", |it| it.spec.name().as_str());
+            changed(UPDATE, None, format!("backups of {name}: {to}"))
+        }
         Op::EditLogSink(edit) => {
             let (verb, settings) = match (&edit.settings, view.log_sinks.get(&edit.id)) {
                 (Some(new), None) => (CREATE, new),

@@ -95,10 +95,10 @@ impl SiteRequest {
             let opened =
                 Repository::open(backend.clone(), path, &self.keys.password, Control::default());
             let cluster = path.split('-').next();
-            match opened.and_then(|it| Ok((it.snapshots()?.into_iter().rfind(fits), Arc::new(it))))
-            {
-                Ok((newest, repository)) => {
-                    found.extend(newest.map(|it| (cluster, repository, it)))
+            match opened.and_then(|it| Ok((it.listing()?, Arc::new(it)))) {
+                Ok(((all, damage), repository)) => {
+                    failures.extend(damage.map(|it| (cluster, format!("{path}: {it}"))));
+                    found.extend(all.into_iter().rfind(fits).map(|it| (cluster, repository, it)));
                 }
                 Err(Error::Missing) => {}
                 Err(error) => failures.push((cluster, format!("{path}: {error}"))),

@@ -54,6 +54,7 @@ pub(crate) fn is_cleanup(view: &View, op: &Op) -> bool {
             | Op::RemoveNode { .. }
             // A removed or repaired sink frees its buffer.
             | Op::EditLogSink(_)
+            | Op::RemoveAddresses(_)
             | Op::AbandonNode { .. }
             | Op::StopRun { .. }
             | Op::PauseUpdate { paused: true, .. }
@@ -64,8 +65,10 @@ pub(crate) fn is_cleanup(view: &View, op: &Op) -> bool {
             | Op::ReportImages { .. }
             | Op::ReportVolume { .. }
             | Op::ForgetVolumeData { .. }
+            | Op::Transfer(_)
             // A full disk must not suppress its own alert.
             | Op::Alerts(_)
+            | Op::Backups(..)
             | Op::ReportCertificate { .. }
     )
 }

@@ -65,7 +65,7 @@ impl Pass {
                         && (*self.selection() == Selection::All
                             || self.selection().namespace() == problem.namespace)
                 }
-                AlertTarget::Fleet(_) => {
+                AlertTarget::Fleet(_) | AlertTarget::Volume(_) => {
                     let action = Action::new(LIST, ALERTS, problem.namespace.as_ref());
                     (sees_all || *state <= AlertState::Firing && self.rights().allows(&action))
                         && (*self.selection() == Selection::All

@@ -123,6 +123,11 @@ impl Pass {
         self.gate.backend.view().backups.get(&id).cloned()
     }
 
+    /// Why `node` is not removed without force, if it stores backups.
+    pub fn loses_backups(&self, node: NodeId) -> Option<String> {
+        crate::volume_backup::target::loses_backups(&self.gate.backend.view(), node)
+    }
+
     /// Checks that the caller may interrupt the users of a volume and replace its files, as for an import.
     ///
     /// # Errors

@@ -32,6 +32,7 @@ use swarm_net::transport::{CallError, MessageStream};
 
 use crate::core::Core;
 use crate::remote::request::{Reach, ReachError};
+use crate::volume_backup::server as backups;
 use runtime::of_its_runtime;
 
 /// Time limit for the other node to start answering.
@@ -53,8 +54,11 @@ const LOCAL_SILENCE: Duration = Duration::from_secs(3600);
 pub(crate) async fn open(
     core: &Arc<Core>,
     node: NodeId,
-    ask: Reach,
+    mut ask: Reach,
 ) -> Result<MessageStream, ReachError> {
+    if let Reach::Backup(ask) = &mut ask {
+        Box::pin(backups::lend_keys(core, ask)).await;
+    }
     let (method, hello) = ask.to_hello();
     if node == core.id {
         let (ours, theirs) = MessageStream::pair(LOCAL_MESSAGES);
@@ -101,6 +105,7 @@ pub(crate) async fn serve(
         Method::Files => files::serve(core, silence, hello, stream).await,
         Method::Forward => forward::serve(core, hello, stream).await,
         Method::Volume => volumes::serve(core, silence, hello, stream).await,
+        Method::Backup => Box::pin(backups::serve(core, hello, stream)).await,
         Method::Upgrade => upgrade::serve(core, silence, hello, stream).await,
         other => tracing::warn!(method = ?other, "this method does not access a task"),
     }

@@ -23,6 +23,8 @@ pub enum Reach {
     Forward(ForwardAsk),
     /// Copy or delete the files of a volume.
     Volume(VolumeAsk),
+    /// Make, list or remove snapshots and backups.
+    Backup(crate::volume_backup::messages::BackupAsk),
     /// Replace the node's `swarm` program.
     Upgrade(UpgradeAsk),
 }
@@ -36,6 +38,7 @@ impl Reach {
             Self::Files(ask) => (Method::Files, frame::encode(ask)),
             Self::Forward(ask) => (Method::Forward, frame::encode(ask)),
             Self::Volume(ask) => (Method::Volume, frame::encode(ask)),
+            Self::Backup(ask) => (Method::Backup, frame::encode(ask)),
             Self::Upgrade(ask) => (Method::Upgrade, frame::encode(ask)),
         }
     }

@@ -117,7 +117,11 @@ pub(super) async fn backups(
             dirs.iter().filter(|it| it.size.is_none()).map(|it| format!("{parent}/{}", it.name))
         {
             let by_name_only = !path.starts_with(&stem);
-            match access.open(&path).and_then(|it| it.snapshots()) {
+            let listed = access.open(&path).and_then(|it| it.listing());
+            if let (Ok((_, Some(damage))), false) = (&listed, by_name_only) {
+                all.warnings.push(format!("{path}: {damage}"));
+            }
+            match listed.map(|it| it.0) {
                 Ok(found) => all.points.extend(
                     found
                         .iter()

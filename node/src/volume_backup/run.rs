@@ -121,8 +121,11 @@ async fn run(core: &Arc<Core>, ids: &[ObjectId], options: BackupRun) -> Results 
 /// Waits for blocking `work`, and cancels it if the settings change or the daemon stops.
 async fn attend<T>(core: &Core, id: ObjectId, access: &Access, work: impl Future<Output = T>) -> T {
     let (cancel, mut views) = (access.control.cancel_on_drop(), core.consensus.cluster_views());
-    let has_changed =
-        |view: &Arc<View>| view.backups.get(&id).is_none_or(|it| it.version > access.plan.version);
+    let has_changed = |view: &Arc<View>| {
+        // This channel may still have a view from before the plan.
+        access.plan.version <= swarm_model::meta::Version::from(view.revision)
+            && view.backups.get(&id).is_none_or(|it| it.version > access.plan.version)
+    };
     let mut work = std::pin::pin!(work);
     let changed = async { drop(views.wait_for(has_changed).await) };
     tokio::select! {

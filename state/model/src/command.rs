@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::actor::Actor;
 use crate::alert::AlertEdit;
 use crate::authority::{NewAuthority, PortAuthority};
+use crate::backup::BackupEdit;
 use crate::cluster::{ClusterSpec, LimitedToken};
 use crate::config::ConfigSpec;
 use crate::edit::Edit;
@@ -27,6 +28,8 @@ use crate::resource::ResourceSpec;
 use crate::service::ServiceSpec;
 use crate::task::TaskStatus;
 use crate::tenant::Admission;
+use crate::traffic::AddressRange;
+use crate::transfer::TransferEdit;
 use crate::units::Timestamp;
 
 /// One change of the replicated state.
@@ -386,6 +389,14 @@ pub enum Op {
     EditLogSink(Box<LogSinkEdit>),
     /// Changes all of these records, or none.
     EditRecords(Vec<RecordEdit>),
+    /// Changes the plan for the backups of a volume or of the cluster.
+    Backups(ObjectId, Box<BackupEdit>),
+    /// Begins a move or a restore of volumes, or takes it a step further.
+    Transfer(Box<TransferEdit>),
+    /// Adds floating addresses.
+    AddAddresses(AddressRange),
+    /// Removes floating addresses that were added together, unless a balancer uses one.
+    RemoveAddresses(AddressRange),
 }
 
 /// Configs have operations of their own, which predate the generic operations for objects. The older operations

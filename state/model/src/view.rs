@@ -9,6 +9,7 @@ use imbl::{OrdMap, OrdSet};
 use crate::access::Access;
 use crate::address::Holder;
 use crate::alert::Alerts;
+use crate::backup::BackupPlan;
 use crate::cluster::Cluster;
 use crate::feature::{Feature, Features};
 use crate::history::History;
@@ -33,6 +34,7 @@ use crate::task::Task;
 use crate::task_state::{DesiredState, ObservedState};
 use crate::task_template::TaskTemplate;
 use crate::tenant::Namespaces;
+use crate::transfer::Transfer;
 use crate::update::UpdateState;
 use crate::volume_data::VolumeData;
 
@@ -73,8 +75,12 @@ pub struct View {
     /// The nodes that hold data for each volume. A removed volume stays in this map until all its data is deleted.
     /// A node that is no longer a member stands for lost data.
     pub volume_data: OrdMap<ObjectId, Arc<VolumeData>>,
+    /// The moves and restores of volumes that are under way, and the latest that have ended.
+    pub transfers: OrdMap<ObjectId, Arc<Transfer>>,
     /// The holders of the images that are in no registry.
     pub image_copies: Arc<ImageCopies>,
+    /// The plans for backups, by volume. Filtered views lack the cluster's own.
+    pub backups: OrdMap<ObjectId, Arc<BackupPlan>>,
     /// The log sinks.
     pub log_sinks: Arc<LogSinks>,
     /// The state of this cluster as a hub or a site. Empty in filtered views.

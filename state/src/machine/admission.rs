@@ -101,6 +101,9 @@ pub fn governed(view: &View, op: &Op) -> BTreeSet<Namespace> {
         | Op::SetSealingKey { .. }
         | Op::ReportVolume { .. }
         | Op::EditLogSink(_)
+        | Op::AddAddresses(_)
+        | Op::RemoveAddresses(_)
+        | Op::Backups(..)
         | Op::EditRecords(_)
         | Op::PinKey { .. }
         | Op::ReplaceCa(_)
@@ -108,6 +111,7 @@ pub fn governed(view: &View, op: &Op) -> BTreeSet<Namespace> {
         | Op::RetireCa { .. }
         | Op::MarkLineage { .. }
         | Op::ForgetVolumeData { .. }
+        | Op::Transfer(_)
         | Op::AbandonNode { .. }
         | Op::Alerts(_)
         | Op::SettleLoss { .. }

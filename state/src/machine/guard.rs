@@ -78,6 +78,9 @@ impl Change<'_> {
             | Op::CreateToken { .. }
             | Op::SetSealingKey { .. }
             | Op::EditLogSink(_)
+            | Op::AddAddresses(_)
+            | Op::RemoveAddresses(_)
+            | Op::Backups(..)
             | Op::EditRecords(_)
             | Op::PinKey { .. }
             | Op::ReplaceCa(_)
@@ -88,6 +91,7 @@ impl Change<'_> {
             | Op::ReportStatus { .. }
             | Op::ReportVolume { .. }
             | Op::ForgetVolumeData { .. }
+            | Op::Transfer(_)
             | Op::Alerts(_)
             | Op::SettleLoss { .. }
             | Op::ReportImages { .. }

@@ -11,6 +11,7 @@ mod alert;
 mod amendment;
 mod authority;
 mod autoscale;
+mod backup;
 mod balancer;
 mod capacity;
 mod change;
@@ -18,6 +19,7 @@ mod cluster;
 mod dependencies;
 mod due;
 mod edit;
+mod floating;
 mod guard;
 mod image_copies;
 mod log_sink;
@@ -38,6 +40,7 @@ mod snapshot;
 mod standalone;
 mod static_addresses;
 mod task;
+mod transfer;
 mod update;
 mod volume;
 
@@ -199,7 +202,11 @@ impl Change<'_> {
                 DONE
             }
             Op::PinKey { id, key } => self.pin_key(*id, *key),
+            Op::Backups(id, edit) => self.edit_backups(*id, edit),
+            Op::AddAddresses(range) => self.add_addresses(*range),
+            Op::RemoveAddresses(range) => self.remove_addresses(*range),
             Op::EditLogSink(edit) => self.edit_log_sink(edit),
+            Op::Transfer(edit) => self.edit_transfer(edit),
             Op::EditRecords(edits) => self.edit_records(edits),
             Op::Migrate { resources, has_more } => Ok(self.migrate(resources, *has_more)),
             Op::EditAll { edits } => self.edit_all(edits),

@@ -9,6 +9,7 @@ use swarm_model::access::AccessEdit;
 use swarm_model::address::Holder;
 use swarm_model::alert::Alerts;
 use swarm_model::amendment::Amendment;
+use swarm_model::backup::BackupPlan;
 use swarm_model::cluster::Cluster;
 use swarm_model::config::{Config, ConfigSpec};
 use swarm_model::encoding::Format;
@@ -32,6 +33,7 @@ use swarm_model::task::{Eviction, Task, TaskStatus};
 use swarm_model::task_state::DesiredState;
 use swarm_model::task_template::TaskTemplate;
 use swarm_model::tenant::{Amounts, NamespaceRecord};
+use swarm_model::transfer::Transfer;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 use swarm_model::volume_data::VolumeData;
@@ -101,6 +103,10 @@ struct Stored {
     log_sinks: Arc<LogSinks>,
     #[serde(default)]
     records: Vec<(Arc<str>, Arc<Record>)>,
+    #[serde(default)]
+    backups: Vec<(ObjectId, Arc<BackupPlan>)>,
+    #[serde(default)]
+    transfers: Vec<Arc<Transfer>>,
 }
 
 /// Converts `object` to a config; `None` for other kinds of objects.
@@ -205,10 +211,12 @@ impl Machine {
             objects: others.cloned().collect(),
             former_objects: view.former_objects.iter().map(|(k, v)| (*k, v.clone())).collect(),
             volume_data: view.volume_data.iter().map(|(k, v)| (*k, v.clone())).collect(),
+            transfers: view.transfers.values().cloned().collect(),
             lineage: view.lineage.clone(),
             alerts: (!view.alerts.is_empty()).then(|| view.alerts.clone()),
             addresses: view.addresses.iter().map(|(key, address)| (*key, *address)).collect(),
             image_copies: view.image_copies.clone(),
+            backups: view.backups.clone().into_iter().collect(),
             log_sinks: view.log_sinks.clone(),
             records: view.records.clone().into_iter().collect(),
             access: view.access.edits(),
@@ -222,7 +230,10 @@ impl Machine {
         // only after a costly failed attempt in each older format.
         let is_first = stored.histories.is_empty() && stored.runs.is_empty();
         let has_objects = !stored.objects.is_empty() || !stored.former_objects.is_empty();
-        let oldest = if !stored.records.is_empty() {
+        let oldest = if !stored.records.is_empty()
+            || !stored.transfers.is_empty()
+            || !stored.backups.is_empty()
+        {
             Format::Eleventh
         } else if !stored.namespaces.is_empty()
             || stored.alerts.is_some()
@@ -265,10 +276,12 @@ impl Machine {
             lineage: stored.lineage,
             alerts: stored.alerts.unwrap_or_default(),
             image_copies: stored.image_copies,
+            backups: stored.backups.into_iter().collect(),
             log_sinks: stored.log_sinks,
             records: stored.records.into_iter().collect(),
             access: Arc::new(stored.access.into_iter().collect()),
             former_objects: stored.former_objects.into_iter().collect(),
+            transfers: stored.transfers.into_iter().map(|it| (it.id, it)).collect(),
             volume_data: stored.volume_data.into_iter().collect(),
             runs: stored.runs.into_iter().map(|run| ((run.service, run.number), run)).collect(),
             ..View::default()

@@ -5,6 +5,8 @@ mod backups;
 mod internet;
 mod links;
 mod moves;
+mod repository;
+mod seaweed;
 mod witness;
 
 use std::path::PathBuf;

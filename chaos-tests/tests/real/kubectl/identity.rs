@@ -135,19 +135,23 @@ fn socket(sh: &Shell, cluster: &mut Cluster) -> Result<()> {
     sh.run("swarm -n shop service ps -q proxy robot | cmp tasks").map(drop)
 }
 
-/// An account may change the files of stronger pods only with a cluster-wide binding, and without a direct grant.
+/// A task may change the files of stronger pods only with a cluster-wide binding, and without a direct grant.
 fn controllers_fill_the_files_of_others(sh: &Shell) -> Result<()> {
     sh.run(
         "kubectl -n shop create serviceaccount filler; grep -v client- eve >filler
-         kubectl -n shop create rolebinding filler --clusterrole edit --serviceaccount shop:filler",
+         kubectl -n shop create rolebinding filler --clusterrole edit --serviceaccount shop:filler
+         swarm -n shop service create --name filler --account filler app:1 app",
     )?;
-    let change = "kubectl --kubeconfig filler --token $(kubectl -n shop create token filler) -n shop \
-        patch configmap script -p";
+    sh.run(&format!("swarm -n shop exec filler cat {TOKEN_DIR}/token >filling"))?;
+    let change =
+        "kubectl --kubeconfig filler --token $(cat filling) -n shop patch configmap script -p";
     sh.refuses(&format!(r#"{change} '{{"data": {{"a": "b"}}}}'"#), "has more rights")?;
     sh.run(
         "kubectl create clusterrolebinding filler --clusterrole view --serviceaccount shop:filler",
     )?;
     sh.says(&format!(r#"{change} '{{"data": {{"a": "b"}}}}'"#), "patched")?;
+    let by_hand = change.replace("cat filling", "kubectl -n shop create token filler");
+    sh.refuses(&format!(r#"{by_hand} '{{"data": {{"a": "c"}}}}'"#), "has more rights")?;
     sh.run("swarm -n shop grant add editor --to account:shop/filler")?;
     sh.refuses(&format!(r#"{change} '{{"data": {{"a": "c"}}}}'"#), "has more rights")
 }
@@ -169,6 +173,7 @@ fn editors_gain_nothing(sh: &Shell) -> Result<()> {
     let grant = |to: &str| {
         format!("{IN_POD} /clients/kubectl create rolebinding more --clusterrole view {to}")
     };
+    sh.run("swarm grant add metrics --to account:default/default")?;
     sh.refuses(&grant("--serviceaccount default:default"), "does not belong")?;
     sh.refuses(&grant("--group devs"), "does not belong")?;
     sh.run(&grant("--serviceaccount shop:weak"))?;

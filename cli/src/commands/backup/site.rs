@@ -94,7 +94,11 @@ impl SiteOptions {
         let (backup, site) =
             read.map_err(|why| Failure::failed(format!("{place}: {why}; nothing was restored")))?;
         let time = clock::local(backup.manifest.created_at);
-        note(&format!("Restoring the cluster as of {time}. Its backups will continue at {place}."));
+        note(&format!("Restoring the cluster as of {time}."));
+        warning(&format!(
+            "the restored cluster adds its backups to {place}, where they count as the newest: for a drill, use \
+             a copy of the target"
+        ));
         site.warnings.iter().for_each(|it| warning(it));
         Ok((backup, site))
     }

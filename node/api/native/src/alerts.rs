@@ -97,7 +97,9 @@ pub(super) async fn silences(State(api): State<Api>, params: Params) -> Answer {
             }
             _ if !api.backend.sees_all_alerts() => return None,
             AlertTarget::Node(id) => (read.view.nodes.get(&id)?.description.hostname.clone(), None),
-            AlertTarget::Cluster | AlertTarget::Fleet(_) => (String::new(), None),
+            AlertTarget::Cluster | AlertTarget::Fleet(_) | AlertTarget::Volume(_) => {
+                (String::new(), None)
+            }
         };
         (silence.until > api.backend.now()).then(|| SilenceEntry {
             name,

@@ -84,6 +84,7 @@ pub(super) async fn leave(
     }
     if !request.force
         && let Some(why) = lost_data::forgets_folders(&view, node, node)
+            .or_else(|| api.backend.loses_backups(node))
     {
         return Err(ApiError::conflict(format!("node {node} {why}")));
     }

@@ -5,6 +5,7 @@
 
 mod accepted_loss;
 mod access;
+mod addresses;
 mod admission;
 mod alerts;
 mod answer;
@@ -13,6 +14,8 @@ mod apply;
 mod archives;
 mod audit;
 mod audit_search;
+mod backup_policy;
+mod backups;
 mod ca;
 mod change;
 mod checkup;
@@ -100,6 +103,7 @@ mod tasks;
 mod terminal;
 mod tokens;
 mod top;
+mod transfers;
 mod translator;
 pub mod types;
 mod updates;
@@ -111,6 +115,7 @@ pub mod websocket;
 mod websocket_chunks;
 mod write_response;
 
+pub use addresses::AddressEntry;
 pub use dialect::Dialect;
 pub use errors::OUTDATED;
 pub use exec::ExecSpec;

@@ -28,6 +28,10 @@ use super::{
         info::status,
         info::clocks,
         paths::list,
+        super::addresses::list,
+        super::addresses::inspect,
+        super::addresses::create,
+        super::addresses::remove,
         super::checkup::doctor,
         super::checkup::volume_sizes,
         super::disk_usage::show,
@@ -169,7 +173,17 @@ use super::{
         objects::inspect,
         objects::update,
         objects::remove,
+        super::transfers::create,
+        super::transfers::inspect,
+        super::transfers::cancel,
         volumes::copy,
+        super::backup_policy::show,
+        super::backup_policy::update,
+        super::backups::list,
+        super::backups::run,
+        super::backups::snapshot,
+        super::backups::remove_snapshot,
+        super::backups::restore,
         super::volume_deletion::delete_data,
         super::volume_deletion::remove_local,
         upgrade::upgrade,
@@ -242,6 +256,15 @@ fn whole() -> serde_json::Result<Value> {
                 serde_json::to_string(&like)?.replace("config", &word).replace("Config", &schema);
             entries.extend(serde_json::from_str::<Map<String, Value>>(&copy)?);
         }
+    }
+    // The scheduled backups of the cluster have the handlers of a volume's.
+    for part in ["policy", "points"] {
+        let mut item = document["paths"][format!("/v1/volumes/{{ref}}/backup/{part}")].clone();
+        for method in ["get", "post"] {
+            item[method]["parameters"] = json!([]);
+            item[method]["tags"] = json!(["cluster"]);
+        }
+        document["paths"][format!("/v1/backup/{part}")] = item;
     }
     let schemas = &mut document["components"]["schemas"];
     schemas["Volume"]["properties"]["Status"] =

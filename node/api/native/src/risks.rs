@@ -48,8 +48,10 @@ fn lost(view: &View) -> Vec<Risk> {
     for task in view.tasks.values().filter(|task| task.is_active()) {
         let Some(service) = view.services.get(&task.service) else { continue };
         for loss in lost_data::of_task(view, service, task) {
-            let (subject, remedy) =
-                (task_name(view, task), loss_remedy(loss.name, service.spec.name.as_str()));
+            let (subject, remedy) = (
+                task_name(view, task),
+                loss_remedy(view, loss.data, loss.name, service.spec.name.as_str()),
+            );
             let message = format!("{subject} waits for the lost data of {}: {remedy}", loss.name);
             risks.push(Risk { kind: RiskKind::LostData, subject, message });
         }

@@ -73,6 +73,28 @@ fn of_containers() -> Vec<Route> {
     ]
 }
 
+/// The routes for snapshots and scheduled backups.
+fn of_backups() -> Vec<Route> {
+    use super::{backup_policy as policy, backups};
+    vec![
+        get("/v1/backup/policy", Right(GET, BACKUPS), policy::show),
+        post("/v1/backup/policy", Right(CREATE, BACKUPS), policy::update),
+        get("/v1/backup/points", Right(GET, BACKUPS), backups::list),
+        post("/v1/backup/points", Right(CREATE, BACKUPS), backups::run),
+        get("/v1/volumes/{ref}/backup/policy", Right(GET, VOLUMES), policy::show),
+        post("/v1/volumes/{ref}/backup/policy", Right(CREATE, VOLUME_DATA), policy::update),
+        get("/v1/volumes/{ref}/backup/points", Right(GET, VOLUMES), backups::list),
+        post("/v1/volumes/{ref}/backup/points", Right(CREATE, VOLUME_DATA), backups::run),
+        post("/v1/volumes/{ref}/snapshots", Right(CREATE, VOLUME_DATA), backups::snapshot),
+        delete(
+            "/v1/volumes/{ref}/snapshots/{name}",
+            Right(DELETE, VOLUME_DATA),
+            backups::remove_snapshot,
+        ),
+        post("/v1/volumes/{ref}/restore", Right(CREATE, VOLUME_DATA), backups::restore),
+    ]
+}
+
 /// The routes for the cluster and its nodes.
 fn of_cluster() -> Vec<Route> {
     vec![
@@ -82,6 +104,10 @@ fn of_cluster() -> Vec<Route> {
         get("/v1/status", Right(GET, CLUSTER), info::status),
         get("/v1/clocks", Right(GET, NODE_STATS), info::clocks),
         get("/v1/openapi.json", Login, openapi::document),
+        get("/v1/addresses", Right(GET, NODE_STATS), super::addresses::list),
+        post("/v1/addresses/create", Right(UPDATE, CLUSTER), super::addresses::create),
+        get("/v1/addresses/{ref}", Right(GET, NODE_STATS), super::addresses::inspect),
+        delete("/v1/addresses/{ref}", Right(UPDATE, CLUSTER), super::addresses::remove),
         get("/v1/paths", Right(GET, NODE_STATS), paths::list),
         get("/v1/doctor", Right(GET, NODE_STATS), super::checkup::doctor),
         get("/v1/cluster", Right(GET, CLUSTER), cluster::inspect),
@@ -108,6 +134,9 @@ fn of_cluster() -> Vec<Route> {
         post("/v1/nodes/{ref}/update", Right(UPDATE, NODES), nodes::update),
         delete("/v1/nodes/{ref}", Right(DELETE, NODES), nodes::remove),
         get("/v1/nodes/{ref}/progress", Right(GET, NODES), progress::of_node),
+        post("/v1/transfers/create", Right(UPDATE, NODES), super::transfers::create),
+        get("/v1/transfers/{ref}", Right(GET, VOLUMES), super::transfers::inspect),
+        delete("/v1/transfers/{ref}", Right(UPDATE, VOLUMES), super::transfers::cancel),
         post("/v1/nodes/{ref}/upgrade", Right(CREATE, PROGRAMS), upgrade::upgrade),
     ]
 }
@@ -221,6 +250,7 @@ fn of_access() -> Vec<Route> {
 pub(super) fn all() -> Vec<Route> {
     let groups = [
         of_cluster(),
+        of_backups(),
         of_services(),
         of_images(),
         of_containers(),

@@ -50,11 +50,15 @@ pub(super) fn status(view: &View, volume: &Object) -> VolumeStatus {
         let now = [Some(&service.spec), service.previous_spec.as_ref()];
         now.into_iter().flatten().any(|spec| mounts(spec)) || kept.any(|it| mounts(&it.spec))
     });
+    let open = view.transfers.values().filter(|it| it.result().is_none() && !it.is_pause());
+    let transfers = open.filter(|it| it.parts.iter().any(|part| part.volume == id));
     VolumeStatus {
+        transfers: transfers.map(|it| super::transfers::status(view, it)).collect(),
         nodes: nodes.map(|node| node_names.get(*node)).collect(),
         services: services.map(|service| service.spec.name.to_string()).collect(),
         claimed_by: volume_users::claimant(view, volume).map(ToString::to_string),
         removing: data.is_some_and(|data| data.removed.is_some()),
+        backup: view.backups.get(&id).map(|plan| super::backup_policy::status(view, id, plan)),
         lost: lost_data::removed_holders(view, id).next().is_some(),
     }
 }

@@ -113,6 +113,9 @@ impl Trace {
             | Op::RemoveObject { .. }
             | Op::SetSealingKey { .. }
             | Op::EditLogSink(_)
+            | Op::AddAddresses(_)
+            | Op::RemoveAddresses(_)
+            | Op::Backups(..)
             | Op::EditRecords(_)
             | Op::PinKey { .. }
             | Op::ReplaceCa(_)
@@ -123,6 +126,7 @@ impl Trace {
             | Op::ReportStatus { .. }
             | Op::ReportVolume { .. }
             | Op::ForgetVolumeData { .. }
+            | Op::Transfer(_)
             | Op::Alerts(_)
             | Op::SettleLoss { .. }
             | Op::ReportImages { .. }

@@ -19,6 +19,10 @@ export interface components {
             UID?: number | null;
             User?: components["schemas"]["ActingUser"] | null;
         };
+        AddressRange: {
+            First: string;
+            Last: string;
+        };
         AlertEntry: {
             EndedAt?: components["schemas"]["Timestamp"] | null;
             ID: string;
@@ -59,6 +63,8 @@ export interface components {
             Service: components["schemas"]["ServiceId"];
         } | {
             Fleet: components["schemas"]["ObjectId"];
+        } | {
+            Volume: components["schemas"]["ObjectId"];
         };
         Amendment: {
             Annotations?: {
@@ -66,12 +72,16 @@ export interface components {
             };
             GateIsOpen?: boolean;
             Guests?: components["schemas"]["CompanionSpec"][];
+            Images?: {
+                [key: string]: string;
+            };
             IsPinned?: boolean;
             Labels?: {
                 [key: string]: string | null;
             };
             Notes?: string;
             StopGraceMs?: number | null;
+            Volumes?: components["schemas"]["SlotVolumeSpec"][];
         };
         Amounts: {
             CPUMilli?: number;
@@ -122,9 +132,15 @@ export interface components {
             CPUPercent: number;
             Max: number;
             Min: number;
+            Rules?: components["schemas"]["ScaleRules"] | null;
             WindowMs?: number;
         };
         Availability: "active" | "pause" | "drain";
+        BackupStatus: {
+            Failed: boolean;
+            LastAt?: components["schemas"]["Timestamp"] | null;
+            OverdueAt?: components["schemas"]["Timestamp"] | null;
+        };
         Balance: "random" | "client" | "near";
         BindSource: {
             Create?: boolean;
@@ -177,6 +193,7 @@ export interface components {
             Authority?: components["schemas"]["Authority"];
             CaCertificate: number[];
             Epoch?: components["schemas"]["Epoch"];
+            Floating?: components["schemas"]["AddressRange"][];
             ID: components["schemas"]["ClusterId"];
             LeftOut?: {
                 [key: string]: string;
@@ -318,12 +335,18 @@ export interface components {
             Last?: components["schemas"]["ContainerEnd"] | null;
             Message: string;
             Name: string;
+            NewImage?: string | null;
             Ready: boolean;
             Restarts: number;
             Role: components["schemas"]["ContainerRole"];
             Started: boolean;
             State: components["schemas"]["ContainerPhase"];
             Streak: number;
+        };
+        ContainerUsage: {
+            CPUMilli: number;
+            Memory: number;
+            Name: string;
         };
         CredentialEntry: {
             CreatedAt: components["schemas"]["Timestamp"];
@@ -568,6 +591,7 @@ export interface components {
         Hook: {
             Command: string[];
             Image?: string | null;
+            Lifecycle?: components["schemas"]["Lifecycle"] | null;
             TimeoutMs: number;
         };
         HostEntry: {
@@ -857,17 +881,20 @@ export interface components {
             Version: string;
         };
         NodeEntry: components["schemas"]["Node"] & {
+            BytesPerDay?: number | null;
             ManagerStatus?: components["schemas"]["ManagerStatus"] | null;
             Quarantine?: string | null;
             Self: boolean;
             Voter: boolean;
         };
         NodeId: string;
+        NodeLink: "normal" | "metered";
         NodeSpec: {
             Availability?: components["schemas"]["Availability"];
             Labels?: {
                 [key: string]: string;
             };
+            Link?: components["schemas"]["NodeLink"];
             Role: components["schemas"]["Role"];
         };
         NodeStatus: {
@@ -888,6 +915,7 @@ export interface components {
                 [key: string]: string;
             };
             LabelsRemove?: string[];
+            Link?: components["schemas"]["NodeLink"] | null;
             Role?: components["schemas"]["Role"] | null;
         };
         NodeUsage: {
@@ -925,15 +953,17 @@ export interface components {
             LostPermille?: number | null;
             MTU?: number | null;
             NodeID: string;
+            Reason?: string;
             ReceivedBytes: number;
             RefusedPackets: number;
+            Relay?: string | null;
             RoundTripUs?: number | null;
             SentBytes: number;
             State: components["schemas"]["PathState"];
             Via?: components["schemas"]["PathVia"];
         };
-        PathState: "up" | "silent" | "connecting";
-        PathVia: "direct" | "mesh";
+        PathState: "up" | "silent" | "connecting" | "idle";
+        PathVia: "direct" | "mesh" | "tcp" | "relay";
         Place: {
             Hostname: string;
             HostnameShared?: boolean;
@@ -1120,6 +1150,7 @@ export interface components {
             Lag?: number | null;
             NodeID: components["schemas"]["NodeId"];
             Voter: boolean;
+            Witness?: boolean;
         };
         Reschedule: "always" | "never";
         ResourceRequirements: {
@@ -1162,8 +1193,8 @@ export interface components {
             Message: string;
             Subject: string;
         };
-        RiskKind: "LostData" | "LostImage" | "SingleImage" | "UnkeptData" | "ClosedFirewall";
-        Role: "worker" | "manager";
+        RiskKind: "LostData" | "LostImage" | "SingleImage" | "UnkeptData" | "ClosedFirewall" | "SingleVoter";
+        Role: "worker" | "manager" | "witness";
         RoleEntry: {
             BuiltIn: boolean;
             Name: string;
@@ -1235,6 +1266,22 @@ export interface components {
             Process: components["schemas"]["ProcessSpec"];
         } | {
             Container: components["schemas"]["ContainerSpec"];
+        };
+        ScalePace: {
+            IsStrict?: boolean;
+            Percent?: number;
+            PercentPeriodMs?: number;
+            Tasks?: number;
+            TasksPeriodMs?: number;
+            TolerancePercent?: number | null;
+        };
+        ScaleRules: {
+            CPUMilli?: number;
+            Down?: components["schemas"]["ScalePace"];
+            MemoryBytes?: number;
+            MemoryPercent?: number;
+            Up?: components["schemas"]["ScalePace"];
+            UpWindowMs?: number;
         };
         ScaleState: {
             LowMost: number;
@@ -1342,6 +1389,7 @@ export interface components {
             EndpointSpec?: components["schemas"]["EndpointSpec"];
             Failover?: components["schemas"]["FailoverSpec"];
             IPv4OnlyPorts?: components["schemas"]["Port"][];
+            IsOrphaned?: boolean;
             Job?: components["schemas"]["JobPolicy"];
             Labels?: {
                 [key: string]: string;
@@ -1355,6 +1403,7 @@ export interface components {
             Rollout?: components["schemas"]["RolloutSpec"] | null;
             RunRules?: components["schemas"]["RunRules"] | null;
             Schedule?: components["schemas"]["ScheduleSpec"] | null;
+            SlotVolumes?: components["schemas"]["SlotVolumeSpec"][];
             TaskMetadata?: components["schemas"]["TaskMetadata"];
             TaskTemplate: components["schemas"]["TaskTemplate"];
             UpdateConfig?: components["schemas"]["UpdatePolicy"];
@@ -1396,6 +1445,7 @@ export interface components {
         Sidecar: {
             Command: string[];
             Image?: string | null;
+            Lifecycle?: components["schemas"]["Lifecycle"] | null;
             Name: components["schemas"]["Name"];
         };
         Signal: string;
@@ -1492,6 +1542,13 @@ export interface components {
                 Run: number;
             };
         };
+        SlotVolumeSpec: {
+            Constraints?: string[];
+            Directory?: components["schemas"]["BindSource"] | null;
+            Share?: components["schemas"]["FileSystem"] | null;
+            Slot?: number;
+            Volume?: string;
+        };
         SourceSpec: {
             Kind?: string;
             Name?: string;
@@ -1569,6 +1626,9 @@ export interface components {
             Annotations?: {
                 [key: string]: string | null;
             };
+            Images?: {
+                [key: string]: string;
+            };
             Labels?: {
                 [key: string]: string | null;
             };
@@ -1614,6 +1674,7 @@ export interface components {
         };
         TaskUsage: {
             CPUMilli: number;
+            Containers?: components["schemas"]["ContainerUsage"][];
             ID: components["schemas"]["TaskId"];
             Memory: number;
             NodeID: components["schemas"]["NodeId"];
@@ -1643,11 +1704,24 @@ export interface components {
         TokenMount: "always" | "if-granted" | "never";
         TokenRotation: {
             Manager: number;
+            Witness?: number | null;
             Worker: number;
         };
         TransferLimits: {
             Rate?: number | null;
             Window?: components["schemas"]["Window"] | null;
+        };
+        TransferStatus: {
+            Error: string;
+            From?: components["schemas"]["Place"] | null;
+            ID: components["schemas"]["ObjectId"];
+            IsMove: boolean;
+            State: string;
+            Tasks: string[];
+            To: components["schemas"]["Place"];
+            Volumes: {
+                [key: string]: string;
+            };
         };
         Ulimit: {
             Hard?: number | null;
@@ -1748,11 +1822,13 @@ export interface components {
             };
         };
         VolumeStatus: {
+            Backup?: components["schemas"]["BackupStatus"] | null;
             ClaimedBy?: string | null;
             Lost?: boolean;
             Nodes: components["schemas"]["Place"][];
             Removing: boolean;
             Services: string[];
+            Transfers?: components["schemas"]["TransferStatus"][];
         };
         WaitReason: "turn" | "creating" | "image" | "files" | "config" | "backoff";
         Waiting: {

@@ -25,6 +25,7 @@ mod exec_supervisor;
 mod file_format;
 mod files;
 mod fork;
+pub(crate) mod freeze;
 pub(crate) mod fuzz;
 mod inner;
 mod isolate;
@@ -169,6 +170,7 @@ impl TaskRuntime for ProcessRuntime {
     fn start(&self, launch: Arc<Launch>) -> BoxFuture<'static, Result<Started, Failure>> {
         let (inner, task) = (Arc::clone(&self.inner), launch.task);
         async move {
+            freeze::admit(&launch).await;
             let starting = Arc::clone(&inner);
             let start = async { blocking(move || launcher::start(&starting, &launch)).await };
             match inner.starts.run(start).await? {
@@ -213,6 +215,13 @@ impl TaskRuntime for ProcessRuntime {
         is_paused: bool,
     ) -> BoxFuture<'static, Result<bool, Failure>> {
         self.run(move |inner| cgroup_update::set_paused(inner, task, is_paused))
+    }
+
+    fn writers(
+        &self,
+        dirs: Vec<PathBuf>,
+    ) -> BoxFuture<'static, Result<Vec<freeze::Writer>, Failure>> {
+        self.run(move |inner| freeze::writers(inner, &dirs))
     }
 
     fn paused(&self, mut tasks: Vec<TaskId>) -> BoxFuture<'static, BTreeSet<TaskId>> {

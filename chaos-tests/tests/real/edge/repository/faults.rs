@@ -115,8 +115,12 @@ fn damage_is_reported_and_the_next_backup_heals_it() -> Result<()> {
             "is damaged",
         )?;
     }
+    harm("data -size -99k", flip)?;
+    refused(rig.repository.prune(&[]), "cannot be read, so nothing was removed")?;
     harm("snapshots", flip)?;
     refused(rig.repository.snapshots(), "is damaged")?;
+    rig.backup(2)?;
+    ensure!(rig.repository.listing()?.1.is_some());
     refused(rig.repository.prune(&[]), "nothing was removed")?;
     refused(rig.repository.check(0, 1), "snapshots/")
 }
