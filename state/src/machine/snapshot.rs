@@ -230,10 +230,9 @@ impl Machine {
         // only after a costly failed attempt in each older format.
         let is_first = stored.histories.is_empty() && stored.runs.is_empty();
         let has_objects = !stored.objects.is_empty() || !stored.former_objects.is_empty();
-        let oldest = if !stored.records.is_empty()
-            || !stored.transfers.is_empty()
-            || !stored.backups.is_empty()
-        {
+        let oldest = if !stored.transfers.is_empty() || !stored.backups.is_empty() {
+            Format::Twelfth
+        } else if !stored.records.is_empty() {
             Format::Eleventh
         } else if !stored.namespaces.is_empty()
             || stored.alerts.is_some()

@@ -27,11 +27,14 @@ pub enum Format {
     Tenth,
     /// Since 0.10.0: sites and fleets.
     Eleventh,
+    /// Since 0.11.0: backups and moves of volumes, floating addresses, witnesses and metered links.
+    Twelfth,
 }
 
 /// The formats from the third onwards, newest first. Each format is paired with the first release that can read
 /// it.
-const SINCE: [(Release, Format); 9] = [
+const SINCE: [(Release, Format); 10] = [
+    (Release(0, 11), Format::Twelfth),
     (Release(0, 10), Format::Eleventh),
     (Release(0, 9), Format::Tenth),
     (Release(0, 8), Format::Ninth),
@@ -45,7 +48,7 @@ const SINCE: [(Release, Format); 9] = [
 
 impl Format {
     /// All formats, oldest first.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::First,
         Self::Second,
         Self::Third,
@@ -57,9 +60,10 @@ impl Format {
         Self::Ninth,
         Self::Tenth,
         Self::Eleventh,
+        Self::Twelfth,
     ];
     /// The newest format, which can express every value.
-    pub const NEWEST: Self = Self::Eleventh;
+    pub const NEWEST: Self = Self::Twelfth;
 
     /// The version byte of this format. `first` is the version byte of the first format.
     pub const fn version(self, first: u8) -> u8 {
@@ -98,7 +102,8 @@ mod tests {
         assert_eq!(Format::of_program("0.7.0"), Format::Eighth);
         assert_eq!(Format::of_program("0.8.0"), Format::Ninth);
         assert_eq!(Format::of_program("0.9.0"), Format::Tenth);
-        for new in ["0.10.0-rc.1", "1.0.0", env!("CARGO_PKG_VERSION")] {
+        assert_eq!(Format::of_program("0.10.0"), Format::Eleventh);
+        for new in ["0.11.0-rc.1", "1.0.0", env!("CARGO_PKG_VERSION")] {
             assert_eq!(Format::of_program(new), Format::NEWEST, "{new}");
         }
     }

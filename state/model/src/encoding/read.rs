@@ -100,7 +100,8 @@ impl<'de> Reader<'de> {
             | Format::Eighth
             | Format::Ninth
             | Format::Tenth
-            | Format::Eleventh => {
+            | Format::Eleventh
+            | Format::Twelfth => {
                 let outer = self.named;
                 self.named |= is_declaration(owner.0);
                 if self.named {

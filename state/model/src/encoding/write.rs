@@ -87,7 +87,8 @@ impl Writer {
             | Format::Eighth
             | Format::Ninth
             | Format::Tenth
-            | Format::Eleventh => {
+            | Format::Eleventh
+            | Format::Twelfth => {
                 self.named |= is_declaration(owner.0);
                 if self.named {
                     Layout::Named
