@@ -76,9 +76,9 @@ pub struct Amendment {
 }
 
 impl Amendment {
-    /// The stored size in bytes.
+    /// The stored size in bytes. Replicas of all versions must agree on it, so unused newer fields do not count.
     pub fn size(&self) -> usize {
-        encode(0, Format::NEWEST, self).map_or(0, |it| it.len())
+        encode(0, Format::Eleventh, self).map_or(0, |it| it.len())
     }
 
     /// Follows a change of the service's metadata. Keys that are the same in `old` and `new` keep their values.

@@ -34,6 +34,9 @@ impl ServiceSpec {
         self.prune_ipv4_only_ports();
         self.validate()?;
         self.check_empty_values()?;
+        for container in self.task_template.containers() {
+            self.task_template.check_targets(&container)?;
+        }
         Ok(self)
     }
 

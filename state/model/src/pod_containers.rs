@@ -131,24 +131,26 @@ impl TaskTemplate {
         if pod.lifecycle.role != ContainerRole::Main {
             return refuse("the first container must have the role main");
         }
-        pod.lifecycle.validate(&format!("{FIELD}.Lifecycle"))?;
         let mut names = BTreeSet::new();
-        for container in self.containers() {
-            let name = &container.name;
-            if !names.insert(name.clone()) {
-                return refuse(&format!("two containers have the name {name}"));
-            }
-            // A node finds the spec of a mount by its path, so a second mount there would escape its checks.
-            let mut taken = BTreeMap::new();
-            for (position, mount) in self.runtime.program().mounts.iter().enumerate() {
-                for path in container.paths(&mount.target) {
-                    let parts =
-                        Vec::from_iter(path.split('/').filter(|it| !matches!(*it, "" | ".")));
-                    if taken.insert(parts.join("/"), position).is_some_and(|it| it != position) {
-                        return refuse(&format!(
-                            "two mounts of container {name} have the target {path}"
-                        ));
-                    }
+        if let Some(second) = self.containers().iter().find(|it| !names.insert(it.name.clone())) {
+            return refuse(&format!("two containers have the name {}", second.name));
+        }
+        pod.lifecycle.validate(&format!("{FIELD}.Lifecycle"))
+    }
+
+    /// Checks the mounts that a pod's `container` gets. A node finds the spec of a mount by its path, so a second
+    /// source there would escape its checks. Replicas omit this check, because those of version 0.10.0 lack it.
+    ///
+    /// # Errors
+    /// When two sources have the same target.
+    pub fn check_targets(&self, container: &CompanionSpec) -> Result<(), SpecError> {
+        let (name, mut taken) = (&container.name, BTreeMap::new());
+        for Mount { target, source } in &self.runtime.program().mounts {
+            for path in container.paths(target) {
+                let parts = Vec::from_iter(path.split('/').filter(|it| !matches!(*it, "" | ".")));
+                if taken.insert(parts.join("/"), source).is_some_and(|it| it != source) {
+                    let reason = format!("two mounts of container {name} have the target {path}");
+                    return Err(SpecError::new("TaskTemplate.Runtime.Container.Pod", reason));
                 }
             }
         }

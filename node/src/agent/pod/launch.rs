@@ -97,6 +97,7 @@ impl Member<'_> {
         {
             return Err(Hindrance::Waits(Awaited::Disk, why));
         }
+        record.assignment.template.check_targets(&self.spec).map_err(|it| it.reason)?;
         let Plan { launch, mut order, secrets, .. } = self.plan()?;
         order.spec.image = new_image.unwrap_or(order.spec.image);
         let mut ready =
