@@ -5,7 +5,6 @@
 
 pub mod fuzz;
 pub mod membership;
-mod metered;
 
 mod change_feed;
 mod consensus;
@@ -20,6 +19,7 @@ mod log_store;
 mod log_summary;
 mod machine;
 mod maintenance;
+mod metered;
 mod network;
 mod options;
 mod pacemaker;

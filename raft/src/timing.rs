@@ -11,6 +11,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
 use openraft::type_config::alias::WatchReceiverOf;
 use swarm_model::id::NodeId;
+use swarm_model::node::NodeLink;
 use swarm_model::timing::Timing;
 use swarm_model::view::View;
 use swarm_net::allowance;
@@ -40,7 +41,7 @@ const SAVES_REMEMBERED: u32 = 16;
 
 /// The pause between two attempts over a metered link, once an outage has lasted for `outage`.
 pub(crate) fn metered_pause(outage: Duration) -> Duration {
-    (outage / 8).min(Duration::from_secs(300))
+    (outage / 8).min(NodeLink::LONGEST_PAUSE)
 }
 
 /// The time that this node's disk needed for the last vote. An election saves several votes in a row, so the

@@ -137,8 +137,12 @@ impl Metered {
             // The node may not know yet that it has to answer gossip again.
             return (state == Reachability::Ready).then_some(Verdict::Wait);
         }
-        let heard = leadership.pulses().get(&node.id).map_or(since, |it| it.0.max(since));
-        let is_silent = heard.max(first).elapsed() >= NodeLink::DOWN_AFTER;
+        // After an outage of the managers, the node may be in its longest pause.
+        let (heard, limit) = match leadership.pulses().get(&node.id) {
+            Some((at, _)) => (since.max(*at), NodeLink::DOWN_AFTER),
+            None => (since, NodeLink::DOWN_AFTER + NodeLink::LONGEST_PAUSE),
+        };
+        let is_silent = heard.max(first).elapsed() >= limit;
         Some(match state {
             Reachability::Down if heard > since => Verdict::Set(Reachability::Ready, ""),
             Reachability::Ready | Reachability::Unknown if is_silent => {
@@ -310,6 +314,29 @@ mod tests {
         node.status.reachability = reachability;
         node.status.incarnation = Incarnation::from_raw(LIFE);
         node
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_new_leader_outwaits_the_longest_pause_of_a_metered_node() {
+        let (mut node, began) = (node(Reachability::Ready), Instant::now());
+        node.spec.link = NodeLink::Metered;
+        let metered = Metered([(node.id, (began, began))].into());
+        let leadership = Leadership {
+            term: swarm_model::meta::Term(1),
+            reports: tokio::sync::mpsc::channel(1).0,
+            readmissions: tokio::sync::mpsc::channel(1).0,
+            ended: Default::default(),
+            departures: Default::default(),
+            pulses: Default::default(),
+        };
+        for limit in [390, 90] {
+            for (seconds, stays) in [(limit - 1, true), (1, false)] {
+                tokio::time::advance(Duration::from_secs(seconds)).await;
+                let verdict = metered.verdict(&node, &leadership, began);
+                assert_eq!(verdict == Some(Verdict::Same), stays, "{limit}");
+            }
+            leadership.hear(node.id, None);
+        }
     }
 
     fn heard(said: Option<(Liveness, u128)>) -> MemberView {

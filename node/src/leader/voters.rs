@@ -195,9 +195,9 @@ fn next_step(leader: &Leader, view: &View, group: &Status) -> Option<Step> {
     if voters.contains(&me) {
         return Some(vote(leader, voters));
     }
-    // Only a voter can take over the leadership. If none of the chosen nodes is a voter yet, they are made voters
-    // first. This node keeps its vote during that step.
-    if voters.is_disjoint(&group.voters) {
+    // Only a voting manager can take over the leadership. If none of the chosen managers is a voter yet, they are
+    // made voters first. This node keeps its vote during that step.
+    if voters.intersection(&group.voters).all(|id| view.nodes.is_witness(*id)) {
         return Some(vote(leader, voters.into_iter().chain([me]).collect()));
     }
     Some(Step::HandOver)

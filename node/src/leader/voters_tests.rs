@@ -28,7 +28,7 @@ fn leader() -> Leader {
 }
 
 /// A view with the given nodes, which are written in short form: `1m` is a manager, `2w` a worker, `3m-40` a
-/// manager that has been down for 40 s.
+/// manager that has been down for 40 s, `4x` a witness.
 fn view(nodes: &str, removed: &[u128]) -> View {
     let mut view = View::default();
     for word in nodes.split_whitespace() {
@@ -36,7 +36,11 @@ fn view(nodes: &str, removed: &[u128]) -> View {
         let (id, role) = name.split_at(name.len() - 1);
         let id = NodeId::from_raw(id.parse().expect("a number"));
         let down: Option<u64> = down.parse().ok();
-        let role = if role == "m" { Role::Manager } else { Role::Worker };
+        let role = match role {
+            "m" => Role::Manager,
+            "x" => Role::Witness,
+            _ => Role::Worker,
+        };
         let mut node = sample::node(id, role);
         node.status.reachability = down.map_or(Reachability::Ready, |_| Reachability::Down);
         node.status.since = Timestamp::from_millis(100_000 - 1000 * down.unwrap_or(0));
@@ -93,6 +97,12 @@ fn the_group_follows_the_members_step_by_step() {
     check("1w 2m 3m 4m", &[], &[1, 2, 3], &[4], Some(Step::HandOver));
     check("1w 2m", &[], &[1], &[2], vote(&[1, 2]));
     check("1w 2m", &[], &[1, 2], &[], Some(Step::HandOver));
+    // A witness votes only beside two managers, and is no successor.
+    check("1m 3x", &[], &[1], &[3], None);
+    check("1m 2m 3x", &[], &[1], &[2, 3], vote(&[1, 2, 3]));
+    check("1m 2m-40 3x", &[], &[1, 2, 3], &[], None);
+    check("1m 3x", &[2], &[1, 2, 3], &[], vote(&[1]));
+    check("1w 2w 3x 4m 5m", &[], &[1, 2, 3], &[4, 5], vote(&[1, 3, 4, 5]));
 }
 
 #[test]

@@ -87,7 +87,8 @@ pub(crate) async fn seal(core: &Core, secret: ObjectId, data: Data) -> Result<Da
     }
     let began = Instant::now();
     loop {
-        let leader = core.leader();
+        // A witness must never see the content. It hands over at once.
+        let leader = core.leader().filter(|it| !core.consensus.view().nodes.is_witness(*it));
         let sealed = match leader {
             Some(leader) if leader == core.id => seal_here(core, secret, &data).await,
             Some(leader) => ask(core, leader, secret, data.clone()).await,

@@ -117,6 +117,7 @@ impl Tail {
             let mut sources = self.sources.in_order(self.node_id, &group);
             sources.retain(|node| self.transport.address(*node).is_some());
             sources.retain(|node| !self.views.borrow().nodes.is_metered(*node));
+            let count = u32::try_from(sources.len()).unwrap_or(u32::MAX).max(1);
             if sources.iter().all(|node| tried.contains(node)) {
                 tried.clear();
             }
@@ -144,7 +145,8 @@ impl Tail {
             let pause = (first * 2u32.saturating_pow(failures)).min(longest);
             failures = failures.saturating_add(1).min(u32::BITS / 2);
             let pause = pause + self.random.up_to(pause);
-            sleep(pause.max(self.thrift(self.contact.isolation()))).await;
+            // All sources share the pause of a metered node, so that dead sources do not delay its return.
+            sleep(pause.max(self.thrift(self.contact.isolation()) / count)).await;
         }
     }
 

@@ -85,6 +85,8 @@ impl NodeLink {
     pub const BEAT: Duration = Duration::from_secs(25);
     /// A metered node is down after this much silence.
     pub const DOWN_AFTER: Duration = Duration::from_secs(90);
+    /// The longest pause of a metered node between two attempts to reach a member.
+    pub const LONGEST_PAUSE: Duration = Duration::from_secs(300);
 
     /// Whether this is the default.
     pub fn is_normal(&self) -> bool {
