@@ -78,7 +78,7 @@ const CROWDED: Shape = Shape { max_learners: 2, ..shape(3, 5, 100) };
 
 /// All scenarios.
 pub const ALL: [Scenario; 75] = [
-    Scenario { name: "witness", shape: ONE, body: witness::manager_dies },
+    Scenario { name: "witness", shape: shape(1, 0, 100), body: witness::manager_dies },
     Scenario { name: "witness-changes-seats", shape: ONE, body: witness::changes_seats },
     Scenario { name: "metered-link", shape: THREE, body: metered::there_and_back },
     Scenario { name: "state-survives-cuts", shape: THREE, body: anchors::cut_in_turn },

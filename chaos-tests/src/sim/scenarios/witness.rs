@@ -12,7 +12,7 @@ use swarm_model::id::{ObjectId, RequestId};
 use swarm_model::node::Role;
 use swarm_net::sim::Link;
 use swarm_node::backend::Backend as _;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{leader_of, new_leader, until_settled};
 use crate::sim::cluster::Kill;
@@ -23,7 +23,19 @@ use crate::sim::workload::config_spec;
 const WITNESS: u32 = 3;
 const FAILOVER: Duration = Duration::from_secs(3);
 
-/// Either manager dies, in half of the seeds while the other one lacks acknowledged writes.
+/// What the surviving manager has missed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Lag {
+    None,
+    /// The last records, within the leader's lease.
+    Brief,
+    /// Everything for up to some seconds, in which it campaigns in vain.
+    Long,
+    /// More records than the witness's log keeps.
+    Snapshot,
+}
+
+/// Either manager dies, in more than half of the seeds while the other one lacks acknowledged writes.
 pub(super) fn manager_dies(run: &mut Run) -> BoxFuture<'_, Result<()>> {
     async move {
         form(run).await?;
@@ -33,9 +45,15 @@ pub(super) fn manager_dies(run: &mut Run) -> BoxFuture<'_, Result<()>> {
             run.cluster.node(1)?.core().consensus.transfer_leadership(|_| true).await?;
             new_leader(run, &[2], 1, 5).await?;
         }
-        let (leading, is_behind) = (leader_of(run)?, run.chance.percent(50));
-        let dead = if is_behind || run.chance.percent(70) { leading } else { 3 - leading };
-        fail_over(run, dead, is_behind).await
+        let lag = match run.chance.between(1, 100) {
+            0..=40 => Lag::None,
+            41..=75 => Lag::Brief,
+            76..=97 => Lag::Long,
+            _ => Lag::Snapshot,
+        };
+        let leading = leader_of(run)?;
+        let dead = if lag != Lag::None || run.chance.percent(70) { leading } else { 3 - leading };
+        fail_over(run, dead, lag).await
     }
     .boxed()
 }
@@ -46,7 +64,7 @@ pub(super) fn changes_seats(run: &mut Run) -> BoxFuture<'_, Result<()>> {
     async move {
         form(run).await?;
         for dead in [1, 2] {
-            fail_over(run, dead, true).await?;
+            fail_over(run, dead, Lag::Brief).await?;
             run.cluster.boot(dead).await?;
             until_settled(run, 30).await?;
         }
@@ -100,30 +118,49 @@ async fn write(run: &mut Run, through: u32) -> Result<ObjectId> {
     Ok(id)
 }
 
-async fn fail_over(run: &mut Run, dead: u32, is_behind: bool) -> Result<()> {
+/// Makes writes through the manager `dead`, which the other manager misses according to `lag`.
+async fn write_ahead(run: &mut Run, dead: u32, lag: Lag) -> Result<Vec<ObjectId>> {
     let (other, mut written) = (3 - dead, Vec::new());
-    if is_behind {
-        run.cluster.partition(&[dead], &[other])?;
-        run.cluster.world.count("fault: the surviving manager is behind");
-    }
-    sleep(run.chance.millis(0, 300)).await;
-    for _ in 0..run.chance.between(1, 3) {
+    let (cut, pause_ms, writes, fault): (&[u32], _, _, _) = match lag {
+        Lag::None => (&[], 300, (1, 3), "fault: a manager dies beside a current one"),
+        Lag::Brief => (&[dead], 300, (1, 3), "fault: the survivor has lost the leader"),
+        Lag::Long => (&[dead, WITNESS], 3000, (1, 10), "fault: the survivor was cut off"),
+        Lag::Snapshot => (&[dead, WITNESS], 0, (150, 200), "fault: the survivor needs a snapshot"),
+    };
+    run.cluster.partition(cut, &[other])?;
+    run.cluster.world.count(fault);
+    sleep(run.chance.millis(0, pause_ms)).await;
+    for _ in 0..run.chance.between(writes.0, writes.1) {
         written.push(write(run, dead).await?);
+    }
+    let last = run.cluster.node(other)?.core().consensus.status_now().last_log;
+    let is_behind = last < run.cluster.node(dead)?.view().revision;
+    ensure!(is_behind || lag == Lag::None, "the other manager has all records");
+    Ok(written)
+}
+
+async fn fail_over(run: &mut Run, dead: u32, lag: Lag) -> Result<()> {
+    let (other, mut written) = (3 - dead, write_ahead(run, dead, lag).await?);
+    // The death interrupts this write, unless it is fast enough.
+    let patience = run.chance.millis(0, 40);
+    if let Ok(id) = timeout(patience, write(run, dead)).await {
+        written.push(id?);
     }
     let (how, died) =
         (if run.chance.percent(50) { Kill::Power } else { Kill::Process }, Instant::now());
     run.cluster.kill(dead, how).await?;
+    run.cluster.heal();
     written.push(write(run, other).await?);
-    ensure!(died.elapsed() <= FAILOVER, "the next write took {:?}", died.elapsed());
-    run.cluster
-        .world
-        .count_many("check: failovers above 2 s", usize::from(died.elapsed().as_secs() >= 2));
+    let (took, world) = (died.elapsed(), &run.cluster.world);
+    ensure!(took <= FAILOVER, "the next write took {took:?}");
+    world.count_many("check: failovers above 1.5 s", usize::from(took.as_millis() > 1500));
+    world.count_many("check: failovers above 2 s", usize::from(took.as_millis() > 2000));
+    world.count_many("check: failovers above 2.5 s", usize::from(took.as_millis() > 2500));
     ensure!(leader_of(run)? == other, "the surviving manager does not lead");
     let view = run.cluster.node(other)?.view();
     ensure!(
         written.iter().all(|id| view.objects.contains_key(id)),
         "an acknowledged write is lost"
     );
-    run.cluster.heal();
     Ok(())
 }
