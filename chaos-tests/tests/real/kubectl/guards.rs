@@ -71,16 +71,19 @@ fn side_doors_to_data_and_rights_are_closed() -> Result<()> {
 }
 
 fn a_copied_owner_deletes_no_data(node: &Node) -> Result<()> {
-    for uid in ["6f1c2b1e-0d5a-4c57-9a53-2f0e6d1b7c44", "0123456789abcdefghjkmnpqr"] {
-        let name = format!(
-            "copy, ownerReferences: [{{apiVersion: v1, kind: Secret, name: a, uid: '{uid}'}}]"
-        );
-        node.write("copy.yaml", object("v1", "PersistentVolumeClaim", &name, "spec: {}"))?;
-        node.refuses("swarm apply -f copy.yaml", "its data would be deleted")?;
-        node.apply(&object("v1", "ConfigMap", &name, ""), "ConfigMap copy will be deleted")?;
-        node.has("configmaps?fieldSelector=metadata.name=copy", "/items", "[]")?;
-    }
-    Ok(())
+    let owned = |name: &str, uid: &str| {
+        format!(
+            "{name}, ownerReferences: [{{apiVersion: v1, kind: Secret, name: a, uid: '{uid}'}}]"
+        )
+    };
+    let exported = owned("exported", "6f1c2b1e-0d5a-4c57-9a53-2f0e6d1b7c44");
+    node.apply(&object("v1", "ConfigMap", &exported, ""), "created")?;
+    let name = owned("copy", "0123456789abcdefghjkmnpqr");
+    node.write("copy.yaml", object("v1", "PersistentVolumeClaim", &name, "spec: {}"))?;
+    node.refuses("swarm apply -f copy.yaml", "its data would be deleted")?;
+    node.apply(&object("v1", "ConfigMap", &name, ""), "ConfigMap copy will be deleted")?;
+    node.has("configmaps?fieldSelector=metadata.name=copy", "/items", "[]")?;
+    node.says("kubectl get configmaps", "^exported ")
 }
 
 fn a_status_sets_no_label_with_an_effect(node: &Node) -> Result<()> {

@@ -16,7 +16,7 @@ use crate::cursor::Cursor;
 use crate::fingerprint::Fingerprint;
 use crate::fingerprint::is_equivalent;
 use crate::names::Names as _;
-use crate::object_index::{ObjectIndex, is_upgraded, pod_labels};
+use crate::object_index::{ObjectIndex, has_0_11, is_upgraded, pod_labels};
 use crate::pod::ANNOTATIONS_LABEL;
 use crate::pod_metadata::tells_apart;
 use crate::{links, record};
@@ -74,7 +74,9 @@ pub(crate) fn configure(world: &ObjectIndex<'_>, root: &Cursor<'_>, service: &mu
     for spec in both.iter_mut().filter_map(|it| it.get_mut("spec")?.as_object_mut()) {
         spec.retain(|name, _| !matches!(name.as_str(), "tolerations" | "activeDeadlineSeconds"));
     }
-    let [old_images, mut images] = both.each_mut().map(take_images);
+    // Older members replace the Pod for a new image.
+    let [old_images, mut images] =
+        if has_0_11(world.view) { both.each_mut().map(take_images) } else { Default::default() };
     service.task_metadata.clone_from(&live.task_metadata);
     service.task_metadata.images.retain(|name, _| old_images.get(name) == images.get(name));
     let [old, new] = &both;

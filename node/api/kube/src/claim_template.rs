@@ -15,7 +15,7 @@ use swarm_model::volume::VolumeSpec;
 use crate::cursor::Cursor;
 use crate::names::Key;
 use crate::names::Names as _;
-use crate::object_index::{ObjectIndex, is_upgraded};
+use crate::object_index::{ObjectIndex, has_0_11};
 use crate::{binding, links};
 
 const SET: &str = "StatefulSet";
@@ -109,7 +109,7 @@ pub(crate) fn binds(world: &ObjectIndex<'_>, template: &Cursor<'_>) -> bool {
         world.get(&Key::new("StorageClass", "", class)).is_none()
             && world.of_kind("PersistentVolume", None).iter().any(is_offer)
     };
-    is_upgraded(world.view)
+    has_0_11(world.view)
         && !world.view.is_tenant(&set.home())
         && (binding::is_static(world, template) || class.is_some_and(is_manual))
         && !has_directory(world, set, &volume, None)
@@ -126,8 +126,8 @@ pub(crate) fn check_name(world: &ObjectIndex<'_>, claim: &Cursor<'_>, is_provisi
     let (key, origin) = (claim.key(), origin(world, claim.key()));
     let is_mounted = |volume: &Name| match &origin {
         None if claim.is_recorded() => true,
-        _ if !is_provisioned => {
-            is_upgraded(world.view) && !has_directory(world, key, volume, slot_of(key))
+        _ if !is_provisioned && has_0_11(world.view) => {
+            !has_directory(world, key, volume, slot_of(key))
         }
         Some((set, template)) => first_claim(template) == *key && may_adopt(world, set, template),
         None => false,

@@ -72,7 +72,7 @@ pub use names::{
 };
 pub use namespace::{counted_kind, namespace_settings, quota_status};
 pub use object::{KEY_BYTES_MAX, Object, is_manifest, read, read_with};
-pub use object_index::is_upgraded;
+pub use object_index::{has_0_11, is_upgraded};
 pub use pod::guest::guest;
 pub use pod_metadata::{PodMetadata, implied_metadata, may_override};
 pub use quantity::thousandths;

@@ -180,6 +180,11 @@ pub(crate) fn of(root: &Cursor<'_>, resources: &Resources) -> BTreeSet<String> {
 /// The link of all Services of the type LoadBalancer.
 pub(crate) const LOAD_BALANCERS: &str = "load-balancers";
 
+/// Whether a record is indexed as a LoadBalancer. Versions before 0.11.0 did not do that.
+pub fn is_load_balancer(spec: &swarm_model::resource::ResourceSpec) -> bool {
+    spec.links.iter().any(|it| it == LOAD_BALANCERS)
+}
+
 /// The link of the records that have passed the write pipeline of version 0.10.0 or later.
 const ADMITTED: &str = "admitted";
 

@@ -187,3 +187,12 @@ pub(crate) const NEEDS_UPGRADE: &str = "needs version 0.10.0 on all nodes";
 pub fn is_upgraded(view: &View) -> bool {
     !view.nodes.values().any(|it| it.description.predates(swarm_model::encoding::Format::Eleventh))
 }
+
+/// Like [`NEEDS_UPGRADE`], for [`has_0_11`].
+pub(crate) const NEEDS_0_11: &str = "needs version 0.11.0 on all nodes";
+
+/// Whether all members know the storage of slots, rules of autoscalers, orphans, images that change in place, the
+/// cluster's own groups, and floating addresses.
+pub fn has_0_11(view: &View) -> bool {
+    view.all_run("0.11.0")
+}

@@ -9,7 +9,7 @@ use crate::cursor::Cursor;
 use crate::links;
 use crate::names::Names as _;
 use crate::names::SERVICE_LABEL;
-use crate::object_index::{NEEDS_UPGRADE, ObjectIndex, WORKLOADS, is_upgraded, pod_labels};
+use crate::object_index::{NEEDS_0_11, ObjectIndex, WORKLOADS, has_0_11, pod_labels};
 use crate::selector::selects;
 use crate::{quantity, unmanaged_targets};
 
@@ -84,13 +84,16 @@ fn check_native(world: &ObjectIndex<'_>, spec: &Cursor<'_>, has_workload: bool) 
 fn rules(world: &ObjectIndex<'_>, spec: &Cursor<'_>) -> (u32, Option<ScaleRules>) {
     let (mut cpu, mut rules) =
         (spec.get("targetCPUUtilizationPercentage").count(), ScaleRules::default());
-    let (is_known, mut others) = (is_upgraded(world.view), Vec::new());
+    let (is_known, mut others) = (has_0_11(world.view), Vec::new());
     for metric in spec.get("metrics").items() {
         let target = metric.get("resource.target");
         let percent = target.get("averageUtilization").count().filter(|it| *it > 0);
         let value = quantity::thousandths(target.get("averageValue").str()).filter(|it| *it > 0);
         match (metric.get("resource.name").str(), percent, value) {
             ("cpu", Some(_), _) => cpu = percent,
+            ("cpu" | "memory", None, None) if !target.is_recorded() => {
+                target.refuse("needs an averageUtilization or an averageValue above 0")
+            }
             _ if !is_known => others.push(metric),
             ("cpu", _, Some(it)) => rules.cpu_milli = it.try_into().unwrap_or(u32::MAX),
             ("memory", Some(it), _) => rules.memory_percent = it,
@@ -102,7 +105,7 @@ fn rules(world: &ObjectIndex<'_>, spec: &Cursor<'_>) -> (u32, Option<ScaleRules>
     }
     let cpu = cpu.or((rules != ScaleRules::default()).then_some(0));
     let why =
-        if is_known { "only the CPU and memory of whole pods are measured" } else { NEEDS_UPGRADE };
+        if is_known { "only the CPU and memory of whole pods are measured" } else { NEEDS_0_11 };
     for other in others {
         match cpu {
             Some(_) => other.warn(format!("has no effect: {why}")),
@@ -115,7 +118,7 @@ fn rules(world: &ObjectIndex<'_>, spec: &Cursor<'_>) -> (u32, Option<ScaleRules>
     (rules.up, rules.down) = (pace(&up), pace(&spec.get("behavior.scaleDown")));
     let rules = Some(rules).filter(|it| *it != ScaleRules::default());
     if rules.is_some() && !is_known {
-        spec.get("behavior").warn(format!("has no effect: {NEEDS_UPGRADE}"));
+        spec.get("behavior").warn(format!("has no effect: {NEEDS_0_11}"));
     }
     (cpu.unwrap_or(80), rules.filter(|_| is_known))
 }

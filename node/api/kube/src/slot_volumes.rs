@@ -7,7 +7,7 @@ use swarm_model::template::literal;
 
 use crate::cursor::Cursor;
 use crate::names::{Key, Names as _};
-use crate::object_index::{ObjectIndex, is_upgraded};
+use crate::object_index::{NEEDS_0_11, ObjectIndex, has_0_11};
 use crate::{binding, claim, claim_template, links, pod};
 
 /// The entries for the workload at `root`, whose pods have the template `task`.
@@ -28,14 +28,18 @@ pub(crate) fn of(
         if claim_template::binds(world, template) {
             all.push(waiting(0));
         } else if binding::is_static(world, template) {
-            let why =
-                format!("binds no PersistentVolume: the pods already use the volume {volume}");
+            let why = match has_0_11(world.view) {
+                true => {
+                    format!("binds no PersistentVolume: the pods already use the volume {volume}")
+                }
+                false => format!("binds no PersistentVolume: that {NEEDS_0_11}"),
+            };
             template.get("spec.storageClassName").warn(why);
         }
         for own in world.linked(&link).iter().filter(|it| it.key().kind == "PersistentVolumeClaim")
         {
             if let Some(slot) = claim_template::slot_of(own.key())
-                && is_upgraded(world.view)
+                && has_0_11(world.view)
                 && !claim::is_provisioned(world, own)
                 && !claim_template::has_directory(world, set, &volume, Some(slot))
             {

@@ -52,20 +52,24 @@ pub fn translate(request: &Request, view: &View) -> Result<Changes, Vec<Finding>
     translate_also(request, view, BTreeSet::new())
 }
 
-/// The Services of the type LoadBalancer that have no floating address.
+/// The Services of the type LoadBalancer that have no floating address. Those that name one come first.
 pub fn without_address(view: &View) -> Vec<Key> {
     let world = ObjectIndex::new(view);
-    floating::waiting(view, world.of_kind("Service", None))
-        .iter()
-        .map(|it| it.key().clone())
-        .collect()
+    let mut all = floating::waiting(view, world.of_kind("Service", None));
+    all.sort_by_key(|it| it.get("spec.loadBalancerIP").non_empty().is_none());
+    all.iter().map(|it| it.key().clone()).collect()
 }
 
-/// The changes that give such a Service a floating address; `None` if it can get none.
+/// The changes that give such a Service a floating address, or let it wait for one; `None` if there are none.
 pub fn assign_address(view: &View, key: &Key) -> Option<Changes> {
-    translate_also(&Request::default(), view, [key.clone()].into())
-        .ok()
-        .filter(|it| !it.objects.is_empty())
+    let mut changes = translate_also(&Request::default(), view, [key.clone()].into()).ok()?;
+    let mut record = view.resources.get(key)?.spec.clone();
+    if !links::is_load_balancer(&record) {
+        record.links.push(links::LOAD_BALANCERS.to_owned());
+        changes.require(view, Query::Resource(key.clone()));
+        changes.resources.push(record);
+    }
+    Some(changes).filter(|it| !it.objects.is_empty() || !it.resources.is_empty())
 }
 
 /// Translates the objects that a request affects, and also those in `keys`.
@@ -158,8 +162,8 @@ fn store(request: &Request, before: &ObjectIndex<'_>, after: &mut ObjectIndex<'_
             body: record::body(object).into(),
             ..record::indexed(after, &root, set)
         };
-        if let Some((old, new)) = old.zip(object.admitted.as_ref()) {
-            crate::dormant::pass_on(&old.spec, new, &mut spec);
+        if let Some(new) = &object.admitted {
+            crate::dormant::pass_on(old.map(|it| &it.spec), new, &mut spec);
         }
         if crate::traffic::KINDS.contains(&key.kind.as_str()) {
             if after.view.is_tenant(&key.home()) {

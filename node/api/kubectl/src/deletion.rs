@@ -233,13 +233,13 @@ fn check_allowed(view: &View, target: &Target, options: &Options) -> Result<(), 
                 && WORKLOADS.contains(&kind)
                 && options.policy == Some(Policy::Orphan) =>
         {
-            if !view.all_run("0.10.0") && kind == "StatefulSet" {
-                return Err(Error::bad("orphaning needs version 0.10.0 on all nodes"));
+            if !swarm_kube::has_0_11(view) && kind == "StatefulSet" {
+                return Err(Error::bad("orphaning needs version 0.11.0 on all nodes"));
             }
             let key = target.key();
             if view
                 .services_owned_by(Some(&key))
-                .filter(|it| it.spec.mode.is_job() || !view.all_run("0.10.0"))
+                .filter(|it| it.spec.mode.is_job() || !swarm_kube::has_0_11(view))
                 .flat_map(|it| view.tasks_of(it.id))
                 .any(|it| it.is_active())
             {

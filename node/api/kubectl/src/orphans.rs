@@ -16,7 +16,9 @@ use crate::store;
 pub(crate) async fn mark(node: &Node, view: &View, key: &ResourceKey) -> Result<bool, Error> {
     let found =
         view.services_owned_by(Some(key)).find(|it| !it.spec.is_orphaned && !it.spec.mode.is_job());
-    let Some(service) = found.filter(|_| key.kind != "Pod") else { return Ok(false) };
+    let Some(service) = found.filter(|_| key.kind != "Pod" && swarm_kube::has_0_11(view)) else {
+        return Ok(false);
+    };
     let mut spec =
         ServiceSpec { is_orphaned: true, autoscale: None, ..ServiceSpec::clone(&service.spec) };
     spec.update.hold = Some(Hold::All);

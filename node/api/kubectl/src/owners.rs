@@ -82,6 +82,11 @@ pub(crate) fn target_of(view: &View, dependent: &ResourceKey, reference: &Value)
 
 pub(crate) fn owner(node: &Node, view: &View, dependent: &ResourceKey, reference: &Value) -> Owner {
     let uid = text(&reference["uid"]);
+    // A UUID was copied from Kubernetes. Earlier releases ignored such an owner, so neither an upgrade nor the
+    // same manifest may delete the object and its data.
+    if uid.split('-').map(str::len).eq([8, 4, 4, 4, 12]) {
+        return Owner::Stored;
+    }
     let Some(target) = target_of(view, dependent, reference) else {
         // A uid of this cluster with an unknown group: the owner has gone with its definition.
         let group = text(&reference["apiVersion"]).split('/').next().unwrap_or_default();

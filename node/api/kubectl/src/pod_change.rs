@@ -177,6 +177,9 @@ impl Change<'_> {
             if self.pod.task.task.template.pod().is_none() || self.pod.record.is_native() {
                 return Err(self.in_template("cannot get another image in place"));
             }
+            if !swarm_kube::has_0_11(&self.snapshot.view) {
+                return Err(self.in_template("needs version 0.11.0 on all nodes for another image"));
+            }
             // The amendment's image gets a digest.
             notes["images"][&name] = image.as_str().into();
             amendment.images.insert(name, image);

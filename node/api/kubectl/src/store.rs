@@ -61,10 +61,10 @@ pub(crate) fn spec(key: &ResourceKey, old: Option<&Resource>, body: &Value) -> R
         spec.set = (!set.is_empty()).then(|| set.to_owned());
         all.extend(spec.set.as_deref().map(links::member_of));
     }
-    spec.links = all.into_iter().collect();
-    old.inspect(|old| swarm_kube::dormant::pass_on(&old.spec, body, &mut spec));
+    (spec.key, spec.links) = (key.clone(), all.into_iter().collect());
+    swarm_kube::dormant::pass_on(old.map(|it| &it.spec), body, &mut spec);
     let body = serde_json::to_string(body).unwrap_or_default().into();
-    ResourceSpec { key: key.clone(), body, ..spec }
+    ResourceSpec { body, ..spec }
 }
 
 /// Refuses a record that grows beyond the limit of an object.

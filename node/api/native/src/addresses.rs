@@ -181,7 +181,7 @@ pub(super) async fn create(
     // Otherwise the cluster refuses the command, or recognises a repeated request.
     if api.backend.facts().role == Role::Manager
         && view.floating_obstacle(range).is_none()
-        && swarm_kube::is_upgraded(&view)
+        && swarm_kube::has_0_11(&view)
     {
         warnings.extend(judge(range, &ask(&api, &view, Question::Probe(range)).await)?);
     }

@@ -5,6 +5,7 @@ use super::types::{AppliedObject, ApplyAnswer, ObjectChange};
 use super::updates::differences;
 use serde_json::Value;
 use swarm_control::declare::{Step, Steps};
+use swarm_kube::links::is_load_balancer;
 use swarm_model::access::AccessEdit;
 use swarm_model::command::Op;
 use swarm_model::edit::Edit;
@@ -38,6 +39,8 @@ fn change_of(view: &View, new: &ResourceSpec) -> ObjectChange {
         Some(old)
             if old.body == new.body
                 && old.waits == new.waits
+                && (view.floating().is_empty()
+                    || is_load_balancer(old) == is_load_balancer(new))
                 && swarm_kube::binding::is_same(old, new) =>
         {
             ObjectChange::Unchanged

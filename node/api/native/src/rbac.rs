@@ -5,6 +5,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use swarm_access::roles;
+use swarm_kube::dormant;
 use swarm_model::access::{
     ADMIN, Access, AccessEdit, Account, AccountName, Grant, Grantee, RoleName, Rule,
 };
@@ -75,21 +76,25 @@ pub(super) fn edits<'a>(
     stored: impl Iterator<Item = &'a ResourceSpec>,
     removed: &'a [ResourceKey],
 ) -> Result<(Vec<AccessEdit>, Vec<String>), ApiError> {
-    let all =
-        stored.map(|it| (&it.key, Some(&*it.body))).chain(removed.iter().map(|it| (it, None)));
-    let mut all: Vec<_> = all.filter_map(|(key, body)| Some((Kind::of(key)?, key, body))).collect();
-    all.sort();
+    let all = stored.map(|it| (&it.key, Some(it))).chain(removed.iter().map(|it| (it, None)));
+    let mut all: Vec<_> =
+        all.filter_map(|(key, record)| Some((Kind::of(key)?, key, record))).collect();
+    all.sort_by_key(|it| (it.0, it.1));
     let before = pass.access();
     let mut mapping =
         Mapping { pass, access: Access::clone(&before), edits: Vec::new(), warnings: Vec::new() };
-    for (kind, key, body) in all {
-        let body = body.map(serde_json::from_str::<Body>).transpose();
+    for (kind, key, record) in all {
+        let body = record.map(|it| serde_json::from_str::<Body>(&it.body)).transpose();
         let body =
             body.map_err(|error| ApiError::invalid(format!("{} {}: {error}", key.kind, key.name)))?;
         match kind {
             Kind::Account => mapping.service_account(key, body.is_some()),
             Kind::Role => mapping.role(key, body),
-            Kind::Binding => mapping.binding(key, &body.unwrap_or_default()),
+            Kind::Binding => {
+                let mut body = body.unwrap_or_default();
+                body.subjects.retain(|it| record.is_some_and(|record| mapping.honours(record, it)));
+                mapping.binding(key, &body);
+            }
         }
     }
     let only_adds = mapping.edits.iter().all(|edit| {
@@ -150,12 +155,26 @@ impl Mapping<'_> {
         id
     }
 
+    /// Whether a subject counts. Versions before 0.11.0 ignore the cluster's own groups.
+    fn honours(&mut self, binding: &ResourceSpec, subject: &Reference) -> bool {
+        if subject.kind != "Group"
+            || matches!(Grantee::group(&subject.name), None | Some(Grantee::Group(_)))
+        {
+            return true;
+        }
+        if !swarm_kube::has_0_11(&self.pass.view()) {
+            self.warnings.push(format!(
+                "{} {}: {} gets no rights until this is applied with version 0.11.0 on all nodes",
+                binding.key.kind, binding.key.name, subject.name
+            ));
+            return false;
+        }
+        !dormant::ignores(binding, dormant::GROUPS)
+    }
+
     fn grantee(&mut self, subject: &Reference, binding: &ResourceKey) -> Option<Grantee> {
         if subject.kind == "Group" {
-            let is_known = |it: &Grantee| {
-                matches!(it, Grantee::Group(_)) || self.pass.view().all_run("0.10.0")
-            };
-            return Grantee::group(&subject.name).filter(is_known);
+            return Grantee::group(&subject.name);
         }
         Some(Grantee::Account(self.account(account_name(subject, binding)?)))
     }

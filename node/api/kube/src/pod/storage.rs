@@ -26,11 +26,16 @@ impl<'a> Pod<'a> {
         }
     }
 
-    /// The declared claim whose native volume the only pod of a StatefulSet mounts in place of its own.
+    /// The declared claim that the only pod of a StatefulSet mounts in place of its own.
     fn adopted(&self, template: &Cursor<'a>) -> Option<Cursor<'a>> {
+        // Version 0.10.0 puts a PersistentVolume into the task template. Moving it to the slot replaces the pod.
+        let is_in_template = || match self.world.live(self.root.key()) {
+            Some(live) => live.slot_volumes.is_empty(),
+            None => !crate::object_index::has_0_11(self.world.view),
+        };
         self.world.get(&claim_template::first_claim(template)).filter(|it| {
             claim_template::may_adopt(self.world, &self.root, template)
-                && claim::is_provisioned(self.world, it)
+                && (claim::is_provisioned(self.world, it) || is_in_template())
         })
     }
 

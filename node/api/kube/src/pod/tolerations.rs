@@ -5,7 +5,8 @@ use crate::cursor::Cursor;
 use swarm_model::taint::Tolerations;
 
 /// The taints that Kubernetes gives to nodes that are down.
-const DOWN: [&str; 2] = ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
+pub(crate) const DOWN: [&str; 2] =
+    ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
 /// Kubernetes gives each pod tolerations for the [`DOWN`] taints with this duration. Exported manifests contain
 /// these tolerations, so only jobs wait that long.
 const DEFAULT_SECONDS: i64 = 300;

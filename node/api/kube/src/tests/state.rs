@@ -20,6 +20,8 @@ pub(super) struct State {
     pub(super) services: Vec<ServiceSpec>,
     pub(super) resources: Resources,
     pub(super) nodes: u128,
+    /// The version that the nodes run.
+    pub(super) version: &'static str,
     pub(super) writes: u64,
 }
 
@@ -31,7 +33,9 @@ impl State {
     pub(super) fn view(&self) -> View {
         let mut view = View { resources: self.resources.clone(), ..View::default() };
         for id in (0..self.nodes).map(NodeId::from_raw) {
-            view.nodes.insert(id, Arc::new(sample::node(id, Role::Manager)));
+            let mut node = sample::node(id, Role::Manager);
+            node.description.version = self.version.to_owned();
+            view.nodes.insert(id, Arc::new(node));
         }
         for spec in self.objects.clone() {
             let id = ObjectId::from_raw(id(spec.kind(), spec.name().as_str()));

@@ -1,4 +1,4 @@
-//! Workloads that were stored for the nodes of release 0.9.
+//! Workloads that were stored for the nodes of releases 0.9 and 0.10.
 
 use swarm_model::encoding::{Format, beyond};
 
@@ -23,4 +23,41 @@ fn a_workload_keeps_its_task_template_until_its_pod_template_or_its_values_chang
         assert!(state.services[0].task_template.pod().is_some(), "{text}");
         assert!(apply(&mut state, &settings("c")).services.is_empty());
     }
+}
+
+#[test]
+fn members_of_0_10_get_no_new_field_and_their_upgrade_changes_no_template() {
+    let set = |name: &str| {
+        let claims =
+            "volumeClaimTemplates: [{metadata: {name: data}, spec: {storageClassName: ''}}]";
+        let pods = web("volumeMounts: [{name: data, mountPath: /d}]", "").replace("web", name);
+        pods.replace("Deployment", "StatefulSet").replace("replicas: 2", claims)
+    };
+    let scaler = "spec: {maxReplicas: 4, scaleTargetRef: {kind: Deployment, name: web}, \
+        behavior: {scaleUp: {selectPolicy: Disabled}}}";
+    let all = [
+        object("PersistentVolume", "a", "spec: {hostPath: {path: /a}}"),
+        object("PersistentVolumeClaim", "data-bound-0", "spec: {volumeName: a}"),
+        set("bound"),
+        set("unbound"),
+        web("", ""),
+        object("HorizontalPodAutoscaler", "web", scaler).replace("v1", "autoscaling/v2"),
+        object("Pod", "bare", "spec: {containers: [{name: a, image: first}]}"),
+    ];
+    let mut state = older();
+    state.version = "0.10.0";
+    apply(&mut state, &all.concat());
+    let text = all.concat().replace("first", "second");
+    let before = apply(&mut state, &text).services;
+    assert_eq!(beyond(Format::Eleventh, &before), None);
+    state.version = "0.11.0";
+    let after = apply(&mut state, &text).services;
+    assert_eq!((before.len(), after.len()), (4, 4));
+    for (old, new) in before.iter().zip(&after) {
+        assert_eq!(
+            (&old.task_template, &old.slot_volumes),
+            (&new.task_template, &new.slot_volumes)
+        );
+    }
+    assert!(after.iter().any(|it| it.autoscale.is_some_and(|it| it.rules.is_some())));
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 use http::Method;
 use serde_json::Value;
-use swarm_kube::{History, WORKLOADS};
+use swarm_kube::{History, dormant};
 use swarm_model::amendment::Amend;
 use swarm_model::resource::{Resource, ResourceKey};
 use swarm_model::taint::{Effect, Taint};
@@ -22,12 +22,12 @@ use crate::{amend, deletion};
 const SECONDS: &str = "tolerationSeconds";
 const SINCE: &str = "taintedAt";
 
+fn has_limits(record: &Resource) -> bool {
+    dormant::TOLERATIONS.iter().any(|it| !dormant::ignores(&record.spec, it))
+}
+
 pub(super) fn wakes(_view: &View, changed: &Resource) -> Vec<ResourceKey> {
-    let spec = &changed.spec;
-    Vec::from_iter(
-        (WORKLOADS.contains(&&*spec.key.kind) && spec.body.contains(SECONDS))
-            .then(|| spec.key.clone()),
-    )
+    Vec::from_iter(has_limits(changed).then(|| changed.spec.key.clone()))
 }
 
 /// The taints that may evict a task.
@@ -51,7 +51,9 @@ fn seconds(pod: &Value, taint: &Taint<'_>) -> Option<u64> {
 }
 
 pub(super) async fn reconcile(node: &Node, view: &View, key: &ResourceKey) -> Next {
-    let Some(record) = view.resources.get(key).filter(|it| !stored::is_terminating(it)) else {
+    let Some(record) =
+        view.resources.get(key).filter(|it| has_limits(it) && !stored::is_terminating(it))
+    else {
         return Ok(None);
     };
     let tasks = view.services_owned_by(Some(key)).flat_map(|it| view.tasks_of(it.id));
