@@ -36,12 +36,24 @@ impl Disk {
     /// # Errors
     /// When the file system cannot be created.
     pub fn ext4(at: &Path, mib: u64) -> Result<Self> {
+        Self::format(at, mib, Command::new("mkfs.ext4").args(["-q", "-F"]))
+    }
+
+    /// Creates an empty btrfs file system of `mib` MiB at `at`. Its files can share blocks.
+    ///
+    /// # Errors
+    /// When the file system cannot be created.
+    pub fn btrfs(at: &Path, mib: u64) -> Result<Self> {
+        Self::format(at, mib, Command::new("mkfs.btrfs").arg("-q"))
+    }
+
+    fn format(at: &Path, mib: u64, mkfs: &mut Command) -> Result<Self> {
         let tail = at.to_string_lossy().replace('/', "_");
         let image = Self::images().join(format!("swarm_chaos{tail}.img"));
         fs::create_dir_all(at)?;
         fs::File::create(&image)?.set_len(mib * 1024 * 1024)?;
         let mut disk = Self { at: at.to_owned(), image: Some(image.clone()), mounted: false };
-        run(Command::new("mkfs.ext4").args(["-q", "-F"]).arg(&image))?;
+        run(mkfs.arg(&image))?;
         disk.mount()?;
         Ok(disk)
     }

@@ -10,7 +10,7 @@ use swarm_model::task::Task;
 use swarm_model::task_state::ObservedState;
 use swarm_model::view::View;
 use swarm_runtime::process::{KeptFiles, TaskFiles};
-use swarm_volumes::SnapshotKind;
+use swarm_volumes::{Snapshot, SnapshotKind};
 
 use super::ledger::{UNMEASURABLE, Usage, is_cleaner};
 use crate::core::Core;
@@ -24,22 +24,17 @@ pub(super) fn namespace(core: &Core, view: &View, namespace: &Namespace, tasks: 
     let mut size = |dir: PathBuf| *sizes.entry(dir).or_insert_with_key(|dir| bytes(dir));
     let own = |id: &ServiceId| view.services.get(id).filter(|it| it.spec.namespace == *namespace);
 
+    let is_own =
+        |id: &ObjectId| view.objects.get(id).is_some_and(|it| it.spec.namespace() == namespace);
     let mut volumes: BTreeMap<ObjectId, u64> = BTreeMap::new();
     for (id, dir) in core.volumes.directories() {
-        if view.objects.get(&id).is_some_and(|it| it.spec.namespace() == namespace) {
+        if is_own(&id) {
             volumes.insert(id, size(dir));
         }
     }
-    // A restore must not exceed the quota by itself, so the data that the latest one has replaced are free.
-    for id in volumes.keys().copied() {
-        let mut is_latest = true;
-        for snapshot in core.volumes.snapshots(Some(id)).into_iter().rev() {
-            let is_older =
-                snapshot.kind == SnapshotKind::Replaced && !std::mem::take(&mut is_latest);
-            if is_older || snapshot.kind == SnapshotKind::Manual {
-                size(snapshot.path);
-            }
-        }
+    let copied = core.volumes.with_snapshots().into_iter().filter(is_own);
+    for snapshot in charged(copied.flat_map(|id| core.volumes.snapshots(Some(id))).collect()) {
+        size(snapshot.path);
     }
     let kept = KeptFiles::of(&core.data_dir);
     let mut containers = BTreeMap::new();
@@ -64,6 +59,19 @@ pub(super) fn namespace(core: &Core, view: &View, namespace: &Namespace, tasks: 
         }
     }
     Usage { total: sum(sizes.into_values().chain([deleted])), ..usage }
+}
+
+/// The snapshots of a namespace that count. Those of administrators' moves and backups are free. A restore must
+/// not exceed the quota by itself, so the data that the namespace's latest one has replaced are free too.
+fn charged(mut all: Vec<Snapshot>) -> Vec<Snapshot> {
+    let replaced = all.iter().filter(|it| it.kind == SnapshotKind::Replaced);
+    let latest = replaced.map(|it| it.created_at).max();
+    all.retain(|it| match it.kind {
+        SnapshotKind::Manual | SnapshotKind::Diverged => true,
+        SnapshotKind::Replaced => Some(it.created_at) != latest,
+        SnapshotKind::Moved | SnapshotKind::Temporary => false,
+    });
+    all
 }
 
 /// The namespace's tasks on this node, including those that have ended and left their output.

@@ -50,6 +50,7 @@ pub(crate) async fn run(core: Arc<Core>) {
                     driven.remove(&id);
                     expiring = expiry::run(&core).boxed();
                 }
+                () = core.volumes.deletion() => expiring = expiry::run(&core).boxed(),
                 Ok(()) = views.changed() => {}
                 () = &mut expiring => {}
             }

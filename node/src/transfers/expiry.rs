@@ -1,5 +1,5 @@
 //! Removes the data that a move or a restore has replaced, a day later. Also removes the snapshots that have
-//! stayed behind after a move, when their volume is removed.
+//! stayed behind after a move or a deletion of the data, when their volume is removed.
 
 use std::time::Duration;
 
@@ -20,12 +20,15 @@ pub(super) async fn run(core: &Core) {
     let mut wait = Duration::ZERO;
     loop {
         let volumes = core.volumes.clone();
-        let mut old = core.work.run(move || volumes.snapshots(None)).await;
-        let view = core.consensus.view();
-        let is_stray = |it: &Snapshot| {
-            view.volume_data.get(&it.volume).is_some_and(|it| !it.nodes.contains_key(&core.id))
+        let list = move || {
+            let mut all = volumes.snapshots(None);
+            all.retain(|it| {
+                expires(it) || it.kind == SnapshotKind::Manual && volumes.find(it.volume).is_none()
+            });
+            all
         };
-        old.retain(|it| expires(it) || it.kind == SnapshotKind::Manual && is_stray(it));
+        let mut old = core.work.run(list).await;
+        let view = core.consensus.view();
         // A volume that this process has never known may only be missing from a restored state.
         let known: Vec<_> =
             old.iter().map(|it| it.volume).filter(|id| view.objects.contains_key(id)).collect();

@@ -243,7 +243,7 @@ fn with_target(
     let is_candidate = |id: NodeId| wanted.map_or(Some(id) != transfer.from, |it| it == id);
     let mut nodes: Vec<_> = view.nodes.values().filter(|it| is_candidate(it.id)).collect();
     nodes.sort_by_cached_key(|node| {
-        let there = || view.transfers.values().filter(|it| it.to == node.id);
+        let there = || view.transfers.values().filter(|it| it.to == node.id && !it.is_pause());
         let failures = there().filter(|it| matches!(it.result(), Some(Err(_)))).count();
         let coming = there().filter(|it| it.result().is_none()).count();
         (node.is_metered(), failures, view.tasks_on(node.id).count() + coming)

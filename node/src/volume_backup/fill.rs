@@ -17,7 +17,7 @@ pub(crate) async fn fill(core: &Arc<Core>, part: &TransferPart, into: &Path) -> 
     if path.is_empty() {
         let volumes = core.volumes.clone();
         let copy = move || {
-            volumes.copy_snapshot(id, &name, &into).map_err(|it| it.to_string())?;
+            volumes.copy_snapshot(id, &name, &entries, &into).map_err(|it| it.to_string())?;
             let missing = entries.iter().find(|it| !into.join(it).is_dir());
             missing.map_or(Ok(()), |it| Err(format!("snapshot {name} has no directory ./{it}/")))
         };

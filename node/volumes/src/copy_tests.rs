@@ -109,9 +109,15 @@ fn a_snapshot_has_the_files_of_the_freeze() {
         .unwrap();
     assert_eq!(volumes.snapshots(None), made);
     let copy = volumes.stage(A, 0).unwrap();
-    volumes.copy_snapshot(A, "one", &copy).unwrap();
+    volumes.copy_snapshot(A, "one", &[], &copy).unwrap();
     assert_eq!(listing(&copy), listing(&data));
     assert!(copy.join("sparse").metadata().unwrap().blocks() < 1000);
+    volumes.copy_snapshot(A, "one", &["link".to_owned()], &copy).unwrap();
+    assert!(copy.join("link/below").exists() && !copy.join("big").exists());
+    // The second copy cannot get its name, so the first one goes too.
+    let mut idle = Busy(None, Ok(()));
+    volumes.snapshot(&[A, A], "two", SnapshotKind::Manual, NOW, MINUTE, &mut idle).unwrap_err();
+    assert_eq!(volumes.snapshots(None), made);
     volumes.remove(A).unwrap();
     assert_eq!(volumes.snapshots(None), []);
 }
@@ -126,6 +132,7 @@ fn a_failed_snapshot_leaves_nothing() {
         assert_eq!(fs::read_dir(home.path().join("volumes")).unwrap().count(), 1);
     };
     check(&volumes, "../a", MINUTE, Ok(()), "not a name");
+    check(&volumes, "moved-1", MINUTE, Ok(()), "reserved");
     check(&volumes, "a", Duration::ZERO, Ok(()), "time limit");
     check(&volumes, "a", MINUTE, Err("thawed early".to_owned()), "thawed early");
     fs::write(volumes.find(A).unwrap().path.join("file"), "x").unwrap();

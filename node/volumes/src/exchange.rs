@@ -131,12 +131,21 @@ impl Volumes {
             sizes.push(tree::size(&root, &only)?);
             readers.push(Reader::new(root, only, Hasher::new(&key)));
         }
+        // The memory for what the target has. A file that is not remembered is sent anew.
+        let pieces_max = sizes.iter().sum::<u64>() / 4096;
+        let mut room = tree::PATHS_MAX as u64 + pieces_max * size_of::<Piece>() as u64;
         wire.send(&Message::Offer(key, sizes))?;
         loop {
             match wire.receive()? {
                 Message::Have(part, path, pieces) => {
                     let reader = readers.get_mut(part).ok_or_else(damaged)?;
-                    reader.known.entry(path).or_default().pieces.extend(pieces);
+                    let cost = tree::PATH_COST + path.len() + size_of_val(pieces.as_slice());
+                    room = room.saturating_sub(cost as u64);
+                    if room == 0 {
+                        reader.known.remove(&path);
+                    } else {
+                        reader.known.entry(path).or_default().pieces.extend(pieces);
+                    }
                 }
                 Message::Ask { is_last: false } => {
                     readers.iter_mut().try_for_each(|it| it.pass(Pass::Live, wire))?;

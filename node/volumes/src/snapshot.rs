@@ -20,6 +20,8 @@ use crate::store::{DATA, GONE, NEW, Volumes};
 use crate::tree::{self, Hasher, Pass, Reader, Writer};
 
 const ABOUT: &str = "snapshot.json";
+/// The beginnings of the names of the data that a move or a restore puts aside.
+const RESERVED: [&str; 3] = ["moved-", "replaced-", "diverged-"];
 /// The most passes while programs write.
 const PASSES_MAX: usize = 4;
 /// A pass of this duration leaves little for the last one.
@@ -91,6 +93,11 @@ impl Volumes {
         limit: Duration,
         freezer: &mut dyn Freezer,
     ) -> Result<Vec<Snapshot>, Error> {
+        if let Some(prefix) = RESERVED.iter().find(|it| name.starts_with(**it)) {
+            return Err(Error::Other(format!(
+                "names that begin with {prefix} are reserved for moves and restores: choose another name"
+            )));
+        }
         for id in ids {
             if self.snapshot_dir(*id, name)?.exists() {
                 return Err(Error::Other(format!(
@@ -99,6 +106,7 @@ impl Volumes {
             }
         }
         let new: Vec<_> = ids.iter().map(|id| (*id, self.nameless(NEW, *id))).collect();
+        let mut made = Vec::new();
         let publish = |(volume, new): &(ObjectId, PathBuf)| {
             let dir = self.snapshot_dir(*volume, name)?;
             if kind != SnapshotKind::Temporary {
@@ -106,20 +114,25 @@ impl Volumes {
             }
             describe(new, kind, now)?;
             rename(new, &dir)?;
-            Ok(Snapshot {
+            made.push(Snapshot {
                 volume: *volume,
                 name: name.to_owned(),
                 kind,
                 created_at: now,
                 path: dir.join(DATA),
-            })
+            });
+            // A removal of the volume during the copy has not seen this snapshot.
+            self.files(*volume).map(drop)
         };
-        let made = self
+        let result = self
             .copy_frozen(&new, kind, limit, freezer)
-            .and_then(|()| new.iter().map(publish).collect());
+            .and_then(|()| new.iter().try_for_each(publish));
+        if result.is_err() {
+            made.iter().for_each(|it| drop(self.remove_snapshot(it.volume, name)));
+        }
         // The next start removes what cannot be removed now.
         new.iter().for_each(|(_id, dir)| drop(swarm_runtime::remove_tree(dir)));
-        made
+        result.map(|()| made)
     }
 
     fn copy_frozen(
@@ -157,10 +170,23 @@ impl Volumes {
         copied.and(freezer.thaw().map_err(Error::Other))
     }
 
+    /// The volumes that may have snapshots on this node, whether their data are here or not.
+    pub fn with_snapshots(&self) -> Vec<ObjectId> {
+        ids_in(&self.snapshots_dir())
+    }
+
+    /// Waits until [`Volumes::delete`] may have left snapshots behind. Only one caller may wait at a time.
+    ///
+    /// # Cancel safety
+    /// The next call sees a deletion that a dropped call has missed.
+    pub async fn deletion(&self) {
+        self.deletions.notified().await;
+    }
+
     /// The snapshots of one volume or of all, the oldest first.
     pub fn snapshots(&self, volume: Option<ObjectId>) -> Vec<Snapshot> {
         let mut found = Vec::new();
-        for volume in volume.map_or_else(|| ids_in(&self.snapshots_dir()), |id| vec![id]) {
+        for volume in volume.map_or_else(|| self.with_snapshots(), |id| vec![id]) {
             let dir = self.snapshots_dir().join(volume.to_string());
             found.extend(names_in(&dir).into_iter().filter_map(|name| {
                 let text = swarm_file::read(&dir.join(&name).join(ABOUT)).ok()?;
@@ -196,17 +222,23 @@ impl Volumes {
         swarm_runtime::remove_tree(&gone).map_err(Error::io("remove", &gone))
     }
 
-    /// Copies the files of a snapshot into the directory `into`.
+    /// Copies the files of a snapshot into the directory `into`: `only` these entries, or all if there are none.
     ///
     /// # Errors
     /// When there is no such snapshot, or the copy does not fit.
-    pub fn copy_snapshot(&self, id: ObjectId, name: &str, into: &Path) -> Result<(), Error> {
+    pub fn copy_snapshot(
+        &self,
+        id: ObjectId,
+        name: &str,
+        only: &[String],
+        into: &Path,
+    ) -> Result<(), Error> {
         let from = self.snapshot_dir(id, name)?.join(DATA);
         let missing = || Error::Other(format!("the volume has no snapshot {name} on this node"));
         let exists = || if from.is_dir() { Ok(()) } else { Err(missing()) };
         exists()?;
-        self.check_room(if can_reflink(into) { 0 } else { tree::size(&from, &[])? }, None)?;
-        let mut reader = Reader::new(from.clone(), Vec::new(), Hasher::new(&Hasher::draw_key()));
+        self.check_room(if can_reflink(into) { 0 } else { tree::size(&from, only)? }, None)?;
+        let mut reader = Reader::new(from.clone(), only.to_vec(), Hasher::new(&Hasher::draw_key()));
         reader.pass(Pass::Still(tree::now()), &mut Writer::new(into, self.reserve_for(None))?)?;
         exists()
     }

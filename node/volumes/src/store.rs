@@ -50,6 +50,7 @@ pub struct Volumes {
     given: Mutex<BTreeMap<ObjectId, u64>>,
     /// The quotas that imports into these volumes are charged to.
     budgets: Mutex<BTreeMap<ObjectId, Arc<dyn Budget>>>,
+    pub(crate) deletions: tokio::sync::Notify,
 }
 
 /// How often a volume had been given to tasks before an import or a deletion began. A higher count later shows
@@ -79,8 +80,8 @@ struct About {
 impl Volumes {
     /// The volumes in a data directory. This does not read or write the disk yet.
     pub fn new(data_dir: &Path) -> Self {
-        let (next, given, budgets) = Default::default();
-        Self { dir: data_dir.join(DIR), reserve: RESERVE_BYTES, next, given, budgets }
+        let (next, given, budgets, deletions) = Default::default();
+        Self { dir: data_dir.join(DIR), reserve: RESERVE_BYTES, next, given, budgets, deletions }
     }
 
     /// Charges all later imports into a volume to `budget`.
@@ -271,6 +272,7 @@ impl Volumes {
                 removed => removed.and_then(|()| sync()).map_err(Error::io("remove", &path))?,
             }
         }
+        self.deletions.notify_one();
         self.sweep(id)
     }
 

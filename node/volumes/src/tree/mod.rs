@@ -8,5 +8,5 @@ mod reader;
 mod writer;
 
 pub(crate) use edit::{Edit, Hasher, PIECE_MAX, Piece, Sink};
-pub(crate) use reader::{Pass, Reader, now, size};
+pub(crate) use reader::{PATH_COST, PATHS_MAX, Pass, Reader, now, size};
 pub(crate) use writer::Writer;

@@ -26,9 +26,9 @@ const CTIME_STEP: Duration = Duration::from_secs(2);
 const TRACKS_MAPPINGS: [u32; 4] = [0xef53, 0x5846_5342, 0x9123_683e, 0xf2f5_2010];
 
 /// The memory for the paths of files, and again for those of hard links. Each pass copies further files anew.
-const PATHS_MAX: usize = 256 << 20;
+pub(crate) const PATHS_MAX: usize = 256 << 20;
 /// The memory of a path besides its bytes.
-const PATH_COST: usize = 128;
+pub(crate) const PATH_COST: usize = 128;
 
 /// The kinds of passes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,8 +42,8 @@ pub(crate) enum Pass {
 /// What the copy has of one file. Of several hard links, only the first is known.
 #[derive(Debug, Default)]
 pub(crate) struct Known {
-    /// The inode and ctime of the original, if every later change alters them.
-    stamp: Option<(u64, Duration)>,
+    /// The inode, ctime and size of the original, if every later change alters them.
+    stamp: Option<(u64, Duration, u64)>,
     pub(crate) pieces: Vec<Piece>,
 }
 
@@ -217,7 +217,7 @@ impl Emitter<'_> {
             }
             Found::Leaf(file, about) => (file, about),
         };
-        let (stamp, size) = (Some((about.ino(), ctime(about))), about.len());
+        let (stamp, size) = (Some((about.ino(), ctime(about), about.len())), about.len());
         if before.stamp == stamp {
             return self.emit(Edit::Keep(name, size)).map(|()| Some(before));
         }

@@ -14,7 +14,7 @@ use rustix::fs::{
 };
 use rustix::io::Errno;
 use swarm_file::DiskReserve;
-use swarm_images::files::DEPTH_MAX;
+use swarm_images::files::{Attributes, DEPTH_MAX};
 use tokio::time::Instant;
 
 use super::edit::{Edit, Meta, Name, PIECE_MAX, Sink, names, open_directory, xattrs};
@@ -191,7 +191,10 @@ fn set(file: &File, meta: &Meta) -> io::Result<()> {
     for (name, _value) in had.iter().filter(|it| !meta.xattrs.contains(it)) {
         fs::fremovexattr(file, &name[..])?;
     }
-    for (name, value) in meta.xattrs.iter().filter(|it| !had.contains(it)) {
+    // Another node must not choose the labels of security modules.
+    let wanted = Attributes::of_backup(meta.mode, meta.owner, meta.xattrs.clone())
+        .map_err(io::Error::other)?;
+    for (name, value) in wanted.xattrs().iter().filter(|it| !had.contains(it)) {
         fs::fsetxattr(file, &name[..], value, XattrFlags::empty())?;
     }
     file.set_permissions(Permissions::from_mode(meta.mode & 0o7777))?;

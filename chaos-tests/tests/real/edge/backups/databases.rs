@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
+use swarm_chaos::real::{Cluster, Disk};
 
 use super::rig::{Rig, restic};
 
@@ -53,9 +54,10 @@ check() {
   count
 }"#;
 
-async fn check(script: &str) -> Result<()> {
-    let Some((rig, tools)) = Rig::long(0).await?.zip(crate::edge::tools()) else { return Ok(()) };
-    let copies: usize = std::env::var("SWARM_SNAPSHOTS").map_or(Ok(50), |it| it.parse())?;
+async fn check(script: &str, copies: usize, disk: fn(&Path) -> Result<Option<Disk>>) -> Result<()> {
+    let Some(tools) = crate::edge::tools() else { return Ok(()) };
+    let rig = Rig::on(Cluster::start_on(1, 0, &[], disk).await?).await?;
+    let copies: usize = std::env::var("SWARM_SNAPSHOTS").map_or(Ok(copies), |it| it.parse())?;
     let tools = tools.display().to_string();
     fs::write(rig.path("script"), format!("set -e; PATH={tools}/bin:/bin:/usr/bin\n{script}\n$1"))?;
     let mounts = [&tools, "/usr", "/lib", "/lib64", "/etc/passwd"]
@@ -110,10 +112,18 @@ async fn check(script: &str) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_copy_of_postgres_under_load_is_consistent() -> Result<()> {
-    check(POSTGRES).await
+    check(POSTGRES, 50, |_| Ok(None)).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_copy_of_sqlite_under_load_is_consistent() -> Result<()> {
-    check(SQLITE).await
+    check(SQLITE, 50, |_| Ok(None)).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn copies_that_share_blocks_on_btrfs_are_consistent() -> Result<()> {
+    for script in [POSTGRES, SQLITE] {
+        check(script, 4, |at| Disk::btrfs(at, 2048).map(Some)).await?;
+    }
+    Ok(())
 }

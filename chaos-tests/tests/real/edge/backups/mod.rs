@@ -4,4 +4,5 @@ mod databases;
 mod faults;
 mod nodes;
 mod rig;
+mod snapshots;
 mod usage;
