@@ -14,7 +14,7 @@ use tokio::time::sleep;
 
 use crate::task::TaskGroup;
 use crate::tunnel::switch::Way;
-use crate::tunnel::{Host, Internet, Service, Switch, TcpPort, Tunnel};
+use crate::tunnel::{Host, Internet, Service, Switch, TcpPort, Tunnel, is_distant};
 
 /// How long the result of a lookup, or the failure of a tunnel, is reused.
 const REUSE: Duration = Duration::from_secs(2);
@@ -83,7 +83,7 @@ impl Directory {
     pub(super) fn hosts(&self, node: NodeId, addr: Option<SocketAddr>) -> Vec<(Way, Host)> {
         let all = self.contacts.borrow();
         let (joined, told) = (all.joined.get(&node), all.told.get(&node));
-        let mut hosts = Vec::new();
+        let (mut hosts, addr) = (Vec::new(), addr.filter(|it| is_distant(it.ip())));
         for contact in joined.into_iter().chain(told) {
             hosts.extend(contact.host.clone().map(|it| (Way::Udp, it)));
             let Some(host) = contact.host.clone().or(addr.map(Host::from)) else { continue };
@@ -164,4 +164,21 @@ async fn attempt(
     }
     result.send_replace(Some(found));
     sleep(REUSE).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_gets_no_tunnel_to_a_local_address() {
+        let (directory, node) = (Directory::default(), NodeId::from_raw(1));
+        for name in [None, Some("localhost"), Some("127.0.0.1")] {
+            let host = name.map(|it| Host { name: it.to_owned(), port: 1 });
+            directory.learn(node, Contact { host, tcp_port: Some(443) });
+        }
+        let hosts = |addr: &str| directory.hosts(node, Some(addr.parse().unwrap())).len();
+        let local = ["127.0.0.1:1", "0.0.0.0:1", "169.254.0.9:1", "[::ffff:127.0.0.1]:1"];
+        assert_eq!((local.map(hosts), hosts("192.0.2.1:1")), ([0; 4], 1));
+    }
 }

@@ -28,6 +28,8 @@ const IDLE: Duration = Duration::from_secs(120);
 const ROUTES_MAX: usize = 4096;
 /// Below the 30 s after which many NATs forget a UDP flow.
 const KEEP_ALIVE: Duration = Duration::from_secs(20);
+/// The shortest time between two warnings of a flood.
+const WARNING_PAUSE: Duration = Duration::from_secs(60);
 
 /// The route to `peer`; creates it if necessary.
 fn route(shared: &Arc<Shared>, peer: NodeId) -> Option<Arc<Route>> {
@@ -75,7 +77,18 @@ fn enqueue(shared: &Arc<Shared>, next: NodeId, sender: NodeId, envelope: Bytes) 
         None if link.start(shared).is_err() || envelope.len() > envelope::HEAD + 1 => return,
         None => {}
     }
-    link.envelopes.push(sender.raw(), envelope, envelope::HEAD);
+    if link.envelopes.push(sender.raw(), envelope, envelope::HEAD) || sender == shared.me {
+        return;
+    }
+    let mut warned = shared.routes.warned.lock().unwrap_or_else(PoisonError::into_inner);
+    if warned.is_none_or(|at| at.elapsed() >= WARNING_PAUSE) {
+        *warned = Some(Instant::now());
+        tracing::warn!(
+            peer = %sender,
+            to = %next,
+            "a member sends more than this relay can pass on: dropping that member's excess packets"
+        );
+    }
 }
 
 /// Sends the envelopes of `queue` as fast as `connection` takes them. Never returns.
@@ -132,6 +145,7 @@ fn search(shared: &Arc<Shared>, route: &Route, is_in_use: bool) {
     // Streams stay on their relayed connection when a better way opens. They then need no third member.
     if is_in_use && shared.is_neighbour(peer) && !asked.contains(&peer) {
         asked.push(peer);
+        route.choice().asked.push(peer);
     }
     asked.into_iter().for_each(|relay| send(shared, relay, peer, PING));
 }

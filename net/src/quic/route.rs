@@ -47,6 +47,8 @@ pub(crate) struct Routes {
     by_peer: Mutex<BTreeMap<NodeId, Arc<Route>>>,
     /// The members that may relay, the likeliest first, and the time of this ranking.
     pub(super) candidates: Mutex<Option<(Instant, Vec<NodeId>)>>,
+    /// When this node last warned that it is flooded as a relay.
+    pub(super) warned: Mutex<Option<Instant>>,
 }
 
 impl Routes {
@@ -74,6 +76,8 @@ pub(super) struct Choice {
     relays: Vec<NodeId>,
     /// The first so many relays have answered the last search.
     answers: usize,
+    /// The members that the last search has asked. The pong of another member displaces no relay.
+    pub(super) asked: Vec<NodeId>,
     /// The relay that delivers first, and the time of its last delivery.
     pub(super) current: Option<(NodeId, Instant)>,
     /// The packets since then, and the time of the third.
@@ -99,7 +103,8 @@ impl Choice {
             self.rounds = 0;
         }
         self.unanswered = (0, None);
-        if is_pong && self.answers < RELAYS && !self.relays[..self.answers].contains(&relay) {
+        let is_answer = is_pong && self.asked.contains(&relay);
+        if is_answer && self.answers < RELAYS && !self.relays[..self.answers].contains(&relay) {
             self.relays.retain(|it| *it != relay);
             self.relays.insert(self.answers, relay);
             self.relays.truncate(RELAYS);
@@ -117,6 +122,10 @@ impl Choice {
         }
         let is_spread_due = self.spread.is_none_or(|at| now - at >= pace.quiet);
         match self.current {
+            // The peer has found another relay, or a member only pretends to deliver.
+            Some((other, _)) if !self.relays.contains(&other) => {
+                self.relays.iter().copied().chain([other]).collect()
+            }
             Some((relay, at)) if !self.is_lost && !is_spread_due && now - at < pace.quiet => {
                 vec![relay]
             }
@@ -165,6 +174,7 @@ impl Choice {
         (self.searched, self.spread, self.answers) = (Some(now), Some(now), 0);
         asked.sort();
         asked.dedup();
+        self.asked.clone_from(&asked);
         asked
     }
 }
@@ -190,5 +200,16 @@ mod tests {
         choice.send(at(2000), pace);
         assert!(choice.is_search_due(at(2000), pace) && !choice.is_fresh(at(2000)));
         assert!((0..2).any(|_| choice.search(at(2000), &all, LIKELY).contains(&d)));
+    }
+
+    #[test]
+    fn a_member_that_was_not_asked_gets_copies_and_displaces_no_relay() {
+        let (start, pace, mut choice) = (Instant::now(), Pace::of(false), Choice::default());
+        let [a, b, other] = [1, 2, 3].map(NodeId::from_raw);
+        for now in [start, start + pace.working] {
+            choice.search(now, &[a, b], LIKELY);
+            [other, a, b].into_iter().for_each(|it| choice.heard(it, true, now, pace));
+            (0..2).for_each(|_| assert_eq!(choice.send(now, pace), [a, b, other]));
+        }
     }
 }

@@ -308,6 +308,7 @@ mod tests {
         let reach = [Method::Exec, Method::Files, Method::Forward, Method::Volume, Method::Upgrade];
         let asked = [
             Method::Enter,
+            Method::JoinFor,
             Method::ManagerKeys,
             Method::HoldSealingKey,
             Method::HoldCa,

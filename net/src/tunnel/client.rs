@@ -79,6 +79,15 @@ impl fmt::Display for Host {
     }
 }
 
+/// Whether a peer may direct a tunnel to `ip`. No router lies before a loopback or link-local address, and the
+/// programs there trust their callers.
+pub fn is_distant(ip: IpAddr) -> bool {
+    match ip.to_canonical() {
+        IpAddr::V4(it) => !(it.is_loopback() || it.is_unspecified() || it.is_link_local()),
+        IpAddr::V6(it) => !(it.is_loopback() || it.is_unspecified() || it.is_unicast_link_local()),
+    }
+}
+
 /// Runs `udp`. If that fails or takes longer than [`HEAD_START`], also runs `tcp` for each of `hosts`, at port 443
 /// and at the host's own port. Returns the first success.
 ///

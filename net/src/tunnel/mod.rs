@@ -9,7 +9,7 @@ pub(crate) mod queue;
 mod server;
 pub(crate) mod switch;
 
-pub use client::{HEAD_START, Host, Internet, Tunnel, fall_back};
+pub use client::{HEAD_START, Host, Internet, Tunnel, fall_back, is_distant};
 pub use server::TcpPort;
 pub use switch::{Switch, Voucher};
 

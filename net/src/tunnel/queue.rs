@@ -46,8 +46,8 @@ impl FairQueue {
     }
 
     /// Adds `item`, in which a QUIC packet begins at `offset`. A sender above its share loses the oldest packet of
-    /// its busiest connection.
-    pub(crate) fn push(&self, sender: u128, item: Bytes, offset: usize) {
+    /// its busiest connection. Returns whether the sender is within its share.
+    pub(crate) fn push(&self, sender: u128, item: Bytes, offset: usize) -> bool {
         // The connection id follows the first byte of a packet.
         let id = item.get(offset + 1..).and_then(<[u8]>::first_chunk::<8>).copied();
         let mut state = self.lock();
@@ -62,7 +62,8 @@ impl FairQueue {
             Some(flow) => flow.packets.push_back(item),
             None => flows.push_back(Flow { id, packets: [item].into() }),
         }
-        if flows.iter().map(|it| it.packets.len()).sum::<usize>() > share {
+        let fits = flows.iter().map(|it| it.packets.len()).sum::<usize>() <= share;
+        if !fits {
             if let Some(busiest) = flows.iter_mut().max_by_key(|it| it.packets.len()) {
                 busiest.packets.pop_front();
             }
@@ -71,6 +72,7 @@ impl FairQueue {
         self.is_filled.store(true, Ordering::Release);
         drop(state);
         self.reader.wake();
+        fits
     }
 
     /// The next item and its sender.
@@ -118,7 +120,9 @@ mod tests {
     #[test]
     fn a_flood_neither_delays_nor_displaces_other_senders_and_connections() {
         let queue = FairQueue::default();
-        let push = |sender, flow: u8| queue.push(sender, vec![flow; 20].into(), 0);
+        let push = |sender, flow: u8| {
+            queue.push(sender, vec![flow; 20].into(), 0);
+        };
         (0..1000).for_each(|_| push(1, 1));
         (0..1000).for_each(|number: u32| push(3, number.to_le_bytes()[0]));
         push(1, 2);

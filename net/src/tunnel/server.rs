@@ -30,12 +30,23 @@ const LOOK: Duration = Duration::from_millis(250);
 /// The endpoints behind a node's TCP port.
 #[derive(Debug, Default)]
 pub struct TcpPort {
+    address: Option<SocketAddr>,
     services: Mutex<[Weak<Switch>; 2]>,
     /// By address, the oldest first. Cancelling a token closes the connection.
     strangers: Mutex<BTreeMap<IpAddr, Vec<Weak<CancellationToken>>>>,
 }
 
 impl TcpPort {
+    /// The port of a node that is to listen at `address`, or nowhere.
+    pub fn at(address: Option<SocketAddr>) -> Self {
+        Self { address, ..Self::default() }
+    }
+
+    /// Where the node is to listen.
+    pub fn address(&self) -> Option<SocketAddr> {
+        self.address
+    }
+
     /// Leads the tunnels for `service` to the endpoint of `switch`.
     pub fn attach(&self, service: Service, switch: &Arc<Switch>) {
         let mut services = self.services.lock().unwrap_or_else(PoisonError::into_inner);

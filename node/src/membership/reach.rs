@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use swarm_model::id::NodeId;
 use swarm_net::port::Duplex;
 use swarm_net::quic::{Contact, Contacts, Mesh, Reach};
 use swarm_net::task::TaskGroup;
-use swarm_net::tunnel::{Host, Internet, TcpPort};
+use swarm_net::tunnel::{Host, Internet, TcpPort, is_distant};
 use swarm_runtime::blocking::Blocking;
 use tokio::net::TcpListener;
 
@@ -43,8 +43,12 @@ impl Internet for Machine {
     }
 
     fn connect<'a>(&'a self, host: &'a Host) -> BoxFuture<'a, io::Result<Box<dyn Duplex>>> {
-        Box::pin(async {
-            Ok(Box::new(self.0.connect(&host.name, host.port).await?) as Box<dyn Duplex>)
+        // Members advertise only names with a dot. Users may also name the local end of an SSH tunnel.
+        let is_given = !host.name.contains('.') || host.name.parse::<IpAddr>().is_ok();
+        Box::pin(async move {
+            let is_allowed = move |ip: IpAddr| is_given || is_distant(ip);
+            let stream = self.0.connect(&host.name, host.port, &is_allowed).await?;
+            Ok(Box::new(stream) as Box<dyn Duplex>)
         })
     }
 }
@@ -74,7 +78,8 @@ pub(crate) fn start(mesh: &Mesh, dir: &Path, config: &NodeConfig, tasks: &TaskGr
     let stored = config::load::<Stored>(&path)
         .inspect_err(|error| tracing::warn!(%error, "ignoring the stored names and TCP ports"));
     let Stored { contacts, proxy } = stored.ok().flatten().unwrap_or_default();
-    let (port, tcp) = (Arc::new(TcpPort::default()), offers.tcp_address(config.listen));
+    let tcp = offers.tcp_address(config.listen);
+    let port = Arc::new(TcpPort::at(tcp));
     // A setting that was removed stays as an empty value, so that the peers hear of its removal.
     let own = (offers.advertise_name.is_some() || offers.listen_tcp.is_some())
         .then(|| Contact { host: own_host(config), tcp_port: tcp.map(|it| it.port()) });
@@ -113,5 +118,21 @@ async fn listen(addr: SocketAddr, port: Arc<TcpPort>, tasks: TaskGroup) {
             tracing::error!(%addr, %error, "cannot open the port of --listen-tcp: trying again");
         }
         tokio::time::sleep(RETRY).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_name_that_a_member_could_advertise_leads_to_no_local_port() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let given = Host::from(listener.local_addr().unwrap());
+        let machine = Machine(Proxies::read(|_| None));
+        assert!(machine.connect(&given).await.is_ok());
+        let named = Host { name: "127.1".to_owned(), port: given.port };
+        let refusal = machine.connect(&named).await.err().map(|it| it.kind());
+        assert_eq!(refusal, Some(io::ErrorKind::PermissionDenied));
     }
 }

@@ -17,6 +17,7 @@ use super::{Node, any_port, identity, node, root};
 use crate::conformance::LONG;
 use crate::port::{Connector, Duplex};
 use crate::quic::envelope::{Label, seal};
+use crate::quic::relay::receive;
 use crate::quic::{Contact, Contacts, Reach};
 use crate::rpc::{Lane, Method};
 use crate::transport::{Membership, MessageStream, Path, Transport};
@@ -83,6 +84,10 @@ async fn a_flooded_relay_serves_the_other_members() {
         shared.pool.link(relay.id, Lane::Relay).connection(shared).await.is_ok()
     })
     .await;
+    for _ in 0..300 {
+        receive(&relay.mesh.shared, flooder.id, Label::To(b.id), vec![0; 1100].into());
+    }
+    assert!(relay.mesh.shared.routes.warned.lock().unwrap().is_some(), "the relay warns");
     let connection = flooder.mesh.shared.pool.link(relay.id, Lane::Relay).live().unwrap();
     let junk = seal(Label::To(b.id), &[0; 1100]);
     flooder.tasks.spawn("flood", async move {

@@ -1,7 +1,7 @@
 //! The connection to a server, directly or through a proxy, with or without TLS.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use http::header::PROXY_AUTHORIZATION;
@@ -10,7 +10,7 @@ use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::address::Address;
-use super::dial::dial;
+use super::dial::{dial, host_addresses};
 use super::proxy::{Proxies, Proxy};
 use super::tls::{self, Tls, explained};
 
@@ -29,15 +29,33 @@ impl Proxies {
     /// Connects to a port on which the caller speaks TLS. The caller must limit the time.
     ///
     /// # Errors
-    /// When the server or the proxy cannot be reached, or the proxy refuses.
-    pub async fn connect(&self, host: &str, port: u16) -> io::Result<Box<dyn Stream>> {
+    /// When the server or the proxy cannot be reached, the proxy refuses, or no address of a server that is
+    /// reached directly `is_allowed`.
+    pub async fn connect(
+        &self,
+        host: &str,
+        port: u16,
+        is_allowed: &(dyn Fn(IpAddr) -> bool + Sync),
+    ) -> io::Result<Box<dyn Stream>> {
         let to = Address { has_tls: true, host: host.to_owned(), port };
         let proxy = self.to(&to);
         let tls = match proxy.is_some_and(|it| it.address.has_tls) {
             true => tokio::task::spawn_blocking(|| tls::connector(&[])).await??,
             false => tls::private("")?,
         };
-        Route { to: &to, addresses: None, proxy, tls: &tls }.reach(Duration::from_secs(5)).await
+        let mut addresses = None;
+        if proxy.is_none() {
+            let mut found = host_addresses(host, port).await?;
+            found.retain(|it| is_allowed(it.ip()));
+            if found.is_empty() {
+                let reason = "the name has no address that is allowed: check DNS and /etc/hosts";
+                return Err(io::Error::new(io::ErrorKind::PermissionDenied, reason));
+            }
+            addresses = Some(found);
+        }
+        Route { to: &to, addresses: addresses.as_deref(), proxy, tls: &tls }
+            .reach(Duration::from_secs(5))
+            .await
     }
 }
 
