@@ -95,7 +95,7 @@ pub struct Sandbox {
     pub others: BTreeSet<Ipv4Addr>,
 }
 
-/// The UDP ports of nodes, which containers must not reach.
+/// The ports of nodes. Containers must not reach the UDP ports.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Closed {
@@ -103,6 +103,8 @@ pub struct Closed {
     pub own: BTreeSet<u16>,
     /// The ports of all nodes, at the addresses that the cluster knows.
     pub known: BTreeSet<SocketAddrV4>,
+    /// The TCP port of this node for tunnels, which no published port may take.
+    pub tunnels: Option<SocketAddr>,
 }
 
 impl Topology {

@@ -50,7 +50,8 @@ impl Cluster for Core {
     }
 
     fn tenants_may_reach(&self, address: IpAddr) -> bool {
-        self.sandbox.may_reach(address)
+        // The programs of its holder answer at a floating address.
+        self.sandbox.may_reach(address) && !self.consensus.view().is_floating(address)
     }
 
     fn admit_guest(&self, task: TaskId) -> Result<(Interface, Box<dyn Any + Send>), String> {

@@ -154,6 +154,7 @@ async fn follow(core: &Core, listen: SocketAddr, read: Reader, told: watch::Send
         }
         let mut earliest_end = pin!(tokio::time::sleep(RETRY));
         let mut tracker = tracker::Tracker::new(core.id, listen, read);
+        tracker.tunnels = core.transport.tunnels().and_then(|(_, port)| port.address());
         let mut interfaces = reconnect::Interfaces::default();
         loop {
             let view = views.borrow_and_update().clone();

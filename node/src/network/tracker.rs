@@ -9,7 +9,7 @@ use swarm_model::traffic::Reader;
 use swarm_model::view::View;
 use swarm_network::Change;
 use swarm_network::control::Request;
-use swarm_network::topology::Topology;
+use swarm_network::topology::{Closed, Topology};
 
 use super::meanings::Meanings;
 use super::sandbox::Facts;
@@ -21,6 +21,8 @@ use super::{blocked_ports, tenants, topology};
 pub(super) struct Tracker {
     own: NodeId,
     listen: SocketAddr,
+    /// The address of `--listen-tcp`.
+    pub(super) tunnels: Option<SocketAddr>,
     last: Option<Told>,
     read: Reader,
     /// Those of the last view.
@@ -44,6 +46,7 @@ impl Tracker {
         Self {
             own,
             listen,
+            tunnels: None,
             read,
             meanings: Meanings::default(),
             last: None,
@@ -75,7 +78,7 @@ impl Tracker {
             last.view = view;
             return request(change);
         }
-        let closed = blocked_ports::of(&view, self.listen);
+        let closed = Closed { tunnels: self.tunnels, ..blocked_ports::of(&view, self.listen) };
         let mut topology =
             Topology { closed, ..topology::of(&view, &self.meanings, self.own, &heard) };
         tenants::add_sandbox(&mut topology, &view, &self.facts);

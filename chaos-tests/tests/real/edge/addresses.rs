@@ -54,6 +54,12 @@ async fn an_address_leaves_a_failed_node_and_does_not_return() -> Result<()> {
     shop.boot(dead).await?;
     stays(&shop, drained).await?;
 
+    shop.cluster.node(drained).stop().await?;
+    // Longer than the lifetime of the address.
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    shop.boot(drained).await?;
+    stays(&shop, drained).await?;
+
     shop.run(0, &format!("node update --availability drain {}", ids[drained])).await?;
     let cut_off = holder(&shop, Some(drained)).await?;
     shop.shows(0, INSPECT, "it is drained").await?;
@@ -200,6 +206,7 @@ async fn load_balancers_get_addresses_and_tenants_only_their_own() -> Result<()>
     shop.serves("10.66.0.71:80", "bank").await?;
     shop.shows(0, USERS, "Service bank/bank").await?;
     shop.shows(0, "-n bank exec bank busybox wget -qO- http://10.66.0.61/", "fixed").await?;
+    refuses(&shop, "-n bank image pull 10.66.0.50:5000/app", "a tenant may not connect").await?;
     let native = r#"-n bank balancer create own --network default --selector {"app":"bank"} --address 10.66.0.70"#;
     refuses(&shop, native, "is not allowed").await?;
     shop.run(0, "namespace update bank --allow-rm address=10.66.0.71").await?;

@@ -80,6 +80,9 @@ async fn each_pair_of_uplinks_works_and_a_killed_relay_moves_no_task() -> Result
     let large = "swarm exec s8.1 busybox timeout 60 busybox wget -qO- http://s4/bin/busybox | cmp - /bin/busybox";
     works(place, 2, large).await?;
 
+    // This port must not take the place of the tunnels' port while a relay's daemon is down.
+    works(place, 2, "swarm service create -d --name tls --replicas 0 -p 443:80 app2:1 /bin/app")
+        .await?;
     let tasks = "swarm service ps -q s2 s3 s4 s5 s6 s7 s8 s9 | sort";
     let before = works(place, 2, tasks).await?;
     for relay in [0, 1] {

@@ -13,7 +13,7 @@ use swarm_model::port::Protocol;
 use crate::control::TakenPort;
 use crate::floating::FloatingPort;
 use crate::kernel::{Connections, Family, Flows, Reservation, listeners, owner};
-use crate::topology::PublishedPort;
+use crate::topology::{Closed, PublishedPort};
 
 /// Whether the program that has taken a port is still running.
 fn runs(taken: &TakenPort) -> bool {
@@ -80,11 +80,18 @@ impl HostPorts {
     }
 
     /// Reserves each of `ports` that asks for a reservation and is not in use. Releases the reservations that are
-    /// no longer wanted. `of_node` lists the node's own UDP ports. The node's own ports are never published, even
+    /// no longer wanted. `of_node` lists the node's own ports. The node's own ports are never published, even
     /// while the daemon is down, because a container would then receive the packets from other nodes.
-    pub(super) fn set(&mut self, ports: &[PublishedPort], of_node: &BTreeSet<u16>) {
+    pub(super) fn set(&mut self, ports: &[PublishedPort], of_node: &Closed) {
         let is_of_node = |port: &&PublishedPort| {
-            port.protocol == Protocol::Udp && of_node.contains(&port.published)
+            let covers = |at: SocketAddr| {
+                at.port() == port.published
+                    && (at.ip().is_unspecified()
+                        || port.has_all_ipv4_addresses()
+                        || port.addresses.iter().any(|it| at.ip() == *it))
+            };
+            port.protocol == Protocol::Udp && of_node.own.contains(&port.published)
+                || port.protocol == Protocol::Tcp && of_node.tunnels.is_some_and(covers)
         };
         let wanted = ports.iter().filter(|port| port.is_reserved && !is_of_node(port));
         let wanted: BTreeSet<_> = wanted.flat_map(sockets).collect();
@@ -225,8 +232,16 @@ mod tests {
             targets: Vec::new(),
         };
         let mut ports = HostPorts::here().expect("the kernel has netfilter");
-        ports.set(&[port], &BTreeSet::new());
+        ports.set(std::slice::from_ref(&port), &Closed::default());
         assert!(ports.taken().is_empty());
         assert!(UdpSocket::bind((own, published)).is_err(), "the address is reserved");
+
+        // The daemon is down, so nothing listens on its port for tunnels.
+        let tcp = [PublishedPort { protocol: Protocol::Tcp, is_reserved: false, ..port }];
+        let other = Ipv4Addr::new(192, 0, 2, 1);
+        for (ip, is_taken) in [(Ipv4Addr::UNSPECIFIED, true), (own, true), (other, false)] {
+            ports.set(&tcp, &Closed { tunnels: Some((ip, published).into()), ..Closed::default() });
+            assert_eq!(ports.is_taken(&tcp[0]), is_taken, "{ip}");
+        }
     }
 }

@@ -271,7 +271,7 @@ impl ContainerNetwork {
     /// Changes the rules and the reserved ports of the host for a topology.
     pub(super) fn set_host(&mut self, topology: &Topology, note: Note<'_>) {
         let device = self.device.as_str();
-        self.host_ports.set(&topology.ports, &topology.closed.own);
+        self.host_ports.set(&topology.ports, &topology.closed);
         let ports = topology.ports.iter().filter(|port| !self.host_ports.is_taken(port));
         self.host_ipv6.choose(topology, ports.clone());
         let mut outside = rules::outside(ports, &topology.floating_ports, device, self.behind);

@@ -263,7 +263,7 @@ fn topology() -> Topology {
     back.services.clear();
     let networks = BTreeMap::from([(id(SHOP), shop), (id(BACK), back)]);
     let known = [MESH, FRAMES].map(|port| SocketAddrV4::new(OTHER, port)).into();
-    let closed = Closed { own: [MESH].into(), known };
+    let closed = Closed { own: [MESH].into(), known, tunnels: None };
     Topology { networks, closed, ..Topology::default() }
 }
 
