@@ -41,6 +41,7 @@ mod tenant_net;
 mod tenant_tasks;
 mod tools;
 mod traffic;
+mod upgrade;
 mod verbs;
 mod watches;
 mod webhook_server;

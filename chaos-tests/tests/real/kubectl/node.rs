@@ -19,6 +19,7 @@ pub(super) struct Node {
     // Dropped before the network namespace.
     cluster: Cluster,
     shell: Shell,
+    released: Option<String>,
     _site: Site,
 }
 
@@ -50,7 +51,7 @@ pub(super) fn with_closed_node(
     if let Some(tool) = tools.iter().find(|tool| !is_installed(tool)) {
         return skip(&format!("the test needs {tool}"));
     }
-    test(&mut Node::start()?)
+    test(&mut Node::of_program(None)?)
 }
 
 /// The same as [`with_closed_node`], but kubectl can use the node.
@@ -62,10 +63,11 @@ pub(super) fn with_node(tools: &[&str], test: fn(&mut Node) -> Result<()>) -> Re
 }
 
 impl Node {
-    fn start() -> Result<Self> {
+    /// Starts the manager `one`. With `released`, daemons run that program until [`Self::upgrade`].
+    pub(super) fn of_program(released: Option<String>) -> Result<Self> {
         let (site, cluster) = (Site::build(1)?, Cluster::empty()?);
         let shell = Shell::new(cluster.scratch(), &site.network("0"))?;
-        let mut node = Self { cluster, shell, _site: site };
+        let mut node = Self { cluster, shell, released, _site: site };
         node.start_daemon("init --foreground --name one --advertise-addr 127.0.0.1:2377")?;
         // The program `app` prints its variable WORD, and serves it on port 8080.
         let app = "echo $WORD | busybox tee /index.html; exec busybox httpd -f -p 8080 -h /";
@@ -99,7 +101,7 @@ impl Node {
         }
         shell.write("bin/on", format!("#!/bin/bash\nexec nsenter {enter}$1 \"${{@:2}}\""))?;
         shell.run("chmod +x bin/on; umask 077; swarm kubeconfig >.kube/config")?;
-        Ok(Self { cluster, shell, _site: site })
+        Ok(Self { cluster, shell, released: None, _site: site })
     }
 
     /// Ends the daemon with this number with SIGTERM.
@@ -109,7 +111,13 @@ impl Node {
 
     fn start_daemon(&mut self, arguments: &str) -> Result<()> {
         let daemon = self.cluster.add_place()?;
-        daemon.wrap(self.shell.wrapper());
+        let mut wrapper = self.shell.wrapper();
+        if let Some(program) = &self.released {
+            wrapper.extend(
+                ["sh", "-c", r#"shift; exec "$0" "$@""#, program.as_str()].map(String::from),
+            );
+        }
+        daemon.wrap(wrapper);
         daemon.spawn(&arguments.split(' ').collect::<Vec<_>>())?;
         self.shell.block_on(daemon.serving())
     }
@@ -137,6 +145,15 @@ impl Node {
     pub(super) fn restart(&mut self) -> Result<()> {
         self.cluster.node(0).restart()?;
         self.shell.block_on(self.cluster.node(0).serving())
+    }
+
+    /// Restarts the daemon with this number as the current program.
+    pub(super) fn upgrade(&mut self, number: usize) -> Result<()> {
+        self.stop_daemon(number)?;
+        let daemon = self.cluster.node(number);
+        daemon.wrap(self.shell.wrapper());
+        daemon.restart()?;
+        self.shell.block_on(daemon.serving())
     }
 
     /// Kills the daemon with this number and its tasks, and starts the daemon as after a boot of its machine.
