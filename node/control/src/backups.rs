@@ -48,7 +48,7 @@ pub fn standing<'a>(view: &View, id: ObjectId, plan: &'a BackupPlan) -> Standing
         plan.reports.iter().filter(|it| holders.is_some_and(|all| !all.contains_key(it.0)));
     let inherited = former.filter_map(|it| it.1.good_at).max();
     let oldest = reports.iter().map(|it| it.and_then(|it| it.good_at).or(inherited)).min();
-    let overdue_at = oldest.and_then(|good_at| {
+    let overdue_at = oldest.filter(|_| !plan.is_read_only).and_then(|good_at| {
         let due = good_at.map_or(Some(plan.since), |it| next(&plan.policy, it))?;
         let first = next(&plan.policy, due)?;
         let period = next(&plan.policy, first)?.since(first);

@@ -17,6 +17,8 @@ use crate::backup::succession::Succession;
 use crate::backup::{self, Backup, envelope};
 use crate::images::NodeImages;
 use crate::membership::sealing;
+use crate::volume_backup::choice::SKEW_MAX;
+use crate::volume_backup::tags::Tags;
 use crate::volume_backup::target;
 
 /// The largest file that is read into memory.
@@ -35,6 +37,10 @@ pub struct SiteRequest {
     pub name: Option<String>,
     /// Whether the workers are lost, too.
     pub is_whole: bool,
+    /// Whether the restored cluster only reads its targets.
+    pub is_drill: bool,
+    /// The present time.
+    pub now: Timestamp,
 }
 
 /// What a scheduled backup has besides the state.
@@ -112,8 +118,18 @@ impl SiteRequest {
         };
         let several =
             found.iter().any(|it| it.0 != *cluster).then_some("it has backups of several clusters");
-        let doubt =
-            several.or_else(|| Some(failures.iter().find(|it| it.0 == *cluster)?.1.as_str()));
+        let own = Tags::read(&newest.tags);
+        let is_forked = found
+            .iter()
+            .any(|it| it.2.time_ms > own.since_ms && Tags::read(&it.2.tags).epoch != own.epoch);
+        let fork =
+            is_forked.then_some("the cluster and a restored copy of it have both made backups");
+        let ahead = (Timestamp::from_millis(newest.time_ms).since(self.now) > SKEW_MAX)
+            .then_some("the newest backup is dated in the future, so a clock is or was wrong");
+        let doubt = several
+            .or(fork)
+            .or(ahead)
+            .or_else(|| Some(failures.iter().find(|it| it.0 == *cluster)?.1.as_str()));
         if let Some(doubt) = doubt.filter(|_| self.name.is_none()) {
             let names = Vec::from_iter(found.iter().map(|it| describe(&it.2))).join(", ");
             return Err(format!("{doubt}; choose with --from: {names}"));
@@ -136,6 +152,9 @@ impl SiteRequest {
                 let sealed = sealing::edit(&backup.keys, id, &plan.sealed, &with_key);
                 backup.machine.relocate_backups(id, &self.target, sealed);
             }
+            if self.is_drill {
+                backup.machine.make_backups_read_only(id);
+            }
             if self.is_whole && id != CLUSTER && !view.volume_data.contains_key(&id) {
                 let (stem, all) =
                     (target::stem(&view, id), directories(backend, &target::parent(&view, id))?);
@@ -149,7 +168,9 @@ impl SiteRequest {
 }
 
 fn describe(snapshot: &Snapshot) -> String {
-    format!("{:.12} ({}, {})", snapshot.id, snapshot.host, Timestamp::from_millis(snapshot.time_ms))
+    let (time, epoch) =
+        (Timestamp::from_millis(snapshot.time_ms), Tags::read(&snapshot.tags).epoch);
+    format!("{:.12} ({}, {time}, epoch {})", snapshot.id, snapshot.host, epoch.unwrap_or_default())
 }
 
 fn unreadable(snapshot: &Snapshot, error: &Error) -> String {

@@ -7,6 +7,7 @@ use std::io;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
+use swarm_model::epoch::Epoch;
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::kind::Kind;
 use swarm_model::labels::Labelled as _;
@@ -16,6 +17,7 @@ use swarm_model::view::View;
 
 use crate::lost_data;
 use crate::volume_backup::rescue::companions;
+use crate::volume_backup::tags;
 
 const FILE: &str = "restore.json";
 
@@ -24,6 +26,8 @@ const FILE: &str = "restore.json";
 pub struct Succession {
     /// The latest acceptable instant of a volume's backup.
     pub at: Option<Timestamp>,
+    /// The epoch of the backup.
+    pub epoch: Option<Epoch>,
     /// The members in the backup.
     pub former: Vec<Former>,
     /// Why the images are not restored.
@@ -52,7 +56,7 @@ impl Succession {
                 labels: it.spec.all_labels().into_owned(),
                 heir: None,
             });
-        Self { at, former: former.collect(), damage: None }
+        Self { at, epoch: tags::epoch(view), former: former.collect(), damage: None }
     }
 
     /// The unfinished restore of a data directory.

@@ -57,7 +57,7 @@ pub(crate) async fn open(
     mut ask: Reach,
 ) -> Result<MessageStream, ReachError> {
     if let Reach::Backup(ask) = &mut ask {
-        Box::pin(backups::lend_keys(core, ask)).await;
+        Box::pin(backups::lend_keys(core, node, ask)).await;
     }
     let (method, hello) = ask.to_hello();
     if node == core.id {

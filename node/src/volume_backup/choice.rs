@@ -1,17 +1,23 @@
 //! Chooses which data a restore replaces, and by which snapshots or backups. This module only reads the state.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use swarm_model::command::Op;
+use swarm_model::epoch::Epoch;
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::node::Reachability;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 
 use super::messages::{RestorePoint, RestorePoints};
+use super::tags;
 use super::target::{holds, host, repository, slots};
 use crate::slot_directories;
 use crate::transfers::plan_restore;
+
+/// A backup that is further in the future was dated by a wrong clock, and may be of any age.
+pub(crate) const SKEW_MAX: Duration = Duration::from_secs(600);
 
 /// What a user asks for. Without any field: the lost data, or else the only data, as they were last saved.
 #[derive(Debug, Clone, Default)]
@@ -26,6 +32,8 @@ pub struct Wish {
     pub from: Option<NodeId>,
     /// The node that gets the data.
     pub to: Option<NodeId>,
+    /// The epoch from whose backup the cluster was restored.
+    pub epoch: Option<Epoch>,
 }
 
 /// A volume, its only slot to restore, and the source.
@@ -44,6 +52,7 @@ pub fn choose(
     view: &View,
     volumes: &[(ObjectId, RestorePoints)],
     wish: &Wish,
+    now: Timestamp,
 ) -> Result<BTreeMap<Option<NodeId>, Vec<Part>>, String> {
     let mut all = BTreeMap::<_, Vec<Part>>::new();
     for (id, found) in volumes {
@@ -61,7 +70,7 @@ pub fn choose(
         for from in holders(view, *id, wish).map_err(named)? {
             all.entry(from)
                 .or_default()
-                .extend(parts(view, *id, from, &found.points, wish).map_err(named)?);
+                .extend(parts(view, *id, from, &found.points, wish, now).map_err(named)?);
         }
     }
     Ok(all)
@@ -117,17 +126,20 @@ fn parts(
     from: Option<NodeId>,
     points: &[RestorePoint],
     wish: &Wish,
+    now: Timestamp,
 ) -> Result<Vec<Part>, String> {
     let is_by = |it: &RestorePoint, node| is_made_by(view, id, it, node);
     let nodes = Vec::from_iter(
         view.volume_data.get(&id).into_iter().flat_map(|it| it.nodes.keys().copied()),
     );
-    // An unknown writer belongs to a restored copy of this cluster, unless this state is the restored one.
-    let is_state_old = from.is_none() || wish.from.is_some_and(|it| !view.nodes.contains_key(&it));
+    // An unknown writer of another epoch belongs to a restored copy of this cluster.
+    let epochs = [tags::epoch(view), wish.epoch];
     let writers = view.nodes.keys().chain(view.removed_nodes.iter()).chain(nodes.iter());
     let known = Vec::from_iter(writers.map(|node| repository(view, id, *node)));
     let is_known = |it: &RestorePoint| {
-        is_state_old || it.repository.is_empty() || known.contains(&it.repository)
+        it.repository.is_empty()
+            || known.contains(&it.repository)
+            || it.epoch.is_some() && epochs.contains(&it.epoch)
     };
     let newest = |wanted: &[u32]| {
         let is_own = |it: &RestorePoint| from.is_some_and(|node| is_by(it, node));
@@ -150,14 +162,20 @@ fn parts(
             None => {
                 !it.by_name_only
                     && has_slot(it)
-                    && !is_diverged(view, id, it)
                     && is_known(it)
                     && is_on(it, wish.to.or(from))
                     && wish.at.is_none_or(|at| it.time <= at)
             }
         };
-        let best = points.iter().filter(fits).max_by_key(|it| (has_slot(it), it.time));
-        best.cloned().ok_or_else(|| absence(points, wish))
+        let (passed, open): (Vec<&RestorePoint>, Vec<&RestorePoint>) = points
+            .iter()
+            .filter(fits)
+            .partition(|it| wish.name.is_none() && is_diverged(view, id, it));
+        let best = open.into_iter().max_by_key(|it| (has_slot(it), it.time));
+        let best = best.ok_or_else(|| absence(points, wish))?;
+        doubt(best, &passed, now)
+            .filter(|_| wish.name.is_none())
+            .map_or_else(|| Ok(best.clone()), Err)
     };
     let mut own = from.map(|it| slots(view, id, it)).unwrap_or_default();
     let is_divided = from.is_some_and(|it| !slot_directories::on(view, id, it).is_empty());
@@ -185,6 +203,22 @@ fn is_diverged(view: &View, id: ObjectId, point: &RestorePoint) -> bool {
             && is_made_by(view, id, point, *node)
             && Some(point.time) > last.good_at
     })
+}
+
+/// Why `best` may not have the newest data. A restore may have used one of the backups that were `passed` over.
+fn doubt(best: &RestorePoint, passed: &[&RestorePoint], now: Timestamp) -> Option<String> {
+    let why = if best.time.since(now) > SKEW_MAX {
+        format!("{} is dated {}, which is in the future", best.name, best.time)
+    } else if passed.iter().any(|it| !it.repository.is_empty() && it.repository == best.repository)
+    {
+        format!(
+            "node {} has made backups after {}, perhaps while it was cut off",
+            best.host, best.name
+        )
+    } else {
+        return None;
+    };
+    Some(format!("{why}: see `swarm volume backups`, and choose one with --from"))
 }
 
 fn absence(points: &[RestorePoint], wish: &Wish) -> String {
@@ -251,8 +285,15 @@ pub(super) mod tests {
                 .into();
         view.backups.insert(
             VOLUME,
-            BackupPlan { version: Version(1), since, policy, sealed: Vec::new().into(), reports }
-                .into(),
+            BackupPlan {
+                version: Version(1),
+                since,
+                policy,
+                sealed: Vec::new().into(),
+                reports,
+                is_read_only: false,
+            }
+            .into(),
         );
         view
     }
@@ -261,17 +302,25 @@ pub(super) mod tests {
     fn a_restore_takes_the_newest_backup_of_the_same_data() {
         let check = |holders: &[(u128, u32)], wish: Wish| {
             let view = view(holders);
-            let points = [(1, 1, 10), (2, 1, 20), (1, 1, 30), (9, 2, 40), (8, 1, 50)].map(
-                |(writer, slot, time)| RestorePoint {
-                    name: format!("b{time}"),
-                    time: minute(time),
-                    slots: vec![slot],
-                    repository: repository(&view, VOLUME, node(writer)),
-                    ..RestorePoint::default()
-                },
-            );
+            let points = [
+                (1, 1, 10),
+                (2, 1, 20),
+                (1, 1, 30),
+                (9, 2, 40),
+                (8, 1, 50),
+                (7, 1, 60),
+                (3, 3, 99),
+            ]
+            .map(|(writer, slot, time)| RestorePoint {
+                name: format!("b{time}"),
+                time: minute(time),
+                slots: vec![slot],
+                epoch: Some(if writer == 7 { Epoch::FIRST.next(7) } else { Epoch::FIRST }),
+                repository: repository(&view, VOLUME, node(writer)),
+                ..RestorePoint::default()
+            });
             let found = RestorePoints { points: points.into(), warnings: Vec::new() };
-            let chosen = choose(&view, &[(VOLUME, found)], &wish);
+            let chosen = choose(&view, &[(VOLUME, found)], &wish, minute(70));
             chosen.map_or_else(
                 |why| why,
                 |it| it.into_values().flatten().map(|it| it.2.name).collect(),
@@ -288,5 +337,21 @@ pub(super) mod tests {
         );
         assert_eq!(check(&[(1, 1), (9, 2)], Wish::default()), "b40", "only the lost data");
         assert!(check(&[(1, 1), (2, 2)], Wish::default()).contains("--slot"));
+        assert!(check(&[(3, 3)], Wish::default()).contains("in the future"));
+        let lost = |epoch| Wish { from: Some(node(6)), epoch, ..Wish::default() };
+        assert_eq!(check(&[(6, 1)], lost(None)), "b20");
+        assert_eq!(check(&[(6, 1)], lost(Some(Epoch::FIRST))), "b50", "b60 is of a drill");
+    }
+
+    #[test]
+    fn unreported_backups_of_the_last_writer_are_not_passed_over_silently() {
+        let view = view(&[(2, 1)]);
+        let points = [10, 30].map(|time| RestorePoint {
+            time: minute(time),
+            repository: repository(&view, VOLUME, node(1)),
+            ..RestorePoint::default()
+        });
+        let chosen = parts(&view, VOLUME, Some(node(2)), &points, &Wish::default(), minute(70));
+        assert!(chosen.unwrap_err().contains("cut off"));
     }
 }

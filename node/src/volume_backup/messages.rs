@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use swarm_model::backup::BackupKeys;
+use swarm_model::epoch::Epoch;
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::meta::Revision;
 use swarm_model::units::Timestamp;
@@ -61,6 +62,8 @@ pub struct RestorePoint {
     pub bytes: Option<u64>,
     /// The path of a backup's repository in the target; empty for a snapshot.
     pub repository: String,
+    /// The epoch of the cluster that has made a backup.
+    pub epoch: Option<Epoch>,
     /// The node that has listed it.
     pub found_on: NodeId,
     /// Whether it is restored only by name: old data, or a backup of another volume that had this name.

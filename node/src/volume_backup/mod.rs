@@ -15,4 +15,5 @@ pub(crate) mod schedule;
 pub(crate) mod server;
 mod snapshot;
 pub(crate) mod state;
+pub(crate) mod tags;
 pub mod target;

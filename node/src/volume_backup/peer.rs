@@ -26,6 +26,10 @@ use crate::core::Core;
 
 /// The target in the data directory of a node.
 const DIR: &str = "backups";
+/// The parts of the longest path, that of a volume's pack.
+const DEPTH_MAX: usize = 7;
+/// The least that a file takes of a quota.
+const BLOCK: u64 = 4096;
 const PART: usize = 64 << 10;
 /// Time limit for each message.
 const SILENCE: Duration = Duration::from_secs(120);
@@ -182,7 +186,7 @@ fn check(
     let is_in =
         |dir: String| Path::new(path).starts_with(dir) && path.split('/').all(|it| it != "..");
     let is_allowed = match verb {
-        _ if id == CLUSTER && !is_manager => false,
+        _ if id == CLUSTER && !is_manager || path.split('/').count() > DEPTH_MAX => false,
         StoreVerb::List | StoreVerb::Read(..) => is_in(parent(view, id)),
         StoreVerb::Write(_) | StoreVerb::Remove => {
             is_in(repository(view, id, caller)) && (id == CLUSTER || is_entrusted(view, id, caller))
@@ -226,8 +230,8 @@ fn perform(
             let is_pack = Path::new(path).starts_with(format!("{own}/data"));
             let limit = if is_pack { quota } else { quota.saturating_add(quota / 16 + (1 << 20)) };
             let mut sizes = sizes();
-            let used =
-                sizes.remove(&own).map_or_else(|| size(&store, &own), Ok)? + bytes.len() as u64;
+            let used = sizes.remove(&own).map_or_else(|| size(&store, &own), Ok)?
+                + BLOCK.max(bytes.len() as u64);
             if used > limit {
                 let text = format!(
                     "the quota of {} is used up: raise --backup-quota, or keep fewer backups",
@@ -248,8 +252,11 @@ fn perform(
 }
 
 fn size(store: &Directory, dir: &str) -> io::Result<u64> {
-    let of =
-        |entry: Entry| entry.size.map_or_else(|| size(store, &format!("{dir}/{}", entry.name)), Ok);
+    let of = |entry: Entry| {
+        entry
+            .size
+            .map_or_else(|| size(store, &format!("{dir}/{}", entry.name)), |it| Ok(it.max(BLOCK)))
+    };
     store.list(dir)?.into_iter().map(of).sum()
 }
 
@@ -271,7 +278,8 @@ mod tests {
             assert!(!may(2, 1, &file(1), verb), "node 2 is not the target");
             assert!(!may(3, 2, &file(1), verb), "node 2 has its own repository");
             assert!(!may(3, 3, &file(3), verb), "node 3 only says that it has data");
-            assert!(!may(3, 1, &(file(1) + "/../../x"), verb));
+            assert!(!may(3, 1, &(file(1) + "/../x"), verb));
+            assert!(!may(3, 1, &(file(1) + "/a/b/c"), verb));
         }
         assert!(may(3, 2, &file(1), StoreVerb::Read(0, 1)));
         assert!(!may(3, 2, "cluster", StoreVerb::List));

@@ -11,13 +11,10 @@ use swarm_volumes::SnapshotKind;
 
 use super::messages::{RestorePoint, RestorePoints};
 use super::peer::Peer;
+use super::tags::Tags;
 use super::{keys, target};
 use crate::core::Core;
 
-/// The tag of a backup that was read while its files could change.
-pub(super) const LIVE: &str = "live";
-/// The beginning of the tag for each slot in a backup.
-pub(super) const SLOT: &str = "slot=";
 const LIST_DEADLINE: Duration = Duration::from_secs(300);
 
 /// What it takes to open the repositories of a plan.
@@ -77,13 +74,14 @@ pub(super) fn of_backup(
     path: &str,
     backup: &swarm_repository::Snapshot,
 ) -> RestorePoint {
+    let Tags { slots, is_live, epoch, .. } = Tags::read(&backup.tags);
     RestorePoint {
         name: backup.id.chars().take(12).collect(),
-        kind: if backup.tags.iter().any(|it| it == LIVE) { "live backup" } else { "backup" }
-            .to_owned(),
+        kind: if is_live { "live backup" } else { "backup" }.to_owned(),
         time: Timestamp::from_millis(backup.time_ms),
         host: backup.host.clone(),
-        slots: backup.tags.iter().filter_map(|it| it.strip_prefix(SLOT)?.parse().ok()).collect(),
+        slots,
+        epoch,
         bytes: Some(backup.bytes),
         repository: path.to_owned(),
         found_on: core.id,

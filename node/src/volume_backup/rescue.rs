@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep};
 use super::choice::{Wish, choose, command};
 use super::points;
 use super::run::is_in_transfer;
+use super::target::holds;
 use crate::core::Core;
 use crate::{propose, volume_users, volumes};
 
@@ -42,15 +43,21 @@ pub(super) async fn run(core: &Arc<Core>) {
         }
         let now = Instant::now();
         let due = Vec::from_iter(absent.iter().filter(|it| it.1 <= now).map(|it| it.0));
-        let mut groups = due.iter().map(|&(node, id)| (node, companions(&view, id)));
+        let mut groups = due.iter().map(|&(node, id)| {
+            let mut ids = companions(&view, id);
+            ids.retain(|it| holds(&view, *it, node));
+            (node, ids)
+        });
         if let Some((node, ids)) = groups.find(|(node, ids)| {
-            ids.iter().all(|id| due.contains(&(*node, *id)) && !is_in_transfer(&view, *id))
+            ids.iter().all(|id| {
+                (due.contains(&(*node, *id)) || waits(&view, *id)) && !is_in_transfer(&view, *id)
+            })
         }) {
             absent
                 .iter_mut()
                 .filter(|it| it.0.0 == node && ids.contains(&it.0.1))
                 .for_each(|it| it.1 = now + RETRY);
-            if let Err(error) = Box::pin(begin(core, &ids, Some(node))).await {
+            if let Err(error) = Box::pin(begin(core, &ids, node)).await {
                 tracing::warn!(node_id = %node, error, "cannot restore the volumes of a lost node");
             }
         }
@@ -91,21 +98,30 @@ pub(crate) fn companions(view: &View, id: ObjectId) -> Vec<ObjectId> {
     all.into_iter().collect()
 }
 
-/// Begins to restore the data that the volumes have on the lost node `from`, or else on all removed nodes.
-pub(crate) async fn begin(
-    core: &Arc<Core>,
-    ids: &[ObjectId],
-    from: Option<NodeId>,
-) -> Result<(), String> {
-    let mut found = Vec::new();
+/// Whether the volume waits for its node, however long that takes.
+fn waits(view: &View, id: ObjectId) -> bool {
+    view.backups.get(&id).is_none_or(|it| it.policy.restore_after_ms.is_none())
+}
+
+/// Begins to restore the data that the volumes have on the node `lost`.
+async fn begin(core: &Arc<Core>, ids: &[ObjectId], lost: NodeId) -> Result<(), String> {
+    let (view, mut found) = (core.consensus.view(), Vec::new());
+    if let Some(other) =
+        ids.iter().find(|it| waits(&view, **it)).and_then(|it| view.objects.get(it))
+    {
+        let name = other.spec.name();
+        return Err(format!(
+            "their tasks also need volume {name}, which lacks --on-node-loss restore"
+        ));
+    }
+    let wish = Wish { from: Some(lost), ..Wish::default() };
     for &id in ids {
         found.push((id, points::backups(core, id, None).await?));
     }
-    for (from, parts) in choose(&core.consensus.view(), &found, &Wish { from, ..Wish::default() })?
-    {
+    for (from, parts) in choose(&core.consensus.view(), &found, &wish, core.clock.now())? {
         propose::read_barrier(core).await.map_err(|it| it.to_string())?;
         let view = core.consensus.view();
-        if from.is_none_or(|it| is_lost(&view, it)) {
+        if is_lost(&view, lost) {
             let op = command(
                 &view,
                 ObjectId::from_raw(core.draw()),

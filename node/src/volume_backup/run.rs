@@ -16,8 +16,9 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
 use super::messages::{BackupRun, RestorePoints};
-use super::points::{self, Access, LIVE, SLOT};
+use super::points::{self, Access};
 use super::state::Progress;
+use super::tags::Tags;
 use super::{keys, snapshot, target};
 use crate::core::Core;
 use crate::propose;
@@ -212,11 +213,24 @@ impl Job {
     async fn open(core: &Arc<Core>, id: ObjectId, options: BackupRun) -> Result<Self, String> {
         let view = core.consensus.view();
         let access = Access::new(core, id, None, true).await?;
+        if access.plan.is_read_only {
+            return Err(
+                "a drill only reads its target: set another one with --backup-to".to_owned()
+            );
+        }
         let before = progress(core, id, &access.plan).await.report;
         let (path, may_init) =
             (target::repository(&view, id, core.id), options.init || before.good_at.is_none());
         let Access { backend, password, control, .. } = access.clone();
+        // A new leader has no repository yet, but must find those of the earlier ones.
+        let has_earlier = id == CLUSTER
+            && !options.init
+            && access.plan.reports.values().any(|it| it.good_at.is_some());
+        let parent = target::parent(&view, id);
         let open = move || match may_init {
+            true if has_earlier && backend.list(&parent).is_ok_and(|it| it.is_empty()) => {
+                Err(Error::Missing)
+            }
             true => Repository::open_or_init(backend, &path, &password, control),
             false => Repository::open(backend, &path, &password, control),
         };
@@ -226,7 +240,7 @@ impl Job {
                 Ok(Self { core: core.clone(), id, view, access, repository, before, options })
             }
             // The bare mount point of a missing disk must not pass for the target.
-            Err(Error::Missing) if !may_init => Err(format!(
+            Err(Error::Missing) => Err(format!(
                 "the earlier backups have vanished from {place}: bring them back, or make a backup with --init"
             )),
             Err(error) => Err(format!("{place}: {error}")),
@@ -246,10 +260,7 @@ impl Job {
             );
         }
         let policy = &self.access.plan.policy;
-        let mut tags = Vec::from_iter(
-            target::slots(view, *id, core.id).iter().map(|it| format!("{SLOT}{it}")),
-        );
-        tags.extend((policy.mode == BackupMode::Live).then(|| LIVE.to_owned()));
+        let tags = Tags::write(view, &self.access.plan, &target::slots(view, *id, core.id));
         let about = Description {
             time_ms: time.as_millis(),
             host: core.description.hostname.clone(),
@@ -279,6 +290,9 @@ impl Job {
             Err(error @ Error::Damaged(_)) => {
                 repository.check(0, 1).ok();
                 made = repository.backup(source, &about).map_err(failed)?;
+                // Each check finds the incomplete backups again, so they must expire as usual.
+                self.note_check(time);
+                self.prune(time, false).ok();
                 warnings.push(format!(
                     "the new backup is complete, but older ones may not be: {}",
                     failed(error)
@@ -305,10 +319,14 @@ impl Job {
             Some(last) if week(last) == week(now) => return Ok(false),
             _ => self.repository.check(u32::try_from(week(now)).unwrap_or(0) % PARTS, PARTS)?,
         }
+        self.note_check(now);
+        Ok(true)
+    }
+
+    fn note_check(&self, now: Timestamp) {
         self.core.backups.progress.send_modify(|all| {
             all.entry(self.id).and_modify(|it| it.report.checked_at = Some(now));
         });
-        Ok(true)
     }
 
     /// Removes the backups that the policy no longer keeps, and what failed runs have left. That reads all

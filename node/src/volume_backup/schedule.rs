@@ -120,7 +120,11 @@ async fn follow(core: &Arc<Core>) {
 fn own(core: &Core, view: &View) -> Vec<(ObjectId, Arc<BackupPlan>)> {
     let is_own =
         |id| target::holds(view, id, core.id) || id == CLUSTER && core.leader() == Some(core.id);
-    view.backups.iter().filter(|it| is_own(*it.0)).map(|(id, it)| (*id, it.clone())).collect()
+    view.backups
+        .iter()
+        .filter(|it| is_own(*it.0) && !it.1.is_read_only)
+        .map(|(id, it)| (*id, it.clone()))
+        .collect()
 }
 
 /// When the next run starts. However many times were missed, one run makes up for them.

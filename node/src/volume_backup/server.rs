@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use swarm_model::id::NodeId;
 use swarm_net::frame;
 use swarm_net::transport::MessageStream;
 use swarm_runtime::chunk::{Chunk, Ended};
@@ -11,16 +12,18 @@ use swarm_volumes::SnapshotKind;
 use tokio::time::timeout;
 
 use super::messages::{BackupAsk, BackupOrder, RestorePoints};
-use super::{keys, points, run, schedule, snapshot};
+use super::{keys, points, run, schedule, snapshot, target};
 use crate::core::Core;
 
 const CATCH_UP: Duration = Duration::from_secs(5);
 /// This many backups fit into an answer.
 const POINTS_MAX: usize = 2000;
 
-/// Adds the keys to a request for a list, if this node has them.
-pub(crate) async fn lend_keys(core: &Core, ask: &mut BackupAsk) {
-    let plan = core.consensus.view().backups.get(&ask.id).cloned();
+/// Adds the keys to a request for a list, if this node has them. A holder of the volume must ask for them itself,
+/// because any worker can report that it is one.
+pub(crate) async fn lend_keys(core: &Core, to: NodeId, ask: &mut BackupAsk) {
+    let view = core.consensus.view();
+    let plan = view.backups.get(&ask.id).filter(|_| !target::holds(&view, ask.id, to)).cloned();
     if let (BackupOrder::Backups(lent), Some(plan)) = (&mut ask.order, plan) {
         *lent = keys::of(core, ask.id, &plan).await.ok();
     }

@@ -98,7 +98,7 @@ impl FromStr for BackupKeep {
     fn from_str(text: &str) -> Result<Self, String> {
         let mut counts = [0; 6];
         for part in text.split(',') {
-            let (name, count) = part.split_once('=').unwrap_or(("last", part));
+            let (name, count) = part.trim().split_once('=').unwrap_or(("last", part.trim()));
             let rule = RULES.iter().position(|it| *it == name);
             let Some((rule, count @ 1..)) = rule.zip(count.parse::<u32>().ok()) else {
                 return Err(format!(
@@ -167,7 +167,7 @@ pub struct BackupReport {
     pub since: Timestamp,
     /// The instant that the last good backup shows.
     pub good_at: Option<Timestamp>,
-    /// When a part of the data was last read back without a fault.
+    /// When a part of the data was last read back.
     pub checked_at: Option<Timestamp>,
     /// Why the last run failed; empty after a success.
     pub error: String,
@@ -178,7 +178,7 @@ pub struct BackupReport {
 pub struct BackupPlan {
     /// The revision at which policy or keys last changed.
     pub version: Version,
-    /// When the target was set.
+    /// When the target was set. For the cluster, a recovery counts as such a change.
     pub since: Timestamp,
     /// The policy.
     pub policy: BackupPolicy,
@@ -186,6 +186,8 @@ pub struct BackupPlan {
     pub sealed: Data,
     /// The results at this target.
     pub reports: BTreeMap<NodeId, BackupReport>,
+    /// Whether the target is only read, because the cluster was restored for a drill.
+    pub is_read_only: bool,
 }
 
 /// A change of a plan.

@@ -35,9 +35,17 @@ impl Change<'_> {
         if let Some((policy, sealed)) = settings {
             self.check_sealed(&sealed, old.as_ref().map(|it| &it.sealed))?;
             let same = old.filter(|it| it.policy.target == policy.target);
+            let is_read_only = same.as_ref().is_some_and(|it| it.is_read_only);
             let (since, reports) =
                 same.map_or((self.now, BTreeMap::new()), |it| (it.since, it.reports.clone()));
-            let plan = BackupPlan { version: self.at.into(), since, policy, sealed, reports };
+            let plan = BackupPlan {
+                version: self.at.into(),
+                since,
+                policy,
+                sealed,
+                reports,
+                is_read_only,
+            };
             self.view.backups.insert(id, Arc::new(plan));
         } else {
             self.view.backups.remove(&id);

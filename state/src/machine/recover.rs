@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use swarm_model::actor::Actor;
-use swarm_model::backup::BackupTarget;
+use swarm_model::backup::{BackupTarget, CLUSTER};
 use swarm_model::config::Data;
 use swarm_model::epoch::{Encounter, Recovery};
 use swarm_model::id::{NodeId, ObjectId};
@@ -55,6 +55,13 @@ impl Machine {
         }
     }
 
+    /// Before the recovery of a drill: the plan `id` writes nothing to its present target.
+    pub fn make_backups_read_only(&mut self, id: ObjectId) {
+        if let Some(plan) = self.view.backups.get_mut(&id).map(Arc::make_mut) {
+            plan.is_read_only = true;
+        }
+    }
+
     /// Before a recovery: records data of `volume` on a node that is `lost`, so that its tasks wait for them.
     pub fn expect_data(&mut self, volume: ObjectId, lost: NodeId) {
         Arc::make_mut(self.view.volume_data.entry(volume).or_default())
@@ -87,6 +94,10 @@ impl Change<'_> {
             let Some(node) = self.view.nodes.get(id).cloned() else { continue };
             self.abandon_node(*id)?;
             gone.push((*id, node.status.addr.clone()));
+        }
+        // The backups of the new epoch say when it began.
+        if let Some(plan) = self.view.backups.get_mut(&CLUSTER).map(Arc::make_mut) {
+            plan.since = self.now;
         }
         // A transfer between lost nodes never ends, and would stand in the way of a restore.
         let transfers = std::mem::take(&mut self.view.transfers).into_iter();

@@ -35,7 +35,7 @@ use crate::output::{inspect, line, note, warning};
 /// From the target of scheduled backups, the command also restores the images and the lost volumes. With
 /// --all-lost, it brings a whole site back on new machines. Repeat it to continue after an interruption.
 ///
-/// To try out a backup, restore the file or a copy of the target on a machine that cannot reach the cluster.
+/// To try out a backup, restore it on a machine that cannot reach the cluster. For a target, add --drill.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm backup restore --passphrase-file ./secret /mnt/usb/cluster.swarmbak\n  \

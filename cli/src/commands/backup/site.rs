@@ -37,6 +37,9 @@ pub(super) struct SiteOptions {
     /// The workers are lost too: exclude them, and restore their volumes
     #[arg(long)]
     pub(super) all_lost: bool,
+    /// Only try the restore: the restored cluster writes nothing to the targets
+    #[arg(long, requires = "all_lost", conflicts_with = "force")]
+    drill: bool,
     /// Wait until this many nodes are ready before the volumes are placed [default: 1]
     #[arg(long, value_name = "NUMBER")]
     nodes: Option<usize>,
@@ -78,7 +81,7 @@ impl SiteOptions {
         let missing =
             || Failure::usage("give the password of the cluster's backups with --passphrase-file");
         let mut keys = BackupKeys {
-            password: password.read()?.ok_or_else(missing)?.words,
+            password: password.read()?.ok_or_else(missing)?.words.trim().to_owned(),
             ..BackupKeys::default()
         };
         if is_bucket {
@@ -88,17 +91,27 @@ impl SiteOptions {
         let at = self.at.as_ref().map(|it| timestamp::parse_end(it, clock::now(), &clock::zone()));
         let (target, at) =
             (target.map_err(Failure::usage)?, at.transpose().map_err(Failure::usage)?);
-        let request =
-            SiteRequest { target, keys, at, name: self.name.clone(), is_whole: self.all_lost };
+        let request = SiteRequest {
+            target,
+            keys,
+            at,
+            name: self.name.clone(),
+            is_whole: self.all_lost,
+            is_drill: self.drill,
+            now: clock::now(),
+        };
         let read = Blocking::Threads.run(move || request.read()).await;
         let (backup, site) =
             read.map_err(|why| Failure::failed(format!("{place}: {why}; nothing was restored")))?;
         let time = clock::local(backup.manifest.created_at);
         note(&format!("Restoring the cluster as of {time}."));
-        warning(&format!(
-            "the restored cluster adds its backups to {place}, where they count as the newest: for a drill, use \
-             a copy of the target"
-        ));
+        if self.drill {
+            note("This is a drill: the restored cluster makes no backups.");
+        } else {
+            note(&format!(
+                "The restored cluster continues the backups at {place}; with --drill, it would not."
+            ));
+        }
         site.warnings.iter().for_each(|it| warning(it));
         Ok((backup, site))
     }
@@ -216,6 +229,7 @@ async fn restore(
     let mut request = RestoreRequest {
         at: succession.at,
         lost_on: Some(lost),
+        epoch: succession.epoch,
         node: succession.heir(lost).map(|it| it.to_string()),
         with: ids[1..].iter().map(ToString::to_string).collect(),
         ..RestoreRequest::default()

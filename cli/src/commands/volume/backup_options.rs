@@ -31,6 +31,25 @@ fn read(path: &Path) -> Result<String, Failure> {
     text_file::decode(path, &text_file::bytes(path)?)
 }
 
+/// The value of `name` in a file of variables, or in a credentials file of AWS.
+fn value(text: &str, name: &str) -> Result<String, String> {
+    let pairs =
+        text.lines().filter_map(|it| it.trim().trim_start_matches("export").split_once('='));
+    let mut values = pairs.filter(|it| it.0.trim().eq_ignore_ascii_case(name)).map(|it| {
+        let value = it.1.trim();
+        let bare = match value.split_at_checked(1) {
+            Some((quote @ ("\"" | "'"), rest)) => rest.split(quote).next(),
+            _ => value.split_whitespace().next(),
+        };
+        bare.unwrap_or_default()
+    });
+    match values.next() {
+        None | Some("") => Err(format!("has no line {name}=VALUE")),
+        Some(first) if values.all(|it| it == first) => Ok(first.to_owned()),
+        Some(_) => Err(format!("has several values for {name}: give a file with one profile")),
+    }
+}
+
 impl S3Options {
     /// The id of the key, and the key.
     ///
@@ -43,13 +62,8 @@ impl S3Options {
         };
         let text = read(path)?;
         let [id, key] = VARIABLES.map(|name| {
-            let mut pairs =
-                text.lines().filter_map(|it| it.trim_start_matches("export ").split_once('='));
-            let value = pairs.find(|it| it.0.trim().eq_ignore_ascii_case(name));
-            let value = value.map(|it| it.1.trim().trim_matches(['"', '\'']).to_owned());
-            value.ok_or_else(|| {
-                Failure::usage(format!("{} has no line {name}=VALUE", text_file::name(path)))
-            })
+            value(&text, name)
+                .map_err(|why| Failure::usage(format!("{} {why}", text_file::name(path))))
         });
         Ok(Some((id?, key?)))
     }
@@ -105,7 +119,8 @@ impl BackupOptions {
             (new.access_key, new.secret_key) = self.s3.credentials()?.unzip();
         }
         let password = self.backup_password_file.as_deref().map(read).transpose()?;
-        new.password = password.map(|it| it.lines().next().unwrap_or_default().to_owned());
+        // restic, too, ignores the spaces around a password in a file.
+        new.password = password.map(|it| it.lines().next().unwrap_or_default().trim().to_owned());
         let is_new_way =
             self.backup_to.is_some() || new.access_key.is_some() || new.password.is_some();
         new.target = self.backup_to.or(self.backup_off.then(String::new));
@@ -140,5 +155,21 @@ impl BackupOptions {
                 .for_each(|it| warning(it));
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_is_read_as_people_write_it_and_never_guessed() {
+        for text in ["KEY=a#b=", "  export KEY='a#b=' # new", "[default]\n#key=c\nkey = a#b= ; new"]
+        {
+            assert_eq!(value(text, "KEY").as_deref(), Ok("a#b="), "{text}");
+        }
+        for text in ["", "KEY=", "[test]\nkey=a\n[default]\nkey=b"] {
+            assert!(value(text, "KEY").is_err(), "{text}");
+        }
     }
 }

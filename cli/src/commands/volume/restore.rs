@@ -45,8 +45,14 @@ impl Restore {
             .map(|it| timestamp::parse_end(&it, clock::now(), &clock::zone()))
             .transpose()
             .map_err(Failure::usage)?;
-        let request =
-            RestoreRequest { at, from, slot, node, lost_on: None, with: volumes[1..].to_vec() };
+        let request = RestoreRequest {
+            at,
+            from,
+            slot,
+            node,
+            with: volumes[1..].to_vec(),
+            ..RestoreRequest::default()
+        };
         let path = object::path(Kind::Volume, &volumes[0]) + "/restore";
         let begun: Restoring = client.post_within(&path, &[], &request, PATIENCE).await?;
         for point in begun.points {

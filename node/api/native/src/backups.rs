@@ -233,7 +233,14 @@ pub(super) async fn restore(
         return Err(ApiError::conflict("LostOn names a node that is still a member"));
     }
     let (wish, mut found) = (
-        Wish { at: asked.at, name: asked.from, slot: asked.slot, from: asked.lost_on, to },
+        Wish {
+            at: asked.at,
+            name: asked.from,
+            slot: asked.slot,
+            from: asked.lost_on,
+            to,
+            epoch: asked.epoch,
+        },
         Vec::new(),
     );
     for id in ids {
@@ -244,7 +251,9 @@ pub(super) async fn restore(
         found.push((id, all));
     }
     let (mut begun, mut view) = (Restoring::default(), api.backend.view());
-    for (from, parts) in choice::choose(&view, &found, &wish).map_err(ApiError::conflict)? {
+    for (from, parts) in
+        choice::choose(&view, &found, &wish, api.backend.now()).map_err(ApiError::conflict)?
+    {
         // A repeated request finds its transfer.
         let id = ObjectId::from_raw(write.request.raw());
         if !view.transfers.contains_key(&id) {

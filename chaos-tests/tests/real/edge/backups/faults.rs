@@ -32,6 +32,8 @@ async fn bad_target_costs_neither_the_last_backup_nor_the_data_in_service() -> R
     rig.write("db", "second").await?;
     rig.fails("volume restore data", "damaged").await?;
     ensure!(rig.ok("exec db cat /data/value /data/log").await? == "second\nstart");
+    // The lost chunk is in no present file, so the damaged backup cannot heal. It must expire.
+    rig.ok(&noise("small", 1)).await?;
     rig.fails("volume backup data --check", "new backup is complete").await?;
     rig.ok("volume backup data --check").await?;
 

@@ -214,3 +214,53 @@ async fn a_volume_that_got_its_first_data_after_the_clusters_backup_is_restored(
     site.start("box1", "backup restore --all-lost --passphrase-file ~/password ~/usb").await?;
     site.has_data("db", &["late"]).await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restored_copy_of_a_running_site_never_passes_for_the_site() -> Result<()> {
+    let Some(_tools) = tools() else { return Ok(()) };
+    let mut site = Machines::new().await?;
+    let usb = site.cluster.scratch().join("usb");
+    fs::create_dir(&usb)?;
+    site.service("db", "--replicas 1").await?;
+    site.ok("volume update db --backup-to ~/usb").await?;
+    site.ok("volume backup db").await?;
+    site.ok("backup update --backup-password-file ~/password --backup-to ~/usb").await?;
+    site.ok("backup now").await?;
+    let restore = "backup restore --all-lost --passphrase-file ~/password ~/usb";
+    let mut ip = tokio::process::Command::new("ip");
+    ip.args(["-n", &site.site.network("0"), "route", "add", "blackhole", "10.66.0.2/31"]);
+    crate::on_machine::output(&mut ip).await?.ok()?;
+
+    site.manager = 1;
+    site.start("drill", &format!("{restore} --drill")).await?;
+    site.has_data("db", &["box1"]).await?;
+    site.ok("volume update db --backup-keep 1").await?;
+    for words in ["backup now", "volume backup db"] {
+        let said = site.run(words).await?;
+        ensure!(said.code != 0 && said.stderr.contains("a drill only reads"), "{said:?}");
+    }
+    for dir in ["cluster", "volumes/default/db"] {
+        ensure!(fs::read_dir(usb.join(dir))?.count() == 1, "the drill has written to {dir}");
+    }
+
+    site.start("copy", restore).await?;
+    site.manager = 0;
+    let name = site.ok("backup now").await?;
+    site.manager = 2;
+    site.has_data("db", &["box1"]).await?;
+    for words in ["exec db.1 sh -c echo\tdb-copy>/data/mark", "volume backup db", "backup now"] {
+        site.ok(words).await?;
+    }
+    site.lose_all()?;
+    fails(&site.run(restore).await?, 1, "have both made backups")?;
+    site.start("box1", &format!("{restore} --from {}", name.trim())).await?;
+    site.has_data("db", &["box1"]).await?;
+
+    // The successor of a lost site is no such copy.
+    site.ok("exec db.1 sh -c echo\tdb-next>/data/mark").await?;
+    site.ok("volume backup db").await?;
+    site.ok("backup now").await?;
+    site.lose_all()?;
+    site.start("box1", restore).await?;
+    site.has_data("db", &["next"]).await
+}

@@ -85,6 +85,8 @@ pub struct RestoreRequest {
     pub slot: Option<u32>,
     /// The removed node whose data are restored. With this field, no existing data are replaced.
     pub lost_on: Option<swarm_model::id::NodeId>,
+    /// The epoch from whose backup the cluster was restored. Backups of its later members count, too.
+    pub epoch: Option<swarm_model::epoch::Epoch>,
     /// The node that gets the data.
     pub node: Option<String>,
     /// Further volumes, which switch at the same instant.
