@@ -23,7 +23,7 @@ const SOURCE_BYTES_MAX: usize = 8 << 10;
 /// The parser and the interpreter are recursive.
 const DEPTH_MAX: u16 = 32;
 const ITERATIONS_MAX: u64 = 250_000;
-/// The limit for the length of a pattern times that of the text.
+/// The limit for [`Pattern::cost`].
 const MATCH_COST_MAX: usize = 20_000_000;
 /// The time for a condition of a webhook.
 const CONDITION_TIME: Duration = Duration::from_millis(250);
@@ -206,11 +206,14 @@ fn instant(text: &str) -> Option<i64> {
 }
 
 fn matches(This(text): This<Arc<String>>, source: Arc<String>) -> Result<Cel, ExecutionError> {
-    if text.len().saturating_mul(source.len()) > MATCH_COST_MAX {
+    if source.len() > SOURCE_BYTES_MAX {
         return Err(ExecutionError::Interrupted);
     }
     let pattern =
         Pattern::new(&source).map_err(|why| ExecutionError::function_error("matches", why))?;
+    if pattern.cost(&text) > MATCH_COST_MAX {
+        return Err(ExecutionError::Interrupted);
+    }
     Ok(Cel::Bool(pattern.is_match(&text)))
 }
 

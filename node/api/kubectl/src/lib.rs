@@ -18,6 +18,7 @@ mod claims;
 mod collection;
 mod controllers;
 mod conversion;
+mod costly;
 mod current;
 mod custom;
 mod declaration;

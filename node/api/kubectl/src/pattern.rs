@@ -2,11 +2,18 @@
 
 use regex_lite::{Regex, RegexBuilder};
 
+const COMPILED_BYTES_MIN: usize = 4 << 10;
 const COMPILED_BYTES_MAX: usize = 1 << 20;
+/// A state takes about 40 bytes, and a limit is on average a few times the real size.
+const BYTES_PER_STATE: usize = 128;
 
 /// A compiled expression. A search takes time in proportion to the length of the text.
 #[derive(Debug)]
-pub(crate) struct Pattern(Regex);
+pub(crate) struct Pattern {
+    regex: Regex,
+    /// An estimate. With counts, as in `(a{99}){99}`, a short expression has many states.
+    states: usize,
+}
 
 impl Pattern {
     /// Compiles an expression.
@@ -14,8 +21,21 @@ impl Pattern {
     /// # Errors
     /// Why the expression is invalid or [unsupported](Self::is_unsupported).
     pub(crate) fn new(source: &str) -> Result<Self, String> {
-        let built = RegexBuilder::new(&escaped(source)).size_limit(COMPILED_BYTES_MAX).build();
-        built.map(Self).map_err(|it| it.to_string())
+        let (text, mut limit, mut states) = (escaped(source), COMPILED_BYTES_MIN, source.len());
+        // The library reveals the compiled size only through its limit.
+        loop {
+            match RegexBuilder::new(&text).size_limit(limit).build() {
+                Ok(regex) => return Ok(Self { regex, states }),
+                Err(error) if limit >= COMPILED_BYTES_MAX => return Err(error.to_string()),
+                Err(_) => limit *= 4,
+            }
+            states = states.max(limit / BYTES_PER_STATE);
+        }
+    }
+
+    /// The work for a search in `text`, which cannot be interrupted.
+    pub(crate) fn cost(&self, text: &str) -> usize {
+        text.len().saturating_mul(self.states)
     }
 
     /// Whether an expression has parts that only Go knows.
@@ -24,7 +44,7 @@ impl Pattern {
     }
 
     pub(crate) fn is_match(&self, text: &str) -> bool {
-        self.0.is_match(text)
+        self.regex.is_match(text)
     }
 }
 
@@ -91,6 +111,13 @@ fn atom(rest: &mut &str, out: &mut String, special: &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn counts_add_to_the_cost_of_a_search() {
+        let cost = |source| Pattern::new(source).unwrap().cost("a");
+        assert_eq!(cost("^[a-z]+$"), 8);
+        assert!(cost("(a{99}){99}b") > 2000);
+    }
 
     #[test]
     fn characters_are_literal_where_go_takes_them_literally() {

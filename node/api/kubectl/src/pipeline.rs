@@ -70,7 +70,7 @@ pub(crate) async fn admit(
     if !causes.is_empty() {
         return Err(invalid::error(target, causes));
     }
-    custom::validate(view, target, new, old, warnings).boxed().await?;
+    custom::validate(review.node, view, target, new, old, warnings).boxed().await?;
     namespace_limits::check(view, target, new, old)?;
     warnings.extend(crate::owners::check(
         &review,

@@ -77,8 +77,13 @@ async fn exchange(
     request: &mut Value,
 ) -> Result<Option<Value>, String> {
     let settings = &hook.settings;
-    if !meets_conditions(hook, request)? {
-        return Ok(None);
+    if !items(&settings["matchConditions"]).is_empty() {
+        let (conditions, request) = (settings["matchConditions"].clone(), request.clone());
+        let work = move || meets_conditions(&conditions, &request);
+        let is_met = crate::costly::run(review.node, &review.target.namespace, work).await;
+        if !is_met.map_err(|error| error.to_string())?? {
+            return Ok(None);
+        }
     }
     let mut random = [0; 16];
     SystemRandom::new().fill(&mut random).map_err(|error| error.to_string())?;
@@ -111,14 +116,14 @@ async fn exchange(
 }
 
 /// A condition that is false outweighs one that fails.
-fn meets_conditions(hook: &Hook, request: &Value) -> Result<bool, String> {
+fn meets_conditions(conditions: &Value, request: &Value) -> Result<bool, String> {
     let variables = [
         ("object", &request["object"]),
         ("oldObject", &request["oldObject"]),
         ("request", request),
     ];
     let mut result = Ok(true);
-    for condition in items(&hook.settings["matchConditions"]) {
+    for condition in items(conditions) {
         match crate::cel::holds(condition["expression"].as_str().unwrap_or_default(), &variables) {
             Ok(true) => {}
             Ok(false) => return Ok(false),

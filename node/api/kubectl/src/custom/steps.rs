@@ -4,20 +4,19 @@ use http::StatusCode;
 use serde_json::Value;
 use swarm_kube::schema;
 use swarm_model::view::View;
-use tokio::sync::Semaphore;
 
 use super::path::Path;
 use super::values::{STEPS_MAX, Validation};
 use super::{definitions, messages, pruning, rules, scale, status};
+use crate::costly;
 use crate::definition::{Definition, KIND, Version};
 use crate::invalid::{self, Cause};
+use crate::node::Node;
 use crate::reply::Error;
 use crate::resource::{Resource, Target};
 
 /// A validation that needs more steps moves to another thread.
 const INLINE_STEPS: usize = 20_000;
-/// The threads for costly validations.
-static THREADS: Semaphore = Semaphore::const_new(2);
 
 /// Removes the fields that the kind lacks, and returns a message for each.
 pub(crate) fn prune(resource: &Resource, object: &mut Value) -> Vec<String> {
@@ -44,6 +43,7 @@ pub(crate) fn default(resource: &Resource, object: &mut Value) {
 /// # Errors
 /// When the object is invalid, or would be created while its definition is being deleted.
 pub(crate) async fn validate(
+    node: &Node,
     view: &View,
     target: &Target,
     new: &mut Value,
@@ -70,7 +70,7 @@ pub(crate) async fn validate(
     }
     let causes = match quick {
         Some(causes) => causes,
-        None => check_in_thread(resource.clone(), new, old, warnings).await?,
+        None => check_in_thread(node, target, new, old, warnings).await?,
     };
     if causes.is_empty() { Ok(()) } else { Err(invalid::error(target, causes)) }
 }
@@ -91,15 +91,14 @@ fn check_object(
 }
 
 async fn check_in_thread(
-    resource: Resource,
+    node: &Node,
+    target: &Target,
     new: &mut Value,
     old: Option<&Value>,
     warnings: &mut Vec<String>,
 ) -> Result<Vec<Cause>, Error> {
-    let permit = THREADS.acquire().await.map_err(Error::internal)?;
-    let (object, old) = (new.take(), old.cloned());
+    let (resource, object, old) = (target.resource.clone(), new.take(), old.cloned());
     let work = move || {
-        let _permit = permit;
         let Some(version) = resource.custom() else {
             let found = definitions::check(&object, old.as_ref());
             return (object, Some(found.validation.causes), found.warnings);
@@ -108,7 +107,7 @@ async fn check_in_thread(
         (object, causes, Vec::new())
     };
     let (object, causes, more) =
-        tokio::task::spawn_blocking(work).await.map_err(Error::internal)?;
+        costly::run(node, &target.namespace, work).await.map_err(Error::internal)?;
     *new = object;
     warnings.extend(more);
     Ok(causes.unwrap_or_else(|| vec![Cause::invalid("", &"object".into(), rules::TOO_COSTLY)]))

@@ -160,8 +160,9 @@ impl Validation {
             ));
         } else if let Some(least) = schema.get("minLength").as_u64().filter(|it| length() < *it) {
             self.should(path, value, format_args!("be at least {least} chars long"));
-        } else if self.spend(text.len().saturating_mul(source.len()) / 16)
-            && schema.pattern().is_some_and(|it| !it.is_match(text))
+        } else if let Some(pattern) = schema.pattern()
+            && self.spend(pattern.cost(text) / 16)
+            && !pattern.is_match(text)
         {
             self.should(path, value, format_args!("match '{source}'"));
         }
