@@ -70,9 +70,8 @@ impl NodeImages {
             view.services.values().filter(|it| !it.removing && it.template.standalone().is_none())
         {
             let tenant = view.namespaces.tenant(&service.spec.namespace);
-            let before =
-                service.previous_spec.iter().flat_map(|it| it.task_template.runtime.images());
-            let now = service.template.runtime.images().map(|it| (it, true));
+            let before = service.previous_spec.iter().flat_map(|it| it.images());
+            let now = service.spec.images().map(|it| (it, true));
             for (text, is_current) in now.chain(before.map(|it| (it, false))) {
                 let Ok(name) = text.parse::<Reference>() else { continue };
                 let is_loaded = |digest: Digest| {

@@ -56,7 +56,7 @@ fn only_for_fleets(view: &View, releases: &[Entry]) -> BTreeSet<Digest> {
         view.services_with_any(images.map(|it| Feature::Image(base_name(it.repository()))))
     {
         if !homes.iter().any(|it| it.has(&service.spec.namespace, &service.spec.owner)) {
-            let names = service.template.runtime.images();
+            let names = service.spec.images();
             for digest in names.filter_map(|it| it.split_once('@')?.1.parse::<Digest>().ok()) {
                 all.remove(&digest);
             }
