@@ -36,6 +36,7 @@ export function problemLink({ Rule, Target, Namespace, Name }: Alert["Problem"])
     "site-cloned": link(["fleet"], { show: "cloned" }),
     "hub-restored": link(["fleet"]),
   };
+  if (Target !== "Cluster" && "Volume" in Target) return link(["volumes"]);
   return objectLink(targetId(Target)) ?? (isHub.value ? ofHub[Rule] : undefined);
 }
 

@@ -1,6 +1,6 @@
 // Would my data survive?
 import { HardDrive } from "lucide-preact";
-import { get } from "../api/client";
+import { type Api, get } from "../api/client";
 import type { Volume, VolumeSizes } from "../api/types";
 import { showDetails } from "../changes/dialog";
 import { swarmIn } from "../lib/command";
@@ -10,6 +10,7 @@ import { now } from "../state/browser";
 import { nodesById } from "../state/cluster";
 import { onTypes, useQuery } from "../state/query";
 import { namespace } from "../state/route";
+import { rights } from "../state/session";
 import { Facts, Header } from "../ui/layout";
 import { Empty } from "../ui/states";
 import { type State, Status } from "../ui/status";
@@ -28,8 +29,9 @@ function stateOf(volume: Volume): State {
     : { tone: "idle", word: "No data yet" };
 }
 
-function BackupAge({ volume }: { volume: Volume }) {
-  const backup = volume.Status?.Backup;
+type Backup = Api["BackupStatus"] | null;
+
+function BackupAge({ backup }: { backup?: Backup }) {
   if (!backup) return <Note wraps text="No backup" />;
   const isOverdue = Date.parse(backup.OverdueAt ?? "") <= now.value;
   return (
@@ -38,6 +40,17 @@ function BackupAge({ volume }: { volume: Volume }) {
       {backup.LastAt ? <Time at={backup.LastAt} /> : <Note text="None yet" />}
     </span>
   );
+}
+
+/** The restore of a site needs this backup besides those of the volumes. */
+function ClusterBackup() {
+  const { data } = useQuery(
+    !!rights.value?.Admin && "backup",
+    () => get<{ Status?: Backup }>("backup/policy"),
+    onTypes("cluster"),
+  );
+  if (!data?.Status) return null;
+  return <Facts facts={{ "Backup of the cluster": <BackupAge backup={data.Status} /> }} />;
 }
 
 function show(volume: Volume) {
@@ -55,7 +68,7 @@ function show(volume: Volume) {
             20,
           ),
           "Used by": some(volume.Status?.Services ?? [], 20),
-          Backup: <BackupAge volume={volume} />,
+          Backup: <BackupAge backup={volume.Status?.Backup} />,
           Created: <Time at={volume.Meta.CreatedAt} />,
           Labels: <Tags items={pairs(Labels)} />,
         }}
@@ -92,6 +105,7 @@ export function VolumesScreen() {
         title="Volumes"
         subtitle="Data stay on the node that wrote them. A lost node loses the writes since its last backup."
       />
+      <ClusterBackup />
       <Objects<Volume>
         kind="volume"
         show={show}
@@ -115,7 +129,12 @@ export function VolumesScreen() {
             ),
           },
           { title: "Size", width: 90, numeric: true, compact: "below", cell: size },
-          { title: "Backup", width: 200, compact: "below", cell: (it) => <BackupAge volume={it} /> },
+          {
+            title: "Backup",
+            width: 200,
+            compact: "below",
+            cell: (it) => <BackupAge backup={it.Status?.Backup} />,
+          },
         ]}
       />
     </>

@@ -3,7 +3,7 @@
 use std::fs;
 
 use anyhow::{Context as _, Result, ensure};
-use swarm_chaos::real::site::{Site, can_build};
+use swarm_chaos::real::site::{Site, can_build, ip};
 use swarm_chaos::real::{Cluster, Output, Swarm, busybox, wait_until};
 
 use crate::edge::seaweed::Seaweed;
@@ -227,9 +227,7 @@ async fn a_restored_copy_of_a_running_site_never_passes_for_the_site() -> Result
     site.ok("backup update --backup-password-file ~/password --backup-to ~/usb").await?;
     site.ok("backup now").await?;
     let restore = "backup restore --all-lost --passphrase-file ~/password ~/usb";
-    let mut ip = tokio::process::Command::new("ip");
-    ip.args(["-n", &site.site.network("0"), "route", "add", "blackhole", "10.66.0.2/31"]);
-    crate::on_machine::output(&mut ip).await?.ok()?;
+    ip(&format!("-n {} route add blackhole 10.66.0.2/31", site.site.network("0")))?;
 
     site.manager = 1;
     site.start("drill", &format!("{restore} --drill")).await?;
