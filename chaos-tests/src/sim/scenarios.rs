@@ -77,10 +77,11 @@ const COMPACTING_FIVE: Shape = shape(5, 0, 100);
 const CROWDED: Shape = Shape { max_learners: 2, ..shape(3, 5, 100) };
 
 /// All scenarios.
-pub const ALL: [Scenario; 75] = [
+pub const ALL: [Scenario; 76] = [
     Scenario { name: "witness", shape: shape(1, 0, 100), body: witness::manager_dies },
     Scenario { name: "witness-changes-seats", shape: ONE, body: witness::changes_seats },
     Scenario { name: "metered-link", shape: THREE, body: metered::there_and_back },
+    Scenario { name: "metered-hub-outage", shape: shape(1, 1, 10_000), body: metered::hub_outage },
     Scenario { name: "state-survives-cuts", shape: THREE, body: anchors::cut_in_turn },
     Scenario {
         name: "leader-killed-placing-200-tasks",

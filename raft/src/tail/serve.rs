@@ -30,6 +30,8 @@ use crate::wire::{Append, Ballot, LogAt, SnapshotHello, TailAsk, TailNews};
 
 /// Maximum number of replicas that tail this replica. Further replicas have to ask another source.
 const SEATS: usize = 64;
+/// The same for metered nodes. They cannot tail each other, so a few replicas have to serve all of them.
+const METERED_SEATS: usize = 1024;
 /// Maximum number of snapshots that are sent at the same time. Each snapshot is held in memory while it is sent.
 const SNAPSHOTS: usize = 2;
 /// If this replica lags by more than this many records, it reports the lag. The tailing replicas then switch to a
@@ -49,6 +51,7 @@ pub(crate) struct TailServer {
     archive: Archive,
     views: watch::Receiver<Arc<View>>,
     seats: Arc<Semaphore>,
+    metered_seats: Arc<Semaphore>,
     snapshots: Arc<Semaphore>,
 }
 
@@ -87,7 +90,8 @@ impl TailServer {
     ) -> Self {
         let (seats, snapshots) = (Semaphore::new(SEATS), Semaphore::new(SNAPSHOTS));
         let (seats, snapshots) = (Arc::new(seats), Arc::new(snapshots));
-        Self { raft, contact, gate, archive, views, seats, snapshots }
+        let metered_seats = Arc::new(Semaphore::new(METERED_SEATS));
+        Self { raft, contact, gate, archive, views, seats, metered_seats, snapshots }
     }
 
     /// Releases the log. The tailing replicas then find another source.
@@ -97,7 +101,9 @@ impl TailServer {
 
     /// Serves one stream to its end.
     pub(crate) async fn serve(self, from: Peer, hello: Bytes, mut stream: MessageStream) {
-        let told = match self.seats.try_acquire() {
+        let is_metered = self.views.borrow().nodes.is_metered(from.node_id);
+        let seats = if is_metered { &self.metered_seats } else { &self.seats };
+        let told = match seats.try_acquire() {
             Ok(_seat) => self.tell(from, &hello, &mut stream).await,
             Err(_full) => Err(Ended::Busy),
         };
@@ -168,6 +174,8 @@ impl TailServer {
         let agreed = metrics.cluster_committed.map_or(0, |last| last.index);
         let status = Status::read(&metrics);
         let silent = match status.is_leader() {
+            // A single voter needs no acknowledgement, and gets none if all other nodes are metered.
+            true if status.voters.len() == 1 => Duration::ZERO,
             true => status.quorum_acked?,
             false => self.contact.last().elapsed(),
         };

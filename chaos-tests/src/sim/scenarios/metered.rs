@@ -1,4 +1,4 @@
-//! A worker whose link becomes metered, fails, and becomes normal again.
+//! Workers with a metered link: switches of the link, and outages at either end.
 
 use std::time::Duration;
 
@@ -6,6 +6,7 @@ use anyhow::{Result, ensure};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use swarm_model::command::Op;
+use swarm_model::id::NodeId;
 use swarm_model::node::{NodeLink, NodeSpec, Reachability, Role};
 use swarm_node::backend::Backend as _;
 use tokio::time::sleep;
@@ -25,8 +26,7 @@ pub(super) fn there_and_back(run: &mut Run) -> BoxFuture<'_, Result<()>> {
         until_exact(run, 20).await?;
         let (tasks, id) = (running(run), run.cluster.id(WORKER)?);
         for link in [NodeLink::Metered, NodeLink::Normal, NodeLink::Metered] {
-            let spec = NodeSpec { link, ..run.cluster.node(1)?.view().nodes[&id].spec.clone() };
-            agree(run, Op::UpdateNode { id, version: None, spec, drain_deadline: None }).await?;
+            set_link(run, id, link).await?;
             stays(run, 7, true).await?;
             let is_fed = run.cluster.node(1)?.consensus().learners.contains(&id);
             ensure!(is_fed == link.is_normal(), "a {link} node is a learner: {is_fed}");
@@ -38,11 +38,7 @@ pub(super) fn there_and_back(run: &mut Run) -> BoxFuture<'_, Result<()>> {
         run.cluster.boot(dead).await?;
         until_settled(run, 40).await?;
         stays(run, 40, false).await?;
-        let silence = run.cluster.node(WORKER)?.consensus().leader_silent;
-        ensure!(
-            silence < Some(Duration::from_secs(2)),
-            "the worker misses its leader: {silence:?}"
-        );
+        has_leader(run, WORKER)?;
 
         // The last heartbeat is up to 25 s old.
         run.cluster.partition(&[WORKER], &[1, 2, 3])?;
@@ -57,6 +53,38 @@ pub(super) fn there_and_back(run: &mut Run) -> BoxFuture<'_, Result<()>> {
         run.settle().await
     }
     .boxed()
+}
+
+/// The only manager has only a metered worker, and so no follower. Its long outage moves no task.
+pub(super) fn hub_outage(run: &mut Run) -> BoxFuture<'_, Result<()>> {
+    async move {
+        create(run, "web", 2).await?;
+        until_exact(run, 20).await?;
+        let (tasks, id) = (running(run), run.cluster.id(2)?);
+        set_link(run, id, NodeLink::Metered).await?;
+        sleep(Duration::from_secs(60)).await;
+        has_leader(run, 2)?;
+        run.cluster.kill(1, Kill::Process).await?;
+        sleep(run.chance.millis(900_000, 1_100_000)).await;
+        run.cluster.boot(1).await?;
+        sleep(Duration::from_secs(150)).await;
+        has_leader(run, 2)?;
+        ensure!(running(run) == tasks, "the outage has moved a task");
+        run.settle().await
+    }
+    .boxed()
+}
+
+async fn set_link(run: &mut Run, id: NodeId, link: NodeLink) -> Result<()> {
+    let spec = NodeSpec { link, ..run.cluster.node(1)?.view().nodes[&id].spec.clone() };
+    agree(run, Op::UpdateNode { id, version: None, spec, drain_deadline: None }).await?;
+    Ok(())
+}
+
+fn has_leader(run: &Run, worker: u32) -> Result<()> {
+    let silence = run.cluster.node(worker)?.consensus().leader_silent;
+    ensure!(silence < Some(Duration::from_secs(2)), "the worker misses its leader: {silence:?}");
+    Ok(())
 }
 
 /// Requires that the worker stays ready, and optionally that all nodes keep hearing each other.
