@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use swarm_file::{DiskReserve, RESERVE_BYTES};
 use swarm_model::transfer::TransferPart;
+use swarm_repository::Error;
 
 use super::points::Access;
 use crate::core::Core;
@@ -48,5 +49,13 @@ pub(crate) async fn fill(core: &Arc<Core>, part: &TransferPart, into: &Path) -> 
         }
         Ok(())
     };
-    core.work.run(restore).await.map_err(|it| it.to_string())
+    let Err(error) = core.work.run(restore).await else { return Ok(()) };
+    let view = core.consensus.view();
+    let is_tenant = view.objects.get(&id).is_some_and(|it| view.is_tenant(it.spec.namespace()));
+    // This error names the target, which tenants must not learn.
+    if is_tenant && matches!(error.downcast_ref::<Error>(), Some(Error::Unavailable(_))) {
+        tracing::warn!(volume_id = %id, %error, "cannot read a backup");
+        return Err("the backup target cannot be used: the node's log has the reason".to_owned());
+    }
+    Err(error.to_string())
 }

@@ -256,7 +256,7 @@ fn renewed(
     let is_proven = old.is_some_and(|it| {
         it.policy.target == *to && it.reports.values().any(|it| it.good_at.is_some())
     });
-    if is_proven && new.password.as_ref().is_some_and(|it| *it != keys.password) {
+    if is_proven && new.password.as_ref().is_some_and(|it| !it.is_empty() && *it != keys.password) {
         return Err(
             "the backups at this target have another password: a new password needs a new target"
                 .to_owned(),
@@ -267,7 +267,7 @@ fn renewed(
     }
     keys.password = new.password.unwrap_or(keys.password);
     if keys.password.is_empty() {
-        return Err("backups need a password".to_owned());
+        return Err("the password of the backups must not be empty".to_owned());
     }
     if server(to).is_some() {
         keys.access_key = new.access_key.unwrap_or(keys.access_key);
