@@ -61,8 +61,10 @@ pub(crate) fn wait_reason(
     node: Option<NodeId>,
 ) -> Option<Rc<str>> {
     // A slot without data must not start empty while its data are being restored.
-    let holds =
-        |it: &Transfer| node.map_or(it.from.is_none() && it.occupies(it.to), |node| it.locks(node));
+    let is_awaited = |it: &Transfer| node.is_none() && it.from.is_none() && it.occupies(it.to);
+    // A task that may get any node could get a locked one, and would be stopped again and again.
+    let place = node.or(service.template.standalone().map(|it| it.node));
+    let holds = |it: &Transfer| is_awaited(it) || it.locks(place.unwrap_or(it.to));
     let mut transfers = view.transfers.values().filter(|it| holds(it));
     transfers.find_map(|it| Some(it.wait_reason(&it.mount(&service.template, slot)?.name).into()))
 }

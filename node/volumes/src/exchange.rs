@@ -2,7 +2,7 @@
 //!
 //! The source offers its sizes. The target says what it has from an earlier attempt, and then asks for passes.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{self, Read, Write};
 
 use bincode::config::standard;
@@ -11,7 +11,7 @@ use swarm_model::transfer::Transfer;
 
 use crate::error::Error;
 use crate::snapshot::{converge, create};
-use crate::store::Volumes;
+use crate::store::{NEW, Volumes};
 use crate::tree::{self, Edit, Hasher, PIECE_MAX, Pass, Piece, Reader, Sink, Writer};
 
 const MESSAGE_MAX: usize = 16 << 20;
@@ -148,6 +148,7 @@ impl Volumes {
                     }
                 }
                 Message::Ask { is_last: false } => {
+                    self.check_source_disk(transfer)?;
                     readers.iter_mut().try_for_each(|it| it.pass(Pass::Live, wire))?;
                 }
                 Message::Ask { is_last: true } => {
@@ -158,6 +159,18 @@ impl Volumes {
                 Message::Offer(..) | Message::Edit(_) | Message::Failed(_) => return Err(damaged()),
             }
         }
+    }
+
+    /// On a full disk, the users would stop, the seal would fail, and they could not start again. Only a write
+    /// shows whether the blocks that are reserved for root suffice.
+    fn check_source_disk(&self, transfer: &Transfer) -> Result<(), Error> {
+        let probe = self.nameless(NEW, transfer.id);
+        let written =
+            fs::create_dir(&probe).and_then(|()| fs::write(probe.join("probe"), vec![1; 1 << 20]));
+        swarm_runtime::remove_tree(&probe).ok();
+        written.map_err(|error| {
+            Error::Other(format!("a move needs 1 MiB of free disk space: {error}"))
+        })
     }
 
     /// The target's side of a move. With `is_stopped`, the users no longer run, and one pass is enough.

@@ -27,11 +27,21 @@ impl Transfer {
         self.stopped_nodes(view).all(|node| self.users(view, node).next().is_none())
     }
 
-    /// Why the switch would hide or mix data.
+    /// Why the switch would hide or mix data, or the stop would delete a container.
     pub fn obstacle(&self, view: &View) -> Option<String> {
         let Some(target) = view.nodes.get(&self.to) else {
             return Some("the target node was removed".to_owned());
         };
+        let fleeting =
+            self.stopped_nodes(view).flat_map(|node| self.users(view, node)).find(|task| {
+                task.is_active() && task.template.standalone().is_some_and(|it| it.auto_remove)
+            });
+        if let Some(container) = fleeting.and_then(|task| view.services.get(&task.service)) {
+            return Some(format!(
+                "container {} runs with --rm, so a stop would delete it: end it first",
+                container.spec.name
+            ));
+        }
         let rivals = view.transfers.values().filter(|it| it.id != self.id);
         let rivals: Vec<_> = rivals.filter(|it| self.nodes().any(|id| it.occupies(id))).collect();
         self.parts.iter().find_map(|part| {

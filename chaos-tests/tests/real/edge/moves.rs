@@ -146,6 +146,10 @@ async fn volumes_move_together_and_a_cancelled_drain_leaves_them_in_service() ->
     let site = Site::new(Cluster::start(1, 1).await?).await?;
     let old = site.verify().await?;
     fails(&site.run(&format!("volume move data --to {}", site.ids[old])).await?, 4, "already on")?;
+    let prefix = &site.data.trim_start_matches("volumes/")[..2];
+    for verb in ["move", "snapshot"] {
+        ensure!(site.run(&format!("volume {verb} {prefix}")).await?.code != 0);
+    }
     ensure!(site.ok("volume move data --dry-run").await?.contains("Would pause db.1"));
 
     site.hold(true)?;
@@ -249,6 +253,22 @@ async fn a_lost_or_full_target_and_a_lone_source_leave_one_writer() -> Result<()
     sleep(Duration::from_secs(5)).await;
     drop(cut);
     assert_eq!(site.verify().await?, if end == "complete" { to } else { from });
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_move_from_a_full_disk_fails_before_any_task_stops() -> Result<()> {
+    let Some(_tools) = super::tools() else { return Ok(()) };
+    let cluster = Cluster::start_on(1, 1, &[], |at| Disk::small(at, 400).map(Some)).await?;
+    let mut site = Site::new(cluster).await?;
+    if site.verify().await? == 0 {
+        site.ok("volume move data").await?;
+        site.verify().await?;
+    }
+    let tasks = site.ok("service ps -q db").await?;
+    let _filler = site.cluster.disk(1).context("a disk")?.fill()?;
+    fails(&site.run("volume move data").await?, 1, "needs 1 MiB")?;
+    assert_eq!(site.ok("service ps -q db").await?, tasks);
     Ok(())
 }
 

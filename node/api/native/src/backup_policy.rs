@@ -48,6 +48,7 @@ pub(super) async fn subject(
 /// A volume whose files are in a directory of the cluster.
 pub(super) fn volume(view: &View, reference: &str) -> Result<ObjectId, ApiError> {
     let volume = resolve::object(view, Kind::Volume, reference)?;
+    resolve::certain(Kind::Volume, reference, volume.spec.name().as_str())?;
     match VolumeSpec::of(&volume.spec).and_then(|it| it.file_system.as_ref()) {
         Some(other) => Err(ApiError::conflict(format!(
             "the files of volume {reference} are in {}, and not in a directory of the cluster: back them up there",

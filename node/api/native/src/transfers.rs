@@ -64,7 +64,9 @@ pub(super) async fn create(
     let planned = match (all.transfers.get(&id), &asked.volume, from) {
         (Some(known), ..) => Ok(Transfer::clone(known)),
         (None, Some(name), _) => {
-            let volume = resolve::object(&view, Kind::Volume, name)?.id;
+            let volume = resolve::object(&view, Kind::Volume, name)?;
+            resolve::certain(Kind::Volume, name, volume.spec.name().as_str())?;
+            let volume = volume.id;
             let planned = source(&all, volume, from, asked.slot)
                 .and_then(|from| plan_move(&all, id, (volume, asked.slot), (from, to), now));
             Ok(planned

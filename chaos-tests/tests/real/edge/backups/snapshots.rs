@@ -1,10 +1,11 @@
-//! Snapshots and the switch of a restore: power cuts, and the storage quota.
+//! Snapshots and the switch of a restore: power cuts, standalone containers, and the storage quota.
 
 use std::fs;
 use std::path::Path;
 
 use anyhow::{Result, ensure};
 use swarm_chaos::real::{Cluster, Disk, wait_until};
+use tokio::process::Command;
 
 use super::rig::{Rig, noise, walk};
 use crate::support::LONG;
@@ -74,26 +75,53 @@ async fn tenant_hides_no_data_from_its_quota_in_snapshots() -> Result<()> {
     let shop = async |line: &str| rig.ok(&format!("-n shop {line}")).await;
     let is_full = async || {
         wait_until("the quota is used up", LONG, async || {
-            shop("volume snapshot c --rm probe").await.ok();
-            let error = shop("volume snapshot c --name probe").await.err()?;
+            shop("volume snapshot third --rm probe").await.ok();
+            let error = shop("volume snapshot third --name probe").await.err()?;
             format!("{error:#}").contains("quota").then_some(())
         })
         .await
     };
     rig.ok("namespace create shop").await?;
-    for volume in ["a", "b", "c"] {
+    for volume in ["first", "second", "third"] {
         shop(&format!("volume import --node $0 {volume} $S/app.tar")).await?;
     }
-    let ids = shop("volume inspect a b --format {{.ID}}").await?;
-    for (volume, id) in ["a", "b"].into_iter().zip(ids.lines()) {
+    let ids = shop("volume inspect first second --format {{.ID}}").await?;
+    for (volume, id) in ["first", "second"].into_iter().zip(ids.lines()) {
         shop(&format!("volume snapshot {volume} --name small")).await?;
         fs::write(rig.dir.join(format!("volumes/{id}/data/large")), vec![1; 40 << 20])?;
         shop(&format!("volume restore {volume} --from small")).await?;
     }
     // The old data of the first restore count, even though their volume has left the node.
-    shop("volume move a").await?;
+    shop("volume move first").await?;
     rig.ok("namespace update shop --quota storage=32m").await?;
     is_full().await?;
-    shop("volume rm a").await?;
-    rig.says("-n shop volume snapshot c", "").await
+    shop("volume rm first").await?;
+    rig.says("-n shop volume snapshot third", "").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restore_restarts_a_container_once_and_deletes_none() -> Result<()> {
+    let Some(rig) = Rig::long(0).await? else { return Ok(()) };
+    let docker = async |line: &str| {
+        let mut command = Command::new("docker");
+        command.arg(format!("--host=unix://{}/docker.sock", rig.dir.display()));
+        crate::on_machine::output(command.args(line.split(' '))).await?.ok()
+    };
+    rig.serve("").await?;
+    docker("run -d --name quick -v data:/data app:1 /bin/app").await?;
+    docker("run -d --name slow --stop-signal CONT --stop-timeout 3 -v data:/data app:1 /bin/app")
+        .await?;
+    docker("run -d --name once --rm -v data:/data app:1 /bin/app").await?;
+    rig.ok("volume snapshot data").await?;
+    rig.write("db", "second").await?;
+    rig.fails("volume restore data", "once runs with --rm").await?;
+    docker("rm -f once").await?;
+    rig.ok("volume restore data").await?;
+    wait_until("the container runs", LONG, async || {
+        docker("exec quick cat /data/value").await.ok().filter(|it| it.trim() == "first")
+    })
+    .await?;
+    let tasks = rig.ok("service ps -q quick").await?;
+    ensure!(tasks.lines().count() <= 2, "{tasks}");
+    Ok(())
 }
