@@ -12,7 +12,7 @@ import { Table } from "../../ui/table";
 import { Message, None, Note } from "../../ui/text";
 
 const VERDICTS = { Bad: "bad", Warn: "warning", Ok: "good" } as const;
-const PATHS = { up: "good", silent: "warning", connecting: "idle" } as const;
+const PATHS = { up: "good", silent: "warning", connecting: "idle", idle: "idle" } as const;
 
 export function Doctor({ node }: { node: Node }) {
   const query = useQuery(node.ID, () => get<Finding[]>("doctor", { query: { node: node.ID } }), {
