@@ -48,9 +48,7 @@ pub(crate) async fn run(core: Arc<Core>) {
                 biased;
                 Some(id) = running.next() => {
                     driven.remove(&id);
-                    expiring = expiry::run(&core).boxed();
                 }
-                () = core.volumes.deletion() => expiring = expiry::run(&core).boxed(),
                 Ok(()) = views.changed() => {}
                 () = &mut expiring => {}
             }

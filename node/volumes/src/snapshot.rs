@@ -175,7 +175,7 @@ impl Volumes {
         ids_in(&self.snapshots_dir())
     }
 
-    /// Waits until [`Volumes::delete`] may have left snapshots behind. Only one caller may wait at a time.
+    /// Waits until a deletion or a transfer may have left snapshots behind. Only one caller may wait at a time.
     ///
     /// # Cancel safety
     /// The next call sees a deletion that a dropped call has missed.

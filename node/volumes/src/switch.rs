@@ -187,6 +187,7 @@ impl Volumes {
     /// # Errors
     /// When the disk fails.
     pub fn forget_transfer(&self, id: ObjectId) -> Result<(), Error> {
+        self.deletions.notify_one();
         self.remove_whole(&self.transfer_dir(id), id)
     }
 }

@@ -96,6 +96,11 @@ async fn tenant_hides_no_data_from_its_quota_in_snapshots() -> Result<()> {
     rig.ok("namespace update shop --quota storage=32m").await?;
     is_full().await?;
     shop("volume rm first").await?;
+    wait_until("the snapshots of the removed volume are gone", LONG, async || {
+        let left = walk(&rig.dir.join("volumes/snapshots").join(ids.lines().next()?));
+        left.is_empty().then_some(())
+    })
+    .await?;
     rig.says("-n shop volume snapshot third", "").await
 }
 
