@@ -192,6 +192,7 @@ pub struct BackupPlan {
 
 /// A change of a plan.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(clippy::large_enum_variant, reason = "the command has the edit in a box")]
 pub enum BackupEdit {
     /// Creates, changes or removes the plan.
     Set {

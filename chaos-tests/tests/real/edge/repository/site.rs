@@ -9,7 +9,7 @@ use swarm_chaos::real::{Cluster, Output, Swarm, busybox, wait_until};
 use crate::edge::seaweed::Seaweed;
 use crate::edge::tools;
 use crate::images::can_run;
-use crate::pages::page;
+use crate::pages::{commands, page};
 use crate::support::{LONG, fails, skip};
 use crate::volumes::says;
 
@@ -127,8 +127,8 @@ async fn one_command_brings_a_site_back_from_a_bucket() -> Result<()> {
     site.service("unsaved", "--mode global").await?;
     let (endpoint, key) = (&weed.endpoint, weed.credentials.display());
     let page = page("docs/site-recovery.md")?.replace("./password", "~/password");
-    let block = page.split_once("Bringing a site back").context("the heading")?.1;
-    let lines = block.lines().filter_map(|it| it.strip_prefix("swarm ")?.split("  ").next());
+    let block = commands(&page, "First steps")?;
+    let lines = block.iter().filter_map(|it| it.strip_prefix("swarm "));
     let manual = Vec::from_iter(
         lines.map(|it| format!("{it} --s3-endpoint {endpoint} --s3-credentials-file {key}")),
     );
