@@ -92,6 +92,14 @@ async fn an_address_leaves_a_failed_node_and_does_not_return() -> Result<()> {
         shop.on(moved, "ip route get 10.66.0.51")? + &shop.on(ipv6, "ip route get fd66::51")?;
     ensure!(!sources.contains(ADDRESS) && !sources.contains("fd66::50"), "{sources}");
 
+    // As at a shutdown of the machine.
+    shop.cluster.settled().await?;
+    shop.cluster.node(moved).stop().await?;
+    shop.run(moved, "daemon --stop-tasks").await?;
+    ensure!(!shop.on(moved, "ip address show dev lan")?.contains(ADDRESS), "no handover");
+    holder(&shop, Some(moved)).await?;
+    shop.boot(moved).await?;
+
     shop.cluster.settled().await?;
     shop.run(0, "address rm 10.66.0.50 fd66::50").await?;
     for address in [ADDRESS, "fd66::50"] {

@@ -256,6 +256,15 @@ impl Path {
         self.round_trip = Some(self.round_trip.map_or(took, |before| (before * 7 + took) / 8));
         self.answered_at = Some(now);
         self.sizes.answered(probe.size, now);
+        // Relays and tunnels drop all large MTU probes, so the frames around one tell nothing about the loss.
+        let is_in_search = self.awaited.iter().any(|it| {
+            it.probe.way == Way::Mesh
+                && it.probe.size > self.sizes.limit()
+                && (self.counted.sent..frames).contains(&it.frames)
+        });
+        if is_in_search {
+            self.counted = Counted { sent: frames, received };
+        }
         self.count(Counted { sent: frames, received });
     }
 
