@@ -11,9 +11,9 @@ use crate::real::site::Site;
 use crate::real::{Cluster, Swarm, busybox};
 
 /// Time for the connections of the setup to end.
-const SETTLE: Duration = Duration::from_secs(45);
-/// Four heartbeats.
-const WINDOW: Duration = Duration::from_secs(100);
+const SETTLE: Duration = Duration::from_secs(20);
+/// Two heartbeats.
+const WINDOW: Duration = Duration::from_secs(50);
 const ETHERNET_HEADER: u64 = 14;
 
 pub(super) async fn run(report: &mut Report) -> Result<()> {
@@ -42,7 +42,7 @@ pub(super) async fn run(report: &mut Report) -> Result<()> {
     let own = *numbers(&status, "RssAnon:").first().context("no RssAnon")?;
     for (what, hundredths, unit, most) in [
         ("idle metered node with a task in a network: traffic", per_day / 10_000, "MB a day", 3),
-        ("witness: own memory", own * 100 / 1024, "MiB", 6),
+        ("witness of a new site: own memory", own * 100 / 1024, "MiB", 6),
     ] {
         report.add(Row {
             what: what.to_owned(),

@@ -53,10 +53,22 @@ async fn two_managers_and_a_witness_survive_their_leader() -> Result<()> {
         cluster.leader().await.ok().filter(|it| *it < 2)
     })
     .await?;
+    let lost = cluster.nodes()[dead].info().await?.node_id;
     cluster.node(dead).kill()?;
     shows(&dirs[1 - dead], "node ls", "Down").await?;
     secret(1 - dead, "after").await?;
-    shows(&dirs[1 - dead], "secret ls", "before").await
+    shows(&dirs[1 - dead], "secret ls", "before").await?;
+    if super::tools().is_none() {
+        return Ok(());
+    }
+    let dir = &dirs[1 - dead];
+    let token = run(dir, "join-token -q witness").await?;
+    refuses(dir, "ca --rotate", "1 of 2 voting managers").await?;
+    shows(dir, &format!("node rm --force {lost}"), "").await?;
+    shows(dir, "node ls", "Standby").await?;
+    run(dir, "ca --rotate").await?;
+    ensure!(run(dir, "join-token -q witness").await? != token, "the token has outlived its CA");
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
