@@ -44,18 +44,7 @@ fn askers(op: &Op) -> Askers {
         {
             Askers::Members
         }
-        Op::EditAll { edits }
-            if edits.iter().any(|it| matches!(it, Edit::Access(_) | Edit::Namespace(_))) =>
-        {
-            Askers::Managers
-        }
-        Op::EditAll { edits }
-            if edits
-                .iter()
-                .any(|it| matches!(it, Edit::Amend(it) if matches!(**it, Amend::Node { .. }))) =>
-        {
-            Askers::Managers
-        }
+        Op::EditAll { edits } if edits.iter().any(needs_manager) => Askers::Managers,
         Op::Transfer(edit) if matches!(**edit, TransferEdit::Report(..)) => Askers::Nobody,
         Op::Alerts(edit) => askers_of_alerts(edit),
         Op::CreateService { .. }
@@ -106,6 +95,11 @@ fn askers(op: &Op) -> Askers {
         | Op::SetPortAuthority(_)
         | Op::MarkLineage { .. } => Askers::Nobody,
     }
+}
+
+fn needs_manager(edit: &Edit) -> bool {
+    matches!(edit, Edit::Access(_) | Edit::Namespace(_))
+        || matches!(edit, Edit::Amend(it) if matches!(**it, Amend::Node { .. }))
 }
 
 fn askers_of_alerts(edit: &AlertEdit) -> Askers {
