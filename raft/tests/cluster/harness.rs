@@ -227,6 +227,7 @@ impl Cluster {
         let store = store.expect("a sound disk");
         let tasks = TaskGroup::new();
         let options = Options {
+            is_witness: false,
             node_id,
             snapshot_interval: self.snapshot_interval,
             tables: tables(store),
