@@ -315,7 +315,7 @@ fn rules_pace_the_steps_in_both_directions() {
             if let Some(step) = world.decide(&world.shared(load)) {
                 world.carry_out(step);
             }
-            world.cluster.now = world.cluster.now.after(std::time::Duration::from_secs(30));
+            world.cluster.now = world.cluster.now.after(Duration::from_secs(30));
             world.replicas()
         });
         assert_eq!(seen, expect, "{rules:?}");
