@@ -80,7 +80,7 @@ impl Internet {
         } else {
             // Between pipes, wirefilter loses the borders of packets. The programs end with their input.
             let script = format!(
-                "for end in inner cable; do sleep 3600 | vde_switch --hub -s $PWD/$end{number} -t $end & done
+                "for end in inner cable; do sleep 3600 | vde_switch --hub -s $PWD/${{end}}{number} -t $end & done
                  until [ -S inner{number}/ctl -a -S cable{number}/ctl ]; do sleep 0.1; done
                  sleep 3600 | wirefilter -d {delay_ms} -v $PWD/inner{number}:$PWD/cable{number}"
             );
