@@ -89,9 +89,11 @@ impl Disk {
     /// When the file system cannot be mounted.
     pub fn mount(&mut self) -> Result<()> {
         let image = self.image.as_ref().context("this disk is in memory and has no image")?;
-        // Set up a new loop device, because `mount -o loop` would reuse the previous device. The previous device
-        // may still hold the stopped file system: a mount namespace that was created in the meantime can keep that
-        // file system mounted.
+        // A mount namespace of another test can keep the stopped file system mounted, and its loop device then
+        // writes old blocks at any later time. So each mount gets a new copy of the image, and a new device.
+        let copy = image.with_extension("new");
+        run(Command::new("cp").arg("--sparse=always").args([image, &copy]))?;
+        fs::rename(&copy, image)?;
         let device = output(Command::new("losetup").args(["--find", "--show"]).arg(image))?;
         let mounted = run(Command::new("mount").arg(device.trim_end()).arg(&self.at));
         self.mounted = mounted.is_ok();
