@@ -96,7 +96,10 @@ fn each_pod_of_a_stateful_set_runs_at_its_persistent_volume() -> Result<()> {
     let share = "spec: {accessModes: [ReadWriteOnce], capacity: {storage: 2Gi}, storageClassName: manual, \
         nfs: {server: 10.66.0.4, path: /fifth}}";
     node.apply(&object("PersistentVolume", "e", share), "created")?;
+    node.run("kubectl create quota four --hard count/persistentvolumeclaims=4")?;
     node.run("kubectl scale sts db --replicas 5")?;
+    node.soon_says("kubectl describe sts db", "FailedCreate.*data-db-4.*quota")?;
+    node.delete("quota four")?;
     node.soon_says("swarm service ps db --format json", "cannot mount .*/fifth")?;
     node.run("kubectl scale sts db --replicas 1")?;
     node.has(CLAIMS, NAMES, "data-db-0")?;

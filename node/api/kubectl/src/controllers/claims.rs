@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::FutureExt as _;
+use http::StatusCode;
 use serde_json::{Value, json};
 use swarm_kube::dormant::{self, WHEN_DELETED, WHEN_SCALED};
 use swarm_kube::{claim_template, template_volume};
@@ -18,7 +19,7 @@ use crate::claims::CLAIM;
 use crate::node::Node;
 use crate::reply::Error;
 use crate::stored::{self, entries, is_terminating, items, set, set_meta, text};
-use crate::{deletion, store, write};
+use crate::{deletion, protobuf, store, write};
 
 const SET: &str = "StatefulSet";
 
@@ -108,7 +109,29 @@ impl Set<'_> {
         for (label, value) in entries(&self.body["spec"]["selector"]["matchLabels"]) {
             set(&mut claim, &["metadata", "labels", label], value.clone());
         }
-        write::put(self.node, &target, claim).await.map(|()| true)
+        let Err(error) = write::put(self.node, &target, claim).await else { return Ok(true) };
+        if error.code != StatusCode::CONFLICT {
+            self.report(&key.name, &error.message).boxed().await?;
+        }
+        Err(error)
+    }
+
+    /// Stores an Event with the reason why a claim was refused, as by a quota. Retries add none.
+    async fn report(&self, claim: &str, why: &str) -> Result<(), Error> {
+        let (set, uid) = (&self.record.spec.key, self.record.id.to_string());
+        let key = ResourceKey::new("Event", &set.namespace, &format!("{claim}.{uid}"));
+        let target = deletion::target_of(self.view, &key)
+            .filter(|_| self.view.resources.get(&key).is_none());
+        let Some(target) = target else { return Ok(()) };
+        let (now, message) =
+            (protobuf::time(self.node.0.now()), format!("cannot create the claim {claim}: {why}"));
+        let event = json!({
+            "apiVersion": "v1", "kind": "Event", "metadata": {"name": key.name, "namespace": key.namespace},
+            "involvedObject": {"kind": SET, "name": set.name, "namespace": set.namespace, "uid": uid},
+            "type": "Warning", "reason": "FailedCreate", "message": message, "source": {"component": "swarm"},
+            "firstTimestamp": now, "lastTimestamp": now, "count": 1,
+        });
+        write::put(self.node, &target, event).await
     }
 
     /// Deletes the claims of a pod that was scaled away. As in Kubernetes, the policy spares the claims of pods
