@@ -8,7 +8,14 @@ use swarm_chaos::real::{Cluster, Swarm, busybox, wait_until};
 use swarm_model::node::Role;
 
 use crate::networks::run;
+use crate::pages::{commands, page};
 use crate::support::SOON;
+
+/// The arguments of a command in the manual, with real values in place of the examples.
+fn arguments(line: &str, values: &[(&str, &str)]) -> String {
+    let line = line.trim_start_matches("swarm ").to_owned();
+    values.iter().fold(line, |line, (example, value)| line.replace(example, value))
+}
 
 async fn shows(dir: &Path, words: &str, text: &str) -> Result<()> {
     let mut last = String::new();
@@ -30,7 +37,14 @@ async fn refuses(dir: &Path, words: &str, text: &str) -> Result<()> {
 async fn two_managers_and_a_witness_survive_their_leader() -> Result<()> {
     let mut cluster = Cluster::start(2, 0).await?;
     shows(&cluster.nodes()[0].dir, "status", "swarm join-token witness").await?;
-    cluster.join(Role::Witness).await?;
+    let manual = commands(&page("docs/witness.md")?, "Add a witness")?;
+    shows(&cluster.nodes()[0].dir, &arguments(&manual[0], &[]), "To add a witness").await?;
+    let (token, first) = (cluster.token(Role::Witness).await?, cluster.nodes()[0].addr.to_string());
+    let witness = cluster.add_place()?;
+    let join = arguments(&manual[1], &[("TOKEN", token.as_str()), ("10.0.0.1", first.as_str())]);
+    let join = format!("{join} --foreground --listen-addr {}", witness.addr);
+    witness.spawn(&Vec::from_iter(join.split(' ')))?;
+    witness.serving().await?;
     cluster.settled().await?;
     let dirs: Vec<_> = cluster.nodes().iter().map(|it| it.dir.clone()).collect();
     let id = cluster.nodes()[2].info().await?.node_id;
@@ -81,7 +95,9 @@ async fn a_metered_worker_keeps_its_task_with_exec_logs_and_networks() -> Result
     let (token, dir) = (cluster.token(Role::Worker).await?, cluster.nodes()[0].dir.clone());
     let worker = cluster.add_place()?;
     worker.wrap(vec!["nsenter".to_owned(), format!("--net=/run/netns/{}", site.network("1"))]);
-    worker.spawn(&["join", "--foreground", "--link", "metered", "--token", &token, "10.66.0.1"])?;
+    let manual = commands(&page("docs/metered-links.md")?, "Set the link")?;
+    let join = arguments(&manual[1], &[("TOKEN", token.as_str()), ("10.0.0.1", "10.66.0.1")]);
+    worker.spawn(&Vec::from_iter(join.split(' ').chain(["--foreground"])))?;
     worker.serving().await?;
     let id = worker.info().await?.node_id;
     let script = "echo started; echo welcome >/index.html; exec busybox httpd -f -p 80 -h /";
@@ -95,8 +111,8 @@ async fn a_metered_worker_keeps_its_task_with_exec_logs_and_networks() -> Result
     let task = run(&dir, "service ps -q worker").await?;
     shows(&dir, "node ls", "MB in 24 h").await?;
     refuses(&dir, &format!("node promote {id}"), "only a worker").await?;
-    for link in ["metered", "normal", "metered"] {
-        run(&dir, &format!("node update --link {link} {id}")).await?;
+    for line in [0, 2, 0] {
+        run(&dir, &arguments(&manual[line], &[("truck-4", id.to_string().as_str())])).await?;
         shows(&dir, "service logs worker", "started").await?;
         shows(&dir, "exec worker -- busybox timeout 3 busybox wget -qO- manager", "welcome")
             .await?;
