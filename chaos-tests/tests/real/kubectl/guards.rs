@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use serde_json::json;
+use swarm_model::service::ServiceSpec;
 
 use super::manifests::{IDLE, object, pod, workload};
 use super::node::{Node, with_node};
@@ -50,6 +51,8 @@ fn a_borrowed_mount_cannot_hide_behind_another_one() -> Result<()> {
         spec["Name"] = "b".into();
         spec["TaskTemplate"]["Runtime"]["Container"]["Pod"] =
             json!({"Lifecycle": {"Borrowed": {"/a": "/b"}}});
+        let on_replicas = serde_json::from_value::<ServiceSpec>(spec.clone())?.validate();
+        anyhow::ensure!(on_replicas.is_ok(), "a log of 0.10.0 may have this spec: {on_replicas:?}");
         node.write("b.json", json!({"Services": [spec]}).to_string())?;
         node.refuses("swarm apply -f b.json", "two mounts of container main have the target /a")
     })
