@@ -249,7 +249,9 @@ impl Path {
             // another probe measures the round trip.
             self.search_sizes(now);
             (self.round_trip, self.is_probe_requested) = (None, true);
-            (self.counted, self.recent) = (Counted { sent: frames, received }, Counted::default());
+            // Frames after this probe have still taken the old way, so counting begins with the next answer.
+            self.counted = Counted { sent: frames, received: u64::MAX };
+            self.recent = Counted::default();
             return;
         }
         let took = now.saturating_duration_since(at);
@@ -258,8 +260,8 @@ impl Path {
         self.sizes.answered(probe.size, now);
         // Relays and tunnels drop all large MTU probes, so the frames around one tell nothing about the loss.
         let is_in_search = self.awaited.iter().any(|it| {
-            it.probe.way == Way::Mesh
-                && it.probe.size > self.sizes.limit()
+            probe.way == Way::Mesh
+                && it.probe.size > 0
                 && (self.counted.sent..frames).contains(&it.frames)
         });
         if is_in_search {
@@ -329,6 +331,28 @@ mod tests {
         assert!((1000..2000).contains(&time), "{time}");
         path.check(at(time), Traffic { received: 1, ..Traffic::default() }, 102);
         assert!(!path.is_silent());
+    }
+
+    #[test]
+    fn the_search_for_the_mtu_of_a_relay_is_no_loss() {
+        let (mut time, mut frames, mut received) = (now(), 0, 0);
+        let (mut path, mut traffic) = (Path::new(true, time), Traffic::default());
+        for _ in 0..200 {
+            traffic.sent += 100;
+            path.request_probe();
+            for probe in path.check(time, traffic, frames).0 {
+                frames += 1;
+                if probe.way == Way::Mesh && probe.size <= 1162 {
+                    received += 1;
+                    (traffic.received, traffic.relayed) = (received, received);
+                    traffic.answered = traffic.sent;
+                    path.answered(probe.id, received, time);
+                }
+            }
+            time += CHECK_INTERVAL;
+        }
+        assert_eq!(path.way(), Way::Mesh);
+        assert!(path.loss().is_some_and(|loss| loss < 50), "{:?}", path.loss());
     }
 
     #[test]
