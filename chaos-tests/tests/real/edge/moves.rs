@@ -150,6 +150,7 @@ async fn volumes_move_together_and_a_cancelled_drain_leaves_them_in_service() ->
     for verb in ["move", "snapshot"] {
         ensure!(site.run(&format!("volume {verb} {prefix}")).await?.code != 0);
     }
+    fails(&site.run("volume move -n other data --dry-run").await?, 3, "not found")?;
     ensure!(site.ok("volume move data --dry-run").await?.contains("Would pause db.1"));
 
     site.hold(true)?;

@@ -4,6 +4,7 @@ use axum::extract::{Path, State};
 use axum::response::Response;
 use http::StatusCode;
 
+use swarm_access::Need;
 use swarm_control::node_names::NodeNames;
 use swarm_control::task_name;
 use swarm_model::command::Op;
@@ -64,7 +65,9 @@ pub(super) async fn create(
     let planned = match (all.transfers.get(&id), &asked.volume, from) {
         (Some(known), ..) => Ok(Transfer::clone(known)),
         (None, Some(name), _) => {
-            let volume = resolve::object(&view, Kind::Volume, name)?;
+            // The view of this route has all namespaces, but the name belongs to the selected one.
+            let selected = api.backend.admit(Need::Login)?.view();
+            let volume = resolve::object(&selected, Kind::Volume, name)?;
             resolve::certain(Kind::Volume, name, volume.spec.name().as_str())?;
             let volume = volume.id;
             let planned = source(&all, volume, from, asked.slot)
