@@ -103,3 +103,22 @@ fn an_autoscaler_follows_memory_at_the_pace_of_its_policies() -> Result<()> {
         node.has("deployments/web", "/spec/replicas", "1")
     })
 }
+
+#[test]
+fn a_new_ingress_gets_the_default_class() -> Result<()> {
+    with_tools(|node| {
+        node.run("kubectl create ingress early --rule a/=web:80")?;
+        let name = "edge, annotations: {ingressclass.kubernetes.io/is-default-class: 'true'}";
+        node.apply(
+            &object(
+                "networking.k8s.io/v1",
+                "IngressClass",
+                name,
+                "spec: {controller: a.example/b}",
+            ),
+            "created",
+        )?;
+        node.run("kubectl create ingress late --rule b/=web:80; kubectl label ingress early a=b")?;
+        node.says("kubectl get ingress -o 'jsonpath={.items[*].spec.ingressClassName}'", "^edge$")
+    })
+}

@@ -82,6 +82,22 @@ fn claims_bind_volumes_and_keep_their_data() -> Result<()> {
         node.soon_says("kubectl get pv | grep -c Released", "^2$")?;
         node.says_all("swarm volume ls; ls medium", &["shared", "^files-"])?;
         node.deploy(&(fixed("another") + &fixed("files")))?;
-        node.says_all("kubectl get pvc", &["^another +Bound +large +9Gi", "^files +Bound +medium "])
+        node.says_all(
+            "kubectl get pvc",
+            &["^another +Bound +large +9Gi", "^files +Bound +medium "],
+        )?;
+        retained_volumes_follow_their_claims(node)
     })
+}
+
+fn retained_volumes_follow_their_claims(node: &Node) -> Result<()> {
+    let renamed = format!("spec: {{{SIZE}, volumeName: pvc-shared.default}}");
+    node.apply(&object("PersistentVolumeClaim", "renamed", &renamed), "only a claim named shared")?;
+    let patch = "kubectl patch pv pvc-data-own-0.default -p 'spec: {persistentVolumeReclaimPolicy: Retain}'";
+    node.says(patch, "also keeps the files of the other pods")?;
+    let volume = "/api/v1/persistentvolumes/pvc-data-own-0.default";
+    node.delete("sts own")?;
+    node.keeps(volume, "/status/phase", "Bound")?;
+    node.delete("pvc data-own-0")?;
+    node.has(volume, "/status/phase", "Released")
 }

@@ -20,6 +20,15 @@ pub(crate) fn volume(world: &ObjectIndex<'_>, root: &Cursor<'_>) -> Vec<Native> 
         root.get("spec.volumeName")
             .refuse("a tenant binds no PersistentVolume: leave it out to get a new volume");
     }
+    if let Some(first) = binding::asked(root).and_then(binding::provisioned_for)
+        && binding::name(world, root.key()).is_none()
+    {
+        root.get("spec.volumeName").warn(format!(
+            "only a claim named {} in {} binds this volume: use that name, or copy the files with \
+             `swarm volume export` and `import`",
+            first.name, first.namespace
+        ));
+    }
     if !is_provisioned(world, root) {
         return Vec::new();
     }
@@ -97,6 +106,18 @@ pub(crate) fn has_lost_volume(world: &ObjectIndex<'_>, natives: &[Native]) -> bo
 
 /// Refuses a PersistentVolume that no pod could mount.
 pub(crate) fn check_volume(world: &ObjectIndex<'_>, root: &Cursor<'_>) {
+    let policy = root.get("spec.persistentVolumeReclaimPolicy");
+    if let Some(claim) = binding::provisioned_for(&root.key().name)
+        && policy.str() == "Retain"
+        && !root.is_recorded()
+        && world.resources.get(&claim).is_none()
+        && let Some(set) = claim_template::sets_of(world.view, &claim).first()
+    {
+        policy.warn(format!(
+            "also keeps the files of the other pods of {}, which share one volume",
+            set.title()
+        ));
+    }
     let is_anywhere = ["spec.nfs", "spec.nodeAffinity"].iter().all(|it| root.get(it).is_empty());
     if is_anywhere && world.view.nodes.len() > 1 && !binding::is_provisioned(root) {
         root.get("spec")

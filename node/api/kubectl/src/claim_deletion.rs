@@ -31,7 +31,8 @@ use crate::snapshot::{Record, Snapshot};
 const STOP_PATIENCE: Duration = Duration::from_secs(60);
 
 /// Why the files of a deleted claim stay.
-const RETAINED: &str = "its class has the policy Retain, or its claim had a finalizer";
+const RETAINED: &str =
+    "its class or a PersistentVolume has the policy Retain, or its claim had a finalizer";
 
 /// The effect of a deletion on volumes.
 #[derive(Debug, Default)]
@@ -119,9 +120,10 @@ pub(crate) async fn release(
             let own = claims::volumes(snapshot)
                 .map(|it| it.0)
                 .filter(|it| it.spec.owner().is(&set.key()));
-            let volumes =
-                own.filter(|it| !is_retained(snapshot, it)).map(|it| released(it, &now)).collect();
-            Ok(Release { volumes, ..Release::default() })
+            let (kept, freed): (Vec<_>, Vec<_>) = own.partition(|it| is_retained(snapshot, it));
+            let volumes = freed.into_iter().map(|it| released(it, &now)).collect();
+            let warnings = kept.into_iter().map(|it| stay(it, RETAINED)).collect();
+            Ok(Release { volumes, warnings, ..Release::default() })
         }
         (CLAIM, Some(record), _) => of_claim(node, target, snapshot, record, &now).await,
         (CLAIM, None, Some(member)) => {
@@ -156,6 +158,11 @@ fn of_namespace(snapshot: &Snapshot, namespace: &str, now: &str) -> Release {
     }
     let records = snapshot.of_kind(CLAIM).filter(|it| it.namespace() == namespace);
     release.warnings.extend(records.filter_map(|it| of_persistent_volume(snapshot, it)));
+    if stays {
+        release.warnings.push(format!(
+            "the namespace {namespace} is listed until the claims in these volumes are deleted"
+        ));
+    }
     release.is_terminating = !release.volumes.is_empty() && !stays;
     release
 }

@@ -31,6 +31,23 @@ pub(crate) fn review<'a>(
     Review { node, target, operation, old, is_dry_run }
 }
 
+/// Gives a new Ingress without a class the newest default class. Applying the same manifest again keeps it.
+fn add_ingress_class(review: &Review<'_>, new: &mut Value) {
+    const DEFAULT: &str = "ingressclass.kubernetes.io/is-default-class";
+    let view = review.node.as_daemon().0.backend().view();
+    let classes = view.resources.of_kind("IngressClass", None);
+    let defaults =
+        classes.filter(|it| stored::body(it)["metadata"]["annotations"][DEFAULT] == "true");
+    let name = defaults.max_by_key(|it| it.meta.created_at).map(|it| it.spec.key.name.clone());
+    if let Some(name) = name
+        && new["spec"]["ingressClassName"].is_null()
+        && new["metadata"]["annotations"]["kubernetes.io/ingress.class"].is_null()
+        && review.old.is_none_or(|it| it["spec"]["ingressClassName"] == name)
+    {
+        stored::set(new, &["spec", "ingressClassName"], name.into());
+    }
+}
+
 /// Completes and checks `new`, which has its defaults. Returns whether a webhook or a LimitRange has changed it.
 ///
 /// # Errors
@@ -46,6 +63,9 @@ pub(crate) async fn admit(
         check_namespace(view, target)?;
     }
     check_room(view, target, new)?;
+    if target.resource.kind() == "Ingress" {
+        add_ingress_class(review, new);
+    }
     // Webhooks see a request for the scale as a Scale.
     let old_scale =
         old.filter(|_| target.part == "scale").map(|it| edit::scale(target, it)).transpose()?;

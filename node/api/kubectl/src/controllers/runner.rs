@@ -158,6 +158,16 @@ fn changed<'a>(old: &'a View, new: &'a View) -> Vec<&'a Arc<Resource>> {
     }
     let mut all = new.resources.changed_since(&old.resources);
     all.extend(owners.into_iter().filter_map(|it| new.resources.get(it)));
+    // The stored copies of provisioned PersistentVolumes follow the data of their namespace.
+    for (id, _) in differences(&old.volume_data, &new.volume_data) {
+        let Some(claim) = old.objects.get(id).and_then(|it| it.spec.owner().resource.as_deref())
+        else {
+            continue;
+        };
+        all.extend(new.resources.of_kind("PersistentVolume", None).filter(|it| {
+            it.spec.key.name.rsplit_once('.').is_some_and(|it| it.1 == claim.namespace)
+        }));
+    }
     let authority = |view: &View| Some(view.cluster.as_ref()?.port_authority.as_ref()?.number);
     if authority(old) != authority(new) {
         all.extend(new.resources.linked(links::PROVIDED));

@@ -11,7 +11,7 @@ use crate::claims::{self, CLAIM};
 use crate::node::Node;
 use crate::reply::Error;
 use crate::stored::{self, items, set};
-use crate::{deletion, store};
+use crate::{current, deletion, show, store};
 
 const VOLUME: &str = "PersistentVolume";
 const PROTECTION: &str = "kubernetes.io/pv-protection";
@@ -30,6 +30,13 @@ pub(super) fn wakes(view: &View, changed: &Resource) -> Vec<ResourceKey> {
     vec![ResourceKey::new(VOLUME, "", &name)]
 }
 
+/// What would be shown for a native volume without its stored copy `key`; `None` if its claim is gone.
+fn derived(node: &Node, view: &View, key: &ResourceKey) -> Option<serde_json::Value> {
+    let claim = deletion::target_of(view, &binding::provisioned_for(&key.name)?)?;
+    let snapshot = current::snapshot(&node.0.replica().applied(), &claim);
+    show::find(&snapshot, &deletion::target_of(view, key)?)
+}
+
 pub(super) async fn reconcile(
     node: &Node,
     view: &View,
@@ -44,6 +51,11 @@ pub(super) async fn reconcile(
     }
     let (mut new, uid) = (old.clone(), stored::text(&old["spec"]["claimRef"]["uid"]));
     let is_provisioned = binding::provisioned_for(&key.name).is_some();
+    let shown = derived(node, view, key);
+    // The volume may have moved.
+    if let Some(place) = shown.as_ref().and_then(|it| it["spec"].get("nodeAffinity")) {
+        set(&mut new, &["spec", "nodeAffinity"], place.clone());
+    }
     let phase = match (claim, old["spec"]["persistentVolumeReclaimPolicy"].as_str()) {
         (Some(claim), _) => {
             set(&mut new, &["spec", "claimRef"], claims::reference(&stored::object(claim)));
@@ -54,10 +66,13 @@ pub(super) async fn reconcile(
             "Bound"
         }
         (None, _) if uid.is_empty() => "Available",
-        // The claim of a StatefulSet has no record, and its uid ends with its name.
-        (None, _) if is_provisioned && uid.contains('-') => "Bound",
+        // The claim of a StatefulSet has no record.
+        (None, _) if shown.is_some() => "Bound",
         (None, None | Some("Retain")) => "Released",
-        (None, Some(_)) if is_provisioned => {
+        (None, Some(_))
+            if is_provisioned
+                && stored::text(&old["spec"]["local"]["path"]).starts_with("volumes/") =>
+        {
             return deletion::delete_all(node, view, vec![volume.clone()]).await.map(|()| None);
         }
         // As in Kubernetes, nothing deletes files that an administrator has provided.

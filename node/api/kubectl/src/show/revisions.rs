@@ -87,7 +87,9 @@ fn replica_set(
     let tasks: Vec<&Task> = tasks.filter(|it| rollout.of_task(it).hash == revision.hash).collect();
     let mut object = common(snapshot, record, revision, owner, &tasks)?;
     let active = tasks.iter().filter(|it| it.is_active()).count();
-    let desired = match revision.hash == rollout.current().hash {
+    let is_alone =
+        snapshot.tasks_of(record).iter().filter(|it| it.task.is_active()).count() == active;
+    let desired = match is_alone && revision.hash == rollout.current().hash {
         true => snapshot.service(record)?.service_status.desired_tasks as usize,
         false => active,
     };

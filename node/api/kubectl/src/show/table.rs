@@ -228,7 +228,9 @@ fn first_few(mut texts: impl Iterator<Item = String>) -> String {
 /// How long a Job has run.
 fn duration(status: &Value) -> String {
     let end = &status["conditions"][0];
-    let has_ended = end["type"] == "Complete" || end["type"] == "Failed";
+    let has_ended = ["SuccessCriteriaMet", "Complete", "FailureTarget", "Failed"]
+        .iter()
+        .any(|it| end["type"] == *it);
     let end =
         Timestamp::parse_rfc3339(&text(&end["lastTransitionTime"])).ok().filter(|_| has_ended);
     time_until(&status["startTime"], end.unwrap_or_else(|| SystemClock.now()))
