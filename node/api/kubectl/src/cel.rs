@@ -17,7 +17,7 @@ use serde_json::Value;
 
 use crate::formats;
 use crate::pattern::Pattern;
-use crate::structural::Schema;
+use crate::structural::{IMPLICIT, Schema};
 
 const SOURCE_BYTES_MAX: usize = 8 << 10;
 /// The parser and the interpreter are recursive.
@@ -82,6 +82,29 @@ impl Program {
     pub(crate) fn uses(&self, variable: &str) -> bool {
         self.0.references().has_variable(variable)
     }
+
+    /// A field that a rule selects from `self` or `oldSelf`, and that their schema does not have.
+    pub(crate) fn undefined_field<'a>(&'a self, schema: &'a Schema) -> Option<&'a str> {
+        schema_of(&self.0, schema).err()
+    }
+}
+
+/// The schema of an expression, if it is a part of `self`. The error is an undefined field.
+fn schema_of<'a>(node: &'a IdedExpr, own: &'a Schema) -> Result<Option<&'a Schema>, &'a str> {
+    let below: Vec<&IdedExpr> = match &node.expr {
+        Expr::Ident(name) if name == "self" || name == "oldSelf" => return Ok(Some(own)),
+        Expr::Select(select) => {
+            let name = select.field.as_str();
+            let parent = schema_of(&select.operand, own)?
+                .filter(|it| !it.properties.is_empty() && !IMPLICIT.contains(&name));
+            return parent.map(|it| it.field(name).ok_or(name)).transpose();
+        }
+        Expr::Call(call) => call.target.as_deref().into_iter().chain(&call.args).collect(),
+        Expr::Comprehension(it) => vec![&it.iter_range, &it.loop_step],
+        Expr::List(list) => list.elements.iter().collect(),
+        _ => Vec::new(),
+    };
+    below.into_iter().try_for_each(|it| schema_of(it, own).map(drop)).map(|()| None)
 }
 
 /// Checks that the interpreter can evaluate `node`, and resolves Kubernetes' escapes in the names of fields.
@@ -266,6 +289,18 @@ pub(crate) fn holds(source: &str, variables: &[(&str, &Value)]) -> Result<bool, 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_misspelt_field_is_found() {
+        let spec = serde_json::json!({"properties": {"a-b": {}}});
+        let schema = Schema::of(&serde_json::json!({"properties": {"spec": spec}}));
+        for (source, field) in [
+            ("self.spec.a__dash__b.any == self.metadata.name", None),
+            ("[1].all(it, it.x < oldSelf.spec.ab)", Some("ab")),
+        ] {
+            assert_eq!(Program::new(source).unwrap().undefined_field(&schema), field);
+        }
+    }
 
     #[test]
     fn the_functions_that_definitions_commonly_use_are_there() {

@@ -1,5 +1,6 @@
 //! Evaluates the rules that a schema has in `x-kubernetes-validations`.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::Value;
@@ -33,6 +34,24 @@ pub(super) fn check(schema: &Schema, new: &Value, old: Option<&Value>, causes: &
     }
 }
 
+/// Gives the sets and keyed lists in `old` the order that they have in `new`, because their equality ignores it.
+fn align(schema: &Schema, old: &mut Value, new: &Value) {
+    if let Value::Object(fields) = old {
+        for (name, value) in fields {
+            schema.field(name).into_iter().for_each(|it| align(it, value, &new[name.as_str()]));
+        }
+    } else if let (Value::Array(all), Some(below)) = (old, schema.item()) {
+        let places: BTreeMap<String, usize> =
+            items(new).iter().map_while(|it| schema.identity(it)).zip(0..).collect();
+        let place = |it: &Value| places.get(&schema.identity(it)?).copied();
+        all.sort_by_cached_key(|it| place(it).unwrap_or(usize::MAX));
+        for (at, item) in all.iter_mut().enumerate() {
+            let other = &new[place(item).unwrap_or(at)];
+            align(below, item, other);
+        }
+    }
+}
+
 struct Evaluation<'a> {
     scope: Scope,
     causes: &'a mut Vec<Cause>,
@@ -59,7 +78,10 @@ impl Evaluation<'_> {
         for rule in items(schema.get(RULES)) {
             // The definition has got a warning about such a rule.
             let Ok(program) = Program::new(text(&rule["rule"])) else { continue };
-            match (program.uses("oldSelf"), old.filter(|it| !it.is_null())) {
+            let compares = program.uses("oldSelf");
+            let mut old = old.filter(|it| compares && !it.is_null()).cloned();
+            old.iter_mut().for_each(|it| align(schema, it, new));
+            match (compares, old.as_ref()) {
                 _ if self.scope.is_over() => return,
                 (true, old) if rule["optionalOldSelf"] == true => {
                     self.scope.set_optional("oldSelf", old, Some(schema))
@@ -116,5 +138,28 @@ impl Evaluation<'_> {
             "FieldValueDuplicate" => Cause::duplicate(path, shown),
             _ => Cause::invalid(path, shown, detail),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_sets_are_equal_in_another_order() {
+        for (kind, new, broken) in [("set", [2, 1], 0), ("set", [3, 1], 1), ("atomic", [2, 1], 1)] {
+            let list = json!({"x-kubernetes-list-type": kind, "items": {"type": "integer"}});
+            let schema = json!({"properties": {"a": list}, RULES: [{"rule": "self == oldSelf"}]});
+            let mut causes = Vec::new();
+            check(
+                &Schema::of(&schema),
+                &json!({"a": new}),
+                Some(&json!({"a": [1, 2]})),
+                &mut causes,
+            );
+            assert_eq!(causes.len(), broken, "{kind} {new:?}");
+        }
     }
 }

@@ -198,7 +198,16 @@ impl Findings {
         }
         for (at, rule) in items(schema.get(RULES)).iter().enumerate() {
             match Program::new(text(&rule["rule"])) {
-                Ok(_) => {}
+                // A refusal would block every change of a definition that is stored with such a rule.
+                Ok(program) => {
+                    let field = program
+                        .undefined_field(schema)
+                        .filter(|_| self.warnings.len() < CAUSES_MAX);
+                    self.warnings
+                        .extend(field.map(|it| {
+                            format!("{path}.{RULES}[{at}].rule: undefined field '{it}'")
+                        }));
+                }
                 Err(Unusable::Unsupported(why)) => {
                     self.unchecked("rule", text(&rule["rule"]), &why)
                 }

@@ -39,7 +39,8 @@ pub(super) fn container(
     } else {
         (states.main, task.takes_work() || others_run)
     };
-    let restarts = earlier.len() as u64 + status.restarts.map_or(0, |it| u64::from(it.count));
+    let started = earlier.iter().filter(|it| it.task.status.state != ObservedState::Rejected);
+    let restarts = started.count() as u64 + status.restarts.map_or(0, |it| u64::from(it.count));
     let last = previous.filter(|it| has_failed_init(it) == is_init).map_or(json!({}), terminated);
     json!({
         "imageID": "", "ready": ready, "started": state.get("running").is_some(),
