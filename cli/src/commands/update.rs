@@ -14,7 +14,7 @@ use swarm_native::types::{PortInfo, Written};
 use crate::client::Client;
 use crate::commands::guard::Guard;
 use crate::commands::text_file;
-use crate::exit::Failure;
+use crate::exit::{Exit, Failure};
 use crate::output;
 
 /// Change the settings of the cluster
@@ -132,10 +132,21 @@ impl Update {
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let cluster: Cluster = client.get("/v1/cluster", &[]).await?;
         let spec = self.changes.applied(&cluster.spec)?;
-        let version = cluster.meta.version.to_string();
-        let query = self.guard.query(&[("version", &version)]);
-        let body = body(&cluster.spec, &spec);
-        let written: Written = client.post("/v1/cluster/update", &query, &body).await?;
+        let (body, mut version) = (body(&cluster.spec, &spec), cluster.meta.version);
+        let written: Written = loop {
+            let seen = version.to_string();
+            let query = self.guard.query(&[("version", &seen)]);
+            let failure = match client.post("/v1/cluster/update", &query, &body).await {
+                Err(failure) if failure.exit == Exit::Conflict => failure,
+                result => break result?,
+            };
+            // The leader's own changes, such as new keys, raise the version but leave the settings.
+            let now: Cluster = client.get("/v1/cluster", &[]).await?;
+            if now.spec != cluster.spec || now.meta.version == version {
+                return Err(failure);
+            }
+            version = now.meta.version;
+        };
         output::line(&written.id)?;
         if self.changes.api_listen == Some(true) {
             let port: PortInfo = client.get("/v1/port", &[]).await?;
