@@ -120,5 +120,10 @@ async fn a_metered_worker_keeps_its_task_with_exec_logs_and_networks() -> Result
             .await?;
     }
     ensure!(run(&dir, "service ps -q worker").await? == task, "the task was replaced");
+    let place = "--name db --constraint node.role==worker --mount source=data,target=/data";
+    run(&dir, &format!("service create {place} --stop-grace-period 0s app:1 /bin/app")).await?;
+    run(&dir, "service update --constraint-rm node.role==worker db").await?;
+    run(&dir, "volume move data").await?;
+    shows(&dir, "volume backups data", "moved-").await?;
     Ok(())
 }

@@ -73,10 +73,7 @@ fn holders(view: &View, id: ObjectId) -> Vec<NodeId> {
 async fn snapshots(api: &Api, id: ObjectId) -> RestorePoints {
     let view = api.backend.view();
     let holders = holders(&view, id);
-    let nodes = view
-        .nodes
-        .values()
-        .filter(|it| holders.contains(&it.id) || !it.is_witness() && !it.is_metered());
+    let nodes = view.nodes.values().filter(|it| !it.is_witness());
     let nodes = nodes.map(|it| it.id).filter(|it| id != CLUSTER && is_up(&view, *it));
     let (own, others): (Orders, Orders) =
         nodes.map(|it| (it, id, BackupOrder::Snapshots)).partition(|it| holders.contains(&it.0));
