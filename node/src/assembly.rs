@@ -164,6 +164,7 @@ async fn start_parts(mut parts: Parts) -> Result<Node, AssemblyError> {
     .await?;
     parts.members.follow(consensus.views());
     let core = Arc::new(Core {
+        host: crate::membership::reach::own_host(&parts.config).map(|it| it.to_string()),
         id: parts.config.node_id,
         cluster_id: parts.config.cluster_id,
         incarnation,

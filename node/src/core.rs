@@ -57,6 +57,8 @@ pub struct Core {
     pub incarnation: Incarnation,
     /// The address at which peers reach this node; see [`Core::addr`].
     pub(crate) place: watch::Sender<SocketAddr>,
+    /// `NAME:PORT`, if the node advertises a DNS name.
+    pub(crate) host: Option<String>,
     /// Its data directory.
     pub data_dir: PathBuf,
     /// The description that this node reports about itself.

@@ -136,6 +136,10 @@ impl Backend for Node {
         self.core.clock.now()
     }
 
+    fn advertised_host(&self) -> Option<String> {
+        self.core.host.clone()
+    }
+
     fn draw_id(&self) -> u128 {
         self.core.draw()
     }

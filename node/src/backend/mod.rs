@@ -100,6 +100,11 @@ pub trait Backend: Debug + Send + Sync + 'static {
         async { Err(NO_DISK.to_owned()) }.boxed()
     }
 
+    /// `NAME:PORT`, if this node advertises a DNS name.
+    fn advertised_host(&self) -> Option<String> {
+        None
+    }
+
     /// 128 random bits for a new id.
     fn draw_id(&self) -> u128;
 

@@ -65,6 +65,7 @@ impl Pass {
         containers() -> Option<LocalContainers>;
         now() -> Timestamp;
         draw_id() -> u128;
+        advertised_host() -> Option<String>;
         consensus() -> Consensus;
         timing() -> Timing;
         heard() -> BTreeSet<NodeId>;

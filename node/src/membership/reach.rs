@@ -102,7 +102,7 @@ pub(crate) fn start(mesh: &Mesh, dir: &Path, config: &NodeConfig, tasks: &TaskGr
 }
 
 /// The name that this node advertises.
-pub(super) fn own_host(config: &NodeConfig) -> Option<Host> {
+pub(crate) fn own_host(config: &NodeConfig) -> Option<Host> {
     let name = config.offers.advertise_name.clone().filter(|it| !it.is_empty())?;
     Some(Host { name, port: config.advertise.port() })
 }

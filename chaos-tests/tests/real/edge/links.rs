@@ -133,6 +133,7 @@ async fn a_node_behind_nat_follows_the_name_of_its_manager_and_survives_the_loss
     }
     let mut net = Internet::build(&[Open, RandomPorts], 0)?;
     net.init().await?;
+    works(&net.place, 0, "swarm join-token worker | grep ' hub.test'").await?;
     net.join(Role::Worker, "hub.test").await?;
     deploy_process(&net.place, "first").await?;
     net.place.lan.give(0, "192.0.2.77")?;

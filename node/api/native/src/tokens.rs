@@ -22,11 +22,13 @@ fn role(word: &str) -> Result<Role, ApiError> {
     word.parse().map_err(|error| ApiError::invalid(format!("role: {error}")))
 }
 
-fn token_answer(view: &View, role: Role, token: String) -> TokenAnswer {
+fn token_answer(api: &Api, view: &View, role: Role, token: String) -> TokenAnswer {
     let managers = view.nodes.values().filter(|node| {
         node.spec.role == Role::Manager && node.status.reachability != Reachability::Down
     });
-    let addresses = managers.map(|node| node.status.addr.clone()).collect();
+    let name = |id| api.backend.advertised_host().filter(|_| id == api.backend.node_id());
+    let addresses =
+        managers.map(|it| name(it.id).unwrap_or_else(|| it.status.addr.clone())).collect();
     TokenAnswer { token, role, addresses }
 }
 
@@ -49,7 +51,7 @@ pub(super) async fn standing(
     params.allow(&["stale"])?;
     let role = role(&word)?;
     let token = api.backend.join_token(role).await.map_err(|error| api.refused(error))?;
-    Ok(read.answer(&token_answer(&read.view, role, token)))
+    Ok(read.answer(&token_answer(&api, &read.view, role, token)))
 }
 
 /// Replaces the permanent token of a role and shows the new token. The old token becomes invalid.
@@ -67,7 +69,7 @@ pub(super) async fn rotate(
     let role = role(&word)?;
     let replaced = in_time(write.deadline, replace(&api, &write, role)).await;
     let (view, token) = replaced.map_err(|error| api.refused(error))?;
-    Ok(answer::json(StatusCode::OK, &token_answer(&view, role, token)))
+    Ok(answer::json(StatusCode::OK, &token_answer(&api, &view, role, token)))
 }
 
 /// Replaces the permanent token of `role`. Returns the new token, and a view that includes the replacement.
@@ -105,6 +107,6 @@ pub(super) async fn create(
     let role = limits.role;
     let token = api.backend.limited_token(write.caller, write.request, limits).await;
     let token = token.map_err(|error| api.refused(error))?;
-    let answer = token_answer(&api.backend.view(), role, token);
+    let answer = token_answer(&api, &api.backend.view(), role, token);
     Ok(answer::json(StatusCode::CREATED, &answer))
 }
