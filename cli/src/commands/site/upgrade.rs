@@ -22,7 +22,7 @@ use crate::global::Global;
 /// the rights `tenants` installs only programs that are signed with its required key.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
-    swarm site upgrade swarm-0.11.0-x86_64 swarm-0.11.0-arm64 --waves 1,10%,100%")]
+    swarm site upgrade swarm-0.12.0-x86_64 swarm-0.12.0-arm64 --waves 1,10%,100%")]
 pub(crate) struct Upgrade {
     /// Files of the new program, one for each architecture
     #[arg(value_name = "BINARY", required = true)]

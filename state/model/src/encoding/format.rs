@@ -29,11 +29,14 @@ pub enum Format {
     Eleventh,
     /// Since 0.11.0: backups and moves of volumes, floating addresses, witnesses and metered links.
     Twelfth,
+    /// Since 0.12.0: encryption at rest and signatures.
+    Thirteenth,
 }
 
 /// The formats from the third onwards, newest first. Each format is paired with the first release that can read
 /// it.
-const SINCE: [(Release, Format); 10] = [
+const SINCE: [(Release, Format); 11] = [
+    (Release(0, 12), Format::Thirteenth),
     (Release(0, 11), Format::Twelfth),
     (Release(0, 10), Format::Eleventh),
     (Release(0, 9), Format::Tenth),
@@ -48,7 +51,7 @@ const SINCE: [(Release, Format); 10] = [
 
 impl Format {
     /// All formats, oldest first.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
         Self::First,
         Self::Second,
         Self::Third,
@@ -61,9 +64,10 @@ impl Format {
         Self::Tenth,
         Self::Eleventh,
         Self::Twelfth,
+        Self::Thirteenth,
     ];
     /// The newest format, which can express every value.
-    pub const NEWEST: Self = Self::Twelfth;
+    pub const NEWEST: Self = Self::Thirteenth;
 
     /// The version byte of this format. `first` is the version byte of the first format.
     pub const fn version(self, first: u8) -> u8 {
@@ -103,7 +107,8 @@ mod tests {
         assert_eq!(Format::of_program("0.8.0"), Format::Ninth);
         assert_eq!(Format::of_program("0.9.0"), Format::Tenth);
         assert_eq!(Format::of_program("0.10.0"), Format::Eleventh);
-        for new in ["0.11.0-rc.1", "1.0.0", env!("CARGO_PKG_VERSION")] {
+        assert_eq!(Format::of_program("0.11.0"), Format::Twelfth);
+        for new in ["0.12.0-rc.1", "1.0.0", env!("CARGO_PKG_VERSION")] {
             assert_eq!(Format::of_program(new), Format::NEWEST, "{new}");
         }
     }

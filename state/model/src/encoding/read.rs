@@ -101,7 +101,8 @@ impl<'de> Reader<'de> {
             | Format::Ninth
             | Format::Tenth
             | Format::Eleventh
-            | Format::Twelfth => {
+            | Format::Twelfth
+            | Format::Thirteenth => {
                 let outer = self.named;
                 self.named |= is_declaration(owner.0);
                 if self.named {

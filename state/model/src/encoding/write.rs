@@ -88,7 +88,8 @@ impl Writer {
             | Format::Ninth
             | Format::Tenth
             | Format::Eleventh
-            | Format::Twelfth => {
+            | Format::Twelfth
+            | Format::Thirteenth => {
                 self.named |= is_declaration(owner.0);
                 if self.named {
                     Layout::Named
