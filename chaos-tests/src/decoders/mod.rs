@@ -17,6 +17,8 @@ use swarm_model::fuzz::Target;
 
 /// All decoders.
 pub fn targets() -> Vec<Target> {
+    let signatures = swarm_signature::fuzz::TARGETS
+        .map(|(name, feed, samples)| Target::new(name, feed, samples));
     let lists = [
         swarm_model::fuzz::TARGETS,
         swarm_state::fuzz::TARGETS,
@@ -24,10 +26,12 @@ pub fn targets() -> Vec<Target> {
         swarm_raft::fuzz::TARGETS,
         swarm_runtime::fuzz::TARGETS,
         swarm_network::fuzz::TARGETS,
+        swarm_images::FUZZ_TARGETS,
         swarm_node::fuzz::TARGETS,
         swarm_native::fuzz::TARGETS,
         swarm_manifest::fuzz::TARGETS,
         swarm_options::fuzz::TARGETS,
+        signatures.as_slice(),
         state_machine::TARGETS,
     ];
     lists.concat()

@@ -121,11 +121,12 @@ impl Signing {
     /// The key in `file`, or else the public half of `--key`.
     pub(crate) fn public_key(&self, file: Option<&Path>) -> Result<render::PublicKey, Failure> {
         if let Some(file) = file {
-            return render::PublicKey::parse(&text_file::read(file)?).map_err(Failure::usage);
+            return render::PublicKey::parse(&text_file::read(file)?)
+                .map_err(|it| Failure::usage(it.to_string()));
         }
         let private = self.key.as_deref().map(text_file::read).transpose()?;
-        let point = private.and_then(|it| signer::point(&it)).map(Into::into);
-        point.ok_or_else(|| {
+        let private = private.and_then(|it| swarm_signature::PrivateKey::parse(&it).ok());
+        private.map(|it| it.public()).ok_or_else(|| {
             Failure::usage("add --public-key, to verify the release before it is signed")
         })
     }

@@ -27,7 +27,8 @@ pub(super) fn target(state: &AgentState, target: &Target) -> Result<(), String> 
 /// The number that the required key has signed, if the site requires one.
 fn signed(terms: &HubTerms, id: &FleetId, content: &Content) -> Result<Option<u64>, String> {
     let Some(pem) = &terms.required_key else { return Ok(None) };
-    content.verify(&PublicKey::parse(pem)?, id.namespace.as_str(), id.name.as_str()).map(Some)
+    let key = PublicKey::parse(pem).map_err(|error| error.to_string())?;
+    content.verify(&key, id.namespace.as_str(), id.name.as_str()).map(Some)
 }
 
 pub(super) fn content(

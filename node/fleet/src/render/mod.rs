@@ -20,4 +20,4 @@ pub use content::{CONTENT_BYTES_MAX, Content, Format, Override, Program, Signatu
 pub use inputs::{Inputs, Machine, Texts, Values, digest};
 pub use reader::{FOLDER, project_folder};
 pub use rendered::{Objects, Rendered, Workload};
-pub use signature::PublicKey;
+pub use swarm_signature::PublicKey;

@@ -3,51 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use ring::signature::{ECDSA_P256_SHA256_ASN1, UnparsedPublicKey};
 use serde_json::json;
+use swarm_signature::PublicKey;
 
 use super::content::{Content, Signature};
 use super::inputs::{Inputs, digest};
-
-/// The DER of a P-256 public key up to its point (RFC 5480).
-const KEY_START: &[u8] =
-    b"\x30\x59\x30\x13\x06\x07\x2a\x86\x48\xce\x3d\x02\x01\x06\x08\x2a\x86\x48\xce\x3d\x03\x01\x07\x03\x42\x00";
-const POINT_BYTES: usize = 65;
-
-/// The key that a site requires.
-#[derive(Debug, Clone)]
-pub struct PublicKey(Vec<u8>);
-
-impl From<[u8; POINT_BYTES]> for PublicKey {
-    fn from(point: [u8; POINT_BYTES]) -> Self {
-        Self(point.to_vec())
-    }
-}
-
-impl PublicKey {
-    /// Reads a key in PEM.
-    ///
-    /// # Errors
-    /// When it is not a public key for ECDSA P-256.
-    pub fn parse(pem: &str) -> Result<Self, String> {
-        let point = || {
-            let body = pem.split_once("-----BEGIN PUBLIC KEY-----")?.1.split_once("-----END")?.0;
-            let der = STANDARD.decode(body.split_whitespace().collect::<String>()).ok()?;
-            der.strip_prefix(KEY_START).filter(|it| it.len() == POINT_BYTES).map(<[u8]>::to_vec)
-        };
-        point().map(Self).ok_or_else(|| {
-            "this is not a public key for ECDSA P-256 in PEM, like cosign.pub".into()
-        })
-    }
-
-    /// Whether `signature`, which is DER in base64, is this key's for `payload`.
-    pub fn has_signed(&self, payload: &str, signature: &str) -> bool {
-        let key = UnparsedPublicKey::new(&ECDSA_P256_SHA256_ASN1, &self.0);
-        STANDARD.decode(signature).is_ok_and(|it| key.verify(payload.as_bytes(), &it).is_ok())
-    }
-}
 
 impl Content {
     /// The parts that can be left out, by the digests of their names.
@@ -145,7 +105,7 @@ impl Content {
             .signature
             .as_ref()
             .ok_or("the site requires a signature: repeat the command with --key")?;
-        if !key.has_signed(&self.payload(namespace, fleet, signature), &signature.value) {
+        if !key.has_signed(self.payload(namespace, fleet, signature).as_bytes(), &signature.value) {
             return Err(
                 "the release was altered, or signed with another key than the site requires"
                     .to_owned(),
