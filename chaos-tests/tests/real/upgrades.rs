@@ -51,7 +51,7 @@ impl Machine {
         Ok(self.addresses.node(self.number)?.to_string())
     }
 
-    async fn start() -> Result<Self> {
+    pub(crate) async fn start() -> Result<Self> {
         let machine = Self::new(Arc::new(Block::take()), 0)?;
         let addr = machine.addr()?;
         let init = ["init", "--listen-addr", &addr, "--advertise-addr", &addr];

@@ -23,6 +23,10 @@ const PREPARING: &str = ".swarm-preparing";
 pub const DAEMON_LOG: &str = "daemon.log";
 /// A directory that the file system itself keeps at the root of a partition. It is ignored, and never removed.
 pub const LOST_AND_FOUND: &str = "lost+found";
+/// The keys that programs must be signed with. They outlast the node, so that removing it does not lift the rule.
+pub const UPGRADE_KEYS: &str = "upgrade-keys.json";
+/// What belongs to the machine, and stays when a directory is emptied.
+pub const PERMANENT: [&str; 2] = [LOST_AND_FOUND, UPGRADE_KEYS];
 
 /// A locked directory that is emptied on drop, unless [`LockedDirectory::keep`] was called.
 #[derive(Debug)]
@@ -76,7 +80,9 @@ impl LockedDirectory {
             .map_err(failed)?
             .filter_map(Result::ok)
             .map(|entry| entry.file_name())
-            .find(|name| name != DAEMON_LOG && name != PREPARING && name != LOST_AND_FOUND);
+            .find(|name| {
+                name != DAEMON_LOG && name != PREPARING && PERMANENT.iter().all(|it| name != *it)
+            });
         if let Some(name) = strange {
             return Err(SetupError::NotEmpty { dir: dir.to_owned(), entry: name.into() });
         }
@@ -137,7 +143,7 @@ impl Drop for LockedDirectory {
     }
 }
 
-/// Removes everything in `dir` except [`LOST_AND_FOUND`]. `dir` itself stays.
+/// Removes everything in `dir` except [`PERMANENT`]. `dir` itself stays.
 ///
 /// # Errors
 /// The error of the first entry that could not be removed.
@@ -148,7 +154,7 @@ pub fn clear(dir: &Path) -> io::Result<()> {
 fn clear_but(dir: &Path, kept: &[&str]) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
-        if kept.iter().chain(&[LOST_AND_FOUND]).any(|name| entry.file_name() == *name) {
+        if kept.iter().chain(&PERMANENT).any(|name| entry.file_name() == *name) {
             continue;
         }
         if entry.file_type()?.is_dir() {

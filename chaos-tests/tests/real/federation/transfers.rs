@@ -182,6 +182,13 @@ async fn sites_upgrade_node_by_node_and_only_within_their_rights() -> Result<()>
     shop.run("openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out key").await?;
     shop.run("openssl pkey -in key -pubout -out key.pub; swarm hub update --require-key key.pub")
         .await?;
+    // The signature of the release is not that of its program.
+    shop.run("swarm trust add key.pub --upgrades").await?;
+    hub.run("swarm site upgrade swarm-new --sites kind==shop --key key --waves 100% --detach")
+        .await?;
+    shop.shows("swarm hub status", "the program is not signed").await?;
+    hub.run(concat!("swarm trust sign swarm-new --key key --release ", env!("CARGO_PKG_VERSION")))
+        .await?;
     shop.run("cmp shop-0/swarm $(which swarm)").await?;
     shop.cut()?;
     hub.run("mkdir usb; swarm site upgrade swarm-new --key key --waves 100% --detach").await?;

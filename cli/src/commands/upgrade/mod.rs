@@ -16,10 +16,10 @@ use crate::args::Global;
 use crate::client::{Client, Endpoint};
 use crate::exit::{Exit, Failure};
 use crate::hosting::daemon_log;
-use crate::hosting::upgrade::{self, Begun, LEEWAY, Record, Step};
+use crate::hosting::upgrade::{self, Asker, Begun, LEEWAY, Record, Step};
 use crate::interrupt;
-use crate::output::line;
 use crate::output::progress::Progress;
+use crate::output::{line, warning};
 
 /// The message that is printed after Ctrl-C. It tells the user which work continues in the background.
 const REST: &str = "the upgrade continues without this command: `swarm version` shows how it ended";
@@ -40,6 +40,8 @@ const LOOK_PAUSE: Duration = Duration::from_millis(100);
 /// With --all, a manager sends the program to one node after the other: workers first, the leader last. The
 /// first failure ends the upgrade. Without --all, upgrade the machines one after the other yourself. The command
 /// fails if too many other managers are down.
+///
+/// After `swarm trust add --upgrades`, a node accepts only programs that `swarm trust sign` has signed.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm upgrade ./swarm-0.7.0\n  \
@@ -55,6 +57,9 @@ pub(crate) struct Upgrade {
     /// Time limit for each node to rejoin its cluster
     #[arg(long, value_name = "DURATION", value_parser = duration::parse, default_value = "60s")]
     timeout: Duration,
+    /// Accept an older signed program on a node that has a key for upgrades
+    #[arg(long, conflicts_with_all = ["all", "finish"])]
+    allow_downgrade: bool,
     /// Complete an interrupted upgrade: keep the new program if the node rejoins, otherwise restore the old
     /// program
     #[arg(long, conflicts_with_all = ["binaries", "all", "timeout"])]
@@ -99,12 +104,18 @@ impl Upgrade {
         upgrade::check_idle(&data_dir, &global.invocation())?;
         let progress = Progress::new(false);
         progress.show("preparing the upgrade");
-        let Begun { from, to } = upgrade::start(&data_dir, binary, self.timeout, None).await?;
+        let asker = Asker::Owner { allows_downgrade: self.allow_downgrade };
+        let Begun { from, to } = upgrade::start(&data_dir, binary, self.timeout, asker).await?;
         progress.show(&format!("replacing {from} by {to}"));
         let followed = follow(&data_dir, self.timeout + LEEWAY);
         let record = interrupt::watch(followed, REST).await??;
         drop(progress);
         conclude(&record)?;
+        if let Some(text) = upgrade::keys::ignored_by(&to)
+            && !upgrade::keys::load(&data_dir)?.is_empty()
+        {
+            warning(&text);
+        }
         let client = Client::new(Endpoint::of_data_dir(&data_dir));
         let nodes: Vec<NodeEntry> = client.get("/v1/nodes", &[]).await?;
         let others = others(&nodes, &to);

@@ -45,13 +45,13 @@ pub(super) fn program(daemon: u32, data_dir: &Path) -> Result<(PathBuf, PathBuf)
 /// The version that a program prints. Getting the version also proves that the program runs on this machine.
 ///
 /// # Errors
-/// The reason why the program does not run.
-pub(super) async fn version(binary: &Path) -> Result<String, Failure> {
+/// The reason why the program does not run. The message calls it `name`.
+pub(super) async fn version(binary: &Path, name: &Path) -> Result<String, Failure> {
     let refused = |why: String| {
         let machine = std::env::consts::ARCH;
         let message = format!(
             "{} is not a swarm program for this machine ({machine}): {why}; nothing was changed",
-            binary.display()
+            name.display()
         );
         Failure::usage(message)
     };
@@ -77,7 +77,7 @@ mod tests {
     async fn only_a_program_that_runs_on_this_machine_is_accepted() {
         let refused = |path: &str| {
             let path = path.to_owned();
-            async move { version(Path::new(&path)).await.expect_err("refused").message }
+            async move { version(path.as_ref(), path.as_ref()).await.expect_err("refused").message }
         };
         assert!(refused("/dev/null").await.contains("Permission denied"));
         assert!(refused("/bin/true").await.contains("is not a swarm program for this machine"));

@@ -5,7 +5,7 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 /// Only the owner may write to a program. Everyone may execute it.
@@ -27,6 +27,8 @@ pub(crate) struct Programs {
     pub(crate) helper: PathBuf,
     /// A program that is being received from a manager.
     pub(crate) received: PathBuf,
+    /// A copy of the new program while its signature and its version are checked.
+    pub(crate) staged: PathBuf,
 }
 
 impl Programs {
@@ -40,7 +42,15 @@ impl Programs {
         // Users often call their own downloads PROGRAM.new, so that name is avoided.
         let (old, new, helper) = (beside(".old"), beside(".upgrading"), beside(".helper"));
         let (older, received) = (beside(".older"), beside(".received"));
-        Self { program: program.to_owned(), old, older, new, helper, received }
+        Self {
+            program: program.to_owned(),
+            old,
+            older,
+            new,
+            helper,
+            received,
+            staged: beside(".staged"),
+        }
     }
 
     /// Copies the new program `next` and the running program `running` into the directory of the program.
@@ -48,7 +58,9 @@ impl Programs {
     /// # Errors
     /// Disk errors. A failure leaves the program unchanged.
     pub(crate) fn prepare(&self, next: &Path, running: &Path) -> io::Result<()> {
-        let copied = copy(next, &self.new).and_then(|()| self.keep(running));
+        let placed =
+            if next == self.staged { rename(next, &self.new) } else { copy(next, &self.new) };
+        let copied = placed.and_then(|()| self.keep(running));
         if copied.is_err() {
             swarm_file::remove_if_exists(&self.new)?;
         }
@@ -137,7 +149,8 @@ pub(super) fn copy(from: &Path, to: &Path) -> io::Result<()> {
     let mut from = File::open(from)?;
     // A running program cannot be written to, but its file can be removed.
     swarm_file::remove_if_exists(to)?;
-    let mut file = File::create_new(to)?;
+    // Whatever the umask is, no other user may open the copy for writing.
+    let mut file = File::options().write(true).create_new(true).mode(0o600).open(to)?;
     let copied = io::copy(&mut from, &mut file)
         .and_then(|_size| file.set_permissions(fs::Permissions::from_mode(MODE)))
         .and_then(|()| file.sync_all());

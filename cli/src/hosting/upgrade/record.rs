@@ -8,6 +8,7 @@ use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
 use swarm_model::id::RequestId;
 
+use super::keys::Rotation;
 use crate::exit::Failure;
 
 const RECORD: &str = "upgrade.json";
@@ -31,6 +32,9 @@ pub(crate) struct Record {
     /// Identifies the upgrade if a manager asked for it.
     #[serde(default)]
     pub(crate) request: Option<RequestId>,
+    /// The change of keys that takes effect when the upgrade succeeds.
+    #[serde(default)]
+    pub(crate) rotation: Option<Rotation>,
 }
 
 /// The next step of an upgrade. Each step can be repeated after an interruption.
@@ -135,6 +139,7 @@ mod tests {
             within_ms: 60_000,
             step: Step::Restore("it ended".to_owned()),
             request: None,
+            rotation: None,
         };
         record.save(home.path()).unwrap();
         assert_eq!(Record::load(home.path()), Ok(Some(record)));

@@ -12,7 +12,7 @@ use swarm_node::remote::upgrader::Upgrader;
 use super::probe::program;
 use super::programs::Programs;
 use super::record::{Record, Step};
-use super::start::{check_idle, start};
+use super::start::{Asker, check_idle, start};
 use crate::exit::Failure;
 
 /// Upgrades the node whose daemon is this process.
@@ -42,7 +42,7 @@ impl Upgrader for RemoteUpgrade {
     ) -> BoxFuture<'static, Result<String, String>> {
         let data_dir = self.data_dir.clone();
         async move {
-            let begun = start(&data_dir, &program, within, Some(request)).await;
+            let begun = start(&data_dir, &program, within, Asker::Manager(request)).await;
             begun.map(|begun| begun.to).map_err(|failure| failure.message)
         }
         .boxed()
@@ -81,6 +81,7 @@ mod tests {
                 within_ms: 1,
                 step,
                 request: Some(ours),
+                rotation: None,
             };
             record.save(home.path()).unwrap();
             node.state(ours)

@@ -8,15 +8,27 @@ use swarm_model::id::RequestId;
 use swarm_native::types::{ClusterStatus, Info};
 
 use super::daemon::spelling;
+use super::keys::{self, Rotation};
 use super::probe::{program, version};
-use super::record::Record;
-use super::trial::{Request, begin};
+use super::programs::Programs;
+use super::record::{Lock, Record};
+use super::signature;
+use super::trial::{Request, begin, busy};
 use crate::client::{Client, Endpoint};
 use crate::exit::{Exit, Failure};
 
 /// Extra time for an upgrade, on top of the node's time limit for rejoining. The extra time is needed because
 /// systemd may wait 90 s for a daemon to stop.
 pub(crate) const LEEWAY: Duration = Duration::from_secs(120);
+
+/// Who asks for an upgrade.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Asker {
+    /// The owner of the data directory, on this machine.
+    Owner { allows_downgrade: bool },
+    /// A manager, for a user or a hub. The id identifies the upgrade.
+    Manager(RequestId),
+}
 
 /// The versions of an upgrade that has begun.
 #[derive(Debug)]
@@ -44,8 +56,19 @@ pub(crate) fn check_idle(data_dir: &Path, invocation: &str) -> Result<(), Failur
     })
 }
 
-/// Checks the node and the new program, and starts the process that performs the upgrade. `request` identifies the
-/// upgrade if another node asked for it.
+/// Takes the lock of upgrades, which also guards the keys.
+///
+/// # Errors
+/// When an upgrade is in progress; see [`check_idle`].
+pub(crate) fn lock_idle(data_dir: &Path, invocation: &str) -> Result<Lock, Failure> {
+    // The process of an upgrade that has just begun would fail if it found the lock taken.
+    check_idle(data_dir, invocation)?;
+    let lock = Lock::take(data_dir)?.ok_or_else(busy)?;
+    check_idle(data_dir, invocation).map(|()| lock)
+}
+
+/// Checks the node and the new program, and starts the process that performs the upgrade. Every upgrade begins
+/// here.
 ///
 /// # Errors
 /// The reason why the upgrade cannot start. In that case, the node's program is unchanged.
@@ -53,31 +76,79 @@ pub(crate) async fn start(
     data_dir: &Path,
     binary: &Path,
     within: Duration,
-    request: Option<RequestId>,
+    asker: Asker,
 ) -> Result<Begun, Failure> {
     let client = Client::new(Endpoint::of_data_dir(data_dir));
     let info: Info = client.get("/v1/info", &[]).await?;
     let data_dir = spelling(data_dir, info.daemon_pid);
     let (program, running) = program(info.daemon_pid, &data_dir)?;
-    let to = version(binary).await?;
-    let status: ClusterStatus = client.get("/v1/status", &[]).await?;
-    if let Some(reason) = danger(&status, status.info.voter) {
-        return Err(Failure::new(Exit::Conflict, format!("{reason}; nothing was changed")));
+    let lock = lock_idle(&data_dir, "swarm")?;
+    let (from, staged) = (info.version, Programs::of(&program).staged);
+    let checked: Result<Admitted, Failure> = async {
+        let admitted = admit(&data_dir, binary, &staged, &from, asker).await?;
+        let status: ClusterStatus = client.get("/v1/status", &[]).await?;
+        match danger(&status, status.info.voter) {
+            Some(reason) => {
+                Err(Failure::new(Exit::Conflict, format!("{reason}; nothing was changed")))
+            }
+            None => Ok(admitted),
+        }
     }
-    let asked = Request {
-        data_dir,
-        program,
-        running,
-        next: PathBuf::from(binary),
-        from: info.version.clone(),
-        to: to.clone(),
-        within,
-        request,
+    .await;
+    let Admitted { next, to, rotation } =
+        checked.inspect_err(|_refused| drop(swarm_file::remove_if_exists(&staged)))?;
+    let request = match asker {
+        Asker::Owner { .. } => None,
+        Asker::Manager(request) => Some(request),
     };
-    // Copying the programs is blocking work, which must not run on the daemon's async threads.
-    let begun = tokio::task::spawn_blocking(move || begin(asked)).await;
-    begun.map_err(|error| Failure::failed(error.to_string()))??;
-    Ok(Begun { from: info.version, to })
+    let begun = Begun { from: from.clone(), to: to.clone() };
+    let asked = Request { data_dir, program, running, next, from, to, within, request, rotation };
+    blocking(move || begin(asked, lock)).await.map(|()| begun)
+}
+
+/// A program that may be installed.
+struct Admitted {
+    next: PathBuf,
+    to: String,
+    rotation: Option<Rotation>,
+}
+
+/// Checks the new program. A node with keys runs and installs only the verified copy in `staged`.
+async fn admit(
+    data_dir: &Path,
+    binary: &Path,
+    staged: &Path,
+    from: &str,
+    asker: Asker,
+) -> Result<Admitted, Failure> {
+    let (keys, source, copy) = (keys::load(data_dir)?, binary.to_owned(), staged.to_owned());
+    if keys.is_empty() {
+        return Ok(Admitted { next: source, to: version(binary, binary).await?, rotation: None });
+    }
+    let (signed, old) = blocking(move || signature::stage(&keys, &source, &copy)).await?;
+    if !signed.may_replace(from) && !matches!(asker, Asker::Owner { allows_downgrade: true }) {
+        return Err(Failure::failed(format!(
+            "version {} is older than {from}: sign it with `--downgrade-from {from}`, or run `swarm upgrade \
+             --allow-downgrade` on the node; nothing was changed",
+            signed.version
+        )));
+    }
+    let to = version(staged, binary).await?;
+    if to != signed.version {
+        return Err(Failure::failed(format!(
+            "the program has version {to}, but was signed as {}; nothing was changed",
+            signed.version
+        )));
+    }
+    let rotation = signed.next_key.map(|new| Rotation { old, new });
+    Ok(Admitted { next: staged.to_owned(), to, rotation })
+}
+
+/// Programs must not be read or copied on the daemon's async threads.
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, Failure> + Send + 'static,
+) -> Result<T, Failure> {
+    tokio::task::spawn_blocking(work).await.map_err(|error| Failure::failed(error.to_string()))?
 }
 
 /// The reason why a node must not be restarted now, if there is one. `is_voter` tells whether that node votes.

@@ -14,6 +14,7 @@ use swarm_node::setup::directory_lock::DAEMON_LOG;
 use tokio::process::Command;
 use tokio::time::sleep;
 
+use super::keys::Rotation;
 use super::programs::{Programs, is_same};
 use super::record::{Lock, Record, Step};
 use super::{daemon, programs};
@@ -46,16 +47,17 @@ pub(super) struct Request {
     pub(super) within: Duration,
     /// Identifies the upgrade if a manager requested it.
     pub(super) request: Option<RequestId>,
+    /// The change of keys that the new program brings.
+    pub(super) rotation: Option<Rotation>,
 }
 
 /// Prepares an upgrade and starts the process that performs it.
 ///
 /// # Errors
-/// When a file cannot be written, another upgrade is in progress, or the process cannot be started. A failure
+/// When a file cannot be written, or the process cannot be started. A failure
 /// leaves the node's program unchanged. If the process cannot be started, the record of the upgrade is removed
 /// again.
-pub(super) fn begin(asked: Request) -> Result<(), Failure> {
-    let Some(lock) = Lock::take(&asked.data_dir)? else { return Err(busy()) };
+pub(super) fn begin(asked: Request, lock: Lock) -> Result<(), Failure> {
     let files = Programs::of(&asked.program);
     let failed = |error: std::io::Error| {
         let dir = asked.program.parent().unwrap_or(Path::new("/"));
@@ -77,6 +79,7 @@ pub(super) fn begin(asked: Request) -> Result<(), Failure> {
         within_ms: duration::millis(asked.within),
         step: Step::Replace,
         request: asked.request,
+        rotation: asked.rotation,
     };
     if let Err(failure) = copied.and_then(|()| record.save(&asked.data_dir)) {
         // The first error is the one to report.
@@ -99,7 +102,7 @@ fn withdraw(files: &Programs, data_dir: &Path) {
     }
 }
 
-fn busy() -> Failure {
+pub(super) fn busy() -> Failure {
     Failure::new(Exit::Conflict, "another upgrade of this node is in progress")
 }
 
@@ -198,7 +201,17 @@ async fn advance(record: &Record, data_dir: &Path, daemon: &mut Option<Daemon>) 
             Err(error) => Step::Restore(format!("cannot replace the program: {error}")),
         },
         Step::Rejoin => match rejoin(record, data_dir, daemon).await {
-            Ok(()) => Step::Done,
+            Ok(()) => {
+                while let Some(Err(failure)) = record.rotation.as_ref().map(|it| it.apply(data_dir))
+                {
+                    tracing::error!(
+                        error = failure.message,
+                        "cannot replace the key: trying again"
+                    );
+                    sleep(RETRY_PAUSE).await;
+                }
+                Step::Done
+            }
             Err(reason) => Step::Restore(reason),
         },
         Step::Restore(reason) => {
@@ -291,6 +304,7 @@ mod tests {
             within_ms: 60_000,
             step: Step::Replace,
             request: None,
+            rotation: None,
         };
         record.save(dir).unwrap();
         assert_eq!(interrupted(dir, |_| false).as_ref(), Some(&record));
