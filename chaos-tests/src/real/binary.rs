@@ -28,7 +28,7 @@ fn find() -> Result<PathBuf> {
         return fs::canonicalize(&path).with_context(|| format!("SWARM_BIN={path:?}"));
     }
     let own = std::env::current_exe()?;
-    let is_profile = |dir: &&Path| dir.ends_with("debug") || dir.ends_with("release");
+    let is_profile = |dir: &&Path| ["debug", "release", "dist"].iter().any(|it| dir.ends_with(it));
     let profile = own.ancestors().find(is_profile).context("not in a cargo target directory")?;
     let binary = profile.join("swarm");
     if let Some(cargo) = std::env::var_os("CARGO")
@@ -46,8 +46,8 @@ fn find() -> Result<PathBuf> {
         build.args(["build", "--quiet", "--workspace", "--bin", "swarm"]);
         build.arg("--manifest-path").arg(root().join("Cargo.toml"));
         build.arg("--target-dir").arg(profile.parent().context("no target directory")?);
-        if profile.ends_with("release") {
-            build.arg("--release");
+        if !profile.ends_with("debug") {
+            build.arg("--profile").args(profile.file_name());
         }
         if !build.status().context("cannot run cargo")?.success() {
             bail!("cargo build --workspace --bin swarm failed");
