@@ -1,4 +1,4 @@
-//! Reads values in any format.
+//! Reads values in any format. The generic functions exist for hundreds of types, so they do little.
 
 use serde::Deserializer;
 use serde::de::value::{StrDeserializer, U32Deserializer};
@@ -84,12 +84,8 @@ impl<'de> Reader<'de> {
         first.ok_or_else(|| Error::invalid("a character is not valid UTF-8"))
     }
 
-    fn fields<V: Visitor<'de>>(
-        &mut self,
-        owner: Owner,
-        fields: &'static [&'static str],
-        visitor: V,
-    ) -> Result<V::Value, Error> {
+    /// Returns `None` if the fields are written by name.
+    fn begin_struct(&mut self, owner: Owner, fields: usize) -> Result<Option<Known>, Error> {
         let known = match self.format {
             Format::First | Format::Second => Known::Listed(known::fields(owner)),
             Format::Third
@@ -103,21 +99,53 @@ impl<'de> Reader<'de> {
             | Format::Eleventh
             | Format::Twelfth
             | Format::Thirteenth => {
-                let outer = self.named;
                 self.named |= is_declaration(owner.0);
                 if self.named {
-                    let seen = vec![false; fields.len()];
-                    let pairs = Pairs { reader: self, owner, fields, seen, at: 0, ended: false };
-                    let value = visitor.visit_map(pairs);
-                    self.named = outer;
-                    return value;
+                    return Ok(None);
                 }
                 let count = self.number()?;
-                if count > fields.len() {
+                if count > fields {
                     return Err(Error::unknown(owner.0, &format!("field number {count}")));
                 }
                 Known::First(count)
             }
+        };
+        Ok(Some(known))
+    }
+
+    fn variant(
+        &mut self,
+        name: &'static str,
+        variants: &'static [&'static str],
+    ) -> Result<Chosen<'_, 'de>, Error> {
+        let mut bare = false;
+        let at = if self.named {
+            let text = self.text()?;
+            bare = text.is_empty();
+            let at = variants.iter().position(|variant| bare || *variant == text);
+            at.ok_or_else(|| Error::unknown(name, text))?
+        } else {
+            self.number()?
+        };
+        let Some(variant) = variants.get(at) else {
+            return Err(Error::unknown(name, &format!("variant number {at}")));
+        };
+        Ok(Chosen { reader: self, owner: (name, variant), at, bare })
+    }
+
+    fn fields<V: Visitor<'de>>(
+        &mut self,
+        owner: Owner,
+        fields: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        let outer = self.named;
+        let Some(known) = self.begin_struct(owner, fields.len())? else {
+            let seen = vec![false; fields.len()];
+            let value =
+                visitor.visit_map(Pairs { reader: self, owner, fields, seen, at: 0, ended: false });
+            self.named = outer;
+            return value;
         };
         visitor.visit_seq(Positions {
             reader: self,
@@ -136,8 +164,11 @@ fn left_out<'de, S: DeserializeSeed<'de>>(
 ) -> Result<S::Value, Error> {
     let bytes = defaults::encoded(owner, field);
     let mut reader = Reader { bytes, format: Format::NEWEST, named: true, empty: 1 };
-    seed.deserialize(&mut reader)
-        .map_err(|error| Error::invalid(format!("{} lacks the field {field}: {error}", owner.0)))
+    seed.deserialize(&mut reader).map_err(|error| lacking(owner, field, &error))
+}
+
+fn lacking(owner: Owner, field: &str, error: &Error) -> Error {
+    Error::invalid(format!("{} lacks the field {field}: {error}", owner.0))
 }
 
 macro_rules! values {
@@ -249,19 +280,7 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
         variants: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Error> {
-        let mut bare = false;
-        let at = if self.named {
-            let text = self.text()?;
-            bare = text.is_empty();
-            let at = variants.iter().position(|variant| bare || *variant == text);
-            at.ok_or_else(|| Error::unknown(name, text))?
-        } else {
-            self.number()?
-        };
-        let Some(variant) = variants.get(at) else {
-            return Err(Error::unknown(name, &format!("variant number {at}")));
-        };
-        visitor.visit_enum(Chosen { reader: self, owner: (name, variant), at, bare })
+        visitor.visit_enum(self.variant(name, variants)?)
     }
 
     fn is_human_readable(&self) -> bool {
@@ -327,6 +346,20 @@ struct Positions<'r, 'de> {
     known: Known,
 }
 
+impl Positions<'_, '_> {
+    /// The next field, and whether it was written.
+    fn next_field(&mut self) -> Option<(&'static str, bool)> {
+        let (at, field) = self.fields.next()?;
+        let is_there = match self.known {
+            Known::Listed(names) => {
+                names.is_none_or(|names| names.since(field) <= self.reader.format)
+            }
+            Known::First(count) => at < count,
+        };
+        Some((*field, is_there))
+    }
+}
+
 impl<'de> SeqAccess<'de> for Positions<'_, 'de> {
     type Error = Error;
 
@@ -334,13 +367,7 @@ impl<'de> SeqAccess<'de> for Positions<'_, 'de> {
         &mut self,
         seed: S,
     ) -> Result<Option<S::Value>, Error> {
-        let Some((at, field)) = self.fields.next() else { return Ok(None) };
-        let is_there = match self.known {
-            Known::Listed(names) => {
-                names.is_none_or(|names| names.since(field) <= self.reader.format)
-            }
-            Known::First(count) => at < count,
-        };
+        let Some((field, is_there)) = self.next_field() else { return Ok(None) };
         if is_there {
             seed.deserialize(&mut *self.reader).map(Some)
         } else {
@@ -361,6 +388,19 @@ struct Pairs<'r, 'de> {
 }
 
 impl Pairs<'_, '_> {
+    fn next_name(&mut self) -> Result<Option<&'static str>, Error> {
+        let mut next = if self.ended { None } else { self.next_written()? };
+        if next.is_none() {
+            if !self.ended {
+                self.end()?;
+            }
+            next = self.seen.iter().position(|seen| !seen);
+        }
+        let Some(at) = next else { return Ok(None) };
+        (self.at, self.seen[at]) = (at, true);
+        Ok(Some(self.fields[at]))
+    }
+
     fn next_written(&mut self) -> Result<Option<usize>, Error> {
         let text = self.reader.text()?;
         if text.is_empty() {
@@ -392,16 +432,8 @@ impl<'de> MapAccess<'de> for Pairs<'_, 'de> {
         &mut self,
         seed: S,
     ) -> Result<Option<S::Value>, Error> {
-        let mut next = if self.ended { None } else { self.next_written()? };
-        if next.is_none() {
-            if !self.ended {
-                self.end()?;
-            }
-            next = self.seen.iter().position(|seen| !seen);
-        }
-        let Some(at) = next else { return Ok(None) };
-        (self.at, self.seen[at]) = (at, true);
-        let name: StrDeserializer<'_, Error> = self.fields[at].into_deserializer();
+        let Some(name) = self.next_name()? else { return Ok(None) };
+        let name: StrDeserializer<'_, Error> = name.into_deserializer();
         seed.deserialize(name).map(Some)
     }
 
