@@ -25,10 +25,15 @@ pub trait IdSource {
 /// Writes `raw` as base36, left-padded to [`ID_LEN`] digits.
 fn encode(mut raw: u128) -> [u8; ID_LEN] {
     let mut text = [b'0'; ID_LEN];
-    for digit in text.iter_mut().rev() {
-        let index = usize::try_from(raw % 36).expect("a remainder is below 36");
-        *digit = DIGITS[index];
-        raw /= 36;
+    // A division of 128 bits is slow, so each one yields twelve digits.
+    const GROUP: u128 = 36_u128.pow(12);
+    for digits in text.rchunks_mut(12) {
+        let mut group = u64::try_from(raw % GROUP).expect("twelve digits fit 64 bits");
+        raw /= GROUP;
+        for digit in digits.iter_mut().rev() {
+            *digit = DIGITS[usize::try_from(group % 36).expect("a remainder is below 36")];
+            group /= 36;
+        }
     }
     text
 }
@@ -72,7 +77,7 @@ macro_rules! ids {
 
             /// The first twelve digits, as shown in lists.
             pub fn short(self) -> String {
-                self.to_string()[..12].to_owned()
+                String::from_utf8_lossy(&encode(self.0)[..12]).into_owned()
             }
         }
 

@@ -1,5 +1,6 @@
 //! Names of services, configs and other objects.
 
+use std::cmp::Ordering;
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -10,9 +11,50 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 pub const NAME_MAX: usize = 63;
 /// The name of a service, config or other object: letters, digits, `-`, `_` and `.`, starting and ending with a
 /// letter or digit. Cheap to clone.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(value_type = String))]
-pub struct Name(Arc<str>);
+pub struct Name(Text);
+
+/// The longest name that needs no allocation.
+const SHORT: usize = 22;
+
+/// Each write copies and compares dozens of names in an index, so most of them are stored without a pointer.
+#[derive(Clone, PartialEq, Eq, Hash)]
+enum Text {
+    /// The length, and the bytes followed by zeros.
+    Short(u8, [u8; SHORT]),
+    Long(Arc<str>),
+}
+
+impl Text {
+    fn new(text: &str) -> Self {
+        let Some(length) = u8::try_from(text.len()).ok().filter(|_| text.len() <= SHORT) else {
+            return Self::Long(text.into());
+        };
+        let mut bytes = [0; SHORT];
+        bytes[..text.len()].copy_from_slice(text.as_bytes());
+        Self::Short(length, bytes)
+    }
+
+    fn bytes(&self) -> &[u8] {
+        match self {
+            Self::Short(length, bytes) => &bytes[..usize::from(*length)],
+            Self::Long(text) => text.as_bytes(),
+        }
+    }
+}
+
+impl Ord for Name {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.0.bytes().cmp(other.0.bytes())
+    }
+}
+
+impl PartialOrd for Name {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
 
 /// Why a text is not a name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -28,12 +70,12 @@ pub struct ParseNameError {
 impl Name {
     /// A lower bound for ranges. It is not a valid name.
     pub(crate) fn before_all() -> Self {
-        Self(Arc::default())
+        Self(Text::new(""))
     }
 
     /// The text.
     pub fn as_str(&self) -> &str {
-        &self.0
+        str::from_utf8(self.0.bytes()).expect("the bytes are those of a text")
     }
 }
 
@@ -48,7 +90,7 @@ impl FromStr for Name {
             && edge(text.bytes().last())
             && text.bytes().all(inner);
         if valid {
-            Ok(Self(text.into()))
+            Ok(Self(Text::new(text)))
         } else {
             Err(ParseNameError { text: text.chars().take(NAME_MAX + 1).collect() })
         }
@@ -57,19 +99,19 @@ impl FromStr for Name {
 
 impl fmt::Display for Name {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(&self.0)
+        f.pad(self.as_str())
     }
 }
 
 impl fmt::Debug for Name {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(&*self.0, f)
+        fmt::Debug::fmt(self.as_str(), f)
     }
 }
 
 impl Serialize for Name {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        to.serialize_str(&self.0)
+        to.serialize_str(self.as_str())
     }
 }
 
@@ -82,6 +124,14 @@ impl<'de> Deserialize<'de> for Name {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn short_and_long_names_keep_their_text_and_its_order() {
+        let texts = ["a".into(), "a".repeat(SHORT), "a".repeat(SHORT + 1), "ab".into(), "b".into()];
+        let names = texts.each_ref().map(|it: &String| it.parse::<Name>().expect("valid"));
+        assert_eq!(names.each_ref().map(Name::to_string), texts);
+        assert!(names.is_sorted_by(|one, next| one < next));
+    }
 
     #[test]
     fn names_follow_the_rule() {

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::str::FromStr;
+use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
@@ -12,7 +13,7 @@ const DEFAULT: &str = "default";
 /// The name of a namespace. `default` sorts first, and is stored as the empty text.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(value_type = String))]
-pub struct Namespace(Option<Name>);
+pub struct Namespace(Option<Arc<str>>);
 
 /// A text is not the name of a namespace.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -30,7 +31,7 @@ impl Namespace {
 
     /// The name.
     pub fn as_str(&self) -> &str {
-        self.0.as_ref().map_or(DEFAULT, Name::as_str)
+        self.0.as_deref().unwrap_or(DEFAULT)
     }
 }
 
@@ -42,8 +43,8 @@ impl FromStr for Namespace {
             return Ok(Self(None));
         }
         let is_plain = !text.contains(|c: char| c.is_ascii_uppercase() || c == '_');
-        match text.parse() {
-            Ok(name) if is_plain => Ok(Self(Some(name))),
+        match text.parse::<Name>() {
+            Ok(_) if is_plain => Ok(Self(Some(text.into()))),
             Ok(_) | Err(_) => Err(ParseNamespaceError(text.chars().take(NAME_MAX + 1).collect())),
         }
     }

@@ -6,7 +6,6 @@
 //! bar in the third format, and so on. An unlisted type belongs to the same format as the field or variant that
 //! contains the type.
 
-use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use super::Format;
@@ -17,14 +16,30 @@ pub(super) type Owner = (&'static str, &'static str);
 /// Stands in for the variant in an [`Owner`] when the entry lists the variants of an enum.
 const VARIANTS: &str = "::";
 
-/// The names of one owner, grouped by the format that added them. Names that the newest format added are not
-/// listed.
+/// The names of one owner, each with the format that added it. Names that the newest format added are not listed.
 #[derive(Debug)]
-pub(super) struct Names([Vec<&'static str>; Format::ALL.len() - 1]);
+pub(super) struct Names(Box<[(&'static str, Format)]>);
 
-static KNOWN: LazyLock<BTreeMap<(usize, Owner), Names>> = LazyLock::new(|| {
-    include_str!("known.txt").lines().map(parse).map(|(owner, names)| (key(owner), names)).collect()
+/// A prime near the number of owners.
+const BUCKETS: usize = 509;
+
+type Bucket = Vec<(Owner, Names)>;
+
+/// A hash table. Each struct and variant that is written or read is looked up in it.
+static KNOWN: LazyLock<Vec<Bucket>> = LazyLock::new(|| {
+    let mut table = Vec::from_iter((0..BUCKETS).map(|_| Bucket::new()));
+    for (owner, names) in include_str!("known.txt").lines().map(parse) {
+        let bucket = &mut table[key(owner).0 % BUCKETS];
+        bucket.reserve_exact(1);
+        bucket.push((owner, names));
+    }
+    table
 });
+
+/// Compares names without a call of the C library, which takes longer than the comparison.
+fn is_same(one: &str, other: &str) -> bool {
+    one.len() == other.len() && one.bytes().zip(other.bytes()).all(|(a, b)| a == b)
+}
 
 /// The key of an owner in a table. It begins with a number, so that a search compares few texts.
 pub(super) fn key(owner: Owner) -> (usize, Owner) {
@@ -39,20 +54,24 @@ fn parse(line: &'static str) -> (Owner, Names) {
         Some(Some(variant)) => variant,
         Some(None) | None => (line.split(' ').next().unwrap_or(line), ""),
     };
-    (owner, Names([(); _].map(|()| words.by_ref().take_while(|word| *word != "|").collect())))
+    let mut names = Vec::new();
+    for format in Format::ALL {
+        names.extend(words.by_ref().take_while(|word| *word != "|").map(|name| (name, format)));
+    }
+    (owner, Names(names.into()))
 }
 
 impl Names {
     /// The oldest format that knows `name`.
     pub(super) fn since(&self, name: &str) -> Format {
-        let added = self.0.iter().position(|names| names.contains(&name));
-        added.and_then(|at| Format::ALL.get(at).copied()).unwrap_or(Format::NEWEST)
+        self.0.iter().find(|it| is_same(it.0, name)).map_or(Format::NEWEST, |it| it.1)
     }
 }
 
 /// The known fields of `owner`; `None` if it is not listed.
 pub(super) fn fields(owner: Owner) -> Option<&'static Names> {
-    KNOWN.get(&key(owner))
+    let mut bucket = KNOWN[key(owner).0 % BUCKETS].iter();
+    bucket.find(|(it, _)| is_same(it.0, owner.0) && is_same(it.1, owner.1)).map(|it| &it.1)
 }
 
 /// The oldest format that knows a variant.

@@ -174,6 +174,8 @@ impl<'w> Serializer for &'w mut Writer {
     }
 
     fn serialize_bytes(self, value: &[u8]) -> Result<(), Error> {
+        // With room for the fields that follow, which would otherwise double a large buffer.
+        self.bytes.reserve(value.len() + 64);
         self.length(value.len());
         self.bytes.extend(value);
         Ok(())
