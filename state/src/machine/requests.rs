@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use imbl::{OrdMap, OrdSet};
+use imbl::{OrdMap, Vector};
 
 use swarm_model::id::RequestId;
 use swarm_model::meta::Revision;
@@ -22,35 +22,37 @@ const YOUNG: Duration = Duration::from_secs(30);
 /// Maximum number of answers that are evicted per request, so that no single command takes long.
 const DROPPED_MOST: usize = 2;
 
-/// An earlier answer.
-#[derive(Debug, Clone)]
-struct Given {
-    /// When the request was applied, by the clock of the leader at that time.
-    at: Timestamp,
-    /// The revision of the change. Log entries that repeat the request have later revisions.
-    revision: Revision,
-    outcome: Outcome,
-}
-
-/// An answer in a snapshot.
+/// A request, the leader's time and the revision at which it was first applied, and its answer.
 pub(super) type Entry = (RequestId, Timestamp, Revision, Outcome);
 
-/// Answers by request, and requests by age.
+/// A queue of answers, with an index by request.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Requests {
-    answers: OrdMap<RequestId, Given>,
-    by_age: OrdSet<(Revision, RequestId)>,
+    by_age: Vector<Entry>,
+    /// The position of each answer in `by_age`, plus `dropped`.
+    numbers: OrdMap<RequestId, usize>,
+    dropped: usize,
 }
 
 impl Requests {
+    fn find(&self, request: RequestId) -> Option<&Entry> {
+        self.by_age.get(self.numbers.get(&request)?.wrapping_sub(self.dropped))
+    }
+
     /// The earlier answer to `request`.
     pub(super) fn answer(&self, request: RequestId) -> Option<Outcome> {
-        self.answers.get(&request).map(|given| given.outcome.clone())
+        self.find(request).map(|(.., outcome)| outcome.clone())
     }
 
     /// The revision at which `request` was applied.
     pub(super) fn revision(&self, request: RequestId) -> Option<Revision> {
-        self.answers.get(&request).map(|given| given.revision)
+        let newest = self.by_age.back().filter(|(id, ..)| *id == request);
+        newest.or_else(|| self.find(request)).map(|(_, _, revision, _)| *revision)
+    }
+
+    fn push(&mut self, entry: Entry) {
+        self.numbers.insert(entry.0, self.dropped.wrapping_add(self.by_age.len()));
+        self.by_age.push_back(entry);
     }
 
     /// Stores an answer, and drops the oldest ones if there are too many.
@@ -61,36 +63,28 @@ impl Requests {
         revision: Revision,
         outcome: Outcome,
     ) {
-        self.answers.insert(request, Given { at: now, revision, outcome });
-        self.by_age.insert((revision, request));
+        self.push((request, now, revision, outcome));
         for _ in 0..DROPPED_MOST {
-            let Some((age, oldest)) = self.by_age.get_min().cloned() else { return };
-            let young = |given: &Given| now.since(given.at) <= YOUNG;
-            let young = self.answers.get(&oldest).is_some_and(young);
-            let kept = if young { KEPT_MOST } else { KEPT_LEAST };
+            let Some(&(oldest, at, ..)) = self.by_age.front() else { return };
+            let kept = if now.since(at) <= YOUNG { KEPT_MOST } else { KEPT_LEAST };
             if self.by_age.len() <= kept {
                 return;
             }
-            self.by_age.remove(&(age, oldest));
-            self.answers.remove(&oldest);
+            self.by_age.pop_front();
+            self.numbers.remove(&oldest);
+            self.dropped = self.dropped.wrapping_add(1);
         }
     }
 
     /// All stored answers, oldest first.
     pub(super) fn entries(&self) -> Vec<Entry> {
-        let entry =
-            |id: &RequestId, given: &Given| (*id, given.at, given.revision, given.outcome.clone());
-        let ids = self.by_age.iter().map(|(_, id)| id);
-        ids.filter_map(|id| self.answers.get(id).map(|given| entry(id, given))).collect()
+        self.by_age.iter().cloned().collect()
     }
 
     /// Restores the output of [`Requests::entries`].
     pub(super) fn from_entries(entries: Vec<Entry>) -> Self {
         let mut requests = Self::default();
-        for (id, at, revision, outcome) in entries {
-            requests.answers.insert(id, Given { at, revision, outcome });
-            requests.by_age.insert((revision, id));
-        }
+        entries.into_iter().for_each(|entry| requests.push(entry));
         requests
     }
 }
@@ -102,7 +96,7 @@ mod tests {
 
     /// Adds `count` more answers, all at the time `at`.
     fn answer(requests: &mut Requests, count: usize, at: u64) {
-        let before = requests.by_age.get_max().map_or(0, |(age, _)| age.0);
+        let before = requests.by_age.back().map_or(0, |(_, _, age, _)| age.0);
         for revision in (before + 1..).take(count) {
             let id = RequestId::from_raw(u128::from(revision));
             requests.remember(
@@ -115,8 +109,8 @@ mod tests {
     }
 
     fn oldest(requests: &Requests) -> Option<u64> {
-        assert_eq!(requests.answers.len(), requests.by_age.len());
-        requests.by_age.get_min().map(|(age, _)| age.0)
+        assert_eq!(requests.numbers.len(), requests.by_age.len());
+        requests.revision(requests.by_age.front()?.0).map(|age| age.0)
     }
 
     #[test]
@@ -143,5 +137,6 @@ mod tests {
         answer(&mut requests, KEPT_MOST, 90_000);
         answer(&mut requests, KEPT_MOST - KEPT_LEAST, 150_000);
         assert!(requests.by_age.len() < KEPT_MOST, "{}", requests.by_age.len());
+        assert!(requests.entries().iter().all(|it| requests.revision(it.0) == Some(it.2)));
     }
 }
