@@ -146,7 +146,7 @@ async fn attempt(core: &Core, forward: &Forward, left: Duration) -> Attempt {
                 return Attempt::Failed(ProposeError::Unavailable { reason });
             }
         }
-        Some(leader) => return remote(core, leader, forward, left).await,
+        Some(leader) => return Box::pin(remote(core, leader, forward, left)).await,
         None => return Attempt::Again,
     }
     match local(core, forward.clone(), left).await {
@@ -240,6 +240,7 @@ async fn while_leading<T>(
     tokio::select! {
         answer = answer => Some(answer),
         _ = status.wait_for(|status| status.leader != Some(leader)) => None,
+        never = core.consensus.doubt_leader() => match never {},
     }
 }
 
@@ -267,6 +268,7 @@ pub(crate) async fn serve(core: Arc<Core>, from: Peer, body: Bytes) -> Result<By
     check_disk(&core, &forward.op).map_err(|full| {
         Refusal::new(RefusalCode::Busy, full).with_detail(Bytes::from_static(DISK_FULL))
     })?;
+    core.consensus.hurry(from.node_id);
     match local(&core, forward, core.stretch(ATTEMPT)).await {
         Ok(Err(reason)) => Err(Refusal::new(RefusalCode::NotAllowed, reason)),
         Ok(Ok(applied)) => {
@@ -312,9 +314,7 @@ pub(crate) async fn confirmed(core: &Core) -> Option<Revision> {
     if leader == core.id {
         return core.consensus.read_index(patience).await.ok();
     }
-    let call = core.transport.call(leader, Method::ReadIndex, Bytes::new(), patience);
-    let answer = while_leading(core, leader, call).await?;
-    let revision: Revision = frame::decode(&answer.ok()?).ok()?;
+    let revision = while_leading(core, leader, core.consensus.index_of_leader()).await??;
     core.consensus.wait_applied(revision, patience).await.ok()?;
     Some(revision)
 }
@@ -323,7 +323,8 @@ pub(crate) async fn confirmed(core: &Core) -> Option<Revision> {
 ///
 /// # Errors
 /// When this node is not the leader, or cannot confirm its leadership.
-pub(crate) async fn serve_read_index(core: Arc<Core>) -> Result<Bytes, Refusal> {
+pub(crate) async fn serve_read_index(core: Arc<Core>, from: NodeId) -> Result<Bytes, Refusal> {
+    core.consensus.hurry(from);
     match core.consensus.read_index(core.stretch(READ_PATIENCE)).await {
         Ok(revision) => Ok(frame::encode(&revision)),
         Err(error @ Error::NotLeader { .. }) => {

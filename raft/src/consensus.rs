@@ -31,6 +31,7 @@ use crate::change_feed::{self, News, Published};
 use crate::contact::Contact;
 use crate::error::{Error, stopped};
 use crate::gate::Gate;
+use crate::leader_probe::{self, LeaderProbe};
 use crate::lease::Lease;
 use crate::log_store::LogStore;
 use crate::log_summary::{Outline, OutlineAnswer, Records};
@@ -39,6 +40,7 @@ use crate::maintenance;
 use crate::network::Peers;
 use crate::options::{Options, Tables};
 use crate::pacemaker::{Pacemaker, Random};
+use crate::read_rounds::ReadRounds;
 use crate::service::{Guard, Service};
 use crate::snapshot::Snapshots;
 use crate::snapshot_policy::SnapshotSchedule;
@@ -48,6 +50,7 @@ use crate::table_check::Held;
 use crate::tail::{Archive, Tail, TailServer};
 use crate::timing::Tuner;
 use crate::types::{Id, LogId};
+use crate::write_rounds::WriteRounds;
 
 /// Consensus on this node. Clones are handles to the same instance.
 #[derive(Clone)]
@@ -63,6 +66,9 @@ pub(crate) struct Inner {
     pub(crate) lease: Lease,
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) max_learners: usize,
+    pub(crate) writes: WriteRounds,
+    pub(crate) reads: ReadRounds,
+    pub(crate) forwarded_reads: ReadRounds,
     published: Published,
     status: watch::Receiver<Status>,
     service: Service,
@@ -160,6 +166,7 @@ impl Consensus {
         let due = SnapshotSchedule::new(options.snapshot_interval.max(1));
         let tuner = Tuner::new(options.transport.clone());
         let peers = Peers::new(options.transport.clone(), tuner.clone());
+        let burst = peers.burst.clone();
         let restoring = restore(
             Id(options.node_id),
             config,
@@ -184,6 +191,13 @@ impl Consensus {
             cancel: options.tasks.token(),
         };
         options.tasks.spawn("raft pacemaker", pacemaker.run());
+        let probe = LeaderProbe {
+            raft: raft.clone(),
+            contact: contact.clone(),
+            tuner: tuner.clone(),
+            transport: options.transport.clone(),
+        };
+        options.tasks.spawn("raft leader probe", probe.run(options.tasks.token()));
         let records = Records::new(&raft, &archive, &published, &options.transport);
         let guard = Guard::new(records.clone(), published.views());
         let tail = Tail {
@@ -215,7 +229,11 @@ impl Consensus {
             guard: guard.clone(),
             calls: Arc::default(),
         };
+        let (id, mesh) = (options.node_id, options.transport.clone());
         let inner = Inner {
+            writes: WriteRounds::start(raft.clone(), burst),
+            forwarded_reads: ReadRounds::of_follower(status.clone(), tuner.clone(), mesh.clone()),
+            reads: ReadRounds::of_leader(id, raft.clone(), lease.clone(), tuner.clone(), mesh),
             is_witness: options.is_witness,
             node_id: options.node_id,
             tuner,
@@ -281,7 +299,13 @@ impl Consensus {
         self.inner.published.cluster_views()
     }
 
-    /// The changes that are applied from now on. A listener that lags too far behind must start again from a view.
+    /// Like [`Self::views`], but writes of configs that no service or task uses do not notify the receiver.
+    pub fn task_views(&self) -> watch::Receiver<Arc<View>> {
+        self.inner.published.task_views.clone()
+    }
+
+    /// The changes behind each of the next [`Self::task_views`]. A listener that lags too far behind must start
+    /// again from a view.
     pub fn news(&self) -> broadcast::Receiver<Arc<News>> {
         self.inner.published.news()
     }
@@ -321,6 +345,11 @@ impl Consensus {
         } else {
             contact.last().elapsed()
         })
+    }
+
+    /// Runs beside a request to the leader. If the answer is late, a voter checks whether the leader is gone.
+    pub async fn doubt_leader(&self) -> std::convert::Infallible {
+        leader_probe::when_late(&self.inner.contact).await
     }
 
     /// This node's current step of the timing. It follows the round trips to the voters, unless the cluster's

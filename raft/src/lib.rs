@@ -6,6 +6,8 @@
 pub mod fuzz;
 pub mod membership;
 
+mod batches;
+mod burst;
 mod change_feed;
 mod consensus;
 mod contact;
@@ -13,6 +15,7 @@ mod error;
 mod gate;
 mod group;
 mod journal;
+mod leader_probe;
 mod leader_transfer;
 mod lease;
 mod log_store;
@@ -23,8 +26,10 @@ mod metered;
 mod network;
 mod options;
 mod pacemaker;
+pub mod pacing;
 mod payload;
 mod propose;
+mod read_rounds;
 mod readmission;
 mod replica;
 mod service;
@@ -39,6 +44,7 @@ mod types;
 mod voters;
 mod wire;
 mod witness;
+mod write_rounds;
 
 pub use change_feed::{NEWS_KEPT, News};
 pub use consensus::Consensus;

@@ -2,12 +2,10 @@
 
 use std::time::Duration;
 
-use openraft::LinearizerOption;
-use openraft::errors::{
-    ClientWriteError, ForwardReason, ForwardToLeader, LinearizableReadError, RaftError,
-};
+use openraft::errors::{ClientWriteError, ForwardReason, ForwardToLeader};
 use swarm_model::command::Command;
 use swarm_model::encoding::Format;
+use swarm_model::id::NodeId;
 use swarm_model::meta::Revision;
 use swarm_model::outcome::Outcome;
 use swarm_state::codec::{self, COMMAND_BYTES_MAX, CodecError};
@@ -17,6 +15,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::consensus::Consensus;
 use crate::error::{Error, stopped};
+use crate::read_rounds::Round;
 use crate::types::{Encoded, Types};
 
 /// Time limit of a proposal on a LAN, chosen so that a client learns of a lost majority within ten seconds.
@@ -83,19 +82,18 @@ impl Consensus {
                 wait_for_majority(deadline, waited, &mut retry).await?;
                 continue;
             }
-            let write = self.inner.raft.client_write(encoded.clone());
+            let write = self.inner.writes.write(encoded.clone());
             let result = match timeout_at(deadline, write).await {
-                Ok(result) => result,
+                Ok(result) => result.map_err(|fatal| stopped(&fatal))?,
                 Err(_elapsed) => return Err(no_answer(waited)),
             };
             let error = match result {
                 Ok(done) => {
                     swarm_state::latency::COMMITS.observe(begun.elapsed());
-                    let (revision, outcome) = done.data;
+                    let (revision, outcome) = done.response;
                     return Ok(Applied { revision, outcome });
                 }
-                Err(RaftError::Fatal(fatal)) => return Err(stopped(&fatal)),
-                Err(RaftError::APIError(error)) => error,
+                Err(error) => error,
             };
             match error {
                 ClientWriteError::ForwardToLeader(forward) => match forward.reason {
@@ -121,8 +119,8 @@ impl Consensus {
     /// The revision that a read must see to be linearizable. When this function returns, that revision has been
     /// applied locally.
     ///
-    /// Call this only on the leader. The call costs one round of heartbeats, and concurrent reads share that
-    /// round. It does not rely on clocks.
+    /// Call this only on the leader. The call costs one round trip to a majority, which concurrent reads
+    /// share. It does not rely on clocks.
     ///
     /// # Errors
     /// [`Error::NotLeader`], [`Error::NoQuorum`], [`Error::Deadline`], [`Error::Stopped`].
@@ -130,23 +128,36 @@ impl Consensus {
         if planted(Mistake::ReadWithoutQuorum) {
             return Ok(self.view().revision);
         }
-        let deadline = Instant::now() + waited;
-        let heartbeat = self.inner.lease.allows_heartbeats();
-        let option =
-            LinearizerOption::new(Some(Duration::ZERO), heartbeat).with_wait_timeout(waited);
-        let no_quorum = Error::NoQuorum { waited };
-        let read = self.inner.raft.get_read_linearizer(option);
-        let Ok(read) = timeout_at(deadline, read).await else { return Err(no_quorum) };
-        let linearizer = read.map_err(|error| match error {
-            RaftError::Fatal(fatal) => stopped(&fatal),
-            RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)) => {
-                not_leader(&forward)
+        let (deadline, mut retry) = (Instant::now() + waited, FIRST_RETRY);
+        let revision = loop {
+            match timeout_at(deadline, self.inner.reads.next()).await.unwrap_or(Round::Unconfirmed)
+            {
+                Round::Confirmed(revision) => break revision,
+                Round::Unconfirmed => wait_for_majority(deadline, waited, &mut retry).await?,
+                Round::NotLeader(leader) => return Err(Error::NotLeader { leader }),
+                Round::Stopped(reason) => return Err(Error::Stopped { reason }),
             }
-            RaftError::APIError(LinearizableReadError::QuorumNotEnough(_)) => no_quorum,
-        })?;
-        let revision = Revision(linearizer.read_log_id().log_id().index);
+        };
         self.wait_applied(revision, deadline.saturating_duration_since(Instant::now())).await?;
         Ok(revision)
+    }
+
+    /// Asks the leader for its [`Consensus::read_index`]; `None` if it gives none. Concurrent reads share a call.
+    pub async fn index_of_leader(&self) -> Option<Revision> {
+        let Round::Confirmed(revision) = self.inner.forwarded_reads.next().await else {
+            return None;
+        };
+        Some(revision)
+    }
+
+    /// Time since the last contact with a leader; on the leader itself, since the last contact with a majority.
+    pub fn silence(&self) -> Option<Duration> {
+        self.inner.lease.silence_or(|| self.leader_silent())
+    }
+
+    /// Notes that `node` has forwarded a request, so that its replica gets records and commits without delay.
+    pub fn hurry(&self, node: NodeId) {
+        self.inner.writes.burst.hurry(node);
     }
 
     /// Waits until the view contains all records of this node's log. On a new leader, the log includes records
@@ -175,6 +186,9 @@ impl Consensus {
     /// # Errors
     /// [`Error::Deadline`], or [`Error::Stopped`] when nothing will be applied any more.
     pub async fn wait_applied(&self, at_least: Revision, waited: Duration) -> Result<(), Error> {
+        if self.view().revision >= at_least {
+            return Ok(());
+        }
         let mut views = self.views();
         let applied = views.wait_for(|view| view.revision >= at_least);
         match tokio::time::timeout(waited, applied).await {

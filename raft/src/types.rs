@@ -110,6 +110,12 @@ pub(crate) fn log_id(term: u64, index: u64) -> LogId {
     LogId::new(openraft::vote::leader_id_std::CommittedLeaderId::new(term), index)
 }
 
+/// Whether the nodes that `counts` accepts are a majority of the voters: during a change, of the old and the new.
+pub(crate) fn is_majority(members: &StoredMembership, counts: impl Fn(NodeId) -> bool) -> bool {
+    let sets = members.membership().get_joint_config();
+    sets.iter().all(|voters| 2 * voters.iter().filter(|id| counts(id.0)).count() > voters.len())
+}
+
 /// Converts openraft's node ids to the project's.
 pub(crate) fn node_ids(ids: impl IntoIterator<Item = Id>) -> BTreeSet<NodeId> {
     ids.into_iter().map(|id| id.0).collect()

@@ -147,7 +147,8 @@ impl Reader {
         records.into_iter().map(entry).collect()
     }
 
-    fn vote(&self) -> Option<Vote> {
+    /// The saved vote. A newer vote takes effect on other nodes only after it is visible here.
+    pub(crate) fn vote(&self) -> Option<Vote> {
         *self.vote.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -2,46 +2,54 @@
 //! earlier responses, and the responses arrive in the same order.
 
 use std::collections::VecDeque;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use futures::stream::{self, BoxStream, Stream, StreamExt};
-use openraft::OptionalSend;
+use futures::stream::{self, BoxStream, Fuse, StreamExt};
+use swarm_model::id::NodeId;
 use swarm_net::transport::{CallError, MessageReceiver, MessageSender, MessageStream};
 use swarm_net::{allowance, frame};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::unreachable;
-use crate::types::{AppendRequest, AppendResult, RpcError};
+use crate::burst::{Burst, GAP, REST};
+use crate::types::{AppendRequest, AppendResult, LogId, RpcError};
 use crate::wire::{Append, AppendAnswer};
 
 /// Time limit for an answer, without the time for the link: the follower syncs its disk before it answers.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(5);
 
-/// The sizes of the requests that are not answered yet, oldest first.
+/// What the follower has answered.
 #[derive(Clone, Default)]
-struct Pending(Arc<Mutex<VecDeque<usize>>>);
+struct Pending {
+    /// The sizes of the requests that are not answered yet, oldest first.
+    sizes: Arc<Mutex<VecDeque<usize>>>,
+    /// The index of the newest record that the follower has acknowledged.
+    matched: Arc<AtomicU64>,
+}
 
 impl Pending {
     fn sizes(&self) -> MutexGuard<'_, VecDeque<usize>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.sizes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Sends `first` and all of `requests`, and returns a stream of the answers. A failure to send or to receive
 /// appears in the stream as an error. No answer follows a failure to receive. `link` is the time that the link
 /// adds to an exchange.
-pub(super) fn run<S>(
+pub(super) fn run(
     stream: MessageStream,
     first: AppendRequest,
-    requests: S,
+    requests: BoxStream<'static, AppendRequest>,
     link: Duration,
-) -> BoxStream<'static, Result<AppendResult, RpcError>>
-where
-    S: Stream<Item = AppendRequest> + OptionalSend + Unpin + 'static,
-{
+    to: NodeId,
+    burst: Burst,
+) -> BoxStream<'static, Result<AppendResult, RpcError>> {
     let (sender, receiver) = stream.split();
     let pending = Pending::default();
-    let sending = stream::once(send_all(sender, first, requests, pending.clone()));
+    let requests = Requests { all: requests.fuse(), pending: pending.clone(), to, burst };
+    let sending = stream::once(send_all(sender, first, requests));
     let failures = sending.filter_map(|ended| async move { ended.err().map(Err) });
     let answers = Answers { receiver, pending, link };
     let answers = stream::unfold(Some(answers), |state| async move {
@@ -59,19 +67,58 @@ where
 async fn send_all(
     mut sender: MessageSender,
     first: AppendRequest,
-    mut requests: impl Stream<Item = AppendRequest> + Unpin,
-    pending: Pending,
+    mut requests: Requests,
 ) -> Result<(), CallError> {
     let mut next = Some(first);
     while let Some(request) = next {
-        let message = frame::encode(&Append::from(&request));
+        let (message, commit) = (frame::encode(&Append::from(&request)), request.leader_commit);
         drop(request);
-        pending.sizes().push_back(message.len());
+        requests.pending.sizes().push_back(message.len());
         sender.send(message).await?;
-        next = requests.next().await;
+        next = requests.after(commit).await;
     }
     sender.finish();
     Ok(())
+}
+
+/// The requests for one follower. openraft makes each one when it is asked for, with all records up to then.
+struct Requests {
+    all: Fuse<BoxStream<'static, AppendRequest>>,
+    pending: Pending,
+    to: NodeId,
+    burst: Burst,
+}
+
+impl Requests {
+    /// The request after one with the commit position `sent`.
+    async fn after(&mut self, sent: Option<LogId>) -> Option<AppendRequest> {
+        let has_rested = self.rest_if_spare(sent).await;
+        let mut request = self.all.next().await?;
+        if !request.entries.is_empty() || !self.burst.allows_delay(self.to) {
+            return Some(request);
+        }
+        let until = Instant::now() + GAP;
+        if !has_rested {
+            self.rest_if_spare(request.leader_commit).await;
+        }
+        // A request without records has only a commit position, which every later request has too.
+        while request.entries.is_empty() {
+            let Ok(Some(later)) = timeout_at(until, self.all.next()).await else { break };
+            request = later;
+        }
+        Some(request)
+    }
+
+    /// Lets records gather if the leader has reached `commit` without this follower. Returns whether it did.
+    async fn rest_if_spare(&mut self, commit: Option<LogId>) -> bool {
+        let rests = commit.is_some_and(|it| it.index > self.pending.matched.load(Relaxed))
+            && self.burst.allows_delay(self.to)
+            && self.burst.try_rest(self.to);
+        if rests {
+            sleep(REST).await;
+        }
+        rests
+    }
 }
 
 /// The answers of one follower.
@@ -91,6 +138,9 @@ impl Answers {
                 Ok(Ok(Some(message))) => {
                     self.pending.sizes().pop_front();
                     let answer: AppendAnswer = frame::decode(&message)?;
+                    if let AppendAnswer::Matched(Some(at)) = &answer {
+                        self.pending.matched.store(at.index, Relaxed);
+                    }
                     return Ok(Some(answer.into()));
                 }
                 Ok(Ok(None)) if !self.pending.sizes().is_empty() => {

@@ -43,6 +43,11 @@ impl Guard {
         if applied == 0 { 0 } else { applied + 1 }
     }
 
+    /// The term of the newest applied record.
+    pub(crate) fn applied_term(&self) -> Option<u64> {
+        self.records.term_at(self.agreed().checked_sub(1)?)
+    }
+
     /// Whether the records of `request` agree with the locally committed records. Records from a deposed leader
     /// are allowed through, because openraft ignores them and responds with the new term.
     pub(crate) fn allows(&self, from: NodeId, request: &AppendRequest) -> bool {

@@ -150,8 +150,18 @@ impl Service {
             let message = "this leader lacks records that are committed here";
             return Err(Refusal::new(RefusalCode::Conflict, message));
         }
-        self.lease.renew(&request.vote);
         let prev = log_at(request.prev_log_id.as_ref());
+        // A read asks only for the vote. openraft would answer after the next sync of the log.
+        let is_vote_only = prev.is_none() && request.leader_commit.is_none();
+        if is_vote_only && self.records.archive.vote() == Some(request.vote) {
+            // A leader's heartbeats look like this until its first commit. Reads renew no lease, because they go on
+            // after a hand-over to a dead node.
+            if self.guard.applied_term() != Some(request.vote.leader_id.term) {
+                self.lease.renew(&request.vote);
+            }
+            return Ok(frame::encode(&AppendAnswer::Matched(None)));
+        }
+        self.lease.renew(&request.vote);
         let response = self.raft.append_entries(request).await.map_err(stopped)?;
         let answer = match (response, prev) {
             (AppendEntriesResponse::HigherVote(vote), _) => {
@@ -167,6 +177,9 @@ impl Service {
             }
         };
         self.note_leader(&answer);
+        if !matches!(answer, AppendAnswer::HigherVote(_)) {
+            self.contact.note_heartbeat();
+        }
         Ok(frame::encode(&answer))
     }
 

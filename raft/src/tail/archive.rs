@@ -8,7 +8,7 @@ use swarm_state::store::Digest;
 
 use crate::log_store::Reader;
 use crate::options::RECORDS_PER_MESSAGE;
-use crate::types::{Entry, LogId};
+use crate::types::{Entry, LogId, Vote};
 use crate::wire::LogAt;
 
 /// Maximum size of the records in one message. The limit is lower than for a follower, because each slow tailing
@@ -41,6 +41,11 @@ impl Archive {
     fn reader(&self) -> io::Result<Reader> {
         let reader = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
         reader.ok_or_else(|| io::Error::other("consensus has stopped here"))
+    }
+
+    /// See [`Reader::vote`].
+    pub(crate) fn vote(&self) -> Option<Vote> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).as_ref()?.vote()
     }
 
     /// See [`Reader::save_position`].

@@ -27,12 +27,19 @@ pub(crate) struct Append {
     payloads: Bytes,
 }
 
+impl Append {
+    /// A heartbeat that says nothing about the log, and so only asks whether the callee follows `vote`.
+    pub(crate) fn vote_only(vote: Ballot) -> Self {
+        Self { vote, prev: None, commit: None, heads: Vec::new(), payloads: Bytes::new() }
+    }
+}
+
 impl From<&AppendRequest> for Append {
     fn from(request: &AppendRequest) -> Self {
         let mut heads = Vec::with_capacity(request.entries.len());
-        let mut payloads = BytesMut::new();
-        for entry in &request.entries {
-            let bytes = payload::encode(&entry.payload);
+        let all = Vec::from_iter(request.entries.iter().map(|it| payload::encode(&it.payload)));
+        let mut payloads = BytesMut::with_capacity(all.iter().map(Bytes::len).sum());
+        for (entry, bytes) in request.entries.iter().zip(all) {
             let length = u32::try_from(bytes.len()).expect("a record is at most a few MiB");
             heads.push(Head { term: entry.log_id.leader_id.term, length });
             payloads.extend_from_slice(&bytes);

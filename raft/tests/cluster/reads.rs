@@ -108,3 +108,57 @@ async fn leader_is_settled_only_when_it_knows_the_outcome_of_its_proposals() {
         .expect("consensus runs");
     assert!(has(&leader, 1));
 }
+
+#[tokio::test(start_paused = true)]
+async fn reads_go_on_whichever_follower_is_cut_off_and_end_with_the_majority() {
+    let cluster = Cluster::of(3, 47).await;
+    let leader = cluster.node(1);
+    for follower in [2, 3] {
+        leader.read_index(SECOND).await.expect("a quiet network");
+        cluster.network.isolate(id(follower));
+        leader.read_index(SECOND / 10).await.expect("the other follower answers");
+        cluster.network.heal_all();
+    }
+    cluster.network.isolate(id(1));
+    let answer = leader.read_index(SECOND / 10).await;
+    assert!(matches!(answer, Err(Error::NoQuorum { .. })), "{answer:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_burst_reaches_all_replicas_without_a_heartbeat_and_wakes_no_loop_for_unused_configs() {
+    let cluster = Cluster::of(3, 48).await;
+    let leader = cluster.node(1);
+    leader.propose(&command(1)).await.expect("a quiet network");
+    let mut views = leader.task_views();
+    views.mark_unchanged();
+    for first in [100, 200, 300] {
+        for number in first..first + 40 {
+            leader.propose(&command(number)).await.expect("a quiet network");
+        }
+        tokio::time::sleep(Duration::from_millis(30)).await;
+        assert!(cluster.running().iter().all(|node| has(node, first + 39)));
+    }
+    assert!(!views.has_changed().expect("consensus runs"));
+    assert_eq!(views.borrow().revision, leader.view().revision);
+}
+
+#[tokio::test(start_paused = true)]
+async fn reads_do_not_delay_the_election_after_a_hand_over_to_a_lost_node() {
+    let cluster = Cluster::of(5, 49).await;
+    let leader = cluster.node(1);
+    cluster.write(&[1], 1).await;
+    cluster.all_have(1).await;
+    cluster.network.isolate(id(5));
+    let reads = async {
+        loop {
+            leader.read_index(SECOND).await.ok();
+            tokio::time::sleep(SECOND / 100).await;
+        }
+    };
+    let since = tokio::time::Instant::now();
+    tokio::select! {
+        () = reads => {}
+        moved = leader.transfer_leadership(|node| node == id(5)) => moved.expect("another voter wins"),
+    }
+    assert!(since.elapsed() < leader.timing().lease() * 3 / 2, "{:?}", since.elapsed());
+}
