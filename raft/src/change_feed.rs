@@ -60,6 +60,7 @@ pub(crate) struct Publisher {
     pub(crate) keeps_history: bool,
     views: watch::Sender<Arc<View>>,
     cluster_views: watch::Sender<Arc<View>>,
+    task_views: watch::Sender<Arc<View>>,
     news: broadcast::Sender<Arc<News>>,
     kept: SharedFeed,
     pub(crate) journal: Journal,
@@ -70,6 +71,7 @@ pub(crate) struct Publisher {
 pub(crate) struct Published {
     views: watch::Receiver<Arc<View>>,
     cluster_views: watch::Receiver<Arc<View>>,
+    pub(crate) task_views: watch::Receiver<Arc<View>>,
     news: broadcast::Sender<Arc<News>>,
     kept: SharedFeed,
     pub(crate) journal: Journal,
@@ -79,17 +81,20 @@ pub(crate) struct Published {
 pub(crate) fn channel() -> (Publisher, Published) {
     let (views, viewer) = watch::channel(Arc::new(View::default()));
     let (cluster_views, cluster_viewer) = watch::channel(viewer.borrow().clone());
+    let (task_views, task_viewer) = watch::channel(viewer.borrow().clone());
     let (news, _) = broadcast::channel(NEWS_KEPT);
     let (kept, journal) = (SharedFeed::default(), Journal::default());
     let publisher = Publisher {
         keeps_history: true,
         views,
         cluster_views,
+        task_views,
         news: news.clone(),
         kept: kept.clone(),
         journal: journal.clone(),
     };
-    (publisher, Published { views: viewer, cluster_views: cluster_viewer, news, kept, journal })
+    let (views, cluster_views, task_views) = (viewer, cluster_viewer, task_viewer);
+    (publisher, Published { views, cluster_views, task_views, news, kept, journal })
 }
 
 fn is_same_cluster(old: &View, new: &View) -> bool {
@@ -97,6 +102,7 @@ fn is_same_cluster(old: &View, new: &View) -> bool {
         && old.nodes.ptr_eq(&new.nodes)
         && Arc::ptr_eq(&old.alerts, &new.alerts)
         && Arc::ptr_eq(&old.log_sinks, &new.log_sinks)
+        && old.autolock.as_ref().map(Arc::as_ptr) == new.autolock.as_ref().map(Arc::as_ptr)
         && old.transfers.ptr_eq(&new.transfers)
         && old.records.ptr_eq(&new.records)
         && old.backups.ptr_eq(&new.backups)
@@ -108,19 +114,25 @@ fn is_same_cluster(old: &View, new: &View) -> bool {
 impl Publisher {
     /// Stores the events, then publishes the view, then notifies the listeners. With this order, a notified
     /// listener always finds the change in the view, and a reader of the view always finds the matching events.
-    pub(crate) fn publish(&self, view: Arc<View>, news: News) {
+    pub(crate) fn publish(&self, view: Arc<View>, news: News, concerns_tasks: bool) {
         if !self.keeps_history {
             self.kept.add(&News::Replaced { at: self.views.borrow().revision });
         }
         self.kept.add(&news);
         self.journal.published(&view);
         let old = self.views.send_replace(view.clone());
+        self.task_views.send_if_modified(|newest| {
+            *newest = view.clone();
+            concerns_tasks
+        });
         self.cluster_views.send_if_modified(|newest| {
             *newest = view;
             !is_same_cluster(&old, newest)
         });
-        // This fails only if there are no listeners.
-        drop(self.news.send(Arc::new(news)));
+        if concerns_tasks {
+            // This fails only if there are no listeners.
+            drop(self.news.send(Arc::new(news)));
+        }
     }
 }
 

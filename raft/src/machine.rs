@@ -9,9 +9,12 @@ use bytes::Bytes;
 use futures::stream::{Stream, StreamExt};
 use openraft::storage::{ApplyResponder, EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
+use swarm_model::command::Op;
 use swarm_model::event::Event;
+use swarm_model::feature::Feature;
 use swarm_model::meta::{Revision, Term};
 use swarm_model::outcome::Done;
+use swarm_model::view::View;
 use swarm_state::codec;
 use swarm_state::machine::Machine;
 
@@ -32,6 +35,18 @@ pub(crate) struct StateMachine {
     publisher: Publisher,
     snapshots: Snapshots,
     schedule: SnapshotSchedule,
+    /// Whether a record since the last published view may matter to a task.
+    concerns_tasks: bool,
+}
+
+/// Whether `op` only writes a config that no service or task uses.
+fn is_of_unused_config(view: &View, op: &Op) -> bool {
+    let (Op::CreateConfig { id, .. } | Op::UpdateConfig { id, .. } | Op::RemoveConfig { id }) = op
+    else {
+        return false;
+    };
+    let uses = Feature::Uses(*id);
+    view.services_with(uses).next().is_none() && view.tasks_with(uses).next().is_none()
 }
 
 impl StateMachine {
@@ -44,6 +59,7 @@ impl StateMachine {
         Self {
             schedule,
             machine: Machine::new(),
+            concerns_tasks: false,
             last: None,
             members: StoredMembership::default(),
             publisher,
@@ -55,7 +71,7 @@ impl StateMachine {
     fn apply_one(&mut self, entry: Entry, events: &mut Vec<Arc<Event>>) -> io::Result<Answer> {
         let at = entry.log_id;
         let revision = Revision(at.index);
-        let mut bytes = 0;
+        let (mut bytes, mut concerns_tasks) = (0, true);
         let answer = match entry.payload {
             EntryPayload::Blank => {
                 self.machine.advance(revision);
@@ -63,6 +79,7 @@ impl StateMachine {
             }
             EntryPayload::Normal(encoded) => {
                 let command = codec::decode_command(encoded.command()).map_err(io::Error::other)?;
+                concerns_tasks = !is_of_unused_config(self.machine.view(), &command.op);
                 let term = Term(at.leader_id.term);
                 let (outcome, new) = self.machine.apply(revision, term, &command);
                 if let Some(cluster) = &self.machine.view().cluster {
@@ -80,6 +97,7 @@ impl StateMachine {
             }
         };
         self.last = Some(at);
+        self.concerns_tasks |= concerns_tasks;
         if self.publisher.keeps_history {
             self.publisher.journal.applied(self.machine.view(), bytes);
         }
@@ -128,7 +146,8 @@ impl RaftStateMachine<Types> for StateMachine {
         if let Some(last) = self.last {
             let upto = Revision(last.index);
             let view = Arc::new(self.machine.view().clone());
-            self.publisher.publish(view, News::Applied { upto, events });
+            let concerns_tasks = std::mem::take(&mut self.concerns_tasks);
+            self.publisher.publish(view, News::Applied { upto, events }, concerns_tasks);
         }
         for (responder, answer) in answers {
             responder.send(answer);
@@ -161,7 +180,7 @@ impl RaftStateMachine<Types> for StateMachine {
         let at = Revision(self.last.map_or(0, |last| last.index));
         self.machine.advance(at);
         let view = Arc::new(self.machine.view().clone());
-        self.publisher.publish(view, News::Replaced { at });
+        self.publisher.publish(view, News::Replaced { at }, true);
         Ok(())
     }
 

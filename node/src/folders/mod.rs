@@ -38,7 +38,7 @@ const UNIQUE: [&str; 3] = [".Task.ID", ".Task.Name", ".Service.ID"];
 
 /// Records the folders of this node's tasks, until the daemon exits.
 pub(crate) async fn run(core: Arc<Core>) {
-    let (cancel, mut views) = (core.tasks.token(), core.consensus.views());
+    let (cancel, mut views) = (core.tasks.token(), core.consensus.task_views());
     let work = async {
         let mut done = BTreeSet::new();
         loop {

@@ -19,6 +19,11 @@ impl Pass {
     pub fn views(self: &Arc<Self>) -> Views {
         Views { pass: self.clone(), whole: self.gate.backend.views() }
     }
+
+    /// Like [`Self::views`], for a loop that ignores configs.
+    pub fn task_views(self: &Arc<Self>) -> Views {
+        Views { pass: self.clone(), whole: self.gate.backend.task_views() }
+    }
 }
 
 impl Views {

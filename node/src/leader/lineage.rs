@@ -31,7 +31,7 @@ pub(super) async fn run(core: &Core) {
 /// mark appears meanwhile, the result is false. This happens in a new cluster, where the code that creates the
 /// cluster adds the first mark.
 async fn is_due(core: &Core) -> bool {
-    let mut views = core.consensus.views();
+    let mut views = core.consensus.task_views();
     let readable = |view: &Arc<View>| all_read(view, core.id, &Op::MarkLineage { mark: 1 });
     loop {
         // This fails only if consensus has stopped, and then the daemon exits.

@@ -125,7 +125,7 @@ pub(crate) async fn run(core: Arc<Core>) {
 /// also restores a view with a member list. Without a member list, the node would trust every certificate from a
 /// CA that was replaced in the meantime.
 async fn note(core: &Core) {
-    let mut views = core.consensus.views();
+    let mut views = core.consensus.task_views();
     let mut noted = None;
     loop {
         let epoch = views.borrow_and_update().cluster.as_ref().map(|cluster| cluster.epoch);

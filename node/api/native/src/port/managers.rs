@@ -36,7 +36,7 @@ async fn other(views: &mut Views, node: NodeId, number: Option<u64>) -> Option<P
 }
 
 pub(crate) async fn run(served: Served) {
-    let (mut views, state) = (served.native.backend().views(), &served.state);
+    let (mut views, state) = (served.native.backend().task_views(), &served.state);
     let node = served.native.backend().node_id();
     while let Some(authority) = other(&mut views, node, None).await {
         if let Err(error) = Box::pin(serve(&served, &mut views, authority)).await {
