@@ -60,7 +60,7 @@ pub(super) async fn serve_limited<F>(
     let (asked, begun) = (AtomicBool::new(false), closing.begun().clone());
     let service = service_fn(|request: Request<Incoming>| {
         asked.store(true, Relaxed);
-        let asked_for = format!("{} {}", request.method(), request.uri().path());
+        let asked_for = [request.method().as_str(), " ", request.uri().path()].concat();
         let is_read = request.method().is_safe();
         let answer = answer(request);
         let answer = async { Ok::<_, Infallible>(answer.await) };

@@ -180,8 +180,14 @@ impl FromRequestParts<Api> for Params {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, _api: &Api) -> Result<Self, ApiError> {
-        if parts.uri.query().is_none_or(str::is_empty) {
-            return Ok(Self(Vec::new()));
+        let query = parts.uri.query().unwrap_or_default();
+        // Most queries have nothing to decode.
+        if !query.contains(['%', '+']) {
+            let pairs = query.split('&').filter(|it| !it.is_empty());
+            let pairs = pairs.map(|it| it.split_once('=').unwrap_or((it, "")));
+            return Ok(Self(
+                pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
+            ));
         }
         Query::try_from_uri(&parts.uri)
             .map(|Query(pairs)| Self(pairs))

@@ -18,7 +18,7 @@ pub(super) struct Route {
     pub(super) method: Method,
     pub(super) path: String,
     pub(super) need: Need,
-    pub(super) handler: MethodRouter,
+    handler: Erased,
 }
 
 /// A handler without its type. Otherwise axum's layers are compiled for each route, which doubles the build time.
@@ -37,16 +37,29 @@ fn erased<T>(handler: impl Function<T>) -> Erased {
 }
 
 fn route(method: Method, path: &str, need: Need, handler: Erased) -> Route {
-    let guarded = move |mut request: Request| async move {
-        let api: Api =
-            request.extensions_mut().remove().expect("`Native::route` adds it to each request");
-        match api.admit(need) {
-            Ok(api) => handler(request, api).await,
-            Err(error) => error.into_response(),
+    Route { method, path: path.to_owned(), need, handler }
+}
+
+impl Route {
+    /// Answers `request`, if the gate admits it.
+    pub(super) fn call(&self, request: Request, api: Api) -> BoxFuture<'static, Response> {
+        match api.admit(self.need) {
+            Ok(api) => (self.handler)(request, api),
+            Err(error) => Box::pin(std::future::ready(error.into_response())),
         }
-    };
-    let filter = MethodFilter::try_from(method.clone()).expect("the method is a standard one");
-    Route { method, path: path.to_owned(), need, handler: on(filter, guarded) }
+    }
+
+    /// The route for axum's router.
+    pub(super) fn into_handler(self) -> MethodRouter {
+        let filter =
+            MethodFilter::try_from(self.method.clone()).expect("the method is a standard one");
+        let route = Arc::new(self);
+        on(filter, move |mut request: Request| {
+            let api: Api =
+                request.extensions_mut().remove().expect("`Routes::call` adds it to each request");
+            route.call(request, api)
+        })
+    }
 }
 
 pub(super) fn get<T>(path: &str, need: Need, handler: impl Function<T>) -> Route {

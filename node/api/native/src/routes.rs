@@ -2,16 +2,19 @@
 
 use axum::Router;
 use axum::extract::Request;
-use axum::middleware::{Next, from_fn};
-use axum::response::{IntoResponse, Response};
-
+use axum::response::Response;
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
 use http::{Method, Uri};
+use hyper::service::Service as _;
+use hyper_util::service::TowerToHyperService;
 
 use swarm_access::Need::{self, AnyOf, Edits, Login, Nothing, PerEntry, Right};
 use swarm_access::resources::*;
 
 use super::errors::ApiError;
 use super::route::{Route, delete, get, post};
+use super::state::Api;
 
 use super::{
     apply, ca, cluster, containers, endpoints, events, exec, explain, files, forward,
@@ -257,6 +260,7 @@ pub(super) fn all() -> Vec<Route> {
         of_dashboard(),
         of_access(),
         super::alerts::routes(),
+        super::autolock::routes(),
         super::federation::routes(),
     ];
     groups.into_iter().flatten().chain(objects::all_routes()).collect()
@@ -267,29 +271,43 @@ pub fn needs() -> Vec<(Method, String, Need)> {
     all().into_iter().map(|it| (it.method, it.path, it.need)).collect()
 }
 
-/// The router for all routes.
-pub(super) fn router() -> Router {
-    all()
-        .into_iter()
-        .map(share_with_reference)
-        .fold(Router::new(), |router, route| router.route(&route.path, route.handler))
-        .fallback(unknown)
-        .method_not_allowed_fallback(wrong_method)
+/// Finds the route of a request.
+pub(super) struct Routes {
+    /// The routes `POST KIND/create`. In the router, their paths would hide an object named `create`.
+    creating: Vec<Route>,
+    router: TowerToHyperService<Router>,
 }
 
-/// Serves `POST KIND/create` through the route `KIND/{ref}`. A separate route for that path would hide an object
-/// named `create`.
-fn share_with_reference(route: Route) -> Route {
-    let Some(kind) = route.path.strip_suffix("/create") else { return route };
-    let path = format!("{kind}/{{ref}}");
-    Route { path, handler: route.handler.route_layer(from_fn(only_at_create)), ..route }
-}
-
-async fn only_at_create(request: Request, next: Next) -> Response {
-    if request.uri().path().ends_with("/create") {
-        return next.run(request).await;
+impl Routes {
+    pub(super) fn new() -> Self {
+        let (creating, others): (Vec<Route>, Vec<Route>) = all()
+            .into_iter()
+            .partition(|it| it.path.ends_with("/create") && !it.path.contains('{'));
+        let router: Router = others
+            .into_iter()
+            .fold(Router::new(), |router, it| router.route(&it.path.clone(), it.into_handler()))
+            .fallback(unknown)
+            .method_not_allowed_fallback(wrong_method);
+        Self { creating, router: TowerToHyperService::new(router) }
     }
-    wrong_method(request.method().clone(), request.uri().clone()).await.into_response()
+
+    pub(super) fn call(&self, mut request: Request, api: Api) -> BoxFuture<'static, Response> {
+        let is_meant =
+            |it: &&Route| it.method == *request.method() && it.path == request.uri().path();
+        if let Some(route) = self.creating.iter().find(is_meant) {
+            return route.call(request, api);
+        }
+        request.extensions_mut().insert(api);
+        Box::pin(
+            self.router.call(request).map(|answer| answer.unwrap_or_else(|never| match never {})),
+        )
+    }
+}
+
+impl std::fmt::Debug for Routes {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Routes").finish_non_exhaustive()
+    }
 }
 
 async fn unknown(method: Method, uri: Uri) -> ApiError {

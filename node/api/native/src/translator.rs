@@ -6,7 +6,6 @@ use std::io;
 use std::sync::Arc;
 
 use crate::errors::ApiError;
-use axum::Router;
 use axum::response::IntoResponse as _;
 use bytes::Bytes;
 use futures::FutureExt as _;
@@ -15,8 +14,6 @@ use http::{Request, Response};
 use http_body_util::BodyExt as _;
 use http_body_util::combinators::UnsyncBoxBody;
 use hyper::body::{Body as _, Incoming};
-use hyper::service::Service as _;
-use hyper_util::service::TowerToHyperService;
 use tokio::net::UnixStream;
 
 use swarm_access::{Action, Caller, Need, Selection};
@@ -79,7 +76,7 @@ pub trait Translator: Debug + Send + Sync + 'static {
 /// The native API, with the rights of one client. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Native {
-    router: TowerToHyperService<Router>,
+    router: Arc<routes::Routes>,
     replica: Replica,
     closing: Shutdown,
 }
@@ -88,11 +85,7 @@ impl Native {
     /// The API of a node, with the rights of the daemon's user.
     pub fn new(gate: Gate, closing: Shutdown, tasks: TaskGroup) -> Self {
         let api = Api::new(Arc::new(Pass::of_daemon(gate)), tasks, closing.begun().clone());
-        Self {
-            router: TowerToHyperService::new(routes::router()),
-            replica: Replica::new(api),
-            closing,
-        }
+        Self { router: Arc::new(routes::Routes::new()), replica: Replica::new(api), closing }
     }
 
     pub(super) fn start(&mut self, translator: &dyn Translator) {
@@ -308,15 +301,11 @@ impl Native {
     }
 
     /// Passes a request to the native API's router, on behalf of this client.
-    pub(super) async fn route(
+    pub(super) fn route(
         &self,
-        mut request: Request<axum::body::Body>,
-    ) -> axum::response::Response {
-        request.extensions_mut().insert(self.api().clone());
-        match self.router.call(request).await {
-            Ok(response) => response,
-            Err(never) => match never {},
-        }
+        request: Request<axum::body::Body>,
+    ) -> BoxFuture<'static, axum::response::Response> {
+        self.router.call(request, self.api().clone())
     }
 
     /// Runs a task that continues after the response, until the task ends or the node stops.
