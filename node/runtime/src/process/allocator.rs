@@ -13,15 +13,27 @@ use std::ptr;
 const STEP: usize = 16;
 /// The size of the first class. The classes then have the same sizes as glibc's blocks.
 const SMALLEST: usize = 24;
-const CLASSES: usize = 96;
+/// The last class with that difference, and its size.
+const FINE: usize = 95;
+const FINE_BYTES: usize = SMALLEST + FINE * STEP;
+/// The difference between the further classes, which hold the futures and the buffer of a request.
+const COARSE_STEP: usize = 512;
+const CLASSES: usize = FINE + 14;
 /// The alignment that `malloc` guarantees.
 const ALIGN: usize = 2 * size_of::<usize>();
 /// The most bytes in one cache. A full cache is emptied, so sizes that are no longer used do not stay in it.
 const CACHE_BYTES: usize = 512 << 10;
+/// The same for a cache that is often full, as when hundreds of requests end together.
+const BUSY_CACHE_BYTES: usize = 4 << 20;
+/// A full cache adds this to the pressure, and each pause of the thread takes away one.
+const OVERFLOW: u32 = 64;
+/// The pressure above which a cache is busy.
+const BUSY: u32 = 16 * OVERFLOW;
 
 struct Cache {
     is_open: Cell<bool>,
     bytes: Cell<usize>,
+    pressure: Cell<u32>,
     /// A list of free blocks for each class. A block begins with the address of the next one, or with null.
     free: [Cell<*mut u8>; CLASSES],
 }
@@ -32,6 +44,7 @@ thread_local! {
         Cache {
             is_open: Cell::new(false),
             bytes: Cell::new(0),
+            pressure: Cell::new(0),
             free: [const { Cell::new(ptr::null_mut()) }; CLASSES],
         }
     };
@@ -50,14 +63,20 @@ fn with_cache<T>(work: impl FnOnce(&Cache) -> T) -> T {
 struct Class(usize);
 
 impl Class {
+    #[inline(always)]
     fn of(layout: Layout) -> Option<Self> {
-        let class = layout.size().saturating_sub(SMALLEST - STEP + 1) / STEP;
+        let class = match layout.size().checked_sub(FINE_BYTES) {
+            None => layout.size().saturating_sub(SMALLEST - STEP + 1) / STEP,
+            Some(more) => FINE + more.div_ceil(COARSE_STEP),
+        };
         (class < CLASSES && layout.align() <= ALIGN).then_some(Self(class))
     }
 
+    #[inline(always)]
     fn layout(self) -> Layout {
+        let size = SMALLEST + self.0 * STEP + self.0.saturating_sub(FINE) * (COARSE_STEP - STEP);
         // SAFETY: the alignment is a power of two, and the size is small.
-        unsafe { Layout::from_size_align_unchecked(SMALLEST + self.0 * STEP, ALIGN) }
+        unsafe { Layout::from_size_align_unchecked(size, ALIGN) }
     }
 }
 
@@ -82,7 +101,9 @@ impl Cache {
         // SAFETY: the block is unused, and its size and alignment suffice for an address.
         unsafe { block.cast::<*mut u8>().write(self.free[class.0].replace(block)) };
         self.bytes.set(self.bytes.get() + class.layout().size());
-        if self.bytes.get() > CACHE_BYTES {
+        let pressure = self.pressure.get();
+        if self.bytes.get() > if pressure > BUSY { BUSY_CACHE_BYTES } else { CACHE_BYTES } {
+            self.pressure.set(pressure.min(BUSY) + OVERFLOW);
             self.empty();
         }
     }
@@ -104,9 +125,12 @@ pub struct Allocator;
 
 impl Allocator {
     /// Gives the calling thread a cache. The thread must call [`Self::close_cache`] before it exits, or the cached
-    /// blocks leak.
+    /// blocks leak. Call this at each pause of the thread, so that a cache that has grown shrinks again.
     pub fn open_cache() {
-        with_cache(|cache| cache.is_open.set(true));
+        with_cache(|cache| {
+            cache.is_open.set(true);
+            cache.pressure.set(cache.pressure.get().saturating_sub(1));
+        });
     }
 
     /// Returns the C library's free pages to the kernel. musl does that by itself.
@@ -115,6 +139,25 @@ impl Allocator {
         #[cfg(target_env = "gnu")]
         unsafe {
             libc::malloc_trim(0);
+        }
+    }
+
+    /// Unmaps the pages of the program's code. They stay in the page cache, where the kernel reclaims them before
+    /// mapped pages. Those that are still in use return with a minor fault.
+    pub fn release_code() {
+        let own = (Self::release_code as *const ()).addr();
+        let maps = std::fs::read_to_string("/proc/self/maps").unwrap_or_default();
+        let code = maps.lines().find_map(|line| {
+            let (range, rest) = line.split_once(" r-xp ")?;
+            let (start, end) = range.split_once('-')?;
+            let range =
+                usize::from_str_radix(start, 16).ok()?..usize::from_str_radix(end, 16).ok()?;
+            (range.contains(&own) && rest.contains(" /")).then_some(range)
+        });
+        if let Some(code) = code {
+            let start = ptr::without_provenance_mut(code.start);
+            // SAFETY: the mapping is a file's and was never written, so the kernel restores the same content.
+            unsafe { libc::madvise(start, code.len(), libc::MADV_DONTNEED) };
         }
     }
 
@@ -195,7 +238,7 @@ mod tests {
             unsafe {
                 let (mut block, mut old, mut mark) =
                     (Allocator.alloc_zeroed(layout(1, align)), 1, 0_u8);
-                for size in (2..2000).chain((1..2000).rev()) {
+                for size in (2..9000).chain((1..9000).rev()) {
                     assert!(
                         Class::of(layout(size, align)).is_none_or(|it| it.layout().size() >= size)
                     );
@@ -228,6 +271,10 @@ mod tests {
         Allocator::open_cache();
         assert_eq!([churn(10), churn(10)], [10_000; 2]);
         assert!(churn(2000) <= CACHE_BYTES);
+        assert!(churn(20_000) <= BUSY_CACHE_BYTES);
+        assert!(churn(2000) > CACHE_BYTES, "the cache has grown");
+        (0..OVERFLOW).for_each(|_pause| Allocator::open_cache());
+        assert!(churn(1) <= CACHE_BYTES);
         Allocator::close_cache();
         assert_eq!(cached(), 0);
     }
