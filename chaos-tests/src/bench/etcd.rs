@@ -1,6 +1,6 @@
-//! etcd for comparison: a cluster of three members on this machine, and a small gRPC client for `Put`.
+//! etcd for comparison: a cluster of three members on this machine, and a small gRPC client.
 //!
-//! The client implements only as much of gRPC and protobuf as its two calls need.
+//! The client implements only as much of gRPC and protobuf as its calls need.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
@@ -13,7 +13,8 @@ use h2::client::SendRequest;
 use swarm_net::task::TaskGroup;
 use tokio::net::TcpStream;
 
-use super::load::Writer;
+use super::load::Requester;
+use super::report::Report;
 use crate::real::{Block, wait_until};
 
 const CLIENT_PORT: u16 = 2379;
@@ -35,15 +36,24 @@ pub(super) struct Etcd {
 }
 
 /// Whether etcd is installed.
-pub(super) fn is_installed() -> bool {
+fn is_installed() -> bool {
     let quiet =
         |command: &mut Command| command.stdout(Stdio::null()).stderr(Stdio::null()).status();
     quiet(Command::new("etcd").arg("--version")).is_ok_and(|status| status.success())
 }
 
 impl Etcd {
+    /// Like [`Self::start`]; `None` with a note in `report` if etcd is missing.
+    pub(super) async fn if_installed(scratch: &Path, report: &Report) -> Result<Option<Self>> {
+        if !is_installed() {
+            report.note("etcd is not installed: skipped");
+            return Ok(None);
+        }
+        Self::start(scratch).await.map(Some)
+    }
+
     /// Starts the members with their data in `scratch`, and waits for a leader.
-    pub(super) async fn start(scratch: &Path) -> Result<Self> {
+    async fn start(scratch: &Path) -> Result<Self> {
         let block = Block::take();
         let ips: Vec<Ipv4Addr> =
             (0..MEMBERS).map(|number| block.ip(FIRST_ADDRESS + number)).collect::<Result<_>>()?;
@@ -87,7 +97,7 @@ impl Etcd {
     }
 
     /// Opens a new connection to a member.
-    pub(super) async fn client(&self, number: usize) -> Result<EtcdWriter> {
+    pub(super) async fn client(&self, number: usize) -> Result<EtcdClient> {
         let address = *self.addresses.get(number).context("no such member")?;
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
@@ -97,7 +107,7 @@ impl Etcd {
                 tracing::debug!(%error, "etcd connection ended");
             }
         });
-        Ok(EtcdWriter { sender, address })
+        Ok(EtcdClient { sender, address })
     }
 }
 
@@ -113,14 +123,49 @@ impl Drop for Etcd {
 
 /// One connection to a member.
 #[derive(Debug)]
-pub(super) struct EtcdWriter {
+pub(super) struct EtcdClient {
     sender: SendRequest<Bytes>,
     address: SocketAddr,
 }
 
-impl EtcdWriter {
-    /// Calls `method` with a protobuf message and returns the response message.
-    async fn call(&mut self, method: &str, message: &[u8]) -> Result<Vec<u8>> {
+/// The responses to a call.
+#[derive(Debug)]
+pub(super) struct EtcdWatch {
+    body: h2::RecvStream,
+    _requests: h2::SendStream<Bytes>,
+}
+
+impl EtcdWatch {
+    /// The next bytes.
+    pub(super) async fn chunk(&mut self) -> Result<Bytes> {
+        let chunk = self.body.data().await.context("the watch has ended")??;
+        self.body.flow_control().release_capacity(chunk.len())?;
+        Ok(chunk)
+    }
+}
+
+impl EtcdClient {
+    /// Reads a value. etcd's reads are linearizable by default.
+    pub(super) async fn get(&mut self, key: &str) -> Result<Vec<u8>> {
+        let mut message = Vec::new();
+        field(&mut message, 1, key.as_bytes())?;
+        let answer = self.call("KV/Range", &message).await?;
+        Ok(bytes_of(bytes_of(&answer, 2)?, 5)?.to_vec())
+    }
+
+    /// Watches the keys that begin with `prefix`. Returns when the watch is established.
+    pub(super) async fn watch(&mut self, prefix: &str) -> Result<EtcdWatch> {
+        let (mut range, mut message) = (Vec::new(), Vec::new());
+        field(&mut range, 1, prefix.as_bytes())?;
+        field(&mut range, 2, format!("{prefix}~").as_bytes())?;
+        field(&mut message, 1, &range)?;
+        let mut watch = self.open("Watch/Watch", &message, false).await?;
+        watch.chunk().await?;
+        Ok(watch)
+    }
+
+    /// Begins a call of `method` with a protobuf message.
+    async fn open(&mut self, method: &str, message: &[u8], is_last: bool) -> Result<EtcdWatch> {
         let request = http::Request::post(format!("http://{}/etcdserverpb.{method}", self.address))
             .header("content-type", "application/grpc")
             .header("te", "trailers")
@@ -131,9 +176,13 @@ impl EtcdWriter {
         frame.extend(message);
         std::future::poll_fn(|context| self.sender.poll_ready(context)).await?;
         let (answer, mut stream) = self.sender.send_request(request, false)?;
-        stream.send_data(Bytes::from(frame), true)?;
-        let answer = answer.await?;
-        let mut body = answer.into_body();
+        stream.send_data(Bytes::from(frame), is_last)?;
+        Ok(EtcdWatch { body: answer.await?.into_body(), _requests: stream })
+    }
+
+    /// Calls `method` with a protobuf message and returns the response message.
+    async fn call(&mut self, method: &str, message: &[u8]) -> Result<Vec<u8>> {
+        let mut body = self.open(method, message, true).await?.body;
         let mut bytes = Vec::new();
         while let Some(chunk) = body.data().await {
             let chunk = chunk?;
@@ -151,23 +200,19 @@ impl EtcdWriter {
     async fn leads(&mut self) -> Result<bool> {
         let status = self.call("Maintenance/Status", &[]).await?;
         let fields = decode(&status)?;
-        let header = fields.iter().find_map(|field| match field {
-            (1, Value::Bytes(bytes)) => Some(*bytes),
-            _ => None,
-        });
         let number = |fields: &[(u64, Value<'_>)], wanted: u64| {
             fields.iter().find_map(|field| match field {
                 (tag, Value::Number(number)) if *tag == wanted => Some(*number),
                 _ => None,
             })
         };
-        let own = number(&decode(header.context("no header")?)?, 2);
+        let own = number(&decode(bytes_of(&status, 1)?)?, 2);
         Ok(own.is_some() && own == number(&fields, 4))
     }
 }
 
-impl Writer for EtcdWriter {
-    async fn write(&mut self, key: String, value: Vec<u8>) -> Result<()> {
+impl Requester for EtcdClient {
+    async fn request(&mut self, key: String, value: Vec<u8>) -> Result<()> {
         let mut message = Vec::new();
         field(&mut message, 1, key.as_bytes())?;
         field(&mut message, 2, &value)?;
@@ -196,6 +241,15 @@ fn field(to: &mut Vec<u8>, tag: u8, bytes: &[u8]) -> Result<()> {
 enum Value<'a> {
     Number(u64),
     Bytes(&'a [u8]),
+}
+
+/// The length-delimited field `wanted` of a message.
+fn bytes_of(message: &[u8], wanted: u64) -> Result<&[u8]> {
+    let found = decode(message)?.into_iter().find_map(|field| match field {
+        (tag, Value::Bytes(bytes)) if tag == wanted => Some(bytes),
+        _ => None,
+    });
+    found.context("etcd's answer lacks a field")
 }
 
 /// Decodes the fields of a message.

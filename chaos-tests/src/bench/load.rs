@@ -1,4 +1,4 @@
-//! Runs writers at full speed for a while. Each writer waits for a response before its next write.
+//! Runs clients at full speed for a while. Each client waits for a response before its next request.
 
 use std::future::Future;
 use std::time::Duration;
@@ -15,9 +15,9 @@ pub(super) const VALUE: usize = 256;
 const WARM_UP: Duration = Duration::from_millis(300);
 
 /// A client of a store.
-pub(super) trait Writer: Send + 'static {
-    /// Writes `value` durably under a new key.
-    fn write(&mut self, key: String, value: Vec<u8>) -> impl Future<Output = Result<()>> + Send;
+pub(super) trait Requester: Send + 'static {
+    /// Writes `value` durably under a new key. A reader expects to find `value` instead.
+    fn request(&mut self, key: String, value: Vec<u8>) -> impl Future<Output = Result<()>> + Send;
 }
 
 /// The results of a load.
@@ -33,7 +33,7 @@ pub(super) struct Load {
 
 /// Lets all `writers` write for `time`, after a warm-up. Keys start with `prefix`. Returns the writers for the
 /// next round, and the results.
-pub(super) async fn drive<W: Writer>(
+pub(super) async fn drive<W: Requester>(
     writers: Vec<W>,
     prefix: &str,
     time: Duration,
@@ -56,7 +56,7 @@ pub(super) async fn drive<W: Writer>(
     Ok((writers, load))
 }
 
-async fn one<W: Writer>(
+async fn one<W: Requester>(
     mut writer: W,
     prefix: String,
     from: Instant,
@@ -68,7 +68,7 @@ async fn one<W: Writer>(
         if start >= until {
             break;
         }
-        writer.write(format!("{prefix}-{number}"), vec![b'v'; VALUE]).await?;
+        writer.request(format!("{prefix}-{number}"), vec![b'v'; VALUE]).await?;
         let end = Instant::now();
         number += 1;
         if start >= from && end <= until {

@@ -9,7 +9,7 @@ use std::thread;
 use anyhow::{Context as _, Result};
 use tokio::sync::{mpsc, oneshot};
 
-use super::load::Writer;
+use super::load::Requester;
 
 /// Capacity of the queue, larger than the number of clients in any load.
 const QUEUE: usize = 1024;
@@ -54,8 +54,8 @@ fn commit(mut file: File, mut appends: mpsc::Receiver<Append>) -> Result<()> {
     Ok(())
 }
 
-impl Writer for RawWriter {
-    async fn write(&mut self, key: String, value: Vec<u8>) -> Result<()> {
+impl Requester for RawWriter {
+    async fn request(&mut self, key: String, value: Vec<u8>) -> Result<()> {
         let (done, is_done) = oneshot::channel();
         let bytes = [key.into_bytes(), value].concat();
         self.queue.send((bytes, done)).await.context("the committer is gone")?;

@@ -9,15 +9,15 @@ use std::time::Duration;
 use anyhow::Result;
 use swarm_native::types::Written;
 
-use super::etcd::{self, Etcd, EtcdWriter};
-use super::load::{Load, Writer, drive};
+use super::etcd::{Etcd, EtcdClient};
+use super::load::{Load, Requester, drive};
 use super::raw::RawWriter;
 use super::report::{Report, Row};
 use super::samples::{Samples, Span, median};
 use crate::real::{Client, Cluster, spec};
 
 const CLIENTS: [usize; 4] = [1, 16, 64, 256];
-const TIME: Duration = Duration::from_secs(2);
+pub(super) const TIME: Duration = Duration::from_secs(2);
 
 /// The nodes to which clients connect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,8 +28,19 @@ pub(super) enum Aim {
     Spread,
 }
 
-impl Writer for Client {
-    async fn write(&mut self, key: String, value: Vec<u8>) -> Result<()> {
+impl Aim {
+    /// The node of the client with this `number`.
+    pub(super) fn node(self, leader: usize, number: usize) -> usize {
+        if self == Self::Leader { leader } else { number % 3 }
+    }
+
+    pub(super) fn name(self) -> &'static str {
+        if self == Self::Leader { "the leader" } else { "all nodes" }
+    }
+}
+
+impl Requester for Client {
+    async fn request(&mut self, key: String, value: Vec<u8>) -> Result<()> {
         let spec = spec::config(&key, &value)?;
         self.post::<Written>("/v1/configs/create", &spec).await?;
         Ok(())
@@ -38,7 +49,7 @@ impl Writer for Client {
 
 /// The results of one system.
 #[derive(Debug, Default)]
-struct Figures {
+pub(super) struct Figures {
     rates: Vec<f64>,
     latencies: Samples,
 }
@@ -49,11 +60,11 @@ impl Figures {
         self.latencies.extend(load.latencies);
     }
 
-    fn rate(&self) -> f64 {
+    pub(super) fn rate(&self) -> f64 {
         median(&self.rates)
     }
 
-    fn shown(&self) -> String {
+    pub(super) fn shown(&self) -> String {
         let (p50, p99) = (self.latencies.median(), self.latencies.percentile(99));
         format!("{:.0}/s, p50 {}, p99 {}", self.rate(), Span(p50), Span(p99))
     }
@@ -67,15 +78,15 @@ pub(super) async fn run(aim: Aim, runs: usize, report: &mut Report) -> Result<()
         }
     }
     let cluster = Cluster::start(3, 0).await?;
-    let etcd = if etcd::is_installed() {
-        Some(Etcd::start(cluster.scratch()).await?)
-    } else {
-        report.note("etcd is not installed: skipped");
-        None
-    };
+    let etcd = Etcd::if_installed(cluster.scratch(), report).await?;
     for clients in CLIENTS {
         let (raw, ours, theirs) = point(&cluster, etcd.as_ref(), aim, clients, runs).await?;
-        let to = if aim == Aim::Leader { "the leader" } else { "all nodes" };
+        let to = aim.name();
+        let factor: f64 = match (aim, clients) {
+            (Aim::Leader, 1) => 1.3,
+            (Aim::Leader, _) => 2.0,
+            (Aim::Spread, _) => 1.0,
+        };
         let etcd_rate = theirs.as_ref().map(|it| it.rate());
         let etcd_p99 = theirs.as_ref().map(|it| it.latencies.percentile(99));
         report.add(Row {
@@ -84,11 +95,11 @@ pub(super) async fn run(aim: Aim, runs: usize, report: &mut Report) -> Result<()
             raw: format!("fdatasync {}", raw.shown()),
             ratio: format!("{:.2}", ours.rate() / raw.rate()),
             target: theirs.as_ref().map_or("etcd skipped".to_owned(), |it| {
-                format!("etcd {} ({:.2}×)", it.shown(), ours.rate() / it.rate())
+                format!("≥ {factor}× etcd {} ({:.2}×)", it.shown(), ours.rate() / it.rate())
             }),
-            met: etcd_rate
-                .zip(etcd_p99)
-                .map(|(rate, p99)| ours.rate() >= rate && ours.latencies.percentile(99) <= p99),
+            met: etcd_rate.zip(etcd_p99).map(|(rate, p99)| {
+                ours.rate() >= factor * rate && ours.latencies.percentile(99) <= p99
+            }),
         });
     }
     Ok(())
@@ -104,17 +115,13 @@ async fn point(
 ) -> Result<(Figures, Figures, Option<Figures>)> {
     let mut raw = raw_writers(cluster.scratch(), clients)?;
     let leader = cluster.leader().await?;
-    let target = |leader: usize, number: usize| match aim {
-        Aim::Leader => leader,
-        Aim::Spread => number % 3,
-    };
     let mut ours: Vec<_> =
-        (0..clients).map(|number| cluster.client(target(leader, number))).collect();
-    let mut theirs: Vec<EtcdWriter> = Vec::new();
+        (0..clients).map(|number| cluster.client(aim.node(leader, number))).collect();
+    let mut theirs: Vec<EtcdClient> = Vec::new();
     if let Some(etcd) = etcd {
         let leader = etcd.leader().await?;
         for number in 0..clients {
-            theirs.push(etcd.client(target(leader, number)).await?);
+            theirs.push(etcd.client(aim.node(leader, number)).await?);
         }
     }
     let mut figures = (Figures::default(), Figures::default(), Figures::default());
@@ -132,7 +139,8 @@ async fn point(
     Ok((figures.0, figures.1, etcd.map(|_| figures.2)))
 }
 
-async fn turn<W: Writer>(
+/// Lets `writers` work for `time`, and adds the result to `figures`.
+pub(super) async fn turn<W: Requester>(
     writers: Vec<W>,
     prefix: &str,
     time: Duration,
