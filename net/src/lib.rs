@@ -2,7 +2,7 @@
 //! `transport`), and gossip.
 //!
 //! For each remote method, this crate knows only its name, its allowed callers and whether it is a single call or
-//! a stream. The node's handlers decide what a message means. The crate exposes no types of quinn, rustls or foca.
+//! a stream. The node's handlers decide what a message means. The crate exposes no types of quinn or rustls.
 
 mod address_book;
 pub mod allowance;
@@ -23,6 +23,7 @@ mod silence;
 pub mod sim;
 mod stream;
 pub mod task;
+pub mod tick;
 pub mod transport;
 pub mod tunnel;
 pub mod websocket;

@@ -33,6 +33,6 @@ pub(crate) async fn follow(runtimes: Registry) {
             }
             known = Some(text);
         }
-        tokio::time::sleep(INTERVAL).await;
+        swarm_net::tick::sleep(INTERVAL).await;
     }
 }

@@ -23,7 +23,7 @@ impl Consensus {
     /// leader, and ends when there is one again.
     pub async fn pause(&self, pause: Duration) {
         let begun = Instant::now();
-        sleep(pause).await;
+        swarm_net::tick::sleep(pause).await;
         while self.is_metered()
             && begun.elapsed() < metered_pause(self.inner.contact.silence(NodeLink::BEAT))
         {

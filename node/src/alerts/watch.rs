@@ -8,7 +8,7 @@ use swarm_alerts::{Engine, Policy, Survey};
 use swarm_model::alert::{AlertEdit, AlertProblem};
 use swarm_model::view::View;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 use super::machine::Machine;
 use super::quorum::{self, Messages, Outage};
@@ -25,7 +25,7 @@ pub(super) async fn run(core: &Core, local: watch::Sender<Messages>) {
     let mut leading = None;
     loop {
         let interval = Policy(&core.consensus.view().alerts).interval();
-        sleep(interval).await;
+        swarm_net::tick::sleep(interval).await;
         let (view, uptime, has_quorum) =
             (core.consensus.view(), began.elapsed(), quorum::exists(core));
         if let Some(message) = outage.check(core, &view, has_quorum, uptime) {

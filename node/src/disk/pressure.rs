@@ -49,7 +49,7 @@ async fn watch(core: &Core) {
         if shortage.is_due(full.is_some(), core.consensus.status_now().is_leader(), now) {
             hand_over(core).await;
         }
-        tokio::time::sleep(if full.is_some() { LOOK_FULL } else { LOOK }).await;
+        swarm_net::tick::sleep(if full.is_some() { LOOK_FULL } else { LOOK }).await;
     }
 }
 

@@ -43,7 +43,7 @@ pub(crate) async fn run(core: Arc<Core>) {
         if let Err(error) = core.work.run(move || take(&dir)).await {
             tracing::debug!(%error, "cannot reserve space for a start on a full disk");
         }
-        if cancel.run_until_cancelled(tokio::time::sleep(LOOK)).await.is_none() {
+        if cancel.run_until_cancelled(swarm_net::tick::sleep(LOOK)).await.is_none() {
             return;
         }
     }

@@ -204,7 +204,7 @@ pub(crate) async fn follow(core: Arc<Core>, mut addresses: Addresses) {
         core.tasks.spawn("advertised name", futures::FutureExt::map(following, drop));
     }
     let mut lost_for: u32 = 0;
-    while cancel.run_until_cancelled(tokio::time::sleep(LOOK)).await.is_some() {
+    while cancel.run_until_cancelled(swarm_net::tick::sleep(LOOK)).await.is_some() {
         let peers = core.peers();
         lost_for = if is_lost(&core, &peers) { lost_for + 1 } else { 0 };
         let lost = lost_for.is_power_of_two() || lost_for > 0 && lost_for.is_multiple_of(BEACONS);
