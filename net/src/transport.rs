@@ -246,6 +246,21 @@ pub trait Transport: Send + Sync + Debug + 'static {
     /// When the datagram cannot be sent at all: no address, too large, or the node was removed.
     fn datagram(&self, to: NodeId, payload: Bytes) -> Result<(), CallError>;
 
+    /// Like [`Self::datagram`], for a small message that is sent periodically. It costs less, but the transport
+    /// does not notice its loss: only other datagrams replace a dead connection at once.
+    ///
+    /// # Errors
+    /// See [`Self::datagram`].
+    fn beat(&self, to: NodeId, payload: Bytes) -> Result<(), CallError> {
+        self.datagram(to, payload)
+    }
+
+    /// Whether the machine of `node` reports that no process listens on the node's port. The report is not
+    /// authenticated, and a firewall may send or suppress it.
+    fn is_port_closed(&self, _node: NodeId) -> BoxFuture<'static, bool> {
+        Box::pin(std::future::ready(false))
+    }
+
     /// Like [`Self::datagram`], for the traffic of containers. These datagrams have a connection of their own, so
     /// they never queue in front of other traffic. A node of an older version receives none of them.
     ///

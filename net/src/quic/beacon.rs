@@ -16,7 +16,9 @@ use swarm_model::fuzz::Target;
 use swarm_model::id::{ClusterId, NodeId};
 use tokio::sync::mpsc;
 
+use super::bare::Channels;
 use super::limits;
+use crate::tunnel::switch::Way;
 
 /// The first bytes of each beacon. The two highest bits of the first byte are zero, which is never the case in a
 /// QUIC packet (RFC 9443).
@@ -64,17 +66,21 @@ pub(crate) fn send(beacon: Beacon, targets: &[SocketAddr]) -> io::Result<()> {
     sent.into_iter().next().map_or(Ok(()), |first| first.map(drop))
 }
 
-/// The mesh's socket: separates beacons from QUIC packets.
+/// The mesh's socket: separates beacons and bare packets from QUIC packets.
 #[derive(Debug)]
 pub(crate) struct BeaconSocket {
     socket: Arc<dyn AsyncUdpSocket>,
     heard: mpsc::Sender<(IpAddr, Beacon)>,
+    channels: Channels,
 }
 
 impl BeaconSocket {
-    pub(crate) fn new(socket: Arc<dyn AsyncUdpSocket>) -> (Self, mpsc::Receiver<(IpAddr, Beacon)>) {
+    pub(crate) fn new(
+        socket: Arc<dyn AsyncUdpSocket>,
+        channels: Channels,
+    ) -> (Self, mpsc::Receiver<(IpAddr, Beacon)>) {
         let (heard, beacons) = mpsc::channel(limits::WAITING_BEACONS);
-        (Self { socket, heard }, beacons)
+        (Self { socket, heard, channels }, beacons)
     }
 }
 
@@ -96,7 +102,15 @@ impl AsyncUdpSocket for BeaconSocket {
         let received = self.socket.poll_recv(context, buffers, metas);
         if let Poll::Ready(Ok(count)) = received {
             for (buffer, meta) in buffers.iter().zip(metas).take(count) {
+                if Way::of(meta.addr) != Way::Udp {
+                    continue;
+                }
                 let datagram = buffer.get(..meta.len).unwrap_or_default();
+                // The kernel may have joined several packets. quinn drops the bare ones among its own.
+                let packets = datagram.chunks(meta.stride.max(1));
+                if packets.filter(|it| !self.channels.receive(it)).count() == 0 {
+                    meta.len = 0;
+                }
                 if let Some(beacon) = Beacon::decode(datagram) {
                     // It is safe to drop the beacon if the queue is full: a node that gets no answer sends
                     // another.

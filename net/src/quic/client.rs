@@ -47,7 +47,9 @@ impl Call {
     /// Opens a stream and waits until the peer admits the stream.
     pub(crate) async fn stream(self, shared: Arc<Shared>) -> Result<MessageStream, CallError> {
         self.check(Kind::Stream)?;
-        let (_empty, (writer, reader)) = self.exchange(&shared).await?;
+        let (_empty, (writer, mut reader)) = self.exchange(&shared).await?;
+        reader._link =
+            shared.pool.known(self.to, self.method.rule().lane).map(|it| it.streams.clone());
         let (sender, receiver) =
             (MessageSender::from_quic(writer), MessageReceiver::from_quic(reader, None));
         Ok(MessageStream::new(sender, receiver))

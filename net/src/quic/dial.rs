@@ -11,6 +11,7 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::pending;
 use quinn::{Connection, ConnectionError, SendDatagramError};
+use swarm_model::node::Role;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::hello::Hello;
@@ -18,10 +19,26 @@ use super::link::{Link, Phase, Step};
 use super::shared::Shared;
 use super::{codes, epochs, limits, relay};
 use crate::ca::server_name;
-use crate::frame;
 use crate::rpc::Lane;
 use crate::transport::{CallError, Membership};
 use crate::tunnel::switch::Way;
+use crate::{frame, tick};
+
+/// Measures a long round trip again. The handshake of a busy machine looks like a slow link, and an idle
+/// connection has too few packets to correct that. The peer acknowledges the datagrams, and ignores them.
+async fn verify_round_trip(connection: &Connection) {
+    for _ in 0..limits::MEASUREMENTS {
+        if connection.rtt() <= limits::NEAR || connection.send_datagram(Bytes::new()).is_err() {
+            return;
+        }
+        sleep(limits::NEAR).await;
+    }
+}
+
+fn stream_frames(connection: &Connection) -> u64 {
+    let stats = connection.stats();
+    stats.frame_tx.stream + stats.frame_rx.stream
+}
 
 impl Link {
     /// Returns the connection. If there is no connection, waits until any back-off has ended and a dial has
@@ -149,6 +166,9 @@ impl Link {
     /// Waits until the link no longer holds `connection`. Returns the successor if this task has dialed one.
     async fn monitor(&self, shared: &Arc<Shared>, connection: &Connection) -> Option<Connection> {
         let mut changes = self.state.subscribe();
+        let opened = limits::has_beats(self.lane).then(|| shared.channels.open(connection));
+        let channel = opened.flatten().map(|(channel, _no_requests)| channel);
+        *self.channel() = channel.as_ref().map(Arc::downgrade).unwrap_or_default();
         let replaced = changes.wait_for(|state| !state.holds(connection));
         tokio::select! {
             error = connection.closed() => {
@@ -202,7 +222,7 @@ impl Link {
         }
     }
 
-    /// Does the work of a live connection. Returns if a metered connection is no longer used.
+    /// Does the work of a live connection. Returns if the connection is no longer used.
     async fn attend(&self, shared: &Shared, connection: &Connection) {
         let contact = async {
             let mut stream = connection.accept_uni().await.ok()?;
@@ -213,11 +233,14 @@ impl Link {
             match self.lane {
                 Lane::Relay => relay::pump(&self.envelopes, connection).await,
                 Lane::Rpc | Lane::Raft | Lane::Proxy if shared.is_metered(self.node) => {
-                    let used = |it: quinn::ConnectionStats| it.frame_tx.stream + it.frame_rx.stream;
                     let mut before = None;
-                    while before.replace(used(connection.stats())) != before {
+                    while before.replace(stream_frames(connection)) != before {
                         sleep(limits::METERED_UNUSED).await;
                     }
+                }
+                Lane::Rpc | Lane::Raft | Lane::Gossip if !shared.is_metered(self.node) => {
+                    verify_round_trip(connection).await;
+                    self.disuse(shared, connection).await;
                 }
                 _ => pending().await,
             }
@@ -225,6 +248,26 @@ impl Link {
         tokio::select! {
             () = work => {}
             () = contact.then(|_| pending()) => {}
+        }
+    }
+
+    /// Waits until `connection` is not worth its keep-alives. A node that may vote keeps its connections on the
+    /// raft lane, so that an election needs no handshake.
+    async fn disuse(&self, shared: &Shared, connection: &Connection) {
+        if self.lane == Lane::Gossip {
+            return pending().await;
+        }
+        let (mut known, mut used_at) = (0, Instant::now());
+        while used_at.elapsed() < limits::UNUSED {
+            tick::sleep(limits::UNUSED_CHECK).await;
+            let is_worker =
+                shared.members.membership(shared.me) == Membership::Member(Role::Worker);
+            let is_needed =
+                Arc::strong_count(&self.streams) > 1 || self.lane == Lane::Raft && !is_worker;
+            let frames = stream_frames(connection);
+            if is_needed || frames != known {
+                (known, used_at) = (frames, Instant::now());
+            }
         }
     }
 

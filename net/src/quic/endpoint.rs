@@ -15,7 +15,9 @@ use ring::hmac;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
+use super::bare::Channels;
 use super::beacon::{Beacon, BeaconSocket};
+use super::timers::QuietRuntime;
 use crate::Error;
 use crate::ca::NodeKey;
 use crate::tunnel::Switch;
@@ -29,6 +31,17 @@ pub(crate) type Port = Weak<dyn AsyncUdpSocket>;
 /// The beacons that arrive at the port. A beacon is a broadcast in which a node announces its address.
 pub(crate) type Beacons = mpsc::Receiver<(IpAddr, Beacon)>;
 
+/// An open port.
+pub(crate) struct Bound {
+    pub(crate) endpoint: Endpoint,
+    pub(crate) port: Port,
+    /// The port as the endpoint uses it, which counts the traffic.
+    pub(crate) socket: Port,
+    pub(crate) beacons: Beacons,
+    pub(crate) channels: Channels,
+    pub(crate) switch: Arc<Switch>,
+}
+
 /// Opens the port at `addr`.
 ///
 /// # Errors
@@ -37,7 +50,7 @@ pub(crate) fn bind(
     addr: SocketAddr,
     key: &NodeKey,
     accept: quinn::ServerConfig,
-) -> Result<(Endpoint, Port, Beacons, Arc<Switch>), Error> {
+) -> Result<Bound, Error> {
     let socket = UdpSocket::bind(addr).map_err(|source| match source.kind() {
         ErrorKind::AddrInUse => Error::PortInUse { addr },
         ErrorKind::AddrNotAvailable => Error::AddressUnavailable { addr },
@@ -50,13 +63,22 @@ pub(crate) fn bind(
     config.cid_generator(move || Box::new(HashedConnectionIdGenerator::from_key(ids)));
     keep_quic_bit(&mut config);
     let failed = |source| Error::Bind { addr, source };
-    let runtime = Arc::new(TokioRuntime);
+    let runtime = Arc::new(QuietRuntime);
     let socket = runtime.wrap_udp_socket(socket).map_err(failed)?;
     let port = Arc::downgrade(&socket);
-    let (socket, beacons) = BeaconSocket::new(socket);
-    let (switch, socket) = Switch::around(Arc::new(socket), &key.derive("virtual addresses"));
-    let endpoint = Endpoint::new_with_abstract_socket(config, Some(accept), socket, runtime);
-    Ok((endpoint.map_err(failed)?, port, beacons, switch))
+    let (switch, socket) = Switch::around(socket, &key.derive("virtual addresses"));
+    let (counting, channels) = (Arc::downgrade(&socket), Channels::default());
+    let (socket, beacons) = BeaconSocket::new(socket, channels.clone());
+    let endpoint =
+        Endpoint::new_with_abstract_socket(config, Some(accept), Arc::new(socket), runtime);
+    Ok(Bound {
+        endpoint: endpoint.map_err(failed)?,
+        port,
+        socket: counting,
+        beacons,
+        channels,
+        switch,
+    })
 }
 
 /// Opens a port at `addr` that only dials.

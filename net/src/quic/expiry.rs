@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 use quinn::Connection;
 use rustls::pki_types::CertificateDer;
-use tokio::time::sleep;
 
 use super::shared::Shared;
 use super::{codes, limits, trust};
 use crate::ca::certificate::NodeCertificate;
 use crate::rpc::admission::{is_impostor, other_key};
+use crate::tick;
 
 /// The closing message for a peer whose certificate has expired.
 pub(crate) const REASON: &[u8] = b"the certificate has expired: it must be renewed";
@@ -21,7 +21,7 @@ pub(crate) const REASON: &[u8] = b"the certificate has expired: it must be renew
 pub(crate) async fn run(shared: Arc<Shared>) {
     let looking = async {
         loop {
-            sleep(limits::EXPIRY_CHECK).await;
+            tick::sleep(limits::EXPIRY_CHECK).await;
             sweep(&shared);
         }
     };

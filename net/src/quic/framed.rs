@@ -51,6 +51,8 @@ pub(crate) struct FrameReader {
     /// handler accepts the stream by reading from it for the first time.
     window: Option<Arc<Window>>,
     accepted: Option<Accepted>,
+    /// Tells the link of a dialed connection that this stream is open.
+    pub(super) _link: Option<Arc<()>>,
 }
 
 impl FrameWriter {
@@ -125,6 +127,7 @@ impl FrameReader {
         let (budget, share, window, accepted) = (None, None, None, None);
         Self {
             stream,
+            _link: None,
             chunks: VecDeque::new(),
             buffered: 0,
             budget,

@@ -27,6 +27,8 @@ pub(crate) struct Inbound {
 struct Guest {
     connections: Vec<Connection>,
     budgets: BTreeMap<Lane, Budget>,
+    /// The id of the newest connection on the raft lane.
+    raft: Option<usize>,
 }
 
 impl Inbound {
@@ -38,7 +40,10 @@ impl Inbound {
     /// on `lane`, which all of the node's connections share.
     pub(crate) fn add(&self, node: NodeId, lane: Lane, connection: Connection) -> Budget {
         let mut by_node = self.lock();
-        let Guest { connections, budgets } = by_node.entry(node).or_default();
+        let Guest { connections, budgets, raft } = by_node.entry(node).or_default();
+        if lane == Lane::Raft {
+            *raft = Some(connection.stable_id());
+        }
         if connections.len() >= limits::CONNECTIONS_PER_MEMBER {
             connections.remove(0).close(codes::TOO_MANY, b"too many connections");
         }
@@ -70,6 +75,13 @@ impl Inbound {
     /// The shortest round trip of the node's connections.
     pub(crate) fn round_trip(&self, node: NodeId) -> Option<Duration> {
         self.lock().get(&node)?.connections.iter().map(Connection::rtt).min()
+    }
+
+    /// The node's connection on the raft lane.
+    pub(crate) fn of_raft(&self, node: NodeId) -> Option<Connection> {
+        let by_node = self.lock();
+        let guest = by_node.get(&node)?;
+        guest.connections.iter().find(|it| Some(it.stable_id()) == guest.raft).cloned()
     }
 
     /// Every connection.

@@ -113,6 +113,24 @@ pub async fn probe_call(
     Ok(ask_each(addrs, None, &trusted, Method::Join, body, deadline, clock).await?.body)
 }
 
+/// Sends the request of a locked node to a manager of the CA `authority` (DER), or of a successor of that CA.
+///
+/// # Errors
+/// The same as for [`join_call`].
+pub async fn unlock_call(
+    addrs: &[SocketAddr],
+    fallback: &Fallback,
+    authority: &[u8],
+    body: Bytes,
+    deadline: Duration,
+    clock: Arc<dyn Clock>,
+) -> Result<Bytes, Error> {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates([CertificateDer::from(authority)]);
+    let trusted = Trusted::Successors(Arc::new(roots));
+    Ok(ask_each(addrs, Some(fallback), &trusted, Method::Unlock, body, deadline, clock).await?.body)
+}
+
 /// Calls the manager `to`, and no other node, at each of its known addresses.
 pub(super) async fn ask_member(
     shared: Arc<Shared>,

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quinn::{IdleTimeout, MtuDiscoveryConfig, TransportConfig, VarInt};
+use quinn::{AckFrequencyConfig, IdleTimeout, MtuDiscoveryConfig, TransportConfig, VarInt};
 
 use crate::allowance;
 use crate::rpc::Lane;
@@ -49,6 +49,9 @@ pub(crate) const WAITING_DATAGRAMS: usize = 16;
 /// Size limit of the accepting side's hello.
 pub(crate) const HELLO_SIZE: usize = 256;
 
+/// Packets with records that a follower may acknowledge with its answer. Fewer than QUIC's initial window.
+const UNACKNOWLEDGED_RECORDS: u32 = 7;
+
 /// Concurrent handshakes; more are refused.
 pub(crate) const HANDSHAKES: usize = 256;
 /// Once this many handshakes are pending, an unknown sender must first validate its address with a retry token.
@@ -74,6 +77,10 @@ pub(crate) const RELAY_HEAD_START: Duration = Duration::from_millis(250);
 pub(crate) const METERED_PAUSE: Duration = Duration::from_secs(30);
 /// With a metered end, a connection without calls for this time ends with its last stream.
 pub(crate) const METERED_UNUSED: Duration = Duration::from_secs(120);
+/// The same for other connections without an open stream. It outlasts the minute between two comparisons of logs.
+pub(crate) const UNUSED: Duration = Duration::from_secs(65);
+/// Interval at which a connection is checked for calls.
+pub(crate) const UNUSED_CHECK: Duration = Duration::from_secs(10);
 /// The pause between searches for a larger MTU on accepted connections, whose peer may be metered.
 const MTU_SEARCH: Duration = Duration::from_secs(6 * 3600);
 /// The age at which a pending dial is stale. A stale dial restarts when its peer shows that it is alive, for
@@ -112,6 +119,16 @@ pub(crate) const CLOSE_DEADLINE: Duration = Duration::from_millis(500);
 /// trip, the low estimate costs only a few duplicate packets.
 const FIRST_ROUND_TRIP: Duration = Duration::from_millis(100);
 
+/// A longer round trip affects the timing of Raft, so QUIC has to keep measuring it.
+pub(crate) const NEAR: Duration = Duration::from_millis(100);
+/// The number of measurements that reduce the error of the first one to a twentieth.
+pub(crate) const MEASUREMENTS: usize = 24;
+
+/// Whether `lane` has periodic messages, which may travel in bare packets.
+pub(crate) const fn has_beats(lane: Lane) -> bool {
+    matches!(lane, Lane::Raft | Lane::Gossip)
+}
+
 /// The idle time after which a connection is dead, and the keep-alive interval of the dialing side.
 const fn silence(lane: Lane) -> (Duration, Option<Duration>) {
     match lane {
@@ -121,8 +138,8 @@ const fn silence(lane: Lane) -> (Duration, Option<Duration>) {
         Lane::Raft | Lane::Rpc | Lane::Proxy => {
             (Duration::from_secs(10), Some(Duration::from_secs(4)))
         }
-        // Each probe goes to a random peer, so probes of the same peer can be far apart. The long timeout keeps
-        // the connection open until the next probe.
+        // Gossip visits its neighbours in turn, so two visits to one peer can be far apart. The long timeout keeps
+        // the connection open until the next visit.
         Lane::Gossip | Lane::Relay => (Duration::from_secs(90), None),
         // The timeout is long because this lane is often idle. For example, a node sends nothing while it waits
         // for a slow registry.
@@ -200,8 +217,13 @@ pub(crate) fn dialing(lane: Lane, is_metered: bool) -> Arc<TransportConfig> {
         false => silence(lane),
     };
     let mut config = common(silence);
-    if is_metered {
+    if is_metered || lane == Lane::Gossip {
         config.mtu_discovery_config(None);
+    }
+    if lane == Lane::Raft && !is_metered {
+        let mut acks = AckFrequencyConfig::default();
+        acks.ack_eliciting_threshold(VarInt::from_u32(UNACKNOWLEDGED_RECORDS));
+        config.ack_frequency_config(Some(acks));
     }
     // Apart from the hello, the peer can send only on streams that this node has opened.
     let window = if lane == Lane::Proxy { window_for(PROXY_STREAMS) } else { CONNECTION_WINDOW };

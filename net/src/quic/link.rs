@@ -3,7 +3,7 @@
 //! A lane is a class of traffic that has its own connection. The module `dial` makes the connection.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,6 +12,7 @@ use swarm_model::id::NodeId;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
+use super::bare::Channel;
 use super::unanswered::Unanswered;
 use super::{codes, limits};
 use crate::rpc::Lane;
@@ -30,7 +31,10 @@ pub(crate) struct Link {
     pub(super) visited: Notify,
     /// On the relay lane: what waits to be sent.
     pub(super) envelopes: FairQueue,
+    /// Each open stream holds a clone.
+    pub(super) streams: Arc<()>,
     unanswered: Mutex<Unanswered>,
+    channel: Mutex<Weak<Channel>>,
     /// Datagrams for the connection that is being dialed.
     waiting: Mutex<VecDeque<Bytes>>,
 }
@@ -79,6 +83,8 @@ impl Link {
             visited: Notify::new(),
             envelopes: FairQueue::default(),
             unanswered: Mutex::default(),
+            channel: Mutex::default(),
+            streams: Arc::default(),
             waiting: Mutex::default(),
         }
     }
@@ -135,6 +141,11 @@ impl Link {
         self.unanswered.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// The bare packets of the live connection.
+    pub(super) fn channel(&self) -> MutexGuard<'_, Weak<Channel>> {
+        self.channel.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Records that a datagram is sent on `connection`.
     pub(super) fn sending(&self, connection: &Connection) {
         let stats = connection.stats();
@@ -175,6 +186,10 @@ impl Link {
     pub(crate) fn seen(&self, patience: Duration) {
         let received = self.live().map(|connection| connection.stats().udp_rx.bytes);
         self.unanswered().received_at_visit = received;
+        // The peer may have restarted or moved, which only QUIC's own packets find out.
+        if let Some(channel) = self.channel().upgrade().filter(|_| self.lane == Lane::Gossip) {
+            channel.suspend();
+        }
         self.visited.notify_one();
         self.hurry(patience);
     }

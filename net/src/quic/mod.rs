@@ -4,10 +4,13 @@
 //! The module `rpc` defines who may call each method. The [`Handler`] in the configuration answers the calls.
 
 mod admit;
+mod bare;
 pub(crate) mod beacon;
 mod beacon_reply;
+mod beats;
 mod budget;
 mod client;
+mod closed_port;
 mod codes;
 mod contacts;
 mod dial;
@@ -30,6 +33,7 @@ mod server;
 mod shared;
 #[cfg(test)]
 mod tests;
+mod timers;
 mod tls;
 mod trust;
 mod unanswered;
@@ -67,7 +71,7 @@ use crate::tunnel::{Internet, Service, TcpPort};
 pub use contacts::{Contact, Contacts, Reach};
 pub(crate) use framed::{FrameReader, FrameWriter};
 pub(crate) use hello::{Hello, read_closing_message};
-pub use join::{Answered, Fallback, join_anywhere, join_call, probe_call};
+pub use join::{Answered, Fallback, join_anywhere, join_call, probe_call, unlock_call};
 
 /// Configuration of a mesh.
 pub struct MeshConfig {
@@ -100,13 +104,15 @@ impl Mesh {
         let MeshConfig { listen, identity, members, handler, tasks, clock } = config;
         let clock = WallClock(clock);
         let credentials = Credentials::new(&identity, &clock, &members)?;
-        let (endpoint, port, beacons, switch) =
+        let endpoint::Bound { endpoint, port, socket, beacons, channels, switch } =
             endpoint::bind(listen, identity.key(), credentials.accept.clone())?;
         let shared = Arc::new(Shared {
             me: identity.node_id(),
             cluster_id: identity.cluster_id(),
             endpoint,
             port,
+            socket,
+            channels,
             clock,
             members,
             handler,
@@ -210,6 +216,16 @@ impl Transport for Mesh {
         body: Bytes,
         deadline: Duration,
     ) -> BoxFuture<'static, Result<Bytes, CallError>> {
+        if method == Method::RaftHeartbeat {
+            let shared = self.shared.clone();
+            return Box::pin(async move {
+                if let Some(answer) = beats::heartbeat(&shared, to, &body).await {
+                    return Ok(answer);
+                }
+                let deadline = deadline + shared.allowance(to);
+                Call::new(to, method, body, deadline).unary(shared).boxed().await
+            });
+        }
         let deadline = deadline + self.shared.allowance(to);
         Call::new(to, method, body, deadline).unary(self.shared.clone()).boxed()
     }
@@ -237,6 +253,21 @@ impl Transport for Mesh {
 
     fn datagram(&self, to: NodeId, payload: Bytes) -> Result<(), CallError> {
         self.send_datagram(to, Lane::Gossip, payload)
+    }
+
+    fn beat(&self, to: NodeId, payload: Bytes) -> Result<(), CallError> {
+        if beats::datagram(&self.shared, to, &payload) {
+            Ok(())
+        } else {
+            self.datagram(to, payload)
+        }
+    }
+
+    fn is_port_closed(&self, node: NodeId) -> BoxFuture<'static, bool> {
+        let (Some(Path::Direct(to)), Ok(from)) = (self.shared.path(node), self.local_addr()) else {
+            return std::future::ready(false).boxed();
+        };
+        closed_port::is_closed(from.ip(), to, self.shared.allowance(node)).boxed()
     }
 
     fn overlay_datagram(&self, to: NodeId, payload: Bytes) -> Result<(), CallError> {

@@ -37,14 +37,6 @@ impl Pool {
         Lane::ALL.into_iter().filter_map(move |lane| self.known(node, lane))
     }
 
-    /// The round trip to `node`, from the connection with the most measurements. Lanes for bulk data are left out,
-    /// because their packets wait in queues.
-    pub(crate) fn round_trip(&self, node: NodeId) -> Option<Duration> {
-        let lanes = [Lane::Raft, Lane::Gossip, Lane::Rpc].into_iter();
-        let stats = lanes.filter_map(|lane| Some(self.known(node, lane)?.live()?.stats()));
-        stats.max_by_key(|stats| stats.frame_rx.acks).map(|stats| stats.path.rtt)
-    }
-
     /// The round trip that earlier handshakes with `node` have measured.
     pub(crate) fn last_round_trip(&self, node: NodeId) -> Option<Duration> {
         self.of(node).filter_map(|link| link.state.borrow().round_trip).max()

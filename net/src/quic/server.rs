@@ -17,7 +17,7 @@ use super::hello::Hello;
 use super::serve::{current_peer, serve_stream};
 use super::shared::Shared;
 use super::window::Window;
-use super::{codes, epochs, limits, relay};
+use super::{beats, codes, epochs, limits, relay};
 use crate::frame;
 use crate::rpc::Lane;
 use crate::transport::deliver;
@@ -131,6 +131,8 @@ async fn serve(
         connection.set_receive_window(VarInt::from_u32(limits::CONNECTION_WINDOW));
         connection.set_max_concurrent_bi_streams(VarInt::from_u32(limits::streams(lane)));
     }
+    let channel = limits::has_beats(lane).then(|| shared.channels.open(connection)).flatten();
+    let mut bare = std::pin::pin!(beats::serve(shared, (connection, lane, guest), channel));
     let epoch = shared.members.epoch();
     let hello = frame::encode(&Hello {
         observed: shared.switch.origin(connection.remote_address()),
@@ -154,6 +156,7 @@ async fn serve(
     loop {
         tokio::select! {
             () = shared.closing.cancelled() => return,
+            () = &mut bare => return,
             stream = connection.accept_bi() => {
                 let Ok((to, from)) = stream else { return };
                 let reader = FrameReader::within(from, budget.clone(), window.clone());
@@ -164,7 +167,7 @@ async fn serve(
             datagram = connection.read_datagram(), if has_datagrams => {
                 let Ok(payload) = datagram else { return };
                 let Ok((status, Some(peer))) = current_peer(shared, connection, guest) else { return };
-                if status.may_send_datagrams(lane) {
+                if status.may_send_datagrams(lane) && !payload.is_empty() {
                     if lane != Lane::Relay {
                         deliver(&*shared.handler, lane, peer, payload);
                     } else if let Some((label, payload)) = envelopes.open(payload) {

@@ -12,6 +12,7 @@ use rustls::RootCertStore;
 use swarm_model::id::{ClusterId, NodeId};
 use tokio_util::sync::CancellationToken;
 
+use super::bare::Channels;
 use super::beacon::{self, Beacon};
 use super::contacts::Directory;
 use super::endpoint::Port;
@@ -32,6 +33,9 @@ pub(crate) struct Shared {
     pub(crate) cluster_id: ClusterId,
     pub(crate) endpoint: Endpoint,
     pub(crate) port: Port,
+    /// Sends the bare packets of `channels`.
+    pub(crate) socket: Port,
+    pub(crate) channels: Channels,
     pub(crate) clock: WallClock,
     pub(crate) members: Arc<dyn Members>,
     pub(crate) handler: Arc<dyn Handler>,
@@ -130,9 +134,14 @@ impl Shared {
         self.pool.seen(node, if is_new { Duration::ZERO } else { stale });
     }
 
-    /// The round trip to `node`, while there is a connection in either direction.
+    /// The round trip to `node`, from the connection with the most measurements, in either direction. Lanes for
+    /// bulk data are the last resort, because their packets wait in queues.
     pub(crate) fn round_trip(&self, node: NodeId) -> Option<Duration> {
-        self.pool.round_trip(node).or_else(|| self.inbound.round_trip(node))
+        let lanes = [Lane::Raft, Lane::Gossip, Lane::Rpc].into_iter();
+        let dialed = lanes.filter_map(|lane| self.pool.known(node, lane)?.live());
+        let stats = dialed.chain(self.inbound.of_raft(node)).map(|it| it.stats());
+        let best = stats.max_by_key(|it| it.frame_rx.acks).map(|it| it.path.rtt);
+        best.or_else(|| self.inbound.round_trip(node))
     }
 
     /// The time that the link to `node` adds to a dial or a call.

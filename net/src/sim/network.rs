@@ -52,6 +52,7 @@ impl Network {
                 None => state.fresh_address(),
             };
             state.close_reachable(id);
+            state.closed_ports.remove(&id);
             let (life, addresses) = (life.clone(), addresses.clone());
             state.slots.insert(id, Slot { role, addr, addresses, members, handler, life });
         }
@@ -75,6 +76,12 @@ impl Network {
                 connection.cancel();
             }
         });
+    }
+
+    /// Reports the port of node `id` as closed until its next start, as a machine does whose daemon was killed. If
+    /// the node runs, the reports are false.
+    pub fn report_closed_port(&self, id: NodeId) {
+        self.0.state().closed_ports.insert(id);
     }
 
     /// The address on which node `id` listens.

@@ -387,6 +387,16 @@ impl Transport for Port {
         self.inner.datagram(to, Lane::Gossip, payload)
     }
 
+    fn is_port_closed(&self, node: NodeId) -> BoxFuture<'static, bool> {
+        let inner = self.inner.clone();
+        Box::pin(async move {
+            sleep(inner.round_trip(node)).await;
+            let state = inner.fabric.state();
+            let ways = [(inner.me, node, Lane::Raft), (node, inner.me, Lane::Raft)];
+            state.closed_ports.contains(&node) && ways.into_iter().all(|way| state.is_open(way))
+        })
+    }
+
     fn overlay_datagram(&self, to: NodeId, payload: Bytes) -> Result<(), CallError> {
         self.inner.datagram(to, Lane::Overlay, payload)
     }

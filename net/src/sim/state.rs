@@ -95,6 +95,8 @@ pub(crate) struct State {
     pub(crate) certificates: BTreeMap<NodeId, (Certificate, Arc<dyn Clock>)>,
     /// The RPC methods that a node's version of `swarm` does not know.
     pub(crate) unknown: BTreeSet<(NodeId, Method)>,
+    /// The nodes whose ports are reported as closed.
+    pub(crate) closed_ports: BTreeSet<NodeId>,
     default_link: Link,
     links: BTreeMap<(NodeId, NodeId), Link>,
     cuts: BTreeMap<Route, Instant>,
@@ -109,6 +111,7 @@ impl State {
             slots: BTreeMap::new(),
             certificates: BTreeMap::new(),
             unknown: BTreeSet::new(),
+            closed_ports: BTreeSet::new(),
             default_link: Link::LAN,
             links: BTreeMap::new(),
             cuts: BTreeMap::new(),

@@ -3,6 +3,7 @@
 
 mod admission;
 mod authorities;
+mod beats;
 mod epochs;
 mod hostile;
 mod join;
