@@ -5,11 +5,23 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use tokio::sync::Notify;
+use tokio::sync::futures::Notified;
 use tokio::time::Instant;
+
+/// Reads cause thousands of heartbeats per second. Timers are set again at most this often.
+const REARM: Duration = Duration::from_millis(20);
 
 /// The time of the last contact. Clones share the time.
 #[derive(Debug, Clone)]
-pub(crate) struct Contact(Arc<Mutex<Times>>);
+pub(crate) struct Contact(Arc<Inner>);
+
+#[derive(Debug)]
+struct Inner {
+    times: Mutex<Times>,
+    changed: Notify,
+    doubted: Notify,
+}
 
 #[derive(Debug, Clone, Copy)]
 struct Times {
@@ -20,6 +32,10 @@ struct Times {
     direct: Instant,
     /// When the last message from a leader arrived.
     led: Option<Instant>,
+    /// When the leader was found to be gone, unless a leader was heard since.
+    ended: Option<Instant>,
+    /// When a heartbeat was last announced to the timers.
+    beat: Instant,
     /// Until when this node leaves the campaign to another node.
     deferred: Instant,
     /// When a tailed replica last reported.
@@ -37,21 +53,65 @@ impl Contact {
             last: now,
             direct: now,
             led: None,
+            ended: None,
+            beat: now,
             deferred: now,
             reported: now,
             standing: None,
         };
-        Self(Arc::new(Mutex::new(times)))
+        Self(Arc::new(Inner {
+            times: Mutex::new(times),
+            changed: Notify::new(),
+            doubted: Notify::new(),
+        }))
     }
 
     fn times(&self) -> MutexGuard<'_, Times> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.times.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Records a message from the leader.
     pub(crate) fn hear_leader(&self) {
         let (now, mut times) = (Instant::now(), self.times());
         (times.last, times.direct, times.led) = (now, now, Some(now));
+        // The lease replaces the wait for a candidate.
+        (times.ended, times.deferred) = (None, now);
+    }
+
+    /// Lets the timers that wait for the leader start again, so that they never wake an idle process.
+    pub(crate) fn note_heartbeat(&self) {
+        let mut times = self.times();
+        if times.beat.elapsed() >= REARM {
+            times.beat = Instant::now();
+            self.0.changed.notify_waiters();
+        }
+    }
+
+    /// Ends the lease of a leader that is gone.
+    pub(crate) fn end_lease(&self) {
+        self.times().ended = Some(Instant::now());
+        self.0.changed.notify_waiters();
+    }
+
+    /// Whether the lease was ended, and would otherwise still hold.
+    pub(crate) fn is_cut_short(&self, lease: Duration) -> bool {
+        let times = self.times();
+        times.ended.is_some() && times.led.is_some_and(|at| at.elapsed() < lease)
+    }
+
+    /// Completes at the first heartbeat or early end of the lease after this call.
+    pub(crate) fn changed(&self) -> Notified<'_> {
+        self.0.changed.notified()
+    }
+
+    /// Asks for a probe of the leader.
+    pub(crate) fn doubt(&self) {
+        self.0.doubted.notify_one();
+    }
+
+    /// Completes when a probe is asked for.
+    pub(crate) fn doubted(&self) -> Notified<'_> {
+        self.0.doubted.notified()
     }
 
     /// Records that another node is about to lead, and gives that node `time` to win.
@@ -103,14 +163,16 @@ impl Contact {
         self.times().direct
     }
 
-    /// When the last message from a leader arrived.
+    /// When the last message from a leader arrived, unless that leader is gone.
     pub(crate) fn led(&self) -> Option<Instant> {
-        self.times().led
+        let times = self.times();
+        times.led.filter(|_| times.ended.is_none())
     }
 
     /// The time before which this node does not campaign, given the length of its `lease`.
     pub(crate) fn patient_until(&self, lease: Duration) -> Instant {
         let times = self.times();
-        times.deferred.max(times.led.unwrap_or(times.started) + lease)
+        let expiry = times.led.unwrap_or(times.started) + lease;
+        times.deferred.max(times.ended.map_or(expiry, |ended| ended.min(expiry)))
     }
 }

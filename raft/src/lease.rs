@@ -49,12 +49,25 @@ impl Lease {
     fn majority(&self) -> Option<Majority> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
-        let is_alone = metrics.membership_config.voter_ids().all(|id| id == metrics.id);
+        let voters = metrics.membership_config.membership().get_joint_config();
+        let is_alone = voters.iter().flatten().all(|id| *id == metrics.id);
         (metrics.state == ServerState::Leader).then(|| match &metrics.last_quorum_acked {
             _ if is_alone => Majority::Answered(Duration::ZERO),
             Some(at) => Majority::Answered(at.elapsed()),
             None => Majority::Awaited { term: metrics.current_term },
         })
+    }
+
+    /// On the leader, the time since a majority has answered; on other nodes, the result of `otherwise`.
+    pub(crate) fn silence_or(
+        &self,
+        otherwise: impl FnOnce() -> Option<Duration>,
+    ) -> Option<Duration> {
+        match self.majority() {
+            Some(Majority::Answered(ago)) => Some(ago),
+            Some(Majority::Awaited { .. }) => None,
+            None => otherwise(),
+        }
     }
 
     /// Whether this node leads, but no majority has answered within the lease. The leader then appends nothing, so
@@ -113,6 +126,9 @@ impl Lease {
         if vote_granted {
             // Over a slow link, a campaign of this node would cross the candidate's request for the vote.
             self.contact.defer(self.tuner.campaign_time());
+        } else {
+            // The candidate may have found that the leader is gone. This node checks that for itself.
+            self.contact.doubt();
         }
         Ok(VoteResponse { vote_granted, ..own })
     }

@@ -16,7 +16,7 @@ use crate::tail::Sources;
 /// Default number of records between two snapshots.
 pub const DEFAULT_SNAPSHOT_INTERVAL: u64 = 10_000;
 /// Default limit for the number of learners. A learner gets its records from the leader, but does not vote.
-pub const DEFAULT_MAX_LEARNERS: usize = 32;
+pub const DEFAULT_MAX_LEARNERS: usize = 8;
 /// Maximum number of requests that are queued for openraft's core task. If the queue is full, proposers have to
 /// wait.
 const REQUESTS_WAITING: u64 = 4096;

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
+use swarm_net::tick;
 use swarm_state::mistake::{Mistake, plant};
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -67,6 +68,8 @@ impl Pacemaker {
         let mut failures = 0;
         let mut was = Duty::Rest;
         let mut wake = Instant::now();
+        let contact = self.contact.clone();
+        let mut news = std::pin::pin!(contact.changed());
         loop {
             // The gate is shut while this replica may have lost records. Such a replica never leads, so it needs
             // no timers.
@@ -86,6 +89,12 @@ impl Pacemaker {
                 changed = server.changed() => {
                     if changed.is_err() {
                         return;
+                    }
+                }
+                () = &mut news => {
+                    news.set(contact.changed());
+                    if let Duty::Watch { rank } = duty {
+                        (failures, wake) = (0, self.lease_end(rank));
                     }
                 }
                 () = sleep_until(wake), if duty != Duty::Rest => {
@@ -124,7 +133,7 @@ impl Pacemaker {
                     self.raft.trigger().heartbeat().await.ok()?;
                 }
                 // Missed heartbeats are not sent later.
-                Some((due + HEARTBEAT).max(Instant::now()))
+                Some(tick::after(HEARTBEAT))
             }
             Duty::Rule => {
                 self.lease.release().await.ok()?;
@@ -137,6 +146,10 @@ impl Pacemaker {
                 if self.contact.patient_until(self.tuner.timing().lease()) > Instant::now() {
                     *failures = 0;
                     return Some(lease_end);
+                }
+                // The other voters may wait for the whole lease, so their refusals are no reason to back off.
+                if self.contact.is_cut_short(self.tuner.timing().lease()) {
+                    *failures = 0;
                 }
                 tracing::debug!(failures, "no heartbeat from the leader: starting an election");
                 let mut pre_vote = true;

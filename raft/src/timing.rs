@@ -24,7 +24,10 @@ use crate::types::Types;
 
 /// Interval of the leader's heartbeats. They are the largest cost of an idle node, so they are sent only as often
 /// as the shortest lease requires. A distant member gets fewer: the next one waits for the answer.
-pub(crate) const HEARTBEAT: Duration = Duration::from_millis(300);
+pub(crate) const HEARTBEAT: Duration = swarm_net::tick::PERIOD;
+/// The least time between two heartbeats to a learner, which thus gets every fourth. A learner has no lease, and
+/// only reports a leader as lost after seconds.
+const LEARNER_PAUSE: Duration = Duration::from_millis(1100);
 /// How long a measurement is reused.
 const FRESH: Duration = Duration::from_millis(250);
 /// A higher step applies at once, but is only held if it was needed for this long. A single late packet thus does
@@ -133,6 +136,16 @@ impl Tuner {
     /// The time that a candidate gets to become the leader, including the work of disks and processors.
     pub(crate) fn election_time(&self) -> Duration {
         (Timing::Lan.lease() + self.campaign_time()).min(self.timing().lease())
+    }
+
+    /// Whether `node` needs a heartbeat, if it has answered the one that was sent `ago`.
+    pub(crate) fn needs_heartbeat(&self, node: NodeId, ago: Duration) -> bool {
+        let votes = self.replica.get().is_none_or(|replica| {
+            let server = replica.server.borrow_watched();
+            let former = server.committed_membership_config.voter_ids();
+            server.membership_config.voter_ids().chain(former).any(|id| id.0 == node)
+        });
+        votes || ago + 2 * self.transport.round_trip(node).unwrap_or_default() >= LEARNER_PAUSE
     }
 
     /// The time that the link to `node` adds to an exchange.

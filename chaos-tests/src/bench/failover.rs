@@ -11,7 +11,7 @@ use super::samples::Samples;
 use crate::real::{Cluster, Stopwatch, spec};
 
 const KILLS: usize = 20;
-const MEDIAN_TARGET: Duration = Duration::from_secs(1);
+const MEDIAN_TARGET: Duration = Duration::from_millis(400);
 const P99_TARGET: Duration = Duration::from_millis(1500);
 /// Long enough that no writer gives up during a measurement.
 const PATIENCE: Duration = Duration::from_secs(30);

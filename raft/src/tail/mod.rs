@@ -49,7 +49,7 @@ const UNFED_MEMBER: u32 = 10;
 /// A source is a replica that this node tails. A source is dropped if it has no more records to send and has had
 /// no leader for this many leases.
 const STALE: u32 = 10;
-/// A stream is closed after this many leases of silence. A working source sends one heartbeat per lease.
+/// A stream is closed after this many leases of silence. A working source reports once a second.
 const SILENCE: u32 = 6;
 /// The initial and the maximum wait before another node is asked. The wait doubles each time.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(10));
@@ -77,6 +77,8 @@ enum Ended {
     Fed,
     /// A snapshot was installed. More records follow the snapshot.
     Installed,
+    /// The other replica has a worse rank than when it was chosen.
+    Outranked,
     /// The other replica has nothing newer, and has not heard from a leader for a long time.
     Stale,
 }
@@ -123,8 +125,8 @@ impl Tail {
             }
             if let Some(source) = sources.into_iter().find(|node| !tried.contains(node)) {
                 let heard = self.contact.last();
-                match self.tail(source).await {
-                    Ok(Ended::Fed | Ended::Installed) => {
+                match self.tail(source, sources::rank(source, &group)).await {
+                    Ok(Ended::Fed | Ended::Installed | Ended::Outranked) => {
                         failures = 0;
                         sleep(PAUSE.0).await;
                         continue;
@@ -174,6 +176,14 @@ impl Tail {
         message?.ok_or(CallError::Closed)
     }
 
+    /// Waits until a report of `source` is overdue and gossip misses that node too.
+    async fn failure(&self, source: NodeId) {
+        sleep(serve::BEAT + HEARTBEAT).await;
+        while self.sources.lists(source) {
+            sleep(HEARTBEAT).await;
+        }
+    }
+
     /// Waits until the leader has been silent for so long that it evidently does not replicate to this node.
     async fn unfed(&self) -> Result<(), Error> {
         if !self.gate.lets_records_in() {
@@ -213,6 +223,14 @@ impl Tail {
         }
     }
 
+    fn is_outranked(&self, source: NodeId, rank: u8) -> bool {
+        let group = Status::read(&self.raft.metrics().borrow_watched());
+        // A replica that does not list its own node yet has an old group.
+        let may_move =
+            self.views.borrow().nodes.get(&self.node_id).is_some_and(|it| !it.is_metered());
+        may_move && sources::rank(source, &group) > rank
+    }
+
     /// Whether the leader contacted this node recently.
     fn is_fed(&self) -> bool {
         self.contact.direct().elapsed() < self.tuner.timing().lease()
@@ -226,15 +244,22 @@ impl Tail {
         SILENCE * self.tuner.timing().lease() + link + batch
     }
 
-    async fn tail(&self, source: NodeId) -> Result<Ended, Error> {
+    async fn tail(&self, source: NodeId, rank: u8) -> Result<Ended, Error> {
         let agreed = self.raft.with_raft_state(|state| state.local_committed().copied()).await;
         let mut at = agreed.map_err(|_fatal| Error::Stopped)?;
         let ask = frame::encode(&TailAsk { after: log_at(at.as_ref()) });
         let mut stream = self.transport.open(source, Method::RaftTail, ask, OPEN_DEADLINE).await?;
         tracing::debug!(peer = %source, "tailing a replica: the leader sends no records to this node");
         let (mut is_new, opened) = (true, Instant::now());
+        let is_watched = self.sources.lists(source);
         loop {
-            let message = self.next(source, &mut stream).await?;
+            let message = tokio::select! {
+                biased;
+                message = self.next(source, &mut stream) => message?,
+                () = self.failure(source), if is_watched && !self.is_metered() => {
+                    return Err(CallError::Closed.into());
+                }
+            };
             if self.is_fed() || !self.gate.lets_records_in() {
                 return Ok(Ended::Fed);
             }
@@ -251,6 +276,9 @@ impl Tail {
                         return Ok(Ended::Stale);
                     }
                     is_new = false;
+                    if self.is_outranked(source, rank) {
+                        return Ok(Ended::Outranked);
+                    }
                 }
                 TailNews::Records(append) => {
                     at = self.take(source, append, at).await?;

@@ -11,7 +11,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use openraft::async_runtime::watch::WatchReceiver;
 use swarm_model::node::NodeLink;
-use swarm_model::timing::Timing;
 use swarm_model::units;
 use swarm_model::view::View;
 use swarm_net::frame;
@@ -24,12 +23,13 @@ use crate::contact::Contact;
 use crate::gate::Gate;
 use crate::machine::Raft;
 use crate::network::{IN_TRANSIT, INSTALL_DEADLINE, pour, within};
+use crate::pacing;
 use crate::status::Status;
 use crate::types::{AppendRequest, Vote};
 use crate::wire::{Append, Ballot, LogAt, SnapshotHello, TailAsk, TailNews};
 
 /// Maximum number of replicas that tail this replica. Further replicas have to ask another source.
-const SEATS: usize = 64;
+const SEATS: usize = 256;
 /// The same for metered nodes. They cannot tail each other, so a few replicas have to serve all of them.
 const METERED_SEATS: usize = 1024;
 /// Maximum number of snapshots that are sent at the same time. Each snapshot is held in memory while it is sent.
@@ -37,8 +37,8 @@ const SNAPSHOTS: usize = 2;
 /// If this replica lags by more than this many records, it reports the lag. The tailing replicas then switch to a
 /// better source.
 const BEHIND: u64 = 4096;
-/// Interval of the reports on an idle stream. The tailing replica may have the shortest lease.
-const BEAT: Duration = Timing::Lan.lease();
+/// Interval of the reports on an idle stream. All streams report at the same wake-up.
+pub(super) const BEAT: Duration = swarm_net::tick::PERIOD.saturating_mul(3);
 /// How long one message may wait for the tailing replica, without the time for the link.
 const SEND_DEADLINE: Duration = Duration::from_secs(20);
 
@@ -115,13 +115,15 @@ impl TailServer {
     async fn tell(&self, to: Peer, hello: &[u8], stream: &mut MessageStream) -> Result<(), Ended> {
         let TailAsk { after: mut at } = frame::decode(hello).map_err(CallError::from)?;
         let (mut views, mut server) = (self.views.clone(), self.raft.server_metrics());
-        let (mut told, mut reported) = (None, None::<Instant>);
+        let (mut told, mut due, mut was_metered) = (None, Instant::now(), false);
         while self.gate.lets_records_in() {
             let is_metered = views.borrow().nodes.is_metered(to.node_id);
             let pause = if is_metered { NodeLink::BEAT } else { BEAT };
-            if reported.is_none_or(|at| at.elapsed() >= pause) {
+            if std::mem::replace(&mut was_metered, is_metered) != is_metered
+                || due <= Instant::now()
+            {
                 send(stream, frame::encode(&TailNews::Heard(self.heard()))).await?;
-                reported = Some(Instant::now());
+                due = swarm_net::tick::after(pause);
             }
             // Read the applied position before the leader's vote. This order guarantees that the log of that
             // leader contains all the applied records.
@@ -137,7 +139,7 @@ impl TailServer {
                         at = last.map(|last| LogAt::from(&last)).or(at);
                         // The last report may be about the former leader.
                         if told.replace(vote).is_some_and(|old| old != vote) && is_metered {
-                            reported = None;
+                            due = Instant::now();
                         }
                         let request =
                             AppendRequest { vote, prev_log_id: prev, entries, leader_commit: last };
@@ -146,6 +148,11 @@ impl TailServer {
                         // delays the send.
                         drop(request);
                         send(stream, news).await?;
+                        // Each message costs the receiver a sync and a new view.
+                        if at.is_some_and(|at| at.index >= applied) {
+                            let pause = pacing::pause(&views.borrow());
+                            pacing::rest(pause).await;
+                        }
                         continue;
                     }
                     Stretch::Records { .. } => {}
@@ -154,7 +161,7 @@ impl TailServer {
             tokio::select! {
                 changed = views.changed() => changed.map_err(|_closed| Ended::Closed)?,
                 changed = server.changed() => changed.map_err(|_closed| Ended::Closed)?,
-                () = sleep_until(reported.map_or_else(Instant::now, |at| at + pause)) => {}
+                () = sleep_until(due) => {}
             }
         }
         Err(Ended::Closed)

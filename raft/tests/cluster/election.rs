@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use futures::FutureExt;
+use swarm_net::rpc::Lane;
 use swarm_raft::{Error, Part};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::harness::{Cluster, command, has, id, wait_until};
 
@@ -14,7 +15,7 @@ async fn killed_leader_is_replaced_within_a_second() {
     for seed in 0..10 {
         let mut cluster = Cluster::of(3, seed).await;
         cluster.write(&[1, 2, 3], 1).await;
-        tokio::time::sleep(Duration::from_millis(37 * seed)).await;
+        sleep(Duration::from_millis(37 * seed)).await;
         cluster.kill(1, false).await;
         let killed = Instant::now();
         cluster.write(&[2, 3], 2).await;
@@ -27,10 +28,52 @@ async fn killed_leader_is_replaced_within_a_second() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn leader_with_a_closed_port_is_replaced_before_its_lease_ends() {
+    for seed in 0..10 {
+        let mut cluster = Cluster::of(3, seed).await;
+        sleep(Duration::from_millis(37 * seed)).await;
+        cluster.write(&[1, 2, 3], 1).await;
+        cluster.kill(1, false).await;
+        cluster.network.report_closed_port(id(1));
+        let (killed, asked) = (Instant::now(), cluster.node(2 + u128::from(seed % 2)));
+        tokio::select! {
+            never = asked.doubt_leader() => match never {},
+            _ = cluster.write(&[2, 3], 2) => {}
+        }
+        assert!(killed.elapsed() <= Duration::from_millis(450), "{seed}: {:?}", killed.elapsed());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn false_reports_of_a_closed_port_depose_nobody() {
+    let cluster = Cluster::of(3, 7).await;
+    let term = cluster.node(1).status_now().term;
+    cluster.network.report_closed_port(id(1));
+    let (second, third) = (cluster.node(2), cluster.node(3));
+    let doubt = async |millis| {
+        let both = futures::future::join(second.doubt_leader(), third.doubt_leader());
+        timeout(Duration::from_millis(millis), both).await.ok();
+    };
+    for _ in 0..20 {
+        doubt(70).await;
+    }
+    // The reports have proved false, so they do not count even if the leader answers no calls.
+    cluster.write(&[1], 1).await;
+    for follower in [2, 3] {
+        cluster.network.cut_lanes(id(1), id(follower), &[Lane::Rpc]);
+    }
+    for _ in 0..20 {
+        doubt(70).await;
+    }
+    let status = cluster.node(1).status_now();
+    assert_eq!((status.part, status.term), (Part::Leader, term));
+}
+
+#[tokio::test(start_paused = true)]
 async fn leader_keeps_leading_while_it_can_be_heard() {
     let cluster = Cluster::of(3, 7).await;
     let term = cluster.node(1).status_now().term;
-    tokio::time::sleep(Duration::from_secs(600)).await;
+    sleep(Duration::from_secs(600)).await;
     let status = cluster.node(1).status_now();
     assert_eq!((status.part, status.term), (Part::Leader, term));
 }
@@ -40,7 +83,7 @@ async fn isolated_follower_that_returns_deposes_nobody() {
     let cluster = Cluster::of(3, 8).await;
     let term = cluster.node(1).status_now().term;
     cluster.network.isolate(id(3));
-    tokio::time::sleep(Duration::from_secs(60)).await;
+    sleep(Duration::from_secs(60)).await;
     cluster.network.heal_all();
     cluster.write(&[1, 2], 1).await;
     cluster.all_have(1).await;
