@@ -1,38 +1,65 @@
-//! The binary form of foca's headers and members. Fixed layout, big endian; every length is checked.
+//! The binary form of the membership protocol. Fixed layout, big endian; every length is checked.
 //!
+//! - A packet has a header. If it has claims, their number u16 and the claims follow.
 //! - A header has kind u8, refutations u16, probe number u8, and the identities of source and target. The messages
 //!   of an indirect probe add the identity of the third node involved.
 //! - An identity has node u128, incarnation u128, bump u32, IP version u8 (4 or 6), the address's octets, and port
 //!   u16. The bump is a counter that orders the identities of one node.
-//! - A member has an identity, refutations u16, and state u8.
+//! - A claim has an identity, refutations u16, and state u8.
 //!
-//! The field "refutations" counts how often a node has refuted the suspicion that it is down. foca calls this
-//! count the incarnation.
+//! The field "refutations" counts how often a node has refuted the suspicion that it is down.
 
 use std::net::{IpAddr, SocketAddr};
 
-use bytes::{Buf, BufMut};
-use foca::{Header, Member, Message, State};
+use bytes::{Buf, BufMut, Bytes};
 use swarm_model::id::{Incarnation, NodeId};
 
 use super::identity::Identity;
+use super::members::Liveness;
+use super::roster::Claim;
 
-/// The longest header: three identities with IPv6 addresses.
-const MAX_HEADER: usize = 4 + 3 * MAX_IDENTITY;
-const MAX_IDENTITY: usize = 36 + 1 + 16 + 2;
-const MAX_MEMBER: usize = MAX_IDENTITY + 3;
+/// With IPv6 addresses, this many claims fit in the 1,024 bytes that all versions accept.
+pub(super) const CLAIMS_PER_PACKET: usize = 15;
 
-/// The codec for foca; it has no state.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct WireCodec;
+/// The start of a packet. It also claims that `src` is alive.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Header {
+    pub(super) src: Identity,
+    pub(super) refutations: u16,
+    pub(super) dst: Identity,
+    pub(super) message: Message,
+}
 
-/// Why bytes are not a valid header or member.
+/// The purpose of a packet.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Message {
+    /// A probe with its number.
+    Ping(u8),
+    /// The answer to a probe.
+    Ack(u8),
+    /// Asks a helper to probe `target`.
+    PingReq { target: Identity, probe_number: u8 },
+    /// A helper's probe on behalf of `origin`.
+    IndirectPing { origin: Identity, probe_number: u8 },
+    /// The answer to a helper, which forwards it to `target`.
+    IndirectAck { target: Identity, probe_number: u8 },
+    /// A helper reports that `origin` has answered.
+    ForwardedAck { origin: Identity, probe_number: u8 },
+    /// Introduces the sender to any process of the receiver. It has no claims.
+    Announce,
+    /// The answer to an announcement.
+    Feed,
+    /// Only carries claims.
+    Gossip,
+    /// The sender considers the receiver down.
+    TurnUndead,
+}
+
+/// Why bytes are not a valid packet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum CodecError {
     #[error("the packet ends too early")]
     Short,
-    #[error("the packet is full")]
-    Full,
     #[error("{what} {found} is unknown")]
     Unknown { what: &'static str, found: u8 },
 }
@@ -78,7 +105,7 @@ fn take_identity(buf: &mut impl Buf) -> Result<Identity, CodecError> {
 }
 
 /// The kind and the probe number of a message, and the third node if the message is part of an indirect probe.
-fn parts(message: &Message<Identity>) -> (u8, u8, Option<&Identity>) {
+fn parts(message: &Message) -> (u8, u8, Option<&Identity>) {
     match message {
         Message::Ping(probe) => (1, *probe, None),
         Message::Ack(probe) => (2, *probe, None),
@@ -89,16 +116,11 @@ fn parts(message: &Message<Identity>) -> (u8, u8, Option<&Identity>) {
         Message::Announce => (7, 0, None),
         Message::Feed => (8, 0, None),
         Message::Gossip => (9, 0, None),
-        Message::Broadcast => (10, 0, None),
         Message::TurnUndead => (11, 0, None),
     }
 }
 
-fn take_message(
-    kind: u8,
-    probe_number: u8,
-    buf: &mut impl Buf,
-) -> Result<Message<Identity>, CodecError> {
+fn take_message(kind: u8, probe_number: u8, buf: &mut impl Buf) -> Result<Message, CodecError> {
     Ok(match kind {
         1 => Message::Ping(probe_number),
         2 => Message::Ack(probe_number),
@@ -109,93 +131,67 @@ fn take_message(
         7 => Message::Announce,
         8 => Message::Feed,
         9 => Message::Gossip,
-        10 => Message::Broadcast,
         11 => Message::TurnUndead,
         found => return Err(CodecError::Unknown { what: "message kind", found }),
     })
 }
 
-/// Reads a header from the front of `buf`.
-pub(crate) fn take_header(mut buf: impl Buf) -> Result<Header<Identity>, CodecError> {
-    need(&buf, 4)?;
-    let kind = buf.get_u8();
-    let src_incarnation = buf.get_u16();
-    let probe = buf.get_u8();
-    let src = take_identity(&mut buf)?;
-    let dst = take_identity(&mut buf)?;
-    let message = take_message(kind, probe, &mut buf)?;
-    Ok(Header { src, src_incarnation, dst, message })
-}
-
-/// Appends `built` to `buf` if it fits. Items are built in a separate buffer, so that `buf` never holds a partial
-/// item.
-fn put_whole(built: &[u8], mut buf: impl BufMut) -> Result<(), CodecError> {
-    if buf.remaining_mut() < built.len() {
-        return Err(CodecError::Full);
+/// A packet with at most [`CLAIMS_PER_PACKET`] claims.
+pub(super) fn encode(header: &Header, claims: &[Claim]) -> Bytes {
+    let mut buf = Vec::<u8>::with_capacity(256);
+    let (kind, probe, third) = parts(&header.message);
+    buf.put_u8(kind);
+    buf.put_u16(header.refutations);
+    buf.put_u8(probe);
+    for id in [&header.src, &header.dst].into_iter().chain(third) {
+        put_identity(id, &mut buf);
     }
-    buf.put_slice(built);
-    Ok(())
-}
-
-impl foca::Codec<Identity> for WireCodec {
-    type Error = CodecError;
-
-    fn encode_header(
-        &mut self,
-        header: &Header<Identity>,
-        buf: impl BufMut,
-    ) -> Result<(), CodecError> {
-        let mut built = Vec::with_capacity(MAX_HEADER);
-        let (kind, probe, third) = parts(&header.message);
-        built.put_u8(kind);
-        built.put_u16(header.src_incarnation);
-        built.put_u8(probe);
-        put_identity(&header.src, &mut built);
-        put_identity(&header.dst, &mut built);
-        if let Some(third) = third {
-            put_identity(third, &mut built);
-        }
-        put_whole(&built, buf)
+    if !claims.is_empty() {
+        buf.put_u16(u16::try_from(claims.len()).expect("a packet has few claims"));
     }
-
-    fn decode_header(&mut self, buf: impl Buf) -> Result<Header<Identity>, CodecError> {
-        take_header(buf)
-    }
-
-    fn encode_member(
-        &mut self,
-        member: &Member<Identity>,
-        buf: impl BufMut,
-    ) -> Result<(), CodecError> {
-        let mut built = Vec::with_capacity(MAX_MEMBER);
-        put_identity(member.id(), &mut built);
-        built.put_u16(member.incarnation());
-        built.put_u8(match member.state() {
-            State::Alive => 0,
-            State::Suspect => 1,
-            State::Down => 2,
+    for claim in claims {
+        put_identity(&claim.id, &mut buf);
+        buf.put_u16(claim.refutations);
+        buf.put_u8(match claim.liveness {
+            Liveness::Alive => 0,
+            Liveness::Suspect => 1,
+            Liveness::Down => 2,
         });
-        put_whole(&built, buf)
     }
+    buf.into()
+}
 
-    fn decode_member(&mut self, mut buf: impl Buf) -> Result<Member<Identity>, CodecError> {
-        let id = take_identity(&mut buf)?;
-        need(&buf, 3)?;
-        let incarnation = buf.get_u16();
-        let state = match buf.get_u8() {
-            0 => State::Alive,
-            1 => State::Suspect,
-            2 => State::Down,
-            found => return Err(CodecError::Unknown { what: "member state", found }),
-        };
-        Ok(Member::new(id, incarnation, state))
+pub(super) fn decode(mut buf: &[u8]) -> Result<(Header, Vec<Claim>), CodecError> {
+    need(&buf, 4)?;
+    let (kind, refutations, probe) = (buf.get_u8(), buf.get_u16(), buf.get_u8());
+    let (src, dst) = (take_identity(&mut buf)?, take_identity(&mut buf)?);
+    let message = take_message(kind, probe, &mut buf)?;
+    let mut claims = Vec::new();
+    if !buf.is_empty() {
+        need(&buf, 2)?;
+        for _ in 0..buf.get_u16() {
+            claims.push(take_claim(&mut buf)?);
+        }
     }
+    Ok((Header { src, refutations, dst, message }, claims))
+}
+
+fn take_claim(buf: &mut impl Buf) -> Result<Claim, CodecError> {
+    let id = take_identity(buf)?;
+    need(buf, 3)?;
+    let refutations = buf.get_u16();
+    let liveness = match buf.get_u8() {
+        0 => Liveness::Alive,
+        1 => Liveness::Suspect,
+        2 => Liveness::Down,
+        found => return Err(CodecError::Unknown { what: "member state", found }),
+    };
+    Ok(Claim { id, refutations, liveness })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use foca::Codec;
     use proptest::prelude::*;
 
     fn id(node: u128, addr: SocketAddr) -> Identity {
@@ -209,19 +205,18 @@ mod tests {
     #[test]
     fn the_layout_is_pinned() {
         let four = id(1, SocketAddr::from(([10, 0, 0, 3], 2377)));
-        let mut bytes = Vec::new();
-        let member = Member::new(four, 258, State::Suspect);
-        WireCodec.encode_member(&member, &mut bytes).expect("room");
+        let claim = Claim { id: four, refutations: 258, liveness: Liveness::Suspect };
         let mut expected = [0u8; 46];
         expected[15] = 1;
         expected[31] = 9;
         expected[35] = 7;
         expected[36..].copy_from_slice(&[4, 10, 0, 0, 3, 9, 73, 1, 2, 1]);
-        assert_eq!(bytes, expected);
-        let header =
-            Header { src: four, src_incarnation: 258, dst: four, message: Message::Ping(5) };
-        let mut bytes = Vec::new();
-        WireCodec.encode_header(&header, &mut bytes).expect("room");
+        let header = Header { src: four, refutations: 258, dst: four, message: Message::Ping(5) };
+        let bytes = encode(&header, &[claim]);
+        assert_eq!(bytes[90..92], [0, 1]);
+        assert_eq!(bytes[92..], expected);
+        assert_eq!(decode(&bytes), Ok((header, vec![claim])));
+        let bytes = encode(&header, &[]);
         assert_eq!(bytes[..4], [1, 1, 2, 5]);
         assert_eq!(bytes[4..47], expected[..43]);
         assert_eq!(bytes.len(), 90);
@@ -242,27 +237,25 @@ mod tests {
             Message::Announce,
             Message::Feed,
             Message::Gossip,
-            Message::Broadcast,
             Message::TurnUndead,
         ] {
-            let header = Header { src: four, src_incarnation: 4, dst: six, message };
-            let mut bytes = Vec::new();
-            WireCodec.encode_header(&header, &mut bytes).expect("room");
-            assert!(bytes.len() <= MAX_HEADER);
-            assert_eq!(take_header(&bytes[..]).as_ref(), Ok(&header));
+            let header = Header { src: four, refutations: 4, dst: six, message };
+            let bytes = encode(&header, &[]);
+            assert_eq!(decode(&bytes), Ok((header, Vec::new())));
             for end in 0..bytes.len() {
-                assert!(take_header(&bytes[..end]).is_err(), "{header:?} cut at {end}");
+                assert!(decode(&bytes[..end]).is_err(), "{header:?} cut at {end}");
             }
-            let mut small = vec![0; bytes.len() - 1];
-            assert_eq!(WireCodec.encode_header(&header, &mut small[..]), Err(CodecError::Full));
         }
+        let header = Header { src: six, refutations: 0, dst: six, message: Message::Gossip };
+        let claim = Claim { id: six, refutations: 0, liveness: Liveness::Down };
+        assert!(encode(&header, &[claim; CLAIMS_PER_PACKET]).len() <= 1024);
     }
 
     proptest! {
         #[test]
         fn hostile_bytes_never_panic(bytes: Vec<u8>) {
-            drop(take_header(&bytes[..]));
-            drop(WireCodec.decode_member(&bytes[..]));
+            drop(decode(&bytes));
+            take_claim(&mut &bytes[..]).ok();
         }
     }
 }

@@ -9,14 +9,14 @@ use std::time::Duration;
 /// lengthens them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct GossipConfig {
-    /// Interval between probes; each goes to one random peer.
-    pub probe_interval: Duration,
+    /// Interval between the beats that a node sends to the peer that watches it.
+    pub beat_interval: Duration,
     /// If the answer to a probe takes longer than this, other nodes are asked to probe the same peer. The timeout
     /// is raised to three round trips if that is longer.
     pub probe_timeout: Duration,
     /// The time that a suspected node has to refute the suspicion before it is declared down.
     pub suspicion: Duration,
-    /// Interval at which a node compares its full state with a peer, with a jitter of up to 20 %.
+    /// Interval at which a node compares its full state with a peer while their checksums differ.
     pub sync_interval: Duration,
     /// The longest wait between two attempts to reach a known peer that is not alive.
     pub announce_interval: Duration,
@@ -28,7 +28,7 @@ pub struct GossipConfig {
 impl Default for GossipConfig {
     fn default() -> Self {
         Self {
-            probe_interval: Duration::from_millis(500),
+            beat_interval: Duration::from_millis(640),
             probe_timeout: Duration::from_millis(200),
             suspicion: Duration::from_secs(1),
             sync_interval: Duration::from_secs(10),

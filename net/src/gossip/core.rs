@@ -7,9 +7,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
+use rand::SeedableRng;
 use rand::prelude::IteratorRandom;
 use rand::rngs::StdRng;
-use rand::{RngExt, SeedableRng};
 use swarm_model::id::NodeId;
 use tokio::time::Instant;
 
@@ -18,14 +18,16 @@ use super::identity::Identity;
 use super::members::{MemberInfo, MemberView};
 use super::membership::{Mail, RoundTrips, Swim};
 use super::packet::{Exchange, News, PIECE, Packet};
+use super::repair::Repair;
 use super::status::{Applied, Delta, Head, StatusError, StatusKey, StatusMap, StatusView};
 use crate::frame::{self, FrameError};
 
-/// If a node has at most this many peers, it sends each status directly to all of them.
-const DIRECT: usize = 8;
-/// In larger clusters, a status is sent to this many peers. Each receiver forwards the status to the same number
-/// of peers.
-const FANOUT: usize = 5;
+/// Maximum number of datagrams with statuses in one round of news. A push/pull carries more.
+const STATUS_PACKETS: usize = 8;
+/// After its first contact, a node starts up to this many push/pulls while it misses peers.
+const FIRST_SYNCS: u32 = 3;
+/// News has reached all nodes after about this many rounds.
+const QUIET_ROUNDS: u32 = 8;
 /// Maximum number of status bytes in one direction of a push/pull; the rest follows in the next round.
 const SYNC_BYTES: usize = 512 * 1024;
 /// Minimum time between two push/pulls with the same peer.
@@ -40,6 +42,8 @@ const MAX_RECORDS: usize = 8192;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Output {
     Datagram(NodeId, Bytes),
+    /// A datagram that the transport need not acknowledge.
+    Beat(NodeId, Bytes),
     /// Start a push/pull with this peer.
     Sync(NodeId),
     /// A node announces this address.
@@ -56,9 +60,13 @@ pub(crate) struct Core {
     status: StatusMap,
     rng: StdRng,
     outputs: Vec<Output>,
-    /// The version of this node's own map that was last sent to peers.
-    flushed: u64,
+    /// The maps whose changes have to be passed on, each with the version before these changes.
+    unsent: BTreeMap<NodeId, u64>,
+    /// The time of the next round of news, and the earliest time for it.
     flush_at: Option<Instant>,
+    rest_until: Option<Instant>,
+    repair: Repair,
+    first_syncs: u32,
     sync_at: Option<Instant>,
     synced: BTreeMap<NodeId, Instant>,
 }
@@ -76,8 +84,11 @@ impl Core {
             swim: Swim::new(config, me, seed, round_trips),
             rng: StdRng::seed_from_u64(!seed),
             outputs: Vec::new(),
-            flushed: 0,
+            unsent: BTreeMap::new(),
             flush_at: None,
+            rest_until: None,
+            repair: Repair::default(),
+            first_syncs: 0,
             sync_at: None,
             synced: BTreeMap::new(),
         }
@@ -131,7 +142,8 @@ impl Core {
     }
 
     pub(crate) fn forget(&mut self, now: Instant, node: NodeId) {
-        self.swim.forget(now, node);
+        self.swim.forget(node);
+        self.unsent.remove(&node);
         self.status.forget(node);
         self.synced.remove(&node);
         self.collect(now);
@@ -144,8 +156,10 @@ impl Core {
         key: StatusKey,
         value: Option<Bytes>,
     ) -> Result<(), StatusError> {
+        let before = self.status.own_head();
         if self.status.write(key, value)? {
-            self.flush_at.get_or_insert(now + self.config.batch);
+            self.unsent.entry(before.node).or_insert(before.version);
+            self.flush_by(now + self.config.batch);
         }
         Ok(())
     }
@@ -170,7 +184,14 @@ impl Core {
             Packet::Superseded { bump } => self.swim.handle_superseded(now, from, bump),
             Packet::Heard { probe } => self.swim.handle_heard(probe),
             Packet::Suspected { refutations } => self.swim.handle_suspected(now, from, refutations),
-            Packet::Status { deltas } => self.handle_status(now, from, deltas),
+            Packet::Status { deltas } => self.handle_status(now, from, &deltas),
+            Packet::Beat { checksum } => {
+                self.swim.handle_beat(now, from);
+                let quiet = self.swim.news_pause() * QUIET_ROUNDS;
+                if self.repair.is_due(now, checksum, quiet, self.config.sync_interval) {
+                    self.want_sync(now, from);
+                }
+            }
             Packet::Changed { news } => self.observe(now, from, news),
         }
     }
@@ -181,26 +202,26 @@ impl Core {
         }
     }
 
-    fn handle_status(&mut self, now: Instant, from: NodeId, deltas: Vec<Delta>) {
-        let mut fresh = Vec::new();
+    fn handle_status(&mut self, now: Instant, from: NodeId, deltas: &[Delta]) {
+        // In a small cluster, the sender has told all nodes.
+        let passes_on = !self.swim.is_small();
         for delta in deltas {
-            match self.status.apply(&delta) {
-                Applied::Fresh => fresh.push(delta),
+            match self.apply(now, delta, passes_on) {
                 Applied::Gap => self.want_sync(now, from),
-                Applied::Stale => {}
+                Applied::Fresh | Applied::Stale => {}
                 Applied::Refused => tracing::debug!(peer = %from, "invalid status dropped"),
             }
         }
-        let about: Vec<NodeId> = fresh.iter().map(|delta| delta.node).collect();
-        let others: Vec<NodeId> = self.swim.active().filter(|node| *node != from).collect();
-        if fresh.is_empty() || others.len() < DIRECT {
-            return;
+    }
+
+    fn apply(&mut self, now: Instant, delta: &Delta, passes_on: bool) -> Applied {
+        let applied = self.status.apply(delta);
+        if applied == Applied::Fresh && passes_on {
+            let base = self.unsent.entry(delta.node).or_insert(delta.base);
+            *base = delta.base.min(*base);
+            self.flush_by(now);
         }
-        let payload = frame::encode(&Packet::Status { deltas: fresh });
-        let others = others.into_iter().filter(|node| !about.contains(node));
-        for to in others.sample(&mut self.rng, FANOUT) {
-            self.outputs.push(Output::Datagram(to, payload.clone()));
-        }
+        applied
     }
 
     fn want_sync(&mut self, now: Instant, peer: NodeId) {
@@ -210,63 +231,92 @@ impl Core {
         }
     }
 
-    /// Sends the values that were published since the last flush.
-    fn flush(&mut self) {
-        self.flush_at = None;
-        let Head { node, life, version } = self.status.own_head();
-        let packets: Vec<Bytes> = match self.status.pieces(node, self.flushed, PIECE) {
-            Some(pieces) => {
-                let packet = |delta| frame::encode(&Packet::Status { deltas: vec![delta] });
-                pieces.into_iter().map(packet).collect()
+    /// Schedules a round of news for `wanted`, or for the end of the pause after the last round.
+    fn flush_by(&mut self, wanted: Instant) {
+        let at = self.rest_until.map_or(wanted, |rested| rested.max(wanted));
+        self.flush_at = Some(self.flush_at.map_or(at, |planned| planned.min(at)));
+    }
+
+    /// Sends one round of news: statuses and claims.
+    fn flush(&mut self, now: Instant) {
+        (self.flush_at, self.rest_until) = (None, Some(now + self.swim.news_pause()));
+        let packets = self.take_unsent();
+        for to in self.swim.rings().listeners() {
+            match &packets {
+                Some(all) => {
+                    self.outputs.extend(all.iter().map(|it| Output::Datagram(to, it.clone())))
+                }
+                None => self.want_sync(now, to),
             }
-            None => vec![frame::encode(&Packet::Changed { news: News { life, version } })],
-        };
-        self.flushed = version;
-        let active: Vec<NodeId> = self.swim.active().collect();
-        let fanout = if active.len() <= DIRECT { DIRECT } else { FANOUT };
-        for to in active.into_iter().sample(&mut self.rng, fanout) {
-            let datagrams = packets.iter().map(|packet| Output::Datagram(to, packet.clone()));
-            self.outputs.extend(datagrams);
         }
+        self.swim.spread();
+    }
+
+    /// The unsent changes of status maps as datagrams; `None` if they are too large for that.
+    fn take_unsent(&mut self) -> Option<Vec<Bytes>> {
+        let (mut packets, mut room) = (Vec::<Vec<Delta>>::new(), 0);
+        for (node, base) in std::mem::take(&mut self.unsent) {
+            for delta in self.status.pieces(node, base, PIECE)? {
+                let size = frame::encode(&delta).len();
+                if size > room {
+                    packets.push(Vec::new());
+                    room = PIECE;
+                }
+                room = room.saturating_sub(size);
+                packets.last_mut()?.push(delta);
+            }
+            if packets.len() > STATUS_PACKETS {
+                return None;
+            }
+        }
+        Some(packets.into_iter().map(|deltas| frame::encode(&Packet::Status { deltas })).collect())
     }
 
     /// Handles everything that is due.
     pub(crate) fn tick(&mut self, now: Instant) {
         self.swim.handle_timers(now);
         if self.flush_at.is_some_and(|at| at <= now) {
-            self.flush();
+            self.flush(now);
         }
-        if self.sync_at.is_some_and(|at| at <= now) {
-            let jitter = self.rng.random_range(0.8..1.2);
-            self.sync_at = Some(now + self.config.sync_interval.mul_f64(jitter));
-            if let Some(peer) = self.swim.active().choose(&mut self.rng) {
-                self.want_sync(now, peer);
-            } else {
-                self.sync_at = None;
-            }
+        if self.sync_at.take_if(|at| *at <= now).is_some()
+            && (self.first_syncs == 0 || self.swim.absent().next().is_some())
+            && let Some(peer) = self.swim.rings().neighbours().into_iter().choose(&mut self.rng)
+        {
+            self.want_sync(now, peer);
+            self.first_syncs += 1;
+            let again = now + SYNC_PAUSE * self.first_syncs;
+            self.sync_at = (self.first_syncs < FIRST_SYNCS).then_some(again);
         }
         self.collect(now);
     }
 
     /// Moves the pending packets and address changes of the membership protocol to `outputs`.
     fn collect(&mut self, now: Instant) {
+        self.repair.note(now, self.swim.checksum() ^ self.status.checksum());
+        if self.swim.has_news() {
+            self.flush_by(now);
+        }
         for (to, mail) in self.swim.take_mail() {
-            // A peer that lags can make foca learn of such a node again.
+            // A peer that lags can ask this node to probe such a node.
             if self.swim.members().is_outside(to) {
                 continue;
             }
+            let output = if mail == Mail::Beat { Output::Beat } else { Output::Datagram };
             let packet = match mail {
                 Mail::Swim(body) => Packet::Swim { news: self.status.own_head().into(), body },
                 Mail::Superseded { bump } => Packet::Superseded { bump },
                 Mail::Heard { probe } => Packet::Heard { probe },
                 Mail::Suspected { refutations } => Packet::Suspected { refutations },
+                Mail::Beat | Mail::Visit => Packet::Beat { checksum: self.repair.short() },
             };
-            self.outputs.push(Output::Datagram(to, frame::encode(&packet)));
+            self.outputs.push(output(to, frame::encode(&packet)));
         }
         for (node, addr) in self.swim.members().take_moved() {
             self.outputs.push(Output::Address(node, addr));
         }
-        if self.sync_at.is_none() && self.swim.active().next().is_some() {
+        if self.swim.rings().count() == 0 {
+            self.first_syncs = 0;
+        } else if self.first_syncs == 0 {
             // This node has just joined, or had no peers until now, so it starts a push/pull at once.
             self.sync_at = Some(now);
         }
@@ -324,7 +374,7 @@ impl Core {
             self.swim.merge(now, from, members);
         }
         for delta in &exchange.deltas {
-            self.status.apply(delta);
+            self.apply(now, delta, true);
         }
         let heads = exchange.digest.iter().take(MAX_RECORDS);
         heads.fold(false, |behind, head| self.status.observe(*head) | behind)

@@ -46,7 +46,7 @@ struct Shared {
     transport: Arc<dyn Transport>,
     members: watch::Sender<MemberView>,
     revision: watch::Sender<u64>,
-    /// Notified when something is due earlier than the timer task expects.
+    /// Notified when the next deadline has changed. An outdated timer would wake an idle process for nothing.
     wake: Notify,
     syncs: mpsc::Sender<NodeId>,
 }
@@ -63,8 +63,8 @@ pub struct Statuses {
 impl Gossip {
     /// Starts gossip: it runs until `tasks` is shut down.
     ///
-    /// `addr` is the address at which peers reach this node. `seed` determines which peers this node probes and
-    /// syncs with, and in which order.
+    /// `addr` is the address at which peers reach this node. `seed` determines which peers this node contacts
+    /// first.
     pub fn start(
         config: GossipConfig,
         me: NodeId,
@@ -223,7 +223,7 @@ impl Shared {
         self.revision.send_if_modified(|seen| std::mem::replace(seen, revision) != revision);
         let after = core.next_deadline();
         drop(core);
-        if after.is_some_and(|after| before.is_none_or(|before| after < before)) {
+        if after != before {
             self.wake.notify_one();
         }
         for output in outputs {
@@ -239,6 +239,8 @@ impl Shared {
                     tracing::trace!(peer = %to, %error, "gossip not sent");
                 }
             }
+            // A beat that is not sent leads to a probe.
+            Output::Beat(to, payload) => drop(self.transport.beat(to, payload)),
             Output::Sync(peer) => {
                 if self.syncs.try_send(peer).is_err() {
                     tracing::debug!(%peer, "gossip sync queue full");

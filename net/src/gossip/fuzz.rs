@@ -66,7 +66,7 @@ fn talk() -> Vec<(u8, Vec<u8>)> {
         two.tick(now);
         for output in two.take_outputs() {
             match output {
-                Output::Datagram(_, bytes) => {
+                Output::Datagram(_, bytes) | Output::Beat(_, bytes) => {
                     one.handle_datagram(now, node(2), &bytes);
                     said.push((0, bytes.to_vec()));
                 }

@@ -41,26 +41,9 @@ impl Identity {
     }
 }
 
-impl foca::Identity for Identity {
-    type Addr = NodeId;
-
-    fn renew(&self) -> Option<Self> {
-        self.above(self.bump)
-    }
-
-    fn addr(&self) -> NodeId {
-        self.node
-    }
-
-    fn win_addr_conflict(&self, adversary: &Self) -> bool {
-        self.wins(adversary)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use foca::Identity as _;
 
     #[test]
     fn exactly_one_of_two_identities_wins() {
@@ -76,8 +59,8 @@ mod tests {
             for (other_index, other) in lives.iter().enumerate() {
                 assert_eq!(life.wins(other), index > other_index);
             }
-            assert!(life.renew().expect("the bump does not overflow").wins(life));
+            assert!(life.above(0).expect("the bump does not overflow").wins(life));
         }
-        assert_eq!(id(1, u32::MAX).renew(), None);
+        assert_eq!(id(1, u32::MAX).above(0), None);
     }
 }

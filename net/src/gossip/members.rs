@@ -115,6 +115,11 @@ impl Members {
         self.is_forgotten(node) || self.unprobed.contains(&node)
     }
 
+    /// The number of peers that take part in gossip, in any state.
+    pub(crate) fn probed(&self) -> usize {
+        self.view.len().saturating_sub(self.unprobed.len())
+    }
+
     fn put(&mut self, node: NodeId, new: MemberInfo) {
         let MemberInfo { addr, incarnation, liveness, since: now } = new;
         let before = self.view.get(&node).copied();

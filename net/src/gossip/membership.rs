@@ -1,47 +1,43 @@
-//! Failure detection with SWIM, as implemented by foca, plus the "local health" extension from the Lifeguard
-//! paper. The module does no I/O: it takes packets and the time, and returns packets and deadlines. The submodule
-//! `inbox` handles the input, and `outputs` the output.
+//! Membership: SWIM (Das et al., 2002) among fixed neighbours, with the local health of the Lifeguard paper. The
+//! module does no I/O: it takes packets and the time, and returns packets and deadlines.
 //!
-//! This module adds the following to foca. Timeouts grow when this node is unhealthy ([`super::health`]) and pause
-//! while the process is suspended ([`super::timers`]). Suspected nodes are notified directly. Each process of a
-//! node has its own identity, and a restarted node learns at once which earlier identity it must supersede. A node
-//! that has lost all its peers forgets the states of those peers.
+//! This file keeps the claims and passes them on. `detector` finds dead peers, `inbox` answers packets, `announce`
+//! looks for missing peers, and `exchange` compares whole lists.
 
 mod announce;
+mod detector;
 mod exchange;
 mod inbox;
-mod outputs;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::num::{NonZeroU8, NonZeroUsize};
 use std::time::Duration;
 
 use bytes::Bytes;
-use foca::{AccumulatingRuntime, Foca, NoCustomBroadcast, State, Timer};
-use rand::SeedableRng;
-use rand::rngs::StdRng;
 use swarm_model::id::NodeId;
 use tokio::time::Instant;
 
-use super::codec::WireCodec;
+use super::codec::{self, CLAIMS_PER_PACKET, Header, Message};
 use super::config::GossipConfig;
 use super::health::{LocalHealth, Sign};
 use super::identity::Identity;
-use super::members::Members;
+use super::members::{Liveness, Members};
 use super::probe::{Probe, Suspicion};
+use super::rings::{FEW, Rings};
+use super::roster::{Claim, Roster};
+use super::status::MAX_NODES;
 use super::timers::Timers;
 use crate::allowance;
 use announce::Announcer;
 pub(crate) use exchange::Record;
 
-/// Maximum size of a foca packet. The frame around it adds less than a hundred bytes.
-const MAX_PACKET: usize = 1024;
 /// The number of helpers, which are the nodes that are asked to probe a peer that did not answer. This is also the
-/// number of receivers in each round of updates.
+/// number of receivers in each round of announcements.
 const FANOUT: usize = 3;
-/// Interval at which a suspected node is notified again.
-const TELL_SUSPECT: Duration = Duration::from_millis(200);
+/// How often a small cluster sends each claim. In a large cluster, each node gets it from three peers instead.
+const REPEATS: u8 = 3;
+/// Maximum number of claims in one round of news.
+const CLAIMS_PER_ROUND: usize = 8 * CLAIMS_PER_PACKET;
 /// How long the identities of dead processes are remembered.
 const REMEMBER_DOWN: Duration = Duration::from_secs(3600);
 
@@ -51,7 +47,7 @@ pub(crate) type RoundTrips = Box<dyn Fn(NodeId) -> Option<Duration> + Send>;
 /// A message to send.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Mail {
-    /// A foca packet.
+    /// A header and claims.
     Swim(Bytes),
     /// An earlier process of the receiving node used this `bump`, the number that orders a node's identities. The
     /// receiver must choose a higher number.
@@ -60,69 +56,52 @@ pub(crate) enum Mail {
     Heard { probe: u8 },
     /// The receiver is suspected. It should refute the suspicion with a count higher than `refutations`.
     Suspected { refutations: u16 },
+    /// A sign of life that needs no answer.
+    Beat,
+    /// A beat that the transport acknowledges, so that it measures and repairs the connection.
+    Visit,
 }
 
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq)]
 enum Due {
-    Foca(Timer<Identity>),
-    Spread,
-    TellSuspect(NodeId),
+    Beat,
+    /// The ward's beat is late.
+    Watch,
+    /// The probe with this number has had the time for a direct answer.
+    AskHelpers(NodeId, u8),
+    EndProbe(NodeId, u8),
+    Suspicion(NodeId),
+    /// A node that others suspect is probed, unless it has refuted the suspicion.
+    Verify(NodeId),
     Announce,
     /// An expected node has had the time that it needs on a LAN.
     Overdue(NodeId),
     GiveUp(NodeId),
+    Expire(NodeId),
 }
-
-type Protocol = Foca<Identity, WireCodec, StdRng, NoCustomBroadcast>;
 
 /// The membership protocol on this node.
 pub(crate) struct Swim {
     config: GossipConfig,
-    seed: u64,
-    foca: Protocol,
-    foca_config: foca::Config,
-    runtime: AccumulatingRuntime<Identity>,
+    me: Identity,
+    /// How many times this node has refuted a suspicion under its current identity.
+    refutations: u16,
+    roster: Roster,
+    /// The nodes whose claims have to be passed on, and how many more times.
+    news: BTreeMap<NodeId, u8>,
     timers: Timers<Due>,
     health: LocalHealth,
     round_trips: RoundTrips,
-    probe: Option<Probe>,
-    /// How long the newest probe waits before it asks helpers.
-    patience: Duration,
-    /// How many times this node has refuted a suspicion under its current identity.
-    refutations: u16,
+    beats: usize,
+    probe_number: u8,
+    probes: BTreeMap<NodeId, Probe>,
     suspicions: BTreeMap<NodeId, Suspicion>,
     heard: BTreeMap<NodeId, Instant>,
     announced: BTreeMap<NodeId, Instant>,
     renewed: Option<Instant>,
-    spreading: bool,
     announcer: Announcer,
     members: Members,
     mail: Vec<(NodeId, Mail)>,
-}
-
-fn foca_config(config: &GossipConfig) -> foca::Config {
-    let few = NonZeroUsize::new(FANOUT).expect("not zero");
-    foca::Config {
-        // foca only needs these durations to be ordered correctly relative to each other. The real durations are
-        // chosen when this module schedules a timer.
-        probe_period: config.probe_interval.max(2 * config.probe_timeout),
-        probe_rtt: config.probe_timeout,
-        num_indirect_probes: few,
-        max_transmissions: transmissions(1),
-        suspect_to_down_after: config.suspicion,
-        remove_down_after: Some(REMEMBER_DOWN),
-        max_packet_size: NonZeroUsize::new(MAX_PACKET).expect("not zero"),
-        notify_down_members: true,
-        periodic_announce: None,
-        periodic_announce_to_down_members: None,
-        periodic_gossip: None,
-    }
-}
-
-/// How many times each update is retransmitted: a few times the logarithm of the cluster's size.
-fn transmissions(members: usize) -> NonZeroU8 {
-    let log = u8::try_from(members.max(1).ilog2()).unwrap_or(u8::MAX);
-    NonZeroU8::new(5 + 2 * log.min(30)).expect("at least five")
 }
 
 impl Swim {
@@ -132,33 +111,26 @@ impl Swim {
         seed: u64,
         round_trips: RoundTrips,
     ) -> Self {
-        let foca_config = foca_config(&config);
-        let rng = StdRng::seed_from_u64(seed);
         Self {
             config,
-            seed,
-            foca: Foca::new(me, foca_config.clone(), rng, WireCodec),
-            foca_config,
-            runtime: AccumulatingRuntime::new(),
+            me,
+            refutations: 0,
+            roster: Roster::new(me.node),
+            news: BTreeMap::new(),
             timers: Timers::new(),
             health: LocalHealth::default(),
             round_trips,
-            probe: None,
-            patience: config.probe_timeout,
-            refutations: 0,
+            beats: 0,
+            probe_number: 0,
+            probes: BTreeMap::new(),
             suspicions: BTreeMap::new(),
             heard: BTreeMap::new(),
             announced: BTreeMap::new(),
             renewed: None,
-            spreading: false,
             announcer: Announcer::new(config.announce_interval, seed),
             members: Members::default(),
             mail: Vec::new(),
         }
-    }
-
-    pub(crate) fn me(&self) -> &Identity {
-        self.foca.identity()
     }
 
     pub(crate) fn members(&mut self) -> &mut Members {
@@ -173,14 +145,29 @@ impl Swim {
         self.timers.next()
     }
 
-    /// The nodes that are not down.
-    pub(crate) fn active(&self) -> impl Iterator<Item = NodeId> {
-        let nodes = self.foca.iter_members().map(|member| member.id().node);
-        nodes.filter(|node| !self.members.is_outside(*node))
+    pub(super) fn rings(&self) -> &Rings {
+        self.roster.rings()
     }
 
-    fn known(&self, node: NodeId) -> Option<&foca::Member<Identity>> {
-        self.foca.iter_membership_state().find(|member| member.id().node == node)
+    /// Equal on all nodes that agree about the members.
+    pub(crate) fn checksum(&self) -> u64 {
+        self.roster.checksum() ^ self.own_claim().checksum()
+    }
+
+    /// Whether this node talks to all peers.
+    pub(crate) fn is_small(&self) -> bool {
+        self.members.probed() <= FEW
+    }
+
+    /// The least time between two rounds of news. It grows with the cluster, so that a wave of changes fills
+    /// packets instead of multiplying them.
+    pub(crate) fn news_pause(&self) -> Duration {
+        let by_size = Duration::from_millis(self.members.probed().min(500) as u64);
+        self.health.stretch(self.config.batch.max(by_size)).min(self.config.suspicion)
+    }
+
+    fn own_claim(&self) -> Claim {
+        Claim { id: self.me, refutations: self.refutations, liveness: Liveness::Alive }
     }
 
     /// If this process was suspended until `now`, postpones all timers by the length of the suspension, and
@@ -198,13 +185,12 @@ impl Swim {
     pub(crate) fn handle_timers(&mut self, now: Instant) {
         while let Some(due) = self.timers.pop(now) {
             match due {
-                Due::Foca(timer) => self.fire(now, timer),
-                Due::Spread => {
-                    self.spreading = false;
-                    let spread = self.foca.gossip(&mut self.runtime);
-                    self.settle(now, spread);
-                }
-                Due::TellSuspect(node) => self.tell_suspect(now, node),
+                Due::Beat => self.beat(now),
+                Due::Watch => self.watch(now),
+                Due::AskHelpers(node, number) => self.ask_helpers(node, number),
+                Due::EndProbe(node, number) => self.end_probe(now, node, number),
+                Due::Suspicion(node) => self.follow_suspicion(now, node),
+                Due::Verify(node) if self.is(node, Liveness::Suspect) => self.probe(now, node),
                 Due::Announce => self.announce(now),
                 Due::Overdue(node) => {
                     // Each of the two nodes has to dial the other one.
@@ -212,68 +198,111 @@ impl Swim {
                     self.timers.push(now + link, Due::GiveUp(node));
                 }
                 Due::GiveUp(node) => self.members.give_up(node, now),
+                Due::Expire(node) if self.is(node, Liveness::Down) => self.roster.remove(node),
+                Due::Verify(_) | Due::Expire(_) => {}
             }
         }
     }
 
-    fn fire(&mut self, now: Instant, timer: Timer<Identity>) {
-        match &timer {
-            Timer::ProbeRandomMember(_) => {
-                if let Some(probe) = self.probe.take() {
-                    self.health.note(probe.sign());
-                }
-            }
-            Timer::ChangeSuspectToDown { member_id, incarnation, .. } => {
-                let node = member_id.node;
-                let same = |suspicion: &&Suspicion| {
-                    suspicion.of == *member_id && suspicion.refutations == *incarnation
-                };
-                if let Some(suspicion) = self.suspicions.get(&node).filter(same) {
-                    let heard = self.heard.get(&node).copied();
-                    let at = suspicion.believed_at(self.objection_time(node), self.health, heard);
-                    if now < at {
-                        return self.timers.push(at, Due::Foca(timer));
-                    }
-                    self.suspicions.remove(&node);
-                }
-            }
-            Timer::SendIndirectProbe { .. }
-            | Timer::PeriodicAnnounce(_)
-            | Timer::PeriodicAnnounceDown(_)
-            | Timer::PeriodicGossip(_)
-            | Timer::RemoveDown(_) => {}
-        }
-        let handled = self.foca.handle_timer(timer, &mut self.runtime);
-        self.settle(now, handled);
+    fn is(&self, node: NodeId, liveness: Liveness) -> bool {
+        self.roster.get(node).is_some_and(|claim| claim.liveness == liveness)
     }
 
-    fn tell_suspect(&mut self, now: Instant, node: NodeId) {
-        let Some(suspicion) = self.suspicions.get(&node).copied() else { return };
-        let still = self
-            .known(node)
-            .is_some_and(|member| member.state() == State::Suspect && *member.id() == suspicion.of);
-        if still {
-            self.mail.push((node, Mail::Suspected { refutations: suspicion.refutations }));
-            self.timers.push(now + TELL_SUSPECT, Due::TellSuspect(node));
+    fn send(&mut self, dst: Identity, message: Message, claims: &[Claim]) {
+        let header = Header { src: self.me, refutations: self.refutations, dst, message };
+        self.mail.push((dst.node, Mail::Swim(codec::encode(&header, claims))));
+    }
+
+    /// Takes a peer's claim about any node. Such a node might not exist, so a full list accepts no further ones.
+    fn hear_of(&mut self, now: Instant, claim: Claim) {
+        let node = claim.id.node;
+        if claim.id == self.me {
+            match claim.liveness {
+                Liveness::Alive => {}
+                Liveness::Suspect => self.refute(now, claim.refutations),
+                Liveness::Down => self.come_back(now),
+            }
+        } else if self.roster.claims().len() < MAX_NODES || self.roster.get(node).is_some() {
+            self.accept(now, claim);
         }
     }
 
-    fn round_trip(&self, node: NodeId) -> Duration {
-        (self.round_trips)(node).unwrap_or_default()
+    /// Records a claim about a peer and passes it on, if it is news.
+    fn accept(&mut self, now: Instant, claim: Claim) {
+        let Identity { node, incarnation, addr, .. } = claim.id;
+        let was_alone = self.rings().count() == 0;
+        if node == self.me.node || self.members.is_outside(node) || !self.roster.put(claim) {
+            return;
+        }
+        self.members.note(node, addr, incarnation, claim.liveness, now);
+        self.pass_on(node);
+        match claim.liveness {
+            Liveness::Suspect if self.is_small() => self.timers.push(now, Due::Verify(node)),
+            Liveness::Alive | Liveness::Suspect => {}
+            Liveness::Down => {
+                tracing::info!(peer = %node, "peer is down");
+                self.timers.reset(now + REMEMBER_DOWN, Due::Expire(node));
+                self.arm_announcer(now);
+            }
+        }
+        match (was_alone, self.rings().count() == 0) {
+            (true, false) => {
+                self.timers.reset(now + self.config.beat_interval, Due::Beat);
+                self.expect_beat(now);
+            }
+            (false, true) => self.forget_peers(),
+            (true, true) | (false, false) => {}
+        }
     }
 
-    /// How long a suspected node has to refute the suspicion, provided that this node is healthy.
-    fn objection_time(&self, node: NodeId) -> Duration {
-        self.config.suspicion.max(6 * self.round_trip(node))
+    /// A node that has lost all peers was probably cut off, so it must not report them as down when it reconnects.
+    /// Its own member view still shows them as down.
+    fn forget_peers(&mut self) {
+        self.roster = Roster::new(self.me.node);
+        self.news.clear();
+        if let Some(identity) = self.me.above(self.me.bump) {
+            self.change_identity(identity);
+        }
+    }
+
+    fn pass_on(&mut self, node: NodeId) {
+        let times = if self.rings().count() <= FEW { REPEATS } else { 1 };
+        self.news.insert(node, times);
+    }
+
+    pub(crate) fn has_news(&self) -> bool {
+        !self.news.is_empty()
+    }
+
+    /// Sends one round of news.
+    pub(crate) fn spread(&mut self) {
+        let (own, mut claims) = (self.own_claim(), Vec::new());
+        self.news.retain(|node, times| {
+            if claims.len() < CLAIMS_PER_ROUND {
+                claims.extend(if *node == own.id.node {
+                    Some(own)
+                } else {
+                    self.roster.get(*node)
+                });
+                *times -= 1;
+            }
+            *times > 0
+        });
+        for listener in self.rings().listeners() {
+            let Some(to) = self.roster.get(listener) else { continue };
+            for part in claims.chunks(CLAIMS_PER_PACKET) {
+                self.send(to.id, Message::Gossip, part);
+            }
+        }
     }
 }
 
 impl fmt::Debug for Swim {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Swim")
-            .field("me", self.me())
+            .field("me", &self.me)
             .field("health", &self.health)
-            .field("probe", &self.probe)
+            .field("probes", &self.probes)
             .field("suspicions", &self.suspicions)
             .finish_non_exhaustive()
     }

@@ -16,6 +16,9 @@ mod members;
 mod membership;
 mod packet;
 mod probe;
+mod repair;
+mod rings;
+mod roster;
 mod status;
 #[cfg(test)]
 mod tests;

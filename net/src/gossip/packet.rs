@@ -30,7 +30,10 @@ pub(crate) enum Packet {
     /// Pieces of status maps.
     Status { deltas: Vec<Delta> },
     /// The changes to the sender's status map do not fit in a datagram, so the receiver must ask for them.
+    /// Only versions before 0.12 send this.
     Changed { news: News },
+    /// A sign of life, with a checksum of all members and status maps that the sender knows.
+    Beat { checksum: [u8; 4] },
 }
 
 /// The version of the sender's own status map.
@@ -76,6 +79,7 @@ mod tests {
         let status = [1, 4, 1, 1, 0, 9, 0, 1, 0, 1, 0, 1, 1, 1, 6];
         assert_eq!(frame::encode(&Packet::Status { deltas })[..], status);
         assert_eq!(frame::encode(&Packet::Changed { news })[..], [1, 5, 2, 9, 3]);
+        assert_eq!(frame::encode(&Packet::Beat { checksum: [9; 4] })[..], [1, 6, 9, 9, 9, 9]);
     }
 
     #[test]

@@ -1,33 +1,29 @@
-//! The probe that is under way, and the suspicions that follow from failed probes.
-//!
-//! The library foca runs the failure detection protocol. This module only watches foca's packets, in order to
-//! judge this node's own health and to give a suspected node enough time to refute the suspicion.
+//! The state of one probe, and of the suspicion that follows if it fails.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
 use super::health::{LocalHealth, Sign};
-use super::identity::Identity;
+use super::roster::Claim;
 
 /// If this node still receives packets from a suspect, the suspect's time to refute the suspicion is extended by
 /// this factor.
-const DOUBT: u32 = 3;
+pub(super) const DOUBT: u32 = 3;
 
 /// One probe round: a ping to the target and, if the target does not answer, requests to other nodes (helpers) to
 /// ping it too.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Probe {
-    pub(crate) target: Identity,
+    pub(crate) target: Claim,
     pub(crate) number: u8,
     asked: u32,
     heard: u32,
-    answered: bool,
 }
 
 impl Probe {
-    pub(crate) fn new(target: Identity, number: u8) -> Self {
-        Self { target, number, asked: 0, heard: 0, answered: false }
+    pub(crate) fn new(target: Claim, number: u8) -> Self {
+        Self { target, number, asked: 0, heard: 0 }
     }
 
     /// Counts a helper that seems alive and was asked to probe.
@@ -42,25 +38,16 @@ impl Probe {
         }
     }
 
-    pub(crate) fn answered(&mut self) {
-        self.answered = true;
-    }
-
-    /// What the finished round says about this node's own health.
-    pub(crate) fn sign(&self) -> Sign {
-        if self.answered {
-            Sign::ProbeAnswered
-        } else {
-            Sign::ProbeFailed { silent: self.asked - self.heard }
-        }
+    /// What the failure of this probe says about this node's own health.
+    pub(crate) fn failure(&self) -> Sign {
+        Sign::ProbeFailed { silent: self.asked - self.heard }
     }
 }
 
 /// A node that did not answer, and the time at which the suspicion began.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Suspicion {
-    pub(crate) of: Identity,
-    pub(crate) refutations: u16,
+    pub(crate) claim: Claim,
     pub(crate) since: Instant,
 }
 
@@ -83,11 +70,14 @@ impl Suspicion {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::gossip::identity::Identity;
+    use crate::gossip::members::Liveness;
     use std::net::SocketAddr;
     use swarm_model::id::NodeId;
 
-    fn target() -> Identity {
-        Identity::unknown(NodeId::from_raw(1), SocketAddr::from(([127, 0, 0, 1], 1)))
+    fn target() -> Claim {
+        let id = Identity::unknown(NodeId::from_raw(1), SocketAddr::from(([127, 0, 0, 1], 1)));
+        Claim { id, refutations: 0, liveness: Liveness::Suspect }
     }
 
     #[test]
@@ -96,20 +86,18 @@ mod tests {
         probe.asked();
         probe.asked();
         probe.heard(6);
-        assert_eq!(probe.sign(), Sign::ProbeFailed { silent: 2 });
+        assert_eq!(probe.failure(), Sign::ProbeFailed { silent: 2 });
         for _ in 0..3 {
             probe.heard(7);
         }
-        assert_eq!(probe.sign(), Sign::ProbeFailed { silent: 0 });
-        probe.answered();
-        assert_eq!(probe.sign(), Sign::ProbeAnswered);
+        assert_eq!(probe.failure(), Sign::ProbeFailed { silent: 0 });
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_suspect_gets_more_time_if_this_node_is_unhealthy_or_still_hears_it() {
         let since = Instant::now();
         let second = Duration::from_secs(1);
-        let suspicion = Suspicion { of: target(), refutations: 0, since };
+        let suspicion = Suspicion { claim: target(), since };
         let mut health = LocalHealth::default();
         assert_eq!(suspicion.believed_at(second, health, Some(since)), since + second);
         let heard = Some(since + second / 2);

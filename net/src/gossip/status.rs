@@ -16,6 +16,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use swarm_model::id::{Incarnation, NodeId, TaskId};
 
+use super::rings::hash;
 pub(crate) use ledger::{Applied, Delta, Ledger};
 
 /// Size limit for all values of one node, including keys and overhead.
@@ -91,6 +92,8 @@ pub(crate) struct StatusMap {
     /// counter.
     revision: u64,
     changed: BTreeMap<NodeId, u64>,
+    /// The total size of the copies, and the checksum of their heads.
+    copies: (usize, u64),
 }
 
 impl StatusMap {
@@ -102,6 +105,7 @@ impl StatusMap {
             forgotten: BTreeSet::new(),
             revision: 0,
             changed: BTreeMap::new(),
+            copies: (0, 0),
         }
     }
 
@@ -135,6 +139,26 @@ impl StatusMap {
     pub(crate) fn head(&self, node: NodeId) -> Option<Head> {
         let ledger = self.ledgers.get(&node)?;
         Some(Head { node, life: ledger.life(), version: ledger.version() })
+    }
+
+    /// The size of the map of `node`, and the checksum of its head. A map that was never written does not count.
+    fn summary(&self, node: NodeId) -> (usize, u64) {
+        self.ledgers.get(&node).filter(|it| it.version() > 0).map_or((0, 0), |ledger| {
+            let Life { epoch, incarnation } = ledger.life();
+            let head = [node.raw(), epoch.into(), incarnation.raw(), ledger.version().into()];
+            (ledger.bytes(), hash(&head))
+        })
+    }
+
+    /// Updates the totals after a change to the copy of `node`, whose summary was `before`.
+    fn account(&mut self, node: NodeId, before: (usize, u64)) {
+        let after = self.summary(node);
+        self.copies = (self.copies.0 + after.0 - before.0, self.copies.1 ^ after.1 ^ before.1);
+    }
+
+    /// Equal on all nodes that have the same versions of all maps.
+    pub(crate) fn checksum(&self) -> u64 {
+        self.copies.1 ^ self.summary(self.me).1
     }
 
     /// The versions of all known maps, for a peer to compare with.
@@ -211,8 +235,8 @@ impl StatusMap {
             self.observe(Head { node, life: delta.life, version: delta.version });
             return Applied::Stale;
         }
-        let held: usize = self.ledgers.values().map(Ledger::bytes).sum();
-        if held + delta.cost() > MAX_ALL_BYTES {
+        let before = self.summary(node);
+        if self.copies.0 + delta.cost() > MAX_ALL_BYTES {
             return Applied::Refused;
         }
         let said = self.ledgers.get(&node).is_some_and(|ledger| !ledger.is_empty());
@@ -228,6 +252,7 @@ impl StatusMap {
                 Err(applied) => applied,
             },
         };
+        self.account(node, before);
         let says = |map: &Self| map.ledgers.get(&node).is_some_and(|ledger| !ledger.is_empty());
         if applied == Applied::Fresh && (said || says(self)) {
             self.touch(node);
@@ -240,7 +265,9 @@ impl StatusMap {
         if node == self.me {
             return;
         }
+        let before = self.summary(node);
         if self.ledgers.remove(&node).is_some() {
+            self.account(node, before);
             self.touch(node);
         }
         self.forgotten.insert(node);

@@ -3,6 +3,7 @@
 
 mod live;
 mod mesh;
+mod scale;
 mod world;
 
 use std::time::Duration;
@@ -296,9 +297,9 @@ fn an_idle_cluster_sends_a_few_datagrams_a_second() {
         let per_node_second = |count: u64| count as f64 / (size as f64 * 100.0);
         let (sent, bytes) = (per_node_second(world.sent), per_node_second(world.sent_bytes));
         println!("{size} nodes: each sends {sent:.1} datagrams, {bytes:.0} bytes per second");
-        assert!(sent < 4.5, "{sent}");
-        assert!(bytes < 600.0, "{bytes}");
-        assert!(per_node_second(world.syncs) < 0.13);
+        assert!(sent < 2.0, "{sent}");
+        assert!(bytes < 12.0, "{bytes}");
+        assert_eq!(world.syncs, 0);
     }
 }
 

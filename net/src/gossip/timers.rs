@@ -20,7 +20,7 @@ pub(crate) struct Timers<T> {
     pushed: u64,
 }
 
-impl<T> Timers<T> {
+impl<T: PartialEq> Timers<T> {
     pub(crate) fn new() -> Self {
         Self { queue: BTreeMap::new(), pushed: 0 }
     }
@@ -39,10 +39,17 @@ impl<T> Timers<T> {
         (entry.key().0 <= now).then(|| entry.remove())
     }
 
-    /// Removes the first timer for which `is_it` holds, due or not.
-    pub(crate) fn take_first(&mut self, is_it: impl Fn(&T) -> bool) -> Option<T> {
-        let key = *self.queue.iter().find(|(_, timer)| is_it(timer))?.0;
-        self.queue.remove(&key)
+    /// Removes `timer`, if it is set.
+    pub(crate) fn cancel(&mut self, timer: &T) {
+        if let Some(key) = self.queue.iter().find(|(_, it)| *it == timer).map(|(key, _)| *key) {
+            self.queue.remove(&key);
+        }
+    }
+
+    /// Sets `timer`, or moves it.
+    pub(crate) fn reset(&mut self, due: Instant, timer: T) {
+        self.cancel(&timer);
+        self.push(due, timer);
     }
 
     pub(crate) fn retain(&mut self, keep: impl Fn(&T) -> bool) {

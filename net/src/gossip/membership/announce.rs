@@ -2,6 +2,7 @@
 //! way at startup, after a partition and after a restart.
 //!
 //! Each round announces this node to a few of the missing peers. The pause between rounds doubles up to a limit.
+//! In a large cluster, only the two nodes next to a missing peer look for it.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -17,6 +18,10 @@ use super::{Due, FANOUT, Identity, Swim};
 use crate::gossip::members::MemberInfo;
 
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
+/// The time that an expected peer has for its first packet, on a LAN.
+const FIRST_WORD: Duration = Duration::from_millis(2500);
+/// In a large cluster, the news of that packet has this many rounds to reach this node.
+const ROUNDS: u32 = 40;
 
 /// Known peers and the pause until the next round.
 #[derive(Debug)]
@@ -52,73 +57,71 @@ impl Announcer {
 impl Swim {
     /// Sets the expected peers from the member list; replaces the earlier list.
     pub(crate) fn seed_peers(&mut self, now: Instant, peers: Vec<(NodeId, SocketAddr)>) {
-        let me = self.me().node;
+        let me = self.me.node;
         let wanted = |(node, _): &(NodeId, _)| *node != me && !self.members.is_forgotten(*node);
         self.announcer.seeds = peers.into_iter().filter(wanted).collect();
-        let patience = self.first_word();
-        for (node, addr) in self.announcer.seeds.clone() {
-            if self.members.expect(node, addr, now) {
-                self.timers.push(now + patience, Due::Overdue(node));
-                self.announcer.restart();
-                if self.announcer.armed {
-                    self.timers.retain(|due| !matches!(due, Due::Announce));
-                    self.announcer.armed = false;
-                }
-            }
+        let seeds = self.announcer.seeds.iter();
+        let new = seeds.filter(|(node, addr)| self.members.expect(**node, **addr, now));
+        let new: Vec<NodeId> = new.map(|(node, _)| *node).collect();
+        let overdue = now + self.first_word();
+        for node in &new {
+            self.timers.push(overdue, Due::Overdue(*node));
+        }
+        if !new.is_empty() {
+            self.announcer.restart();
+            self.timers.cancel(&Due::Announce);
+            self.announcer.armed = false;
         }
         if !self.announcer.armed {
             self.announce(now);
         }
     }
 
-    /// The time that an expected peer has for its first packet, on a LAN.
     fn first_word(&self) -> Duration {
-        self.config.probe_interval + 2 * self.config.suspicion
+        if self.is_small() { FIRST_WORD } else { FIRST_WORD + self.news_pause() * ROUNDS }
     }
 
     /// Takes `nodes` out of the protocol, and expects the nodes that were out of it until now.
     pub(crate) fn set_unprobed(&mut self, now: Instant, nodes: &BTreeMap<NodeId, MemberInfo>) {
         let back = self.members.set_unprobed(nodes);
         for node in nodes.keys().chain(&back) {
-            self.drop_state(now, *node);
+            self.drop_state(*node);
         }
         for node in back {
             self.timers.push(now + 2 * self.first_word(), Due::Overdue(node));
             self.announcer.restart();
         }
-        self.arm_announcer(now);
-    }
-
-    /// The expected peers that are not alive. For each peer, returns the identity to which announcements must be
-    /// sent.
-    fn absent(&self) -> Vec<Identity> {
-        let seeds = self.announcer.seeds.keys().filter(|node| !self.members.is_outside(**node));
-        let absent = |node: &NodeId| match self.known(*node) {
-            Some(member) if member.state() == foca::State::Down => Some(*member.id()),
-            Some(_) => None,
-            None => self.announcer.seed(*node),
-        };
-        seeds.filter_map(absent).collect()
-    }
-
-    /// Runs one round. If a node is still missing, schedules the next round.
-    pub(super) fn announce(&mut self, now: Instant) {
-        // `armed` means that a round is scheduled. Set it here, so that the calls in this round do not schedule
-        // another round.
-        self.announcer.armed = true;
-        let absent = self.absent();
-        for peer in absent.into_iter().sample(&mut self.announcer.rng, FANOUT) {
-            let announced = self.foca.announce(peer, &mut self.runtime);
-            self.settle(now, announced);
+        if self.absent().next().is_some() {
+            self.arm_announcer(now);
         }
+    }
+
+    /// The expected peers that are down or unknown.
+    pub(crate) fn absent(&self) -> impl Iterator<Item = NodeId> {
+        self.announcer.seeds.keys().copied().filter(|node| {
+            self.roster.get(*node).is_none_or(|claim| !claim.is_active())
+                && !self.members.is_outside(*node)
+        })
+    }
+
+    /// Runs one round. If a node is missing, schedules the next round.
+    pub(super) fn announce(&mut self, now: Instant) {
         self.announcer.armed = false;
+        let mut absent: Vec<NodeId> = self.absent().collect();
+        if absent.is_empty() {
+            return;
+        }
+        absent.retain(|node| self.is_small() || self.rings().is_adjacent(*node));
+        for node in absent.into_iter().sample(&mut self.announcer.rng, FANOUT) {
+            self.introduce(node);
+        }
         self.announcer.pause = (self.announcer.pause * 2).min(self.announcer.longest);
         self.arm_announcer(now);
     }
 
-    /// Schedules the next round if a node is missing and no round is scheduled yet.
+    /// Schedules a round, unless one is scheduled.
     pub(super) fn arm_announcer(&mut self, now: Instant) {
-        if self.announcer.armed || self.absent().is_empty() {
+        if self.announcer.armed {
             return;
         }
         self.announcer.armed = true;

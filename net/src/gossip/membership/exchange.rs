@@ -5,18 +5,13 @@
 
 use std::net::SocketAddr;
 
-use foca::{Member, State};
 use serde::{Deserialize, Serialize};
 use swarm_model::id::{Incarnation, NodeId};
 use tokio::time::Instant;
 
 use super::{Due, Identity, Swim};
-use crate::gossip::status::MAX_NODES;
-
-/// Maximum number of known nodes, including nodes that died in the last hour. The limit is needed because the
-/// nodes in a peer's list might not exist. Beyond the limit, a node is added only if it contacts this node
-/// directly. The same limit applies to the number of nodes whose published status is stored.
-const MAX_MEMBERS: usize = MAX_NODES;
+use crate::gossip::members::Liveness;
+use crate::gossip::roster::Claim;
 
 /// One node in a push/pull.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,13 +33,13 @@ enum Standing {
 }
 
 impl Record {
-    fn new(id: &Identity, refutations: u16, state: State) -> Self {
-        let standing = match state {
-            State::Alive => Standing::Alive,
-            State::Suspect => Standing::Suspect,
-            State::Down => Standing::Down,
+    fn new(Claim { id, refutations, liveness }: Claim) -> Self {
+        let standing = match liveness {
+            Liveness::Alive => Standing::Alive,
+            Liveness::Suspect => Standing::Suspect,
+            Liveness::Down => Standing::Down,
         };
-        let Identity { node, incarnation, bump, addr } = *id;
+        let Identity { node, incarnation, bump, addr } = id;
         Self { node, incarnation, bump, addr, refutations, standing }
     }
 
@@ -57,82 +52,67 @@ impl Record {
 impl Swim {
     /// All known nodes, this node first.
     pub(crate) fn records(&self) -> Vec<Record> {
-        let me = Record::new(self.me(), self.refutations, State::Alive);
-        let others = self.foca.iter_membership_state();
-        let others =
-            others.filter(|m| m.id().node != me.node && !self.members.is_outside(m.id().node));
-        let others = others.map(|m| Record::new(m.id(), m.incarnation(), m.state()));
-        std::iter::once(me).chain(others).collect()
-    }
-
-    /// How many more nodes this node may add to its list based on the reports of peers.
-    pub(super) fn room(&self) -> usize {
-        MAX_MEMBERS.saturating_sub(self.foca.iter_membership_state().count())
+        std::iter::once(self.own_claim()).chain(self.roster.claims()).map(Record::new).collect()
     }
 
     /// Merges the member list of `from`.
     pub(crate) fn merge(&mut self, now: Instant, from: NodeId, records: &[Record]) {
         self.heard.insert(from, now);
-        let me = *self.me();
-        let own = records.iter().find(|record| record.node == me.node).map(Record::identity);
-        if let Some(earlier) = own.filter(|id| id.wins(&me)) {
-            return self.handle_superseded(now, from, earlier.bump);
+        let own = records.iter().find(|record| record.node == self.me.node).map(Record::identity);
+        if let Some(earlier) = own.filter(|id| id.wins(&self.me)) {
+            self.handle_superseded(now, from, earlier.bump);
         }
-        let mut room = self.room();
-        let member = |record: &Record| {
-            let known = self.known(record.node).is_some() || record.node == me.node;
-            if !known {
-                room = room.checked_sub(1)?;
+        for record in records {
+            let Record { node, refutations, standing, .. } = *record;
+            let claim = |liveness| Claim { id: record.identity(), refutations, liveness };
+            let is_active = self.roster.get(node).is_some_and(|it| it.is_active());
+            match standing {
+                Standing::Alive => self.hear_of(now, claim(Liveness::Alive)),
+                Standing::Suspect => self.hear_of(now, claim(Liveness::Suspect)),
+                Standing::Down if is_active || node == self.me.node => {
+                    self.doubt(now, claim(Liveness::Down));
+                }
+                Standing::Down => {}
             }
-            let state = match record.standing {
-                Standing::Alive => State::Alive,
-                Standing::Suspect => State::Suspect,
-                // A dead node that is unknown here is ignored.
-                Standing::Down if known => State::Suspect,
-                Standing::Down => return None,
-            };
-            let wanted = !self.members.is_outside(record.node)
-                && (record.node != me.node || record.identity() == me);
-            wanted.then(|| Member::new(record.identity(), record.refutations, state))
-        };
-        let updates: Vec<_> = records.iter().filter_map(member).collect();
-        let merged = self.foca.apply_many(updates.into_iter(), true, &mut self.runtime);
-        self.settle(now, merged);
+        }
+    }
+
+    /// Takes a peer's verdict as a suspicion, and probes the node unless it objects.
+    pub(super) fn doubt(&mut self, now: Instant, verdict: Claim) {
+        self.hear_of(now, Claim { liveness: Liveness::Suspect, ..verdict });
+        if !self.is_small() && self.is(verdict.id.node, Liveness::Suspect) {
+            self.timers.reset(now + self.news_pause() * 10, Due::Verify(verdict.id.node));
+        }
     }
 
     /// Drops a node that was removed from the cluster.
-    pub(crate) fn forget(&mut self, now: Instant, node: NodeId) {
+    pub(crate) fn forget(&mut self, node: NodeId) {
         self.members.forget(node);
         self.announcer.remove(node);
-        self.drop_state(now, node);
+        self.drop_state(node);
     }
 
     /// Drops what the protocol knows about `node`, and tells no peer.
-    pub(super) fn drop_state(&mut self, now: Instant, node: NodeId) {
+    pub(super) fn drop_state(&mut self, node: NodeId) {
+        self.roster.remove(node);
+        self.probes.remove(&node);
         self.suspicions.remove(&node);
         self.heard.remove(&node);
         self.announced.remove(&node);
-        self.timers
-            .retain(|due| {
-            !matches!(due, Due::Overdue(of) | Due::GiveUp(of) | Due::TellSuspect(of) if *of == node)
-        });
-        if let Some(id) = self.known(node).map(|member| *member.id()) {
-            let gone = std::iter::once(Member::down(id));
-            let applied = self.foca.apply_many(gone, false, &mut self.runtime);
-            self.settle(now, applied);
-            let removed = self.foca.handle_timer(foca::Timer::RemoveDown(id), &mut self.runtime);
-            self.settle(now, removed);
-        }
+        self.timers.retain(|due| !matches!(due, Due::Overdue(of) | Due::GiveUp(of) if *of == node));
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::gossip::codec::WireCodec;
+    use crate::gossip::codec::{self, Header, Message};
     use crate::gossip::config::GossipConfig;
-    use bytes::BufMut;
-    use foca::{Codec, Header, Message};
+    use crate::gossip::status::MAX_NODES;
+
+    fn alive(raw: u128) -> Claim {
+        Claim { id: identity(raw), refutations: 0, liveness: Liveness::Alive }
+    }
 
     fn identity(raw: u128) -> Identity {
         let addr = SocketAddr::from(([10, 0, 0, 1], 2377));
@@ -143,14 +123,8 @@ mod tests {
     /// Node `from` sends the records of the nodes in `others` to node 1.
     fn tell(swim: &mut Swim, from: u128, others: std::ops::Range<u128>) {
         let (src, dst) = (identity(from), identity(1));
-        let header = Header { src, src_incarnation: 0, dst, message: Message::Gossip };
-        let mut packet = Vec::new();
-        WireCodec.encode_header(&header, &mut packet).expect("has room");
-        packet.put_u16(u16::try_from(others.end - others.start).expect("are few"));
-        for other in others {
-            let member = Member::alive(identity(other));
-            WireCodec.encode_member(&member, &mut packet).expect("has room");
-        }
+        let header = Header { src, refutations: 0, dst, message: Message::Gossip };
+        let packet = codec::encode(&header, &others.map(alive).collect::<Vec<_>>());
         swim.handle_packet(Instant::now(), src.node, &packet);
     }
 
@@ -158,19 +132,19 @@ mod tests {
     fn invented_nodes_leave_room_for_nodes_that_send_messages() {
         let mut swim = Swim::new(GossipConfig::default(), identity(1), 7, Box::new(|_| None));
         let mut next = 1000;
-        while swim.room() > 0 {
+        let count = |swim: &Swim| swim.roster.claims().len();
+        while count(&swim) < MAX_NODES {
             tell(&mut swim, 2, next..next + 20);
             next += 20;
         }
-        let count = |swim: &Swim| swim.foca.iter_membership_state().count();
-        assert!(count(&swim) < MAX_MEMBERS + 20);
+        assert_eq!(count(&swim), MAX_NODES);
         let full = count(&swim);
         tell(&mut swim, 2, next..next + 20);
-        let record = Record::new(&identity(next), 0, State::Alive);
+        let record = Record::new(alive(next));
         swim.merge(Instant::now(), NodeId::from_raw(2), &[record]);
         assert_eq!(count(&swim), full, "a full list ignores nodes that a peer reports");
         tell(&mut swim, 3, next..next + 20);
         assert_eq!(count(&swim), full + 1);
-        assert!(swim.known(NodeId::from_raw(3)).is_some(), "a direct sender is always added");
+        assert!(swim.roster.get(NodeId::from_raw(3)).is_some(), "a direct sender is always added");
     }
 }

@@ -1,167 +1,186 @@
-//! Handles messages from other nodes. A message is either a packet for foca, the library that implements the
-//! membership protocol SWIM, or a notice. A notice reports an earlier process of this node, says that the sender
-//! suspects this node, or confirms a request to help with a probe.
-//!
-//! The module `outputs` sends the packets that foca produces in response.
+//! Answers the packets of other nodes, and their claims about this node.
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use foca::{Message, State, Timer};
 use swarm_model::id::NodeId;
 use tokio::time::Instant;
 
-use super::{Due, Mail, Swim};
-use crate::gossip::codec::take_header;
+use super::{Mail, Swim};
+use crate::gossip::codec::{self, CLAIMS_PER_PACKET, Header, Message};
+use crate::gossip::health::Sign;
 use crate::gossip::identity::Identity;
+use crate::gossip::members::Liveness;
+use crate::gossip::roster::Claim;
 
 /// Minimum time between two changes of this node's identity, and between two announcements to a peer.
 const PAUSE: Duration = Duration::from_millis(100);
 
 impl Swim {
-    /// Handles a foca packet. The certificate proves that `from` sent it.
+    /// Handles a header and its claims. The certificate proves that `from` sent them.
     pub(crate) fn handle_packet(&mut self, now: Instant, from: NodeId, packet: &[u8]) {
-        let mut news = packet;
-        let header = match take_header(&mut news) {
-            Ok(header) if header.src.node == from && !self.members.is_outside(from) => header,
+        let (Header { src, refutations, dst, message }, claims) = match codec::decode(packet) {
+            Ok(read) if read.0.src.node == from && from != self.me.node => read,
             Ok(_) => return tracing::debug!(peer = %from, "gossip in another node's name dropped"),
             Err(error) => return tracing::debug!(peer = %from, %error, "malformed gossip dropped"),
         };
         self.heard.insert(from, now);
-        if let Some(known) =
-            self.known(from).map(foca::Member::id).filter(|id| id.wins(&header.src))
-        {
-            let bump = known.bump;
-            self.mail.push((from, Mail::Superseded { bump }));
+        if let Some(known) = self.roster.get(from).filter(|known| known.id.wins(&src)) {
+            self.mail.push((from, Mail::Superseded { bump: known.id.bump }));
             return;
         }
-        if header.dst != *self.me() && header.message != Message::Announce {
-            // The packet is addressed to an earlier incarnation of this node, so foca would drop it. Reply with
-            // the current identity instead.
-            return self.announce_to(now, header.src);
-        }
-        let mut answered = None;
-        match header.message {
-            Message::Ack(number) => answered = self.answered(number, Some(header.src)),
-            Message::ForwardedAck { probe_number, .. } => {
-                answered = self.answered(probe_number, None)
+        if dst != self.me && message != Message::Announce {
+            self.announce_to(now, src);
+            if dst.incarnation != self.me.incarnation {
+                return;
             }
-            Message::PingReq { probe_number, .. } => {
-                self.mail.push((from, Mail::Heard { probe: probe_number }));
-            }
-            Message::TurnUndead if !self.may_renew(now) => return,
-            Message::TurnUndead
-            | Message::Ping(_)
-            | Message::IndirectPing { .. }
-            | Message::IndirectAck { .. }
-            | Message::Announce
-            | Message::Feed
-            | Message::Gossip
-            | Message::Broadcast => {}
         }
-        // The updates after the header are about other nodes, and could add nodes that do not exist. Skip the
-        // updates if the member list is full.
-        let taken = if self.room() == 0 { packet.len() - news.len() } else { packet.len() };
-        let handled = self.foca.handle_data(&packet[..taken], &mut self.runtime);
-        self.settle(now, handled);
-        if let Some(timer) = answered {
-            self.fire(now, timer);
+        self.accept(now, Claim { id: src, refutations, liveness: Liveness::Alive });
+        if message == Message::TurnUndead {
+            if dst == self.me {
+                self.come_back(now);
+            }
+            // Without a new identity, two nodes could call each other dead forever.
+            if dst != self.me {
+                self.send(src, Message::Gossip, &[]);
+                self.correct(from);
+            }
+            return;
+        }
+        self.correct(from);
+        if !self.is(from, Liveness::Down) {
+            for claim in claims {
+                // A verdict without a suspicion before it may come from the other side of a partition.
+                let known = self.roster.get(claim.id.node).filter(|it| it.id == claim.id);
+                if !claim.is_active() && known.is_some_and(|it| it.liveness == Liveness::Alive) {
+                    self.doubt(now, claim);
+                } else {
+                    self.hear_of(now, claim);
+                }
+            }
+            self.answer(src, message);
         }
     }
 
-    /// Records that the current probe was answered, by its target or through a helper. A helper is another node
-    /// that probes the target on behalf of this node.
-    ///
-    /// Returns the timer for the indirect probe through helpers. foca needs this timer to fire even after the
-    /// probe was answered. Firing the timer now saves a later wake-up.
-    fn answered(&mut self, number: u8, by: Option<Identity>) -> Option<Timer<Identity>> {
-        let probe = self.probe.as_mut().filter(|probe| probe.number == number)?;
-        if by.is_some_and(|by| by != probe.target) {
-            return None;
-        }
-        probe.answered();
-        let asks_helpers = |due: &Due| matches!(due, Due::Foca(Timer::SendIndirectProbe { .. }));
-        match self.timers.take_first(asks_helpers)? {
-            Due::Foca(timer) => Some(timer),
-            Due::Spread
-            | Due::TellSuspect(_)
-            | Due::Announce
-            | Due::Overdue(_)
-            | Due::GiveUp(_) => None,
+    fn answer(&mut self, src: Identity, message: Message) {
+        match message {
+            Message::Ping(number) => self.send(src, Message::Ack(number), &[]),
+            Message::Ack(number) => self.answered(src.node, number),
+            Message::PingReq { target, probe_number } => {
+                self.mail.push((src.node, Mail::Heard { probe: probe_number }));
+                self.forward(target, Message::IndirectPing { origin: src, probe_number });
+            }
+            Message::IndirectPing { origin, probe_number } => {
+                self.send(src, Message::IndirectAck { target: origin, probe_number }, &[]);
+            }
+            Message::IndirectAck { target, probe_number } => {
+                self.forward(target, Message::ForwardedAck { origin: src, probe_number });
+            }
+            Message::ForwardedAck { origin, probe_number } => {
+                self.answered(origin.node, probe_number);
+            }
+            Message::Announce => {
+                // With a part of a long list, the peer would dial the wrong neighbours. It pulls the whole list.
+                let fits = self.rings().count() <= CLAIMS_PER_PACKET;
+                let active = self.roster.claims().filter(|it| fits && it.is_active());
+                let claims: Vec<Claim> = active.collect();
+                self.send(src, Message::Feed, &claims);
+            }
+            Message::Feed | Message::Gossip | Message::TurnUndead => {}
         }
     }
 
-    pub(crate) fn handle_heard(&mut self, number: u8) {
-        if let Some(probe) = self.probe.as_mut() {
-            probe.heard(number);
+    fn forward(&mut self, to: Identity, message: Message) {
+        if to.node != self.me.node {
+            self.send(to, message, &[]);
+        }
+    }
+
+    /// Tells `node` if it counts as suspected or down, so that it can object.
+    pub(super) fn correct(&mut self, node: NodeId) {
+        let Some(Claim { id, refutations, liveness }) = self.roster.get(node) else { return };
+        match liveness {
+            Liveness::Alive => {}
+            Liveness::Suspect => self.mail.push((node, Mail::Suspected { refutations })),
+            Liveness::Down => self.send(id, Message::TurnUndead, &[]),
         }
     }
 
     /// Handles a report by `from` that an earlier process of this node used the number `bump`. The bump is a
     /// counter that orders a node's identities. This node chooses a higher bump and answers with its new identity.
     pub(crate) fn handle_superseded(&mut self, now: Instant, from: NodeId, bump: u32) {
-        if bump < self.me().bump || !self.may_renew(now) {
-            return;
-        }
-        let Some(above) = self.me().above(bump) else { return };
-        self.change_identity(now, above);
-        if let Some(peer) =
-            self.known(from).map(|member| *member.id()).or_else(|| self.announcer.seed(from))
-        {
-            let announced = self.foca.announce(peer, &mut self.runtime);
-            self.settle(now, announced);
+        if bump >= self.me.bump && self.renew(now, bump) {
+            self.introduce(from);
         }
     }
 
     /// Handles a notice that `from` suspects this node. Sends a refutation to `from` and to other nodes.
     pub(crate) fn handle_suspected(&mut self, now: Instant, from: NodeId, refutations: u16) {
-        let suspect = foca::Member::new(*self.me(), refutations, State::Suspect);
-        let applied = self.foca.apply_many(std::iter::once(suspect), false, &mut self.runtime);
-        self.settle(now, applied);
-        if let Some(peer) = self.known(from).map(|member| *member.id()) {
-            let answered = self.foca.announce(peer, &mut self.runtime);
-            self.settle(now, answered);
+        self.refute(now, refutations);
+        if self.refutations > refutations {
+            self.introduce(from);
+        }
+    }
+
+    /// Sends this node's identity to `node`, whose own identity may be unknown.
+    pub(super) fn introduce(&mut self, node: NodeId) {
+        let known = self.roster.get(node).map(|claim| claim.id);
+        if let Some(peer) = known.or_else(|| self.announcer.seed(node)) {
+            self.send(peer, Message::Announce, &[]);
+        }
+    }
+
+    pub(super) fn refute(&mut self, now: Instant, suspected_at: u16) {
+        match suspected_at.checked_add(1) {
+            Some(next) if next > self.refutations => {
+                self.refutations = next;
+                self.health.note(Sign::Suspected);
+                self.pass_on(self.me.node);
+            }
+            Some(_) => {}
+            None => self.come_back(now),
+        }
+    }
+
+    /// Takes a new identity, because versions before 0.12 never accept a dead one again.
+    pub(super) fn come_back(&mut self, now: Instant) {
+        if self.renew(now, self.me.bump) {
+            tracing::info!(bump = self.me.bump, "peers considered this node down; it has returned");
         }
     }
 
     /// Changes this node's address to `addr`.
     pub(crate) fn relocate(&mut self, now: Instant, addr: SocketAddr) {
-        if self.me().addr != addr
-            && let Some(above) = self.me().above(self.me().bump)
+        if self.me.addr != addr
+            && let Some(above) = self.me.above(self.me.bump)
         {
-            self.change_identity(now, Identity { addr, ..above });
+            self.change_identity(Identity { addr, ..above });
             self.announcer.restart();
             self.arm_announcer(now);
         }
     }
 
-    fn may_renew(&mut self, now: Instant) -> bool {
+    /// Takes an identity above `bump`, unless the last change was just now. Returns whether it did.
+    fn renew(&mut self, now: Instant, bump: u32) -> bool {
         let may = self.renewed.is_none_or(|at| now >= at + PAUSE);
-        if may {
-            self.renewed = Some(now);
-        }
-        may
+        let Some(above) = self.me.above(bump).filter(|_| may) else { return false };
+        self.renewed = Some(now);
+        self.change_identity(above);
+        true
     }
 
-    fn change_identity(&mut self, now: Instant, identity: Identity) {
-        let changed = self.foca.change_identity(identity, &mut self.runtime);
-        self.start_over();
-        self.settle(now, changed);
-    }
-
-    /// Drops the running probe and all suspicions, because they were started under this node's previous identity.
-    pub(super) fn start_over(&mut self) {
-        self.probe = None;
-        self.refutations = 0;
+    /// Drops the probes and suspicions too, because peers may have ignored the previous identity.
+    pub(super) fn change_identity(&mut self, identity: Identity) {
+        (self.me, self.refutations) = (identity, 0);
+        self.probes.clear();
         self.suspicions.clear();
+        self.pass_on(identity.node);
     }
 
     fn announce_to(&mut self, now: Instant, peer: Identity) {
-        let may = self.announced.get(&peer.node).is_none_or(|at| now >= *at + PAUSE);
-        if may {
+        if self.announced.get(&peer.node).is_none_or(|at| now >= *at + PAUSE) {
             self.announced.insert(peer.node, now);
-            let announced = self.foca.announce(peer, &mut self.runtime);
-            self.settle(now, announced);
+            self.send(peer, Message::Announce, &[]);
         }
     }
 }

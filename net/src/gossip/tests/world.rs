@@ -53,6 +53,9 @@ pub(super) struct World {
     pub(super) suspensions: u64,
     /// Whether every push/pull fails. In a push/pull, two nodes exchange their gossip state.
     pub(super) sync_fails: bool,
+    pub(super) drops_beats: bool,
+    /// The sender and the receiver of each connection that was used.
+    pub(super) links: BTreeSet<(NodeId, NodeId)>,
     /// The time, observer and subject of each "down" verdict.
     pub(super) downs: Vec<(Duration, NodeId, NodeId)>,
 }
@@ -77,6 +80,8 @@ impl World {
             syncs: 0,
             suspensions: 0,
             sync_fails: false,
+            drops_beats: false,
+            links: BTreeSet::new(),
             downs: Vec::new(),
         };
         for index in 0..size {
@@ -189,7 +194,10 @@ impl World {
         self.look(id);
         for output in outputs {
             match output {
-                Output::Datagram(to, payload) => self.send(id, to, payload),
+                Output::Beat(..) if self.drops_beats => {}
+                Output::Datagram(to, payload) | Output::Beat(to, payload) => {
+                    self.send(id, to, payload)
+                }
                 Output::Sync(peer) => self.sync(id, peer),
                 Output::Address(..) => {}
                 Output::Suspended => self.suspensions += 1,
@@ -211,6 +219,7 @@ impl World {
     }
 
     fn send(&mut self, from: NodeId, to: NodeId, payload: Bytes) {
+        self.links.insert((from, to));
         self.sent += 1;
         self.sent_bytes += payload.len() as u64;
         let lost = self.rng.random_range(0.0..1.0) < self.loss;
@@ -223,6 +232,7 @@ impl World {
     /// Performs a whole push/pull without advancing the clock. It fails if either direction is cut or the peer
     /// does not run.
     fn sync(&mut self, from: NodeId, to: NodeId) {
+        self.links.insert((from, to));
         self.syncs += 1;
         let cut = self.cuts.contains(&(from, to)) || self.cuts.contains(&(to, from));
         if cut || self.sync_fails || self.nodes.get(&to).is_none_or(|node| node.frozen.is_some()) {

@@ -1,0 +1,116 @@
+//! Tests that the work of a node does not grow with the cluster, and the weak spots of fixed neighbours.
+
+use super::world::{World, node};
+use super::{SECOND, knows, publish, up};
+use crate::gossip::members::Liveness;
+use crate::gossip::rings::Rings;
+
+/// The other nodes, from the watcher of node 0 to its ward.
+fn ring(size: usize) -> Vec<usize> {
+    let mut rings = Rings::new(node(0));
+    (1..size).for_each(|index| rings.set(node(index), true));
+    rings.peers().filter_map(|id| (1..size).find(|index| node(*index) == id)).collect()
+}
+
+#[test]
+fn a_node_of_a_large_cluster_has_few_peers_and_hears_everything() {
+    const SIZE: usize = 100;
+    let mut world = World::new(SIZE, 1);
+    world.run(10 * SECOND);
+    assert!(world.all_alive());
+    world.links.clear();
+    (world.sent, world.syncs) = (0, 0);
+    world.run(30 * SECOND);
+    assert!(world.sent < 2 * 30 * SIZE as u64, "{}", world.sent);
+    assert_eq!(world.syncs, 0);
+    world.sent = 0;
+    (0..SIZE).for_each(|writer| publish(&mut world, writer, 1, b"running"));
+    world.run(2 * SECOND);
+    assert!((0..SIZE).all(|it| knows(&mut world, it, SIZE - 1 - it, 1).is_some()));
+    assert!(world.sent < 50 * SIZE as u64, "{}", world.sent);
+    assert!(world.links.len() <= 7 * SIZE, "{}", world.links.len());
+    (0..10).for_each(|dead| world.kill(dead));
+    let took = world.run_until(20 * SECOND, |world| world.downs.len() == 10 * (SIZE - 10));
+    assert!(took < 8 * SECOND, "{took:?}");
+    assert!(world.downs.iter().all(|(_, _, dead)| *dead < node(10)));
+}
+
+#[test]
+fn a_row_of_dead_neighbours_is_found() {
+    let mut world = up(30, 1);
+    ring(30).into_iter().take(15).for_each(|dead| world.kill(dead));
+    let took = world.run_until(60 * SECOND, |world| world.downs.len() == 15 * 15);
+    assert!(took < 15 * SECOND, "{took:?}");
+    assert!(world.all_alive());
+}
+
+#[test]
+fn the_halves_of_a_large_cluster_find_each_other_again() {
+    let (mut world, all) = (up(30, 1), Vec::from_iter(0..30));
+    world.partition(&all[..15], &all[15..]);
+    world.run(40 * SECOND);
+    assert_eq!(world.downs.len(), 30 * 15);
+    world.heal();
+    world.run(6 * SECOND);
+    assert!(world.all_alive());
+    assert_eq!(world.downs.len(), 30 * 15);
+}
+
+#[test]
+fn a_starved_watcher_does_not_hide_a_death() {
+    let (mut world, ring) = (up(12, 1), ring(12));
+    world.kill(0);
+    for _ in 0..6 {
+        world.freeze(ring[0]);
+        world.run(SECOND * 7 / 10);
+        world.thaw(ring[0]);
+        world.run(SECOND / 10);
+    }
+    assert_eq!(world.liveness(ring[5], 0), Some(Liveness::Down));
+}
+
+#[test]
+fn a_node_that_only_sends_is_down_and_takes_nobody_with_it() {
+    for size in [3, 12] {
+        let mut world = up(size, 1);
+        (1..size).for_each(|from| world.cut(from, 0));
+        world.run(6 * SECOND);
+        assert_eq!(world.liveness(1, 0), Some(Liveness::Down));
+        world.run(60 * SECOND);
+        assert!(world.downs.iter().all(|(_, by, of)| *by == node(0) || *of == node(0)));
+    }
+}
+
+#[test]
+fn peers_that_send_no_beats_are_probed() {
+    let mut world = up(12, 1);
+    world.drops_beats = true;
+    world.run(20 * SECOND);
+    assert!(world.downs.is_empty(), "{:?}", world.downs);
+    world.kill(0);
+    assert!(world.run_until(9 * SECOND, |world| world.downs.len() == 11) < 5 * SECOND / 2);
+}
+
+#[test]
+fn loss_and_a_cut_between_watcher_and_ward_take_nobody_down() {
+    let mut world = up(30, 1);
+    world.partition(&[0], &ring(30)[..1]);
+    world.loss = 0.2;
+    world.run(30 * SECOND);
+    assert!(world.downs.is_empty(), "{:?}", world.downs);
+    world.loss = 0.0;
+    assert!(world.run_until(20 * SECOND, World::all_alive) < 3 * SECOND);
+}
+
+#[test]
+fn verdicts_from_a_short_partition_stay_on_their_side() {
+    for tenths in 15..40 {
+        let (mut world, all) = (up(12, 1), Vec::from_iter(0..12));
+        world.partition(&all[..5], &all[5..]);
+        world.run(SECOND * tenths / 10);
+        world.heal();
+        world.run(8 * SECOND);
+        let is_fair = world.downs.iter().all(|(_, by, of)| (*by < node(5)) != (*of < node(5)));
+        assert!(is_fair && world.all_alive(), "{tenths}: {:?}", world.downs);
+    }
+}
