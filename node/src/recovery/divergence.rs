@@ -234,7 +234,7 @@ async fn occasion(core: &Core, mut status: watch::Receiver<Status>, pause: Durat
     // A metered node compares only for a reason.
     let due = async {
         tokio::time::sleep(pause).await;
-        while pause == LOOK && core.is_metered() {
+        while pause == LOOK && (core.is_metered() || followers_agree(core).await) {
             tokio::time::sleep(pause).await;
         }
     };
@@ -250,6 +250,22 @@ async fn occasion(core: &Core, mut status: watch::Receiver<Status>, pause: Durat
         () = another_leader => {}
         () = due => {}
     }
+}
+
+/// Whether this node has no vote, and has the same history as all voters that do not lead. These compare
+/// themselves with the leader, which is thus spared a call from every node.
+async fn followers_agree(core: &Core) -> bool {
+    let Status { voters, leader, .. } = core.consensus.status_now();
+    if voters.contains(&core.id) || voters.len() < 3 {
+        return false;
+    }
+    let mut others = Comparison::begin(core);
+    let places = others.places(core).await;
+    for peer in voters.iter().copied().filter(|peer| Some(*peer) != leader) {
+        let Ok(Some(told)) = core.consensus.outline_of(peer, &places).await else { return false };
+        others.hear(peer, told);
+    }
+    others.verdict(core, &voters).await == Verdict::Own
 }
 
 /// Compares once. Returns a message for users if the result is undecided. Does not return if this replica must be
