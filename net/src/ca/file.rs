@@ -8,7 +8,7 @@ use crate::Error;
 /// Writes `text` to `path` atomically, readable only by the owner.
 pub(super) fn replace(path: &Path, text: &str) -> Result<(), Error> {
     let fault = |source| Error::File { path: path.to_owned(), action: "written", source };
-    swarm_file::write(path, text.as_bytes()).map_err(fault)
+    swarm_file::vault::write(path, text.as_bytes()).map_err(fault)
 }
 
 /// Reads a file that [`replace`] wrote and parses it with `parse`.
@@ -17,7 +17,7 @@ pub(super) fn read<T>(
     parse: impl FnOnce(&str) -> Result<T, Error>,
 ) -> Result<T, Error> {
     let fault = |action| move |source| Error::File { path: path.to_owned(), action, source };
-    let bytes = swarm_file::read(path).map_err(fault("read"))?;
+    let bytes = swarm_file::vault::read(path).map_err(fault("read"))?;
     let text = std::str::from_utf8(&bytes).map_err(|error| Error::certificate("text", error));
     text.and_then(parse).map_err(|error| {
         let way_out =

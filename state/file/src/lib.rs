@@ -7,6 +7,7 @@
 //!
 //! [`DiskReserve`] keeps space on the disk free for these files. [`encoding`] decodes the text files that users
 //! write, and [`system_text`] reads those of the host. [`blocking`] runs file access from async code.
+//! [`vault`] encrypts the files that hold secrets.
 
 pub mod blocking;
 mod disk_reserve;
@@ -15,6 +16,7 @@ mod lock;
 pub mod shared;
 mod spare;
 pub mod system_text;
+pub mod vault;
 
 use std::fs::{self, File, OpenOptions};
 use std::io::ErrorKind::{QuotaExceeded, StorageFull};
@@ -187,9 +189,19 @@ fn load_current(file: File, path: &Path) -> io::Result<Option<Bytes>> {
     Ok(is_current.then_some(bytes))
 }
 
-fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut fresh = path.as_os_str().to_owned();
-    fresh.push(".new");
+/// The path at which the replacement of `path` is written.
+pub fn draft(path: &Path) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(".new");
+    PathBuf::from(name)
+}
+
+/// The same as [`write()`], but without a checksum.
+///
+/// # Errors
+/// The same as for [`write()`].
+pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let fresh = draft(path);
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let mut options = OpenOptions::new();
     let file = options.write(true).create(true).truncate(true).mode(0o600).open(&fresh);

@@ -49,6 +49,18 @@ pub(crate) fn replace(dir: &Path, path: &Path, bytes: &[u8]) -> io::Result<()> {
     overwrite(&vec![0; usize::try_from(old).unwrap_or(BYTES).clamp(1, BYTES)])
 }
 
+/// Overwrites the spare of `dir` with zeros, and makes the names in `dir` durable.
+pub(crate) fn erase(dir: &Path) -> io::Result<()> {
+    let _alone = IN_USE.lock().unwrap_or_else(PoisonError::into_inner);
+    File::open(dir)?.sync_all()?;
+    let file = match OpenOptions::new().write(true).open(dir.join(NAME)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        file => file?,
+    };
+    let length = usize::try_from(file.metadata()?.len()).map_err(io::Error::other)?;
+    file.write_all_at(&vec![0; length], 0).and_then(|()| file.sync_data())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
