@@ -7,13 +7,10 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use swarm_model::assignment::AssignmentMessage;
-use swarm_model::id::{NodeId, TaskId};
+use swarm_model::id::NodeId;
 use swarm_model::node::NodeLink;
-use swarm_model::task::TaskStatus;
 use swarm_model::timing::Timing;
-use swarm_model::view::View;
 use swarm_net::frame;
-use swarm_net::gossip::{Gossip, StatusKey};
 use swarm_net::rpc::Method;
 use swarm_net::transport::{CallError, MessageStream};
 
@@ -21,7 +18,7 @@ use tokio::sync::{mpsc, watch};
 
 use crate::agent::restart::LeaderCheck;
 use crate::agent::session::OpenSession;
-use crate::agent::status_table::{PublishStatus, StatusTable};
+use crate::agent::status_table::StatusTable;
 use crate::core::Core;
 use crate::dispatch;
 use crate::dispatch::wire::Hello;
@@ -143,35 +140,6 @@ impl LeaderCheck for LeaderProbe {
 fn patience(timing: Timing, silence: Option<Duration>) -> Duration {
     let whole = LEADER_PATIENCE + timing.answer_time().saturating_sub(Timing::Lan.answer_time());
     if silence.is_some_and(|silence| silence > whole) { LEADER_PATIENCE } else { whole }
-}
-
-/// Publishes task statuses by gossip, so that they are known even if the leader cannot be reached.
-#[derive(Debug)]
-pub(crate) struct StatusGossip {
-    pub(crate) gossip: Gossip,
-    pub(crate) node: NodeId,
-    pub(crate) views: watch::Receiver<Arc<View>>,
-}
-
-impl PublishStatus for StatusGossip {
-    fn publish(&self, task: TaskId, status: &TaskStatus) {
-        if self.views.borrow().nodes.is_metered(self.node) {
-            return self.retract(task);
-        }
-        let value = frame::encode(status);
-        // A full gossip map is harmless: the session reports everything to the leader.
-        if let Err(error) = self.gossip.publish(StatusKey::Task(task), value) {
-            tracing::debug!(task_id = %task, %error, "cannot publish a task's status by gossip");
-        }
-    }
-
-    fn retract(&self, task: TaskId) {
-        self.gossip.retract(StatusKey::Task(task));
-    }
-
-    fn readable(&self, status: TaskStatus) -> TaskStatus {
-        dispatch::wire::readable(&self.views.borrow(), self.node, status)
-    }
 }
 
 #[cfg(test)]

@@ -53,6 +53,7 @@ async fn nodes(core: &Core, leadership: &Leadership) {
         let view = views.borrow_and_update().clone();
         let mut waiting = metered.follow(core, leadership, &view);
         recorded.retain(|id, _| view.nodes.contains_key(id));
+        let mut changes = Vec::new();
         for node in view.nodes.values() {
             if node.id == core.id {
                 if is_wrongly_unreachable(node, core.incarnation) {
@@ -65,8 +66,9 @@ async fn nodes(core: &Core, leadership: &Leadership) {
             if (entry.0, entry.1) != (life, state) {
                 *entry = (life, state, Instant::now());
             }
-            // Gossip and a distant node have to dial each other first.
-            let link = 2 * allowance::for_exchange(core.transport.round_trip(node.id));
+            // Gossip and a distant node have to dial each other first. In a large cluster, news takes several hops.
+            let link = 2 * allowance::for_exchange(core.transport.round_trip(node.id))
+                + 20 * swarm_raft::pacing::pause(&view);
             let by_gossip = || verdict(node, &heard, entry.2.elapsed().saturating_sub(link));
             match metered.verdict(node, leadership, entry.2).unwrap_or_else(by_gossip) {
                 Verdict::Same => {}
@@ -79,11 +81,10 @@ async fn nodes(core: &Core, leadership: &Leadership) {
                 {
                     waiting = true;
                 }
-                Verdict::Set(reachability, message) => {
-                    waiting |= !propose(core, node, reachability, message).await;
-                }
+                Verdict::Set(state, message) => changes.push(propose(core, node, state, message)),
             }
         }
+        waiting |= futures::future::join_all(changes).await.contains(&false);
         let quiet = async {
             if waiting {
                 tokio::time::sleep(LOOK_AGAIN).await

@@ -31,7 +31,7 @@ use crate::membership::{authority, port_authority, sealing};
 pub(crate) use voters::hand_over;
 
 /// Maximum number of report batches that wait to be recorded.
-const REPORTS_WAITING: usize = 256;
+const REPORTS_WAITING: usize = 1024;
 /// Maximum number of waiting requests from nodes that have lost their replica and ask to start again as learners.
 const READMISSIONS_WAITING: usize = 16;
 /// Pause before the leader's work is resumed after it has ended.

@@ -4,11 +4,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures::future::join_all;
 use swarm_model::command::{Op, StatusReport};
 use swarm_model::id::{NodeId, TaskId};
 use swarm_model::task::TaskStatus;
 use swarm_model::view::View;
-use swarm_raft::Error;
+use swarm_raft::{Error, pacing};
 use swarm_state::mistake::{Mistake, plant};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
@@ -18,7 +19,7 @@ use crate::core::Core;
 use crate::dispatch::wire::{REPORTS_PER_MESSAGE, readable};
 
 /// Maximum number of batches that are combined at a time. A batch is a list of reports from one node.
-const BATCHES: usize = 64;
+const BATCHES: usize = 1024;
 /// Pause after a batch that could not be committed.
 const RETRY: Duration = Duration::from_millis(100);
 
@@ -38,14 +39,24 @@ pub(super) async fn run(core: &Core, mut waiting: mpsc::Receiver<(NodeId, Vec<St
             () = due => {}
         }
         let view = core.consensus.view();
-        for (node, reports) in debounce.admit(&view, Instant::now(), newest(batches)) {
-            for part in reports.chunks(REPORTS_PER_MESSAGE) {
-                if !record(core, node, part.to_vec()).await {
-                    return;
-                }
-            }
+        let admitted = debounce.admit(&view, Instant::now(), newest(batches));
+        // Concurrent proposals share one append, and so one sync on each replica.
+        let all = admitted.into_iter().map(|(node, reports)| record_all(core, node, reports));
+        if join_all(all).await.contains(&false) {
+            return;
+        }
+        pacing::rest(pacing::pause(&view)).await;
+    }
+}
+
+/// Returns false if this node no longer leads.
+async fn record_all(core: &Core, node: NodeId, reports: Vec<StatusReport>) -> bool {
+    for part in reports.chunks(REPORTS_PER_MESSAGE) {
+        if !record(core, node, part.to_vec()).await {
+            return false;
         }
     }
+    true
 }
 
 /// Combines batches, keeping only the newest report about each task.

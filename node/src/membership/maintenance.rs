@@ -9,6 +9,7 @@ use swarm_model::node::Role;
 use swarm_model::view::View;
 use swarm_net::frame;
 use swarm_net::rpc::{Method, Refusal, RefusalCode};
+use swarm_raft::pacing;
 
 use crate::config::{self, Peers};
 use crate::core::Core;
@@ -79,6 +80,8 @@ async fn follow_members(core: &Core, mut kept: Peers) {
             kept = peers;
         }
         known = View::clone(&view);
+        // Each round reads all nodes and may sync a file.
+        pacing::rest(pacing::pause(&view) * 4).await;
     }
 }
 
@@ -118,7 +121,7 @@ async fn keep_credentials(core: &Core) {
         }
         // Continue in both cases: either the role or the CA has changed, or the next check is due.
         let changed = views.wait_for(|view| of(view) != (role, ca.clone()));
-        drop(tokio::time::timeout(pause, changed).await);
+        drop(tokio::time::timeout_at(swarm_net::tick::after(pause), changed).await);
     }
 }
 

@@ -18,6 +18,11 @@ impl Sources {
         Self(Arc::new(nearest_first))
     }
 
+    /// Whether `node` is known to be running.
+    pub(super) fn lists(&self, node: NodeId) -> bool {
+        (self.0)().contains(&node)
+    }
+
     /// All nodes except `me`, in the order in which they are asked. The voters and learners of the Raft group come
     /// first, because they get records from the leader. Next come the nodes outside the group, which fetch their
     /// records from other replicas too. The leader itself comes last.
@@ -26,9 +31,19 @@ impl Sources {
         let mut seen = BTreeSet::from([me]);
         let mut all: Vec<NodeId> = (self.0)().into_iter().chain(members).collect();
         all.retain(|node| seen.insert(*node));
-        let is_fed = |node: &NodeId| group.voters.contains(node) || group.learners.contains(node);
-        all.sort_by_key(|node| (group.leader == Some(*node), !is_fed(node)));
+        all.sort_by_key(|node| rank(*node, group));
         all
+    }
+}
+
+/// The lower, the better a source. Voters precede learners, so that the traffic of a worker does not grow with
+/// the cluster. All nodes have the best rank while the group is unknown.
+pub(super) fn rank(node: NodeId, group: &Status) -> u8 {
+    match node {
+        _ if group.leader == Some(node) => 3,
+        _ if group.voters.is_empty() || group.voters.contains(&node) => 0,
+        _ if group.learners.contains(&node) => 1,
+        _ => 2,
     }
 }
 
@@ -75,7 +90,7 @@ mod tests {
             assert_eq!(sources, ids(expect));
         };
         let all = group(Some(1), &[1, 2, 3], &[4]);
-        check(&[8, 4, 9, 1, 3], &all, &[4, 3, 2, 8, 1]);
+        check(&[8, 4, 9, 1, 3], &all, &[3, 2, 4, 8, 1]);
         check(&[], &group(Some(1), &[1], &[]), &[1]);
         // A new node knows no group yet, only the nodes that it was given.
         check(&[7, 5, 7], &group(None, &[], &[]), &[7, 5]);
