@@ -53,9 +53,14 @@ pub fn list() -> io::Result<Vec<InterfaceAddress>> {
     list_with(interface_name)
 }
 
-/// All addresses of this machine, including those of interfaces that `/sys` does not show.
+/// All addresses of this machine, without the names of their interfaces.
 pub(crate) fn addresses() -> io::Result<Vec<IpAddr>> {
     Ok(list_with(|_| Some(String::new()))?.into_iter().map(|it| it.ip).collect())
+}
+
+/// Like [`addresses`], with the length of each network's prefix.
+pub(crate) fn prefixes() -> io::Result<Vec<(IpAddr, u8)>> {
+    Ok(list_with(|_| Some(String::new()))?.into_iter().map(|it| (it.ip, it.prefix)).collect())
 }
 
 fn list_with(name: fn(u32) -> Option<String>) -> io::Result<Vec<InterfaceAddress>> {
@@ -94,14 +99,10 @@ fn request() -> Vec<u8> {
     message
 }
 
-/// The name of an interface by its index, from sysfs.
+/// The name of an interface by its index.
 fn interface_name(index: u32) -> Option<String> {
-    let entries = std::fs::read_dir("/sys/class/net").ok()?;
-    entries.filter_map(Result::ok).find_map(|entry| {
-        let text = std::fs::read_to_string(entry.path().join("ifindex")).ok()?;
-        let is_it = text.trim().parse() == Ok(index);
-        is_it.then(|| entry.file_name().to_string_lossy().into_owned())
-    })
+    let any = socket(AddressFamily::INET, SocketType::DGRAM, None).ok()?;
+    rustix::net::netdevice::index_to_name(&any, index).ok()
 }
 
 fn u16_at(bytes: &[u8], at: usize) -> Option<u16> {
