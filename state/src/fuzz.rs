@@ -24,6 +24,9 @@ pub const TARGETS: &[Target] = &[
     store::fuzz::BATCH,
     store::fuzz::ENVELOPE,
     store::fuzz::FILES,
+    store::fuzz::ENCRYPTED_FILES,
+    store::fuzz::ENCRYPTED_FILE,
+    store::fuzz::KEYS,
 ];
 
 /// A machine that has applied one of each operation.

@@ -5,6 +5,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use swarm_file::vault::Locked;
 use swarm_model::id::{ClusterId, NodeId};
 
 use super::impact::{Impact, Table};
@@ -84,6 +85,18 @@ pub enum Error {
         /// The newest format known here.
         known: u32,
     },
+    /// An intact file does not fit the keys of the data directory.
+    #[error("cannot open {path}")]
+    Locked {
+        /// The file.
+        path: PathBuf,
+        /// What does not fit.
+        #[source]
+        source: Locked,
+    },
+    /// A conversion has met another operation, and must be repeated.
+    #[error("the store is writing a snapshot or closing")]
+    Busy,
     /// The folder belongs to another cluster.
     #[error("the data directory belongs to cluster {found}, not {expected}: choose another one")]
     OtherCluster {
@@ -159,6 +172,8 @@ impl Error {
             Self::DiskFull { .. } => Impact::Full,
             Self::Io { .. }
             | Self::InUse { .. }
+            | Self::Locked { .. }
+            | Self::Busy
             | Self::OtherFormat { .. }
             | Self::OtherCluster { .. }
             | Self::OtherNode { .. }
@@ -192,10 +207,11 @@ impl From<Error> for io::Error {
             Error::Io { source, .. } => source.kind(),
             Error::DiskFull { .. } => io::ErrorKind::StorageFull,
             Error::Damaged { .. } | Error::RolledBack { .. } => io::ErrorKind::InvalidData,
-            Error::InUse { .. } => io::ErrorKind::ResourceBusy,
+            Error::InUse { .. } | Error::Busy => io::ErrorKind::ResourceBusy,
             Error::TooLarge { .. } | Error::NotNext { .. } => io::ErrorKind::InvalidInput,
             Error::Absent { .. } => io::ErrorKind::NotFound,
             Error::Poisoned { .. }
+            | Error::Locked { .. }
             | Error::OtherFormat { .. }
             | Error::OtherCluster { .. }
             | Error::OtherNode { .. } => io::ErrorKind::Other,

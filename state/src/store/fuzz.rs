@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
+use swarm_file::vault::{self, Key, Keys};
 use swarm_model::fuzz::Target;
 use swarm_model::id::{ClusterId, NodeId, TaskId};
 
@@ -15,6 +16,7 @@ use super::{Identity, LogOptions, Record, Store};
 const MAGIC: [u8; 8] = *b"swarmlog";
 const EPOCH: u64 = 1;
 const DIR: &str = "/data";
+const ENCRYPTED_DIR: &str = "/encrypted";
 
 /// The raw bytes of a log segment.
 pub(crate) const RECORDS: Target = Target::new("state.records", records, || vec![segment(3)]);
@@ -33,17 +35,39 @@ pub(crate) const ENVELOPE: Target = Target::new("state.value", envelope, || {
 });
 /// A data directory with one file replaced. The input is the file's position in the list of files, followed by the
 /// file's bytes.
-pub(crate) const FILES: Target = Target::new("state.directory", directory, || {
-    let with_place = |(at, path): (usize, &PathBuf)| {
-        let mut bytes = vec![u8::try_from(at).expect("there are few files")];
-        bytes.extend(file(good(), path));
-        bytes
-    };
-    files().iter().enumerate().map(with_place).collect()
-});
+pub(crate) const FILES: Target =
+    Target::new("state.directory", |bytes| directory(DIR, bytes), || samples(DIR));
+/// The same for an encrypted directory.
+pub(crate) const ENCRYPTED_FILES: Target = Target::new(
+    "state.encrypted-directory",
+    |bytes| directory(ENCRYPTED_DIR, bytes),
+    || samples(ENCRYPTED_DIR),
+);
+/// A small file that is encrypted as a whole.
+pub(crate) const ENCRYPTED_FILE: Target = Target::new(
+    "state.encrypted-file",
+    |bytes| keys().open("fuzz", bytes).map(|it| assert_eq!(**it, *b"content")).is_ok(),
+    || Vec::from_iter(keys().seal("fuzz", b"content")),
+);
+/// The keys of a directory.
+pub(crate) const KEYS: Target = Target::new(
+    "state.directory-keys",
+    |bytes| Keys::from_bytes(bytes).map(|it| assert_eq!(**it.to_bytes(), *bytes)).is_some(),
+    || vec![keys().to_bytes().to_vec(), Keys::plain().to_bytes().to_vec()],
+);
+
+fn keys() -> Keys {
+    Keys::only(Key::from_bytes([1; 32]))
+}
+
+fn samples(dir: &str) -> Vec<Vec<u8>> {
+    let with_place =
+        |(at, (path, _)): (u8, (PathBuf, usize))| [vec![at], file(good(dir), &path)].concat();
+    (0..).zip(good(dir).files()).map(with_place).collect()
+}
 
 fn header() -> Header {
-    Header { magic: MAGIC, epoch: EPOCH, first: 0, durable_end: 0, prev: 0 }
+    Header::new(MAGIC, EPOCH, 0, 0, 0)
 }
 
 fn segment(count: u64) -> Vec<u8> {
@@ -101,7 +125,7 @@ fn sealed(bytes: &[u8]) -> bool {
     assert_eq!(walk(&file), count, "every record with a valid checksum must be readable");
     let disk = MemDisk::new(1);
     put(&disk, &Path::new(DIR).join("store/log/0000000000000001.seg"), &file);
-    let _log_or_error = open(&disk);
+    let _log_or_error = open(&disk, DIR);
     count > 0
 }
 
@@ -110,11 +134,12 @@ fn envelope(bytes: &[u8]) -> bool {
 }
 
 /// A directory with data in every table.
-fn good() -> &'static MemDisk {
-    static GOOD: OnceLock<MemDisk> = OnceLock::new();
-    GOOD.get_or_init(|| {
+fn good(dir: &str) -> &'static MemDisk {
+    static GOOD: [OnceLock<MemDisk>; 2] = [OnceLock::new(), OnceLock::new()];
+    GOOD[usize::from(dir == ENCRYPTED_DIR)].get_or_init(|| {
+        vault::install(Path::new(ENCRYPTED_DIR), keys());
         let disk = MemDisk::new(1);
-        let mut store = open(&disk).expect("is empty");
+        let mut store = open(&disk, dir).expect("is empty");
         let (cluster, node) = (ClusterId::from_raw(1), NodeId::from_raw(2));
         store.meta.claim(Identity { cluster, node }).expect("has room");
         store.vote.save(b"vote").expect("has room");
@@ -132,16 +157,11 @@ fn good() -> &'static MemDisk {
     })
 }
 
-fn files() -> &'static [PathBuf] {
-    static FILES: OnceLock<Vec<PathBuf>> = OnceLock::new();
-    FILES.get_or_init(|| good().files().into_iter().map(|(path, _)| path).collect())
-}
-
 fn file(disk: &MemDisk, path: &Path) -> Vec<u8> {
     let file = disk.open(path).expect("the file exists");
     let mut bytes = super::disk::read_all(&*file).expect("the disk is in memory");
     // Drop the trailing zeros, which are only space for later records.
-    let end = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 2);
+    let end = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 9);
     bytes.truncate(end);
     bytes
 }
@@ -155,15 +175,15 @@ fn put(disk: &MemDisk, path: &Path, bytes: &[u8]) {
     written.expect("the disk is in memory");
 }
 
-fn open(disk: &MemDisk) -> Result<Store, super::Error> {
-    Store::open_on(Arc::new(disk.clone()), Path::new(DIR), LogOptions::default())
+fn open(disk: &MemDisk, dir: &str) -> Result<Store, super::Error> {
+    Store::open_on(Arc::new(disk.clone()), Path::new(dir), LogOptions::default())
 }
 
-fn directory(bytes: &[u8]) -> bool {
+fn directory(dir: &str, bytes: &[u8]) -> bool {
     let Some((which, bytes)) = bytes.split_first() else { return false };
-    let disk = good().copy(1);
-    put(&disk, &files()[usize::from(*which) % files().len()], bytes);
-    let Ok(store) = open(&disk) else { return false };
+    let (disk, files) = (good(dir).copy(1), good(dir).files());
+    put(&disk, &files[usize::from(*which) % files.len()].0, bytes);
+    let Ok(store) = open(&disk, dir) else { return false };
     let log = store.log.read(store.log.first_index()..u64::MAX, 1 << 20);
     let snapshot = store.snapshots.latest().map(|found| found.map(|found| found.read_all()));
     let others = [

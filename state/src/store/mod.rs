@@ -7,6 +7,7 @@
 mod agent_secrets;
 mod agent_tasks;
 mod codec;
+mod convert;
 pub mod disk;
 mod error;
 pub(crate) mod fuzz;
@@ -31,6 +32,7 @@ use std::sync::Arc;
 pub use agent_secrets::{SecretTable, SecretVersion, SecretWrite};
 pub use agent_tasks::{AgentTable, AgentWrite};
 pub use codec::MAX_VALUE;
+pub use convert::Converter;
 pub use error::Error;
 pub use impact::{Impact, Table};
 pub use kv::{Kv, Write};
@@ -62,6 +64,8 @@ pub struct Store {
     pub agent_tasks: AgentTable,
     /// Whether a sync of any table has failed. After such a failure, no table accepts writes.
     pub fault: DiskFault,
+    /// Encrypts and decrypts the tables.
+    pub converter: Converter,
     counter: RollbackCounter,
 }
 
@@ -115,9 +119,10 @@ impl Store {
             let what = "there is no snapshot, although the log before it was purged";
             return Err(Error::damaged(Table::Snapshots, &snapshot_dir, 0, what));
         }
-        let log = LogTable::open(disk, &log_dir, meta.clone(), options)?;
+        let log = LogTable::open(disk.clone(), &log_dir, meta.clone(), options)?;
+        let converter = Converter::new((&disk, &folder), [&kv, &agent], &log, &snapshots);
         let (vote, agent_tasks) = (VoteTable::new(kv, counter.clone()), AgentTable::new(agent));
-        Ok(Self { log, vote, meta, snapshots, agent_tasks, fault, counter })
+        Ok(Self { log, vote, meta, snapshots, agent_tasks, fault, converter, counter })
     }
 
     /// A number that grows with every start and every vote in this data directory. The number keeps growing even

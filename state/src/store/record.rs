@@ -5,9 +5,10 @@
 //! CRC32Cs protect each record. The first covers the head, so that the length can be trusted, and the second
 //! covers the whole record. Both checksums are seeded with the file's epoch, so that bytes from another file are
 //! never valid. The head and the record each end with a non-zero byte, so an incomplete write is recognizable in a
-//! zero-filled file.
+//! zero-filled file. In an encrypted file, the checksums cover the encrypted payload.
 
 use crc32c::{crc32c, crc32c_append};
+use swarm_file::vault::{Cipher, Keys, Label, Nonce};
 
 /// Bytes of a file's header; records follow.
 pub(crate) const HEADER: usize = 64;
@@ -19,7 +20,11 @@ pub(crate) const OVERHEAD: usize = HEAD + 1;
 pub(crate) const MAX_PAYLOAD: usize = 4 << 20;
 
 /// The newest file format known here.
-pub(crate) const FORMAT: u32 = 1;
+pub(crate) const FORMAT: u32 = 2;
+/// The format of a file without flags.
+const PLAIN_FORMAT: u32 = 1;
+const ENCRYPTED: u8 = 1;
+const REWRITTEN: u8 = 2;
 const TAG: u8 = 0xe1;
 const MARK: u8 = 0x5a;
 const SECTOR: usize = 512;
@@ -38,6 +43,11 @@ pub(crate) struct Header {
     pub(crate) durable_end: u64,
     /// Checksum of the record before `first`; 0 if there is none.
     pub(crate) prev: u32,
+    /// The key of the payloads; `None` if they are not encrypted.
+    pub(crate) label: Option<Label>,
+    /// Whether the records were rewritten with another key. Their checksums then differ from those that link this
+    /// file to its neighbours.
+    pub(crate) is_rewritten: bool,
 }
 
 /// The result of reading a file's header.
@@ -51,6 +61,28 @@ pub(crate) enum HeaderBytes {
 }
 
 impl Header {
+    /// The header of an unencrypted file.
+    pub(crate) const fn new(
+        magic: [u8; 8],
+        epoch: u64,
+        first: u64,
+        durable_end: u64,
+        prev: u32,
+    ) -> Self {
+        Self { magic, epoch, first, durable_end, prev, label: None, is_rewritten: false }
+    }
+
+    /// Gives a new file its key.
+    pub(crate) fn with_keys(self, keys: &Keys) -> (Self, Cipher) {
+        let cipher = keys.new_cipher(&self.purpose());
+        (Self { label: cipher.label(), ..self }, cipher)
+    }
+
+    /// The fields from which the file's key is derived.
+    pub(crate) fn purpose(&self) -> Vec<u8> {
+        self.encode()[..36].to_vec()
+    }
+
     pub(crate) fn encode(&self) -> [u8; HEADER] {
         let mut bytes = [0; HEADER];
         bytes[..8].copy_from_slice(&self.magic);
@@ -58,7 +90,15 @@ impl Header {
         bytes[16..24].copy_from_slice(&self.first.to_le_bytes());
         bytes[24..32].copy_from_slice(&self.durable_end.to_le_bytes());
         bytes[32..36].copy_from_slice(&self.prev.to_le_bytes());
-        bytes[36..40].copy_from_slice(&FORMAT.to_le_bytes());
+        if let Some(label) = self.label {
+            bytes[40] |= ENCRYPTED;
+            bytes[41..59].copy_from_slice(&label.0);
+        }
+        if self.is_rewritten {
+            bytes[40] |= REWRITTEN;
+        }
+        let format = if bytes[40] == 0 { PLAIN_FORMAT } else { FORMAT };
+        bytes[36..40].copy_from_slice(&format.to_le_bytes());
         let crc = crc32c(&bytes[..59]);
         bytes[59..63].copy_from_slice(&crc.to_le_bytes());
         bytes[63] = MARK;
@@ -75,7 +115,7 @@ impl Header {
             return HeaderBytes::Damaged("the header's checksum does not match");
         }
         let format = u32_at(bytes, 36);
-        if format != FORMAT {
+        if ![PLAIN_FORMAT, FORMAT].contains(&format) {
             return HeaderBytes::OtherFormat(format);
         }
         if bytes[..8] != magic || u64_at(bytes, 8) != epoch {
@@ -87,6 +127,8 @@ impl Header {
             first: u64_at(bytes, 16),
             durable_end: u64_at(bytes, 24),
             prev: u32_at(bytes, 32),
+            label: Label::split(&bytes[41..]).map(|it| it.0).filter(|_| bytes[40] & ENCRYPTED != 0),
+            is_rewritten: bytes[40] & REWRITTEN != 0,
         })
     }
 }
@@ -124,14 +166,34 @@ pub(crate) enum Stored {
     Damaged(&'static str),
 }
 
-/// Appends a record to `buf` and returns the record's checksum. The payload must not exceed [`MAX_PAYLOAD`].
+/// What ties an encrypted payload to its record.
+pub(crate) fn place(index: u64, term: u64) -> [u8; 16] {
+    ((u128::from(term) << 64) | u128::from(index)).to_le_bytes()
+}
+
+/// [`seal`] for an unencrypted file.
 pub(crate) fn encode(
     buf: &mut Vec<u8>,
     epoch: u64,
+    id: (u64, u64),
+    link: (u64, u32),
+    payload: &[u8],
+) -> u32 {
+    seal(buf, (epoch, &Cipher::default(), None), id, link, payload)
+}
+
+/// Appends a record to `buf` and returns the record's checksum. The payload must not exceed [`MAX_PAYLOAD`].
+pub(crate) fn seal(
+    buf: &mut Vec<u8>,
+    (epoch, cipher, nonce): (u64, &Cipher, Option<Nonce>),
     (index, term): (u64, u64),
     (durable_end, prev): (u64, u32),
     payload: &[u8],
 ) -> u32 {
+    let start = buf.len();
+    buf.resize(start + HEAD, 0);
+    cipher.seal(buf, nonce, &place(index, term), payload);
+    let payload = &buf[start + HEAD..];
     let length = u32::try_from(payload.len()).expect("payloads are checked against MAX_PAYLOAD");
     let lag = u32::try_from(index.saturating_sub(durable_end)).unwrap_or(u32::MAX);
     let mut head = [0; HEAD];
@@ -146,8 +208,7 @@ pub(crate) fn encode(
     let head_crc = crc32c_append(seed(epoch), &head[..32]);
     head[32..36].copy_from_slice(&head_crc.to_le_bytes());
     head[36] = MARK;
-    buf.extend_from_slice(&head);
-    buf.extend_from_slice(payload);
+    buf[start..start + HEAD].copy_from_slice(&head);
     buf.push(MARK);
     crc
 }
@@ -249,8 +310,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    const HEADER_1: Header =
-        Header { magic: *b"swarmlog", epoch: 2, first: 3, durable_end: 1, prev: 0x0403_0201 };
+    const HEADER_1: Header = Header::new(*b"swarmlog", 2, 3, 1, 0x0403_0201);
 
     fn hex(bytes: &[u8]) -> String {
         bytes.iter().map(|byte| format!("{byte:02x}")).collect()

@@ -7,9 +7,11 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use swarm_file::vault::{Cipher, Keys, keys_of};
+
 use super::disk::{Disk, DiskFile};
 use super::record::{self, HEADER, Head, Header, HeaderBytes, Stored};
-use super::{Error, Table};
+use super::{DiskFault, Error, Table};
 
 /// How a file's records end.
 #[derive(Debug, PartialEq, Eq)]
@@ -49,6 +51,25 @@ pub(crate) fn magic(table: Table) -> [u8; 8] {
     }
 }
 
+/// The keys of the table in `dir`. The names of images stay unencrypted, like the images.
+pub(crate) fn keys(dir: &Path, table: Table) -> Keys {
+    if table == Table::Images { Keys::plain() } else { keys_of(dir) }
+}
+
+/// Durably removes the files in `dir` that are not `live`.
+pub(crate) fn keep_only(
+    disk: &dyn Disk,
+    dir: &Path,
+    live: &[PathBuf],
+    fault: &DiskFault,
+) -> Result<(), Error> {
+    let names = disk.list(dir).map_err(Error::io("list", dir))?;
+    for path in names.iter().map(|name| dir.join(name)).filter(|path| !live.contains(path)) {
+        disk.remove(&path).map_err(Error::io("remove", &path))?;
+    }
+    fault.watch(dir, disk.sync_dir(dir))
+}
+
 /// The name of the file with this epoch.
 pub(crate) fn name(epoch: u64) -> String {
     format!("{epoch:016x}.seg")
@@ -79,6 +100,7 @@ pub(crate) struct Found {
     pub(crate) epoch: u64,
     /// `None`: the header was not written completely.
     pub(crate) header: Option<Header>,
+    pub(crate) cipher: Cipher,
 }
 
 /// Reads only the header of the file of `epoch` in `dir`; `None` if the header was not written completely.
@@ -118,7 +140,9 @@ impl Found {
         let file = disk.open(&path).map_err(Error::io("open", &path))?;
         let bytes = super::disk::read_all(&*file).map_err(Error::io("read", &path))?;
         let header = judge(Header::decode(&bytes, magic(table), epoch), table, &path)?;
-        Ok(Self { path, file, bytes, epoch, header })
+        let cipher = header.map(|it| keys(dir, table).cipher(it.label, &it.purpose())).transpose();
+        let cipher = cipher.map_err(|source| Error::Locked { path: path.clone(), source })?;
+        Ok(Self { path, file, bytes, epoch, header, cipher: cipher.unwrap_or_default() })
     }
 
     /// Calls `each` for the records whose index is below `limit`. Checks that each record is valid and follows the
@@ -127,7 +151,7 @@ impl Found {
         &self,
         header: &Header,
         limit: u64,
-        mut each: impl FnMut(Head, &[u8]),
+        mut each: impl FnMut(Head, Vec<u8>),
     ) -> Walk {
         let mut walk = Walk {
             offsets: Vec::new(),
@@ -160,8 +184,13 @@ impl Found {
                 walk.end = End::Damaged("a record does not follow the one before it");
                 return walk;
             }
-            let payload = walk.offset + record::HEAD;
-            each(head, &self.bytes[payload..payload + head.length]);
+            let stored = &self.bytes[walk.offset + record::HEAD..][..head.length];
+            let Some(payload) = self.cipher.open(&record::place(head.index, head.term), stored)
+            else {
+                walk.end = End::Damaged("a record was altered");
+                return walk;
+            };
+            each(head, payload);
             walk.offsets.push(u32::try_from(walk.offset).unwrap_or(u32::MAX));
             walk.offset += head.size();
             walk.next += 1;

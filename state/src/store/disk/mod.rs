@@ -30,12 +30,21 @@ pub trait Disk: Debug + Send + Sync + 'static {
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
     /// Renames a file, replacing any existing file at `to`. Durable after [`Disk::sync_dir`].
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
+    /// Renames `from` to the existing file `to`. The old file may get the name `from`, so that its space stays with
+    /// its table; the caller removes it.
+    fn replace(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.rename(from, to)
+    }
     /// Removes a file; open handles keep reading it. Durable after [`Disk::sync_dir`].
     fn remove(&self, path: &Path) -> io::Result<()>;
     /// Makes the names in a folder durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
     /// Keeps space for the table in `dir` that other programs cannot take, if this disk is able to.
     fn reserve(&self, _dir: &Path, _room: Room) {}
+    /// Erases the content of removed files whose space is reserved.
+    fn erase_spares(&self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// One open file. Callers pass offsets explicitly, so that threads can share the file.

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::process::{Pid, PidfdFlags, pidfd_open};
 use swarm_file::FileLock;
 
@@ -139,6 +140,15 @@ impl Disk for RealDisk {
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         fs::rename(from, to)
+    }
+
+    fn replace(&self, from: &Path, to: &Path) -> io::Result<()> {
+        renameat_with(CWD, from, CWD, to, RenameFlags::EXCHANGE)
+            .or_else(|_unsupported| fs::rename(from, to))
+    }
+
+    fn erase_spares(&self) -> io::Result<()> {
+        self.reserve.erase()
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {

@@ -91,6 +91,21 @@ impl Reserve {
         pool.take(path)?.map_or(created, Ok)
     }
 
+    /// Overwrites all spares with zeros. Fails if one of them is still being read.
+    pub(super) fn erase(&self) -> io::Result<()> {
+        let pools = self.pools();
+        for pool in pools.values() {
+            // The table may have had one more spare before.
+            let spares = (0..=pool.room.spares).map(|number| pool.spare(number));
+            for spare in spares.filter(|it| fs::metadata(it).is_ok_and(|it| it.len() > 0)) {
+                let file = options().open(spare)?;
+                file.try_lock()?;
+                pool.erase(&swarm_file::FileLock::from(file))?;
+            }
+        }
+        Ok(())
+    }
+
     /// Removes the file `path`. The file becomes a spare if its table lacks one.
     pub(super) fn remove(&self, path: &Path) -> io::Result<()> {
         let pools = self.pools();
@@ -157,6 +172,13 @@ impl Pool {
         (bytes < self.room.file_bytes && bytes < allocated(path)).then_some(spare)
     }
 
+    fn erase(&self, spare: &File) -> io::Result<()> {
+        // The file must not return to its old name after a power cut, because its old content is erased.
+        File::open(&self.table)?.sync_all()?;
+        File::open(self.folder())?.sync_all()?;
+        erase(spare)
+    }
+
     /// Moves the largest spare to `path`, and opens it. `None` if no spare is available.
     fn take(&self, path: &Path) -> io::Result<Option<File>> {
         for (_, spare) in self.spares().into_iter().rev().filter(|(bytes, _)| *bytes > 0) {
@@ -165,10 +187,7 @@ impl Pool {
             if file.try_lock().is_err() {
                 continue;
             }
-            // The file must not return to its old name after a power cut, because its old content is erased.
-            File::open(&self.table)?.sync_all()?;
-            File::open(self.folder())?.sync_all()?;
-            erase(&file)?;
+            self.erase(&file)?;
             fs::rename(&spare, path)?;
             return Ok(Some(file));
         }

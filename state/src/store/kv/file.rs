@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use swarm_file::vault::Cipher;
+
 use super::batch;
 use crate::store::disk::{Disk, DiskFile};
 use crate::store::record::{self, HEADER, Header};
@@ -61,7 +63,7 @@ pub(super) fn read(
         .header
         .ok_or_else(|| Error::damaged(table, &found.path, 0, "the header is missing"))?;
     let mut payloads = Vec::new();
-    let walk = found.walk(&header, u64::MAX, |_, payload| payloads.push(payload.to_vec()));
+    let walk = found.walk(&header, u64::MAX, |_, payload| payloads.push(payload));
     let offset = u64::try_from(walk.offset).expect("usize fits u64");
     if let End::Damaged(what) = walk.end {
         return Err(Error::damaged(table, &found.path, offset, what));
@@ -84,6 +86,7 @@ pub(super) fn read(
     let journal = Journal {
         path: found.path.clone(),
         file: found.file,
+        cipher: found.cipher,
         epoch: newest,
         offset,
         zeroed,
@@ -103,6 +106,7 @@ pub(super) struct Journal {
     pub(super) path: PathBuf,
     pub(super) file: Arc<dyn DiskFile>,
     pub(super) epoch: u64,
+    pub(super) cipher: Cipher,
     pub(super) offset: u64,
     zeroed: u64,
     pub(super) next: u64,
@@ -126,12 +130,12 @@ impl Journal {
     ) -> Result<Self, Error> {
         let parts = batch::image(map);
         let count = u64::try_from(parts.len()).expect("usize fits u64");
-        let header =
-            Header { magic: segment::magic(table), epoch, first: 0, durable_end: count, prev: 0 };
+        let header = Header::new(segment::magic(table), epoch, 0, count, 0);
+        let (header, cipher) = header.with_keys(&segment::keys(dir, table));
         let mut bytes = header.encode().to_vec();
         let (mut next, mut prev) = (0, 0);
         for part in &parts {
-            prev = record::encode(&mut bytes, epoch, (next, 0), (next, prev), part);
+            prev = record::seal(&mut bytes, (epoch, &cipher, None), (next, 0), (next, prev), part);
             next += 1;
         }
         let offset = u64::try_from(bytes.len()).expect("usize fits u64");
@@ -155,6 +159,7 @@ impl Journal {
             path,
             file,
             epoch,
+            cipher,
             offset,
             zeroed,
             next,
@@ -183,7 +188,8 @@ impl Journal {
     /// only after the batches are durable.
     pub(super) fn synced(&mut self, end: u64) {
         self.durable_end = end;
-        let room = self.offset + u64::try_from(record::OVERHEAD).expect("a small constant");
+        let size = record::OVERHEAD + self.cipher.overhead();
+        let room = self.offset + u64::try_from(size).expect("a small constant");
         // The mark must not make the file longer, because the next sync would then also have to write file system
         // metadata.
         if self.next == end && room < self.zeroed && !self.dirty_tail {
@@ -202,9 +208,10 @@ impl Journal {
     }
 
     fn write_record(&mut self, payload: &[u8]) -> Result<(), Error> {
-        let mut bytes = Vec::with_capacity(payload.len() + record::OVERHEAD);
+        let mut bytes =
+            Vec::with_capacity(payload.len() + record::OVERHEAD + self.cipher.overhead());
         let (id, link) = ((self.next, 0), (self.durable_end, self.prev));
-        let prev = record::encode(&mut bytes, self.epoch, id, link, payload);
+        let prev = record::seal(&mut bytes, (self.epoch, &self.cipher, None), id, link, payload);
         let length = u64::try_from(bytes.len()).expect("usize fits u64");
         match write_zeroed(&*self.file, self.offset, bytes, self.zeroed, STEP) {
             Ok(zeroed) => self.zeroed = zeroed,
@@ -216,7 +223,7 @@ impl Journal {
         self.offset += length;
         self.prev = prev;
         self.next += 1;
-        debug_assert!(self.offset >= u64::try_from(HEADER).expect("a small constant"));
+        assert!(self.offset >= u64::try_from(HEADER).expect("a small constant"));
         Ok(())
     }
 }

@@ -22,7 +22,7 @@ pub(super) use read_map::{ReadMap, check_counts};
 
 use super::disk::{Disk, Room};
 use super::record::MAX_PAYLOAD;
-use super::{DiskFault, Error, Table};
+use super::{DiskFault, Error, Table, segment};
 use file::Journal;
 
 /// A journal shorter than this is never rewritten.
@@ -86,7 +86,29 @@ impl Inner {
     }
 }
 
+/// Converts a map without keeping it open.
+#[derive(Debug)]
+pub(super) struct MapConverter(Weak<Shared>);
+
+impl MapConverter {
+    /// Afterwards, the map's only file has the current key, durably.
+    pub(super) fn run(&self) -> Result<(), Error> {
+        let kv = Kv(self.0.upgrade().ok_or(Error::Busy)?);
+        let Shared { disk, dir, table, fault, .. } = &*kv.0;
+        fault.check()?;
+        let mut inner = kv.inner();
+        if !segment::keys(dir, *table).is_current(inner.journal.cipher.label()) {
+            kv.rewrite(&mut inner)?;
+        }
+        segment::keep_only(&**disk, dir, std::slice::from_ref(&inner.journal.path), fault)
+    }
+}
+
 impl Kv {
+    pub(super) fn converter(&self) -> MapConverter {
+        MapConverter(Arc::downgrade(&self.0))
+    }
+
     /// Opens the map of `table` in `dir`; creates an empty one if necessary.
     ///
     /// # Errors

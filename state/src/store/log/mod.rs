@@ -5,6 +5,7 @@
 //! docs/design/storage.md has the format and the crash rules.
 
 mod cache;
+mod convert;
 mod digest;
 mod entry;
 mod reader;
@@ -15,6 +16,7 @@ mod sync;
 use std::path::Path;
 use std::sync::Arc;
 
+pub(super) use convert::LogConverter;
 pub use digest::Digest;
 use entry::to_u64;
 pub use entry::{LogOptions, Record};
@@ -52,6 +54,10 @@ impl LogTable {
     ) -> Result<Self, Error> {
         let shared = Arc::new(recover::open(disk, dir, meta, options)?);
         Ok(Self { shared, dirty_tail: false })
+    }
+
+    pub(super) fn converter(&self) -> LogConverter {
+        LogConverter(Arc::downgrade(&self.shared))
     }
 
     /// A handle for reading, for any thread.
@@ -124,19 +130,24 @@ impl LogTable {
             }
             expected += 1;
         }
-        let size = records.iter().map(|record| record.payload.len() + record::OVERHEAD).sum();
+        let shared = self.shared.clone();
+        let _appending = shared.appending();
+        let overhead = record::OVERHEAD + shared.state().newest().cipher.overhead();
+        let size = records.iter().map(|record| record.payload.len() + overhead).sum();
         self.make_room(size)?;
         let (place, mut prev) = self.shared.place();
         let durable_end = self.shared.durable_end();
         let mut bytes = Vec::with_capacity(size + 1);
         let mut offsets = Vec::with_capacity(records.len());
+        let mut nonces = place.cipher.nonces(records.len());
         for record in records {
             let offset = place.offset + to_u64(bytes.len());
             offsets.push(u32::try_from(offset).expect("a segment is far below 4 GiB"));
             let (id, link) = ((record.index, record.term), (durable_end, prev));
-            prev = record::encode(&mut bytes, place.epoch, id, link, &record.payload);
+            let file = (place.epoch, &place.cipher, nonces.pop());
+            prev = record::seal(&mut bytes, file, id, link, &record.payload);
         }
-        let step = self.shared.options.zero_step;
+        let (size, step) = (bytes.len(), self.shared.options.zero_step);
         let zeroed = write_zeroed(&*place.file, place.offset, bytes, place.zeroed, step);
         let zeroed = zeroed.map_err(|error| {
             self.dirty_tail = true;

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use swarm_file::vault::Cipher;
 
 use super::Record;
 use super::digest::Digest;
@@ -24,6 +25,7 @@ pub struct LogReader {
 struct Run {
     path: PathBuf,
     file: Arc<dyn DiskFile>,
+    cipher: Cipher,
     epoch: u64,
     offset: u64,
     length: usize,
@@ -35,7 +37,7 @@ fn run(state: &State, range: &Range<u64>, max_bytes: usize) -> Option<Run> {
     let offset = segment.offset(range.start);
     let size = |index| {
         let size = segment.offset(index + 1) - segment.offset(index);
-        usize::try_from(size).map_or(usize::MAX, |size| size - OVERHEAD)
+        usize::try_from(size).map_or(usize::MAX, |size| size - OVERHEAD - segment.cipher.overhead())
     };
     let limit = range.end.min(segment.next());
     let mut next = range.start + 1;
@@ -49,7 +51,15 @@ fn run(state: &State, range: &Range<u64>, max_bytes: usize) -> Option<Run> {
     }
     let length = usize::try_from(segment.offset(next) - offset).ok()?;
     let (path, file) = (segment.path.clone(), segment.file.clone());
-    Some(Run { path, file, epoch: segment.epoch, offset, length, next })
+    Some(Run {
+        path,
+        file,
+        cipher: segment.cipher.clone(),
+        epoch: segment.epoch,
+        offset,
+        length,
+        next,
+    })
 }
 
 impl LogReader {
@@ -158,7 +168,18 @@ fn load(run: &Run, first: u64) -> Result<Vec<Record>, Error> {
                 "the record has an unexpected index",
             ));
         }
-        let payload = bytes.slice(at + HEAD..at + HEAD + head.length);
+        let mut payload = bytes.slice(at + HEAD..at + HEAD + head.length);
+        if run.cipher.label().is_some() {
+            let opened = run.cipher.open(&record::place(index, head.term), &payload);
+            payload = opened.map(Bytes::from).ok_or_else(|| {
+                Error::damaged(
+                    Table::Log,
+                    &run.path,
+                    run.offset + to_u64(at),
+                    "a record was altered",
+                )
+            })?;
+        }
         records.push(Record { index, term: head.term, payload });
         at += head.size();
     }

@@ -18,6 +18,7 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 
 use super::cache::Cache;
+use super::convert::DRAFT;
 use super::digest::Digests;
 use super::shared::{self, MAGIC, Mark, Segment, Shared, State};
 use super::{LogOptions, Record, to_u64};
@@ -86,6 +87,12 @@ impl Recovery<'_> {
     }
 
     fn walk_all(&mut self, files: &Files) -> Result<(), Error> {
+        let keys = segment::keys(self.dir, Table::Log);
+        // All keys are checked first, so that a foreign file does not pass for damage of its neighbour.
+        for (header, _limit) in &files.live {
+            let locked = |source| Error::Locked { path: self.path(header.epoch), source };
+            keys.cipher(header.label, &[]).map_err(locked)?;
+        }
         for (at, &(header, limit)) in files.live.iter().enumerate() {
             let missing =
                 if at == 0 { header.first > self.start } else { header.first != self.next };
@@ -93,7 +100,8 @@ impl Recovery<'_> {
                 let what = format!("the segment with record {} is missing", self.next);
                 return Err(Error::damaged(Table::Log, &self.path(header.epoch), 0, what));
             }
-            if header.first > self.start && at > 0 && header.prev != self.prev {
+            let is_linked = at > 0 && !header.is_rewritten && !files.live[at - 1].0.is_rewritten;
+            if header.first > self.start && is_linked && header.prev != self.prev {
                 let what = "it does not continue the segment before it";
                 return Err(Error::damaged(Table::Log, &self.path(header.epoch), 0, what));
             }
@@ -123,8 +131,8 @@ impl Recovery<'_> {
                 term_at_mark = Some(head.term);
             }
             if head.index >= start {
-                digests.push(Position { index: head.index, term: head.term }, payload);
-                let payload = Bytes::copy_from_slice(payload);
+                digests.push(Position { index: head.index, term: head.term }, &payload);
+                let payload = Bytes::from(payload);
                 cache.push(Record { index: head.index, term: head.term, payload });
             }
         });
@@ -154,6 +162,7 @@ impl Recovery<'_> {
         self.segments.push_back(Segment {
             path: found.path.clone(),
             file: found.file.clone(),
+            cipher: found.cipher.clone(),
             epoch: found.epoch,
             first: header.first,
             offsets: walk.offsets,
@@ -249,6 +258,8 @@ pub(super) fn open(
     };
     found.walk_all(&files)?;
     found.check_mark()?;
+    // An interrupted conversion may have left its draft.
+    disk.remove(&dir.join(DRAFT)).ok();
     finish(&mut found, &files, options)?;
     let Recovery { segments, mut cache, digests, last, prev, next: end, .. } = found;
     cache.forget(start);
@@ -260,6 +271,7 @@ pub(super) fn open(
         meta,
         options,
         fault,
+        appending: Mutex::new(()),
         syncing: Mutex::new(Mark { at: mark, durable: true }),
         state: Mutex::new(state),
         durable_end: AtomicU64::new(end),
@@ -280,7 +292,7 @@ fn finish(found: &mut Recovery<'_>, files: &Files, options: LogOptions) -> Resul
     if found.cut.is_some() || found.segments.is_empty() {
         let (first, prev) = (found.next, found.prev);
         let epoch = files.next_epoch;
-        let header = Header { magic: MAGIC, epoch, first, durable_end: first, prev };
+        let header = Header::new(MAGIC, epoch, first, first, prev);
         let mut segment =
             shared::make(disk, dir, header, options.zero_step, &DiskFault::default())?;
         segment.file.sync().map_err(Error::io("sync", &segment.path))?;

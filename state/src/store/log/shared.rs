@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use swarm_file::vault::{Cipher, keys_of};
+
 use super::cache::Cache;
 use super::digest::Digests;
 use super::{LogOptions, Record, to_u64};
@@ -16,7 +18,7 @@ use crate::store::{DiskFault, Error, Position, Table};
 
 pub(super) const MAGIC: [u8; 8] = *b"swarmlog";
 
-/// Lock order: `syncing`, then `state`. No disk access while `state` is locked.
+/// Lock order: `appending`, `syncing`, then `state`. No disk access while `state` is locked.
 #[derive(Debug)]
 pub(super) struct Shared {
     pub(super) disk: Arc<dyn Disk>,
@@ -24,6 +26,8 @@ pub(super) struct Shared {
     pub(super) meta: MetaTable,
     pub(super) options: LogOptions,
     pub(super) fault: DiskFault,
+    /// Held during an append, and while a conversion changes the segments.
+    pub(super) appending: Mutex<()>,
     /// Held during a sync, and by operations that must not overlap with a sync.
     pub(super) syncing: Mutex<Mark>,
     pub(super) state: Mutex<State>,
@@ -64,6 +68,7 @@ pub(super) struct State {
 pub(super) struct Segment {
     pub(super) path: PathBuf,
     pub(super) file: Arc<dyn DiskFile>,
+    pub(super) cipher: Cipher,
     pub(super) epoch: u64,
     pub(super) first: u64,
     /// The offset of each record.
@@ -94,6 +99,7 @@ impl Segment {
 pub(super) struct Place {
     pub(super) path: PathBuf,
     pub(super) file: Arc<dyn DiskFile>,
+    pub(super) cipher: Cipher,
     pub(super) epoch: u64,
     pub(super) offset: u64,
     pub(super) zeroed: u64,
@@ -167,6 +173,10 @@ impl State {
 }
 
 impl Shared {
+    pub(super) fn appending(&self) -> MutexGuard<'_, ()> {
+        self.appending.lock().expect("no writer of the log panics")
+    }
+
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().expect("no holder of the log's state panics")
     }
@@ -189,6 +199,7 @@ impl Shared {
         let place = Place {
             path: segment.path.clone(),
             file: segment.file.clone(),
+            cipher: segment.cipher.clone(),
             epoch: segment.epoch,
             offset: segment.end,
             zeroed: segment.zeroed,
@@ -239,7 +250,7 @@ impl Shared {
             _empty => (None, 0),
         };
         let durable_end = self.durable_end().min(first);
-        let header = Header { magic: MAGIC, epoch, first, durable_end, prev };
+        let header = Header::new(MAGIC, epoch, first, durable_end, prev);
         let segment = make(&*self.disk, &self.dir, header, self.options.zero_step, &self.fault)?;
         self.count(segment.zeroed);
         if cut.is_some() {
@@ -294,6 +305,7 @@ pub(super) fn make(
     step: u64,
     fault: &DiskFault,
 ) -> Result<Segment, Error> {
+    let (header, cipher) = header.with_keys(&keys_of(dir));
     let path = dir.join(segment::name(header.epoch));
     let file = disk.create(&path).map_err(Error::io("create", &path))?;
     let zeroed = match write_zeroed(&*file, 0, header.encode().to_vec(), 0, step) {
@@ -306,5 +318,5 @@ pub(super) fn make(
         }
     };
     let (epoch, first, end) = (header.epoch, header.first, to_u64(HEADER));
-    Ok(Segment { path, file, epoch, first, offsets: Vec::new(), end, zeroed, dirty: true })
+    Ok(Segment { path, file, cipher, epoch, first, offsets: Vec::new(), end, zeroed, dirty: true })
 }

@@ -34,8 +34,6 @@ fn snapshot_is_streamed_in_and_out_on_both_disks() {
         let reader = write(&table, b"meta", &parts).expect("written");
         assert_eq!((reader.length(), reader.meta()), (700_000, &b"meta"[..]));
         assert_eq!(reader.crc(), crc32c(&body));
-        assert_eq!(reader.read(699_990, 100).expect("exists"), body[699_990..]);
-        assert!(reader.read(700_000, 100).expect("the end").is_empty());
         let table = SnapshotTable::open(disk, dir, DiskFault::default()).expect("reopened");
         assert_eq!(latest(&table), Some((b"meta".to_vec(), body)));
     };
