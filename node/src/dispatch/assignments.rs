@@ -124,7 +124,7 @@ fn weight(assignment: &Assignment) -> usize {
         .chain(&assignment.node_labels)
         .map(|(key, value)| key.len() + value.len());
     assignment.amendment.as_ref().map_or(0, |it| it.size())
-        + BASE_BYTES
+        + BASE_BYTES * (1 + assignment.trust.len())
         + process.command.iter().map(String::len).sum::<usize>()
         + pairs.sum::<usize>()
 }
@@ -159,6 +159,9 @@ fn assignment(view: &View, node: NodeId, task: &Task) -> Option<Assignment> {
             .unwrap_or_default(),
         configs,
         confinement: service.and_then(|it| view.namespaces.confinement(&it.spec.namespace)),
+        trust: service
+            .map(|it| view.namespaces.trust(&it.spec.namespace).clone())
+            .unwrap_or_default(),
         addresses: {
             let networks = task.template.runtime.program().networks.iter().map(|it| it.network);
             view.addresses_of(Holder::Task(task.id), networks).collect()

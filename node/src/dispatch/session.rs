@@ -21,6 +21,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::assignments::AssignmentSet;
+use super::interest::Interest;
 use super::rate_limit::RateLimiter;
 use super::secrets::{News, Told};
 use super::wire::{Hello, StatusBatch};
@@ -79,7 +80,7 @@ pub async fn serve(
         };
         let (down, up) = stream.split();
         tokio::select! {
-            sent = assign(core.consensus.views(), node, &leadership, down, &open) => {
+            sent = assign(core.consensus.task_views(), node, &leadership, down, &open) => {
                 if let Err(error) = sent {
                     tracing::debug!(peer = %node, %error, "session ended");
                 }
@@ -203,13 +204,13 @@ async fn assign(
         for message in set.difference(&view) {
             down.send(frame::encode(&message)).await?;
         }
-        let changed = views.wait_for(|new| concerns(new, &view));
+        let changed = next_concern(&mut views, view.clone(), node);
         // Secrets that could not be decrypted are tried again.
         let patience = if is_whole { Duration::MAX } else { OPEN_AGAIN };
         view = match timeout(patience, changed).await {
-            Ok(Ok(new)) => new.clone(),
-            Ok(Err(_ended)) => return Ok(()),
-            Err(_late) => view.clone(),
+            Ok(Some(new)) => new,
+            Ok(None) => return Ok(()),
+            Err(_late) => views.borrow().clone(),
         };
     }
 }
@@ -226,14 +227,21 @@ async fn opened(sealed: Vec<(ObjectId, Version, Data)>, open: &Open<'_>) -> Vec<
     contents
 }
 
-/// Whether the difference between two views can change an assignment.
-fn concerns(new: &View, old: &View) -> bool {
-    !new.tasks.ptr_eq(&old.tasks)
-        || !new.nodes.ptr_eq(&old.nodes)
-        || !new.services.ptr_eq(&old.services)
-        // Some tasks receive every new version of a config or secret, so a changed object can change an
-        // assignment.
-        || !new.objects.ptr_eq(&old.objects)
+/// Waits for a view after `old` that concerns `node`; `None` if consensus has stopped.
+async fn next_concern(
+    views: &mut watch::Receiver<Arc<View>>,
+    mut old: Arc<View>,
+    node: NodeId,
+) -> Option<Arc<View>> {
+    let interest = Interest::of(&old, node);
+    loop {
+        let new = views.borrow_and_update().clone();
+        if interest.is_touched(&old, &new) {
+            return Some(new);
+        }
+        old = new;
+        views.changed().await.ok()?;
+    }
 }
 
 /// Passes the agent's reports to the part of the leader that records them in the replicated state.
@@ -366,18 +374,6 @@ mod tests {
             let waited = timeout(Duration::from_secs(1), ended.as_mut()).await;
             assert_eq!(waited.is_ok(), expect, "with start number {boot} in the record");
         }
-    }
-
-    #[test]
-    fn a_new_version_of_a_config_can_change_an_assignment() {
-        let old = View::default();
-        let mut new = old.clone();
-        assert!(!concerns(&new, &old));
-        let (name, labels) = ("app".parse().expect("valid"), Default::default());
-        let spec = swarm_model::config::ConfigSpec::new(name, labels, Data::default());
-        let (id, meta) = (ObjectId::from_raw(1), Default::default());
-        new.put_object(swarm_model::object::Object { id, meta, spec: spec.into() });
-        assert!(concerns(&new, &old));
     }
 
     #[tokio::test]
