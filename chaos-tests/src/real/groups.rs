@@ -28,6 +28,10 @@ pub(super) fn remove_all(dir: &Path) {
 /// The cgroups of a task, according to the file `launch` in the task's directory.
 fn groups(task: &Path) -> Vec<PathBuf> {
     let record = fs::read(task.join("launch")).unwrap_or_default();
+    // The record of an encrypted node is in a directory in memory, which would outlive the test.
+    if let Ok(target) = fs::read_link(task.join("launch")) {
+        fs::remove_file(&target).and_then(|()| fs::remove_dir(target.with_file_name(""))).ok();
+    }
     let record: Value = serde_json::from_slice(&record).unwrap_or_default();
     let group = &record["record"]["group"];
     let joined = group["joined"].as_array().into_iter().flatten();

@@ -47,6 +47,7 @@ pub(super) fn limit(
     let changed = inner.cgroups().change(&mut launch.group, task, limits, cpu);
     if launch.group != before {
         let dir = inner.run_dir(task);
+        let _pinned = super::volatile::pin();
         let written = dir.write_launch(&launch);
         written.map_err(|error| Failure::at("write launch record in", dir.path(), error))?;
         // Move the running processes. Programs that `exec` starts from now on find the new groups in the record.

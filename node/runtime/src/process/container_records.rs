@@ -5,13 +5,14 @@ use std::fs::DirBuilder;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::DirBuilderExt as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use swarm_model::companion::{self, COMPANIONS};
 use swarm_model::standalone::Input;
 
 use super::launch_record::{Apart, CompanionRecord, Inside, LaunchRecord, Peers, StopRecord};
 use super::record::RunDir;
+use super::volatile::Volatile;
 use super::{Inner, files, pod, prepare, resolve, scratch, search_permission, secrets};
 use crate::cgroup::Group;
 use crate::container::{self, CONFIGS, Part, SECRETS};
@@ -82,7 +83,8 @@ pub(super) fn prepare(inner: &Inner, launch: &Launch, spec: &Container) -> Resul
     };
     let former = inner.config.former_root.as_ref().map(|root| root.join(launch.task.to_string()));
     let link = |()| former.map_or(Ok(()), |former| scratch::link_volumes(&former, dir.path()));
-    write(&inner.config.root, &dir, &record, launch.input).and_then(link).map_err(|source| {
+    write(inner, &dir, &record, launch.input).and_then(link).map_err(|source| {
+        Volatile::of(&inner.config, launch.task).remove().ok();
         record.group.remove().ok();
         scratch::keep_only(dir.path()).ok();
         Failure::at("create run directory", dir.path(), source)
@@ -132,8 +134,8 @@ fn companions(
     all.iter().map(record).collect()
 }
 
-fn write(root: &Path, dir: &RunDir, record: &LaunchRecord, input: Input) -> io::Result<()> {
-    search_permission::make(root)?;
+fn write(inner: &Inner, dir: &RunDir, record: &LaunchRecord, input: Input) -> io::Result<()> {
+    search_permission::make(&inner.config.root)?;
     scratch::keep_only(dir.path())?;
     // Only root may access the directory, because the writable layer may contain set-user-ID programs.
     DirBuilder::new().recursive(true).mode(0o700).create(dir.path())?;
@@ -147,6 +149,7 @@ fn write(root: &Path, dir: &RunDir, record: &LaunchRecord, input: Input) -> io::
         pod::create_message(dir)?;
     }
     dir.write_input(input)?;
+    Volatile::of(&inner.config, record.task).link(false)?;
     dir.write_launch(record)
 }
 

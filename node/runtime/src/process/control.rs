@@ -10,10 +10,12 @@ use std::time::Duration;
 use swarm_model::id::TaskId;
 use swarm_model::runtime::Signal;
 
+use super::config::ProcessConfig;
 use super::config::TASKS;
 use super::launch_record::{LaunchRecord, StopRecord};
 use super::processes::{boot_id, send_to};
 use super::record::{RunDir, Stage, StartRecord};
+use super::volatile::{self, Volatile};
 use super::watch::{self, State};
 use super::{Inner, blocking, files, network, scratch};
 use crate::container;
@@ -149,6 +151,8 @@ fn release(inner: &Inner, task: TaskId, clear: fn(&Path) -> io::Result<()>) -> R
         }
         removed.map_err(|source| Failure::io("remove the task's cgroup".to_owned(), source))?;
     }
+    let _pinned = volatile::pin();
+    Volatile::of(&inner.config, task).remove().map_err(failed)?;
     files::clear(&inner.files_dir(task)).map_err(failed)?;
     files::clear(&secrets).map_err(failed)?;
     // The run directory is removed last, so that an interrupted removal can be repeated.
@@ -206,6 +210,7 @@ pub(super) fn resume(inner: &Inner, launch: &Launch) -> Result<(), Failure> {
         return Ok(());
     }
     let stop = Some(StopRecord::of(launch));
+    let _pinned = volatile::pin();
     dir.write_launch(&LaunchRecord { stop, ..record }).map_err(failed)
 }
 
@@ -247,6 +252,15 @@ pub fn containers(data_dir: &Path) -> io::Result<Vec<Container>> {
         }
     }
     Ok(found)
+}
+
+/// Moves the specs of all existing tasks from the disk to memory, when a node is encrypted. Blocks on the disk.
+///
+/// # Errors
+/// Errors of the disk. The tasks are unharmed, and the call can be repeated.
+pub fn move_to_memory(config: &ProcessConfig) -> io::Result<()> {
+    let tasks = tasks_in(&config.root)?;
+    tasks.into_iter().try_for_each(|task| Volatile::of(config, task).move_to_memory())
 }
 
 /// Finds every task of earlier daemon processes. Blocking.

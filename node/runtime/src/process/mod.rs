@@ -29,6 +29,7 @@ pub(crate) mod freeze;
 pub(crate) mod fuzz;
 mod inner;
 mod isolate;
+pub mod keyring;
 mod launch_record;
 mod launcher;
 mod listening;
@@ -65,6 +66,7 @@ mod supervised_task;
 mod supervisor;
 mod terminal;
 mod usage;
+mod volatile;
 mod watch;
 mod zygote;
 
@@ -92,7 +94,7 @@ use super::{
 };
 pub use config::{DATA_PLANE, ProcessConfig};
 pub use container_dirs::{Attachment, KeptFiles, WritableLayer};
-pub use control::containers;
+pub use control::{containers, move_to_memory};
 pub use descriptors::close_inherited;
 pub use disk_use::TaskFiles;
 pub use role::run_if_asked;

@@ -12,12 +12,14 @@ use swarm_model::runtime::Namespace;
 use super::account::{self, Identity};
 use super::launch_record::{Account, CompanionRecord, LaunchRecord, Secrets, StopRecord};
 use super::record::RunDir;
+use super::volatile::{self, Volatile};
 use super::{Inner, container_records, files, network, resolve, scratch, search_permission};
 use crate::{Companion, Failure, Launch, ports};
 
 /// Creates the task's run directory. Blocking. On failure nothing is left.
 pub(super) fn prepare(inner: &Inner, launch: &Launch) -> Result<(), Failure> {
     let dir = inner.run_dir(launch.task);
+    let _pinned = volatile::pin();
     if dir.was_started() {
         return Err(Failure::AlreadyStarted { task: launch.task });
     }
@@ -78,7 +80,8 @@ pub(super) fn prepare(inner: &Inner, launch: &Launch) -> Result<(), Failure> {
         files_version: launch.files_version.clone(),
         ports,
     };
-    write(&inner.config.root, &dir, &files, launch, &record).inspect_err(|_failed| {
+    write(inner, &dir, &files, launch, &record).inspect_err(|_failed| {
+        Volatile::of(&inner.config, launch.task).remove().ok();
         record.group.remove().ok();
         files::remove(&files).ok();
         record.secrets.as_ref().map(Secrets::remove);
@@ -117,15 +120,17 @@ impl Finder<'_> {
 }
 
 fn write(
-    root: &Path,
+    inner: &Inner,
     dir: &RunDir,
     files: &Path,
     launch: &Launch,
     record: &LaunchRecord,
 ) -> Result<(), Failure> {
     let failed = |source: io::Error| Failure::at("create run directory", dir.path(), source);
+    let root = &inner.config.root;
     search_permission::make(root)
         .and_then(|()| search_permission::make(dir.path()))
+        .and_then(|()| Volatile::of(&inner.config, launch.task).link(!launch.configs.is_empty()))
         .map_err(failed)?;
     let work = dir.work();
     match DirBuilder::new().mode(0o700).create(&work) {
@@ -140,7 +145,7 @@ fn write(
         }
     }
     if !launch.configs.is_empty() {
-        files::write(files, &launch.configs, record.account.as_ref())?;
+        files::write(&volatile::resolve(files), &launch.configs, record.account.as_ref())?;
     }
     if let Some(secrets) = &record.secrets {
         secrets.make_room()?;

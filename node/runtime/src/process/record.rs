@@ -117,7 +117,9 @@ impl RunDir {
     }
 
     pub(super) fn write_launch(&self, record: &LaunchRecord) -> io::Result<()> {
-        write(&self.0, "launch", record)
+        // On an encrypted node, the record is a link to a file in memory.
+        let target = fs::read_link(self.0.join("launch")).ok();
+        write(target.as_deref().and_then(Path::parent).unwrap_or(&self.0), "launch", record)
     }
 
     pub(super) fn start(&self) -> io::Result<StartRecord> {

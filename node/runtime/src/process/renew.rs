@@ -24,7 +24,7 @@ use super::launch_record::LaunchRecord;
 use super::processes::descendants;
 use super::record::RunDir;
 use super::watch::State;
-use super::{Inner, container_records, control, files, isolate};
+use super::{Inner, container_records, control, files, isolate, volatile};
 use crate::container::{self, Replacement};
 use crate::{Failure, Launch};
 
@@ -39,6 +39,7 @@ const ROUNDS: usize = 20;
 pub(super) fn renew(inner: &Inner, launch: &Launch, signal: Signal) -> Result<(), Failure> {
     let dir = inner.run_dir(launch.task);
     let failed = |source| Failure::at("read launch record in", dir.path(), source);
+    let _pinned = volatile::pin();
     let record = dir.launch().map_err(failed)?;
     let runs = match control::settled(&dir)? {
         State::Running { start, .. } => start.known_end().is_none(),
@@ -48,7 +49,7 @@ pub(super) fn renew(inner: &Inner, launch: &Launch, signal: Signal) -> Result<()
         return Ok(());
     }
     if record.inside.is_none() && !launch.configs.is_empty() {
-        let configs = inner.files_dir(launch.task);
+        let configs = volatile::resolve(&inner.files_dir(launch.task));
         files::replace(&configs, &launch.configs, record.account.as_ref())?;
     }
     if let Some(inside) = &record.inside {

@@ -21,7 +21,7 @@ use super::{files, isolate};
 use crate::{ConfigFile, Content, Failure, Launch, Mount, Source, container};
 
 /// From `include/uapi/linux/magic.h`.
-const TMPFS_MAGIC: FsWord = 0x0102_1994;
+pub(super) const TMPFS_MAGIC: FsWord = 0x0102_1994;
 /// Additional space that a file may need besides its content.
 const PAGE: u64 = 4096;
 const PLAIN: MountFlags = MountFlags::NOSUID.union(MountFlags::NODEV).union(MountFlags::NOEXEC);
