@@ -21,6 +21,9 @@ use crate::Digest;
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 /// Interval for polling sources that may soon start downloading a blob.
 const TURN: Duration = Duration::from_millis(250);
+/// Up to this many sources are asked at once. Each question may need a handshake, so more sources are asked in
+/// growing groups, beginning with those that download the blob for all.
+const FEW: usize = 12;
 
 /// The parts of a blob in order.
 pub type Chunks = BoxStream<'static, io::Result<Bytes>>;
@@ -54,12 +57,22 @@ pub trait Source: Debug + Send + Sync {
 
     /// Reads the blob starting at byte `offset`. Waits for parts that the source is still receiving.
     fn read(&self, digest: Digest, offset: u64) -> BoxFuture<'_, io::Result<Chunks>>;
+
+    /// The source's [`signatures`](crate::Images::signatures) of an image; empty if it sends none.
+    fn signatures(&self, _image: Digest) -> BoxFuture<'_, Vec<u8>> {
+        Box::pin(async { Vec::new() })
+    }
 }
 
 /// The last resort for blobs where the registry must not be asked. Its data is verified.
 pub trait Upstream: Debug + Send + Sync {
     /// Reads the blob starting at byte `offset`. The implementation limits the time until the first part.
     fn read(&self, digest: Digest, offset: u64) -> BoxFuture<'_, io::Result<Chunks>>;
+
+    /// Like [`Source::signatures`]. With `is_fresh`, the upstream first looks for new ones.
+    fn signatures(&self, _image: Digest, _is_fresh: bool) -> BoxFuture<'_, io::Result<Vec<u8>>> {
+        Box::pin(async { Ok(Vec::new()) })
+    }
 }
 
 /// The rank of a source for a blob, as a sort key that puts the highest-ranked source first. The order differs
@@ -81,9 +94,14 @@ pub(super) async fn choose(
         sources.iter().map(|source| (rank(digest, source.name()), source)).collect();
     order.sort_by_key(|(rank, _source)| *rank);
     let own = rank(digest, own);
+    let mut count = order.len();
+    if count > FEW {
+        order.sort_by_key(|(rank, source)| !(*rank < own && source.is_pulling()));
+        count = 2;
+    }
     let mut waited = Duration::ZERO;
     loop {
-        let asked = order.iter().map(|(_rank, source)| {
+        let asked = order.iter().take(count).map(|(_rank, source)| {
             timeout(ANSWER_WITHIN + source.link_time(0), source.has(digest))
         });
         let (mut whole, mut parts, mut is_next) = (Vec::new(), Vec::new(), true);
@@ -99,10 +117,73 @@ pub(super) async fn choose(
             }
         }
         whole.extend(parts);
-        if !whole.is_empty() || is_next || waited >= patience {
+        if whole.is_empty() && !is_next && waited < patience {
+            tokio::time::sleep(TURN).await;
+            waited += TURN;
+        } else if whole.is_empty() && count < order.len() {
+            count *= 4;
+        } else {
             return whole;
         }
-        tokio::time::sleep(TURN).await;
-        waited += TURN;
+    }
+}
+
+/// A few sources that may have `image`, so that a large cluster needs no connection between each pair of nodes.
+pub(crate) async fn likely_holders(
+    sources: &[Arc<dyn Source>],
+    own: &str,
+    image: Digest,
+) -> Vec<Arc<dyn Source>> {
+    if sources.len() > FEW {
+        choose(sources, own, image, Duration::ZERO).await
+    } else {
+        sources.to_vec()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use super::*;
+
+    /// A name, what the node has, and the count of questions to all nodes.
+    #[derive(Debug)]
+    struct Node(String, Held, Arc<AtomicUsize>);
+
+    impl Source for Node {
+        fn name(&self) -> &str {
+            &self.0
+        }
+
+        fn is_pulling(&self) -> bool {
+            self.1 == Held::Part
+        }
+
+        fn has(&self, _: Digest) -> BoxFuture<'_, Option<Held>> {
+            self.2.fetch_add(1, Ordering::Relaxed);
+            Box::pin(async { Some(self.1) })
+        }
+
+        fn read(&self, _: Digest, _: u64) -> BoxFuture<'_, io::Result<Chunks>> {
+            Box::pin(std::future::pending())
+        }
+    }
+
+    #[tokio::test]
+    async fn many_sources_are_only_asked_until_one_has_the_blob() {
+        let digest = Digest::of(b"layer");
+        let mut names: Vec<String> = (0..=100).map(|number| format!("n{number}")).collect();
+        names.sort_by_key(|name| rank(digest, name));
+        for (held, questions) in [(Held::Part, 2), (Held::Whole, 2 + 8 + 32 + 100)] {
+            let asked = Arc::new(AtomicUsize::new(0));
+            let node = |at: usize| -> Arc<dyn Source> {
+                let held = if at == 99 { held } else { Held::Nothing };
+                Arc::new(Node(names[at].clone(), held, asked.clone()))
+            };
+            let sources: Vec<_> = (0..100).map(node).collect();
+            assert_eq!(choose(&sources, &names[100], digest, TURN).await[0].name(), names[99]);
+            assert_eq!(asked.load(Ordering::Relaxed), questions);
+        }
     }
 }
