@@ -1,53 +1,61 @@
-//! Memory, CPU and disk use of a node in an idle cluster of three.
+//! Memory, CPU, disk and network use of a node in an idle cluster of three.
 
+use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use tokio::time::sleep;
 
+use super::processor_time::processor_time;
 use super::report::{Report, Row};
 use crate::real::{Cluster, processes};
 
-/// Time for start-up work to finish.
-const SETTLE: Duration = Duration::from_secs(20);
+/// Time for start-up work to finish. The first round of each periodic job makes the kernel write access times.
+const SETTLE: Duration = Duration::from_secs(70);
 const WINDOW: Duration = Duration::from_secs(60);
-/// The budget for the memory of an idle node.
-const RSS_TARGET: u64 = 32 << 20;
-const CPU_TARGET: f64 = 0.5;
-const DISK_TARGET: u64 = 10 << 10;
-/// `USER_HZ`, which has this value on all Linux targets that Rust supports.
-const TICKS_PER_SECOND: f64 = 100.0;
+const WINDOWS_PER_DAY: u64 = 86_400 / WINDOW.as_secs();
+const MEBIBYTE: f64 = 1024.0 * 1024.0;
+const ETHERNET_HEADER: u64 = 14;
 
-/// Adds a row for each resource to `report`. Each row shows the highest use among the three nodes.
+/// Adds a row for each resource to `report`. All but the traffic show the highest use among the three nodes.
 pub(super) async fn run(report: &mut Report) -> Result<()> {
     let cluster = Cluster::start(3, 0).await?;
     sleep(SETTLE).await;
-    let pids: Vec<i32> = cluster
-        .nodes()
-        .iter()
-        .map(|node| node.pid().context("the node is not running"))
-        .collect::<Result<_>>()?;
-    let look = || pids.iter().map(|pid| processes::usage(*pid)).collect::<Result<Vec<_>>>();
-    let before = look()?;
-    sleep(WINDOW).await;
-    let after = look()?;
-    let spans = || before.iter().zip(&after);
-    let rss = after.iter().map(|usage| usage.rss).max().unwrap_or_default();
-    let ticks = spans().map(|(a, b)| b.ticks - a.ticks).max().unwrap_or_default();
-    let written = spans().map(|(a, b)| b.written - a.written).max().unwrap_or_default();
-    let cpu = f64::from(u32::try_from(ticks)?) / TICKS_PER_SECOND / WINDOW.as_secs_f64() * 100.0;
-    let row = |what: &str, figure: String, target: &str, met: bool| Row {
-        what: format!("idle node: {what}"),
-        figure,
-        target: target.to_owned(),
-        met: Some(met),
-        ..Row::default()
+    let look = || {
+        let of = |pid: i32| anyhow::Ok((processes::usage(pid)?, processor_time(pid)?));
+        let nodes = cluster.nodes().iter();
+        nodes.map(|node| of(node.pid().context("a node has stopped")?)).collect::<Result<Vec<_>>>()
     };
-    let mebibytes = (rss * 10) >> 20;
-    let shown = format!("{}.{} MiB", mebibytes / 10, mebibytes % 10);
-    report.add(row("resident memory", shown, "≤ 32 MiB", rss <= RSS_TARGET));
-    report.add(row("processor", format!("{cpu:.2} %"), "≤ 0.5 %", cpu <= CPU_TARGET));
-    let shown = format!("{} KiB/min", written / 1024);
-    report.add(row("written to disk", shown, "≤ 10 KiB/min", written <= DISK_TARGET));
+    let (before, sent_before) = (look()?, loopback_bytes()?);
+    sleep(WINDOW).await;
+    let (after, sent) = (look()?, loopback_bytes()? - sent_before);
+    let spans = || before.iter().zip(&after);
+    let rss = after.iter().map(|it| it.0.rss).max().unwrap_or_default();
+    let time = spans().map(|(a, b)| b.1 - a.1).max().unwrap_or_default();
+    let written = spans().map(|(a, b)| b.0.written - a.0.written).max().unwrap_or_default();
+    let mut add = |what: &str, figure: f64, unit: &str, target: Option<f64>| {
+        report.add(Row {
+            what: format!("idle node: {what}"),
+            figure: format!("{figure:.2} {unit}"),
+            target: target.map(|it| format!("≤ {it} {unit}")).unwrap_or_default(),
+            met: target.map(|it| figure <= it),
+            ..Row::default()
+        });
+    };
+    add("resident memory", rss as f64 / MEBIBYTE, "MiB", Some(32.0));
+    add("processor", 100.0 * time.div_duration_f64(WINDOW), "%", Some(0.3));
+    add("written to disk", (written * WINDOWS_PER_DAY) as f64 / MEBIBYTE, "MiB a day", Some(4.0));
+    // Each packet counts for two of the three nodes.
+    let traffic = (sent * WINDOWS_PER_DAY * 2 / 3) as f64 / 1e6;
+    add("sent and received, mean of the managers", traffic, "MB a day", None);
     Ok(())
+}
+
+/// The traffic of all programs on the loopback interface, with the headers that Ethernet would add.
+fn loopback_bytes() -> Result<u64> {
+    let table = fs::read_to_string("/proc/net/dev")?;
+    let line = table.lines().find_map(|line| line.trim_start().strip_prefix("lo:"));
+    let mut numbers = line.unwrap_or_default().split_whitespace().flat_map(str::parse::<u64>);
+    let (bytes, packets) = numbers.next().zip(numbers.next()).context("no loopback interface")?;
+    Ok(bytes + packets * ETHERNET_HEADER)
 }
