@@ -22,7 +22,12 @@ const QUEUE: usize = 8;
 /// A larger blob is written at once, so that the queue stays small.
 const QUEUED_MAX: usize = 2 << 20;
 
-pub(crate) fn run(store: &Store, dir: &Path, about: &Description) -> Result<Snapshot, Error> {
+pub(crate) fn run(
+    store: &Store,
+    dir: &Path,
+    substitute: walk::Substitute<'_>,
+    about: &Description,
+) -> Result<Snapshot, Error> {
     let (mut index, packer, failure) = (Index::load(store)?, Packer::new(store), OnceLock::new());
     let (queue, queued) = sync_channel::<(Kind, Id, Vec<u8>)>(QUEUE);
     let queued = Mutex::new(queued);
@@ -43,7 +48,7 @@ pub(crate) fn run(store: &Store, dir: &Path, about: &Description) -> Result<Snap
                 std::thread::Builder::new().name("backup".to_owned()).spawn_scoped(scope, write);
             started.map_err(|why| Error::Files(format!("cannot start a thread: {why}")))?;
         }
-        walk::run(store, dir, &mut |kind, plain| {
+        walk::run(store, dir, substitute, &mut |kind, plain| {
             let id = Id::of(plain);
             let is_stored =
                 index.find(kind, id).first().is_some_and(|it| !index.pack(*it).is_damaged);

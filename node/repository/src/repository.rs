@@ -57,7 +57,17 @@ impl Repository {
 
     /// Saves `dir`. It reads all files, and sends the chunks that the repository lacks.
     pub fn backup(&self, dir: &Path, about: &Description) -> Result<Snapshot, Error> {
-        self.locked(false, &|| backup::run(&self.0, dir, about))
+        self.backup_with(dir, None, about)
+    }
+
+    /// The same as [`Self::backup`]. `substitute` names a file in `dir`, and supplies its content.
+    pub fn backup_with(
+        &self,
+        dir: &Path,
+        substitute: Option<(&str, &std::fs::File)>,
+        about: &Description,
+    ) -> Result<Snapshot, Error> {
+        self.locked(false, &|| backup::run(&self.0, dir, substitute, about))
     }
 
     /// The backups, oldest first. [`Self::check`] reports those whose description is damaged.

@@ -39,7 +39,11 @@ const ID_BYTES: usize = 67;
 /// Stores a blob.
 type Sink<'a> = &'a mut dyn FnMut(Kind, &[u8]) -> Result<Id, Error>;
 
+/// The name of an entry in the top directory, and the file that is saved in its place.
+pub(crate) type Substitute<'a> = Option<(&'a str, &'a File)>;
+
 struct Walk<'a> {
+    substitute: Substitute<'a>,
     store: &'a Store,
     sink: Sink<'a>,
     /// The present entry, for messages.
@@ -54,12 +58,26 @@ struct Walk<'a> {
 }
 
 /// Returns the top tree, and the size of the files.
-pub(crate) fn run<'a>(store: &'a Store, dir: &Path, sink: Sink<'a>) -> Result<(Id, u64), Error> {
+pub(crate) fn run<'a>(
+    store: &'a Store,
+    dir: &Path,
+    substitute: Substitute<'a>,
+    sink: Sink<'a>,
+) -> Result<(Id, u64), Error> {
     let root =
         fs::open(dir, DIRECTORY, Mode::empty()).map_err(|why| Error::of_file("open", dir, &why))?;
     let (path, buffer, links) = (PathBuf::from("."), vec![0; BUFFER], BTreeMap::new());
-    let mut walk =
-        Walk { store, sink, path, buffer, links, link_bytes: 0, holes: [None; 2], bytes: 0 };
+    let mut walk = Walk {
+        substitute,
+        store,
+        sink,
+        path,
+        buffer,
+        links,
+        link_bytes: 0,
+        holes: [None; 2],
+        bytes: 0,
+    };
     let node = walk.node(root, ROOT.as_bytes(), TREE_MAX - 4096)?.unwrap_or_default();
     Ok((walk.tree(&node)?, walk.bytes))
 }
@@ -136,8 +154,14 @@ impl Walk<'_> {
             if kind == FileType::Directory {
                 node.subtree = Some(self.directory(&file, room)?);
             } else {
-                node.size =
-                    self.content(&file, about.len(), room, node.content.insert(Vec::new()))?;
+                let (file, size) =
+                    match self.substitute.filter(|it| self.path == Path::new(".").join(it.0)) {
+                        Some((_, other)) => {
+                            (other, other.metadata().map_err(|why| self.failed(&why))?.len())
+                        }
+                        None => (&file, about.len()),
+                    };
+                node.size = self.content(file, size, room, node.content.insert(Vec::new()))?;
                 self.bytes += node.size;
             }
         }

@@ -1,20 +1,24 @@
 //! The files of a scheduled backup of the cluster. `crate::volume_backup` stores them like those of a volume.
 
-use std::fs;
+use std::fs::{self, File};
+use std::io::{self, Write as _};
 use std::path::Path;
+
+use rustix::fs::{MemfdFlags, memfd_create};
 
 use crate::backup::{self, envelope};
 use crate::core::Core;
 use crate::recovery::running_node;
 
 /// The same file as that of `swarm backup create --plain`. The repository encrypts it.
-pub(super) const STATE: &str = "cluster.swarmbak";
+pub(crate) const STATE: &str = "cluster.swarmbak";
 pub(super) const IMAGES: &str = "images";
 /// What the backup lacks, a sentence on each line.
 pub(super) const WARNINGS: &str = "warnings.txt";
 
 /// Fills the empty, private directory `dir`. A missing image does not keep the state from being saved.
-pub(crate) async fn fill(core: &Core, dir: &Path) -> Result<(), String> {
+/// The state has all keys of the cluster, so its file stays empty, and its content is returned in memory.
+pub(crate) async fn fill(core: &Core, dir: &Path) -> Result<File, String> {
     // The state of a deposed leader must not become the newest backup.
     crate::propose::read_barrier(core).await.map_err(|it| it.to_string())?;
     let archive = running_node::backup(core, false).await.map_err(|it| it.to_string())?;
@@ -28,9 +32,19 @@ pub(crate) async fn fill(core: &Core, dir: &Path) -> Result<(), String> {
     let write = move || {
         fs::create_dir_all(dir.join(IMAGES))?;
         fs::write(dir.join(WARNINGS), warnings.join("\n"))?;
-        fs::write(dir.join(STATE), file)
+        fs::write(dir.join(STATE), "")?;
+        let mut state = File::from(memfd_create("state", MemfdFlags::CLOEXEC)?);
+        state.write_all(&file).map(|()| state)
     };
     core.work.run(write).await.map_err(|why| format!("cannot prepare the backup: {why}"))
+}
+
+/// Empties the state that an interrupted backup of an older program has left in `dir`. Blocks on the disk.
+pub(crate) fn erase_state(dir: &Path) -> io::Result<()> {
+    match File::options().write(true).truncate(true).open(dir.join(STATE)) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        _emptied => Ok(()),
+    }
 }
 
 /// What the backup in `dir` lacks. Blocks on the disk.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use swarm_model::backup::{BackupKeys, BackupPlan};
+use swarm_model::backup::{BackupKeys, BackupPlan, CLUSTER};
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::meta::Version;
 use swarm_model::view::View;
@@ -27,6 +27,11 @@ const DEADLINE: Duration = Duration::from_secs(6);
 /// The directory with this node's small files for a plan.
 pub(super) fn dir(core: &Core, id: ObjectId) -> PathBuf {
     core.data_dir.join("backup-state").join(id.to_string())
+}
+
+/// The directory with the files for a backup of the cluster.
+pub(crate) fn stage(core: &Core) -> PathBuf {
+    dir(core, CLUSTER).join("stage")
 }
 
 /// Stores a small file of a plan. Without it, the next start of the daemon asks the cluster.

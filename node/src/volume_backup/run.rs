@@ -93,7 +93,7 @@ async fn run(core: &Arc<Core>, ids: &[ObjectId], options: BackupRun) -> Results 
         }
     }
     let name = format!("backup-{:x}", core.draw());
-    let sources = sources(core, &jobs, &name).await;
+    let sources = sources(core, &mut jobs, &name).await;
     let stores = jobs.into_iter().map(|job| async {
         let (id, access) = (job.id, job.access.clone());
         let source = sources
@@ -103,7 +103,7 @@ async fn run(core: &Arc<Core>, ids: &[ObjectId], options: BackupRun) -> Results 
     });
     results.extend(join_all(stores).await);
     for (&id, result) in &results {
-        let (volumes, name, stage) = (core.volumes.clone(), name.clone(), stage(core));
+        let (volumes, name, stage) = (core.volumes.clone(), name.clone(), keys::stage(core));
         core.work
             .run(move || match id {
                 CLUSTER => drop(swarm_runtime::remove_tree(&stage)),
@@ -140,29 +140,25 @@ async fn attend<T>(core: &Core, id: ObjectId, access: &Access, work: impl Future
 }
 
 /// The directory with the files of the cluster's backup.
-fn stage(core: &Core) -> PathBuf {
-    keys::dir(core, CLUSTER).join("stage")
-}
-
 /// The directory that each job stores.
 async fn sources(
     core: &Arc<Core>,
-    jobs: &[Job],
+    jobs: &mut [Job],
     name: &str,
 ) -> Result<BTreeMap<ObjectId, PathBuf>, String> {
     let (mut all, mut copied) = (BTreeMap::new(), Vec::new());
     snapshot::prepare(core, &Vec::from_iter(jobs.iter().map(|it| it.id))).await?;
-    for Job { id, access, .. } in jobs {
+    for Job { id, access, state, .. } in jobs {
         if *id == CLUSTER {
-            let dir = stage(core);
+            let dir = keys::stage(core);
             let empty = move || {
                 use std::os::unix::fs::DirBuilderExt as _;
                 swarm_runtime::remove_tree(&dir)?;
                 std::fs::DirBuilder::new().mode(0o700).recursive(true).create(&dir)
             };
             core.work.run(empty).await.map_err(|it| format!("cannot prepare the backup: {it}"))?;
-            Box::pin(crate::backup::stage::fill(core, &stage(core))).await?;
-            all.insert(*id, stage(core));
+            *state = Some(Box::pin(crate::backup::stage::fill(core, &keys::stage(core))).await?);
+            all.insert(*id, keys::stage(core));
         } else if access.plan.policy.mode == BackupMode::Live {
             all.insert(*id, snapshot::directory(core, *id).await?);
         } else {
@@ -207,6 +203,8 @@ struct Job {
     repository: Repository,
     before: BackupReport,
     options: BackupRun,
+    /// The state, in a backup of the cluster.
+    state: Option<std::fs::File>,
 }
 
 impl Job {
@@ -236,9 +234,16 @@ impl Job {
         };
         let place = target::text(&view, &access.plan.policy.target);
         match attend(core, id, &access, core.work.run(open)).await {
-            Ok(repository) => {
-                Ok(Self { core: core.clone(), id, view, access, repository, before, options })
-            }
+            Ok(repository) => Ok(Self {
+                core: core.clone(),
+                id,
+                view,
+                access,
+                repository,
+                before,
+                options,
+                state: None,
+            }),
             // The bare mount point of a missing disk must not pass for the target.
             Err(Error::Missing) => Err(format!(
                 "the earlier backups have vanished from {place}: bring them back, or make a backup with --init"
@@ -267,9 +272,11 @@ impl Job {
             tags,
         };
         let failed = |error: Error| format!("{}: {error}", target::text(view, &policy.target));
-        let mut made = match repository.backup(source, &about) {
+        let state = self.state.as_ref().map(|it| (crate::backup::stage::STATE, it));
+        let save = || repository.backup_with(source, state, &about);
+        let mut made = match save() {
             Err(Error::Full(_)) if self.prune(time, true).is_ok_and(|freed| freed > 0) => {
-                let again = repository.backup(source, &about);
+                let again = save();
                 if matches!(again, Err(Error::Full(_))) {
                     // The unfinished backup must not take the room of other volumes.
                     self.prune(time, true).ok();
@@ -289,7 +296,7 @@ impl Job {
             // The check has dropped the damaged parts, so another backup stores them again.
             Err(error @ Error::Damaged(_)) => {
                 repository.check(0, 1).ok();
-                made = repository.backup(source, &about).map_err(failed)?;
+                made = save().map_err(failed)?;
                 // Each check finds the incomplete backups again, so they must expire as usual.
                 self.note_check(time);
                 self.prune(time, false).ok();
