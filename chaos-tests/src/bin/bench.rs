@@ -1,5 +1,5 @@
 //! `bench [NAMES…] [--runs N] [--markdown]`: benchmarks the `swarm` binary, and prints each result next to its
-//! target value. A number after `sites` is the number of sites.
+//! target value. A number after `sites` or `nodes` says how many.
 
 use std::io::{self, Write as _};
 use std::process::ExitCode;
@@ -18,11 +18,17 @@ struct Options {
     runs: usize,
     markdown: bool,
     sites: u32,
+    nodes: usize,
 }
 
 fn options() -> Result<Options> {
-    let mut options =
-        Options { names: Vec::new(), runs: RUNS, markdown: false, sites: bench::sites::SITES };
+    let mut options = Options {
+        names: Vec::new(),
+        runs: RUNS,
+        markdown: false,
+        sites: bench::sites::SITES,
+        nodes: bench::nodes::NODES,
+    };
     let mut chosen = Vec::new();
     let mut arguments = std::env::args().skip(1);
     while let Some(argument) = arguments.next() {
@@ -34,6 +40,9 @@ fn options() -> Result<Options> {
             name if NAMES.contains(&name) => chosen.push(argument),
             count if chosen.last().is_some_and(|it| it == "sites") => {
                 options.sites = count.parse().context("the number of sites")?;
+            }
+            count if chosen.last().is_some_and(|it| it == "nodes") => {
+                options.nodes = count.parse().context("the number of nodes")?;
             }
             other => bail!("\"{other}\": choose from {}, --runs N, --markdown", NAMES.join(", ")),
         }
@@ -56,6 +65,16 @@ fn main() -> Result<ExitCode> {
     machine.block_on(measure()).map(|()| ExitCode::SUCCESS)
 }
 
+/// The profile of a program, from the directory into which Cargo or `packaging/build` has put it.
+fn profile(program: &std::path::Path) -> &str {
+    match program.parent().and_then(|it| it.file_name()?.to_str()) {
+        Some("debug") => "dev",
+        Some("release") => "release",
+        Some("dist" | "packages") => "dist",
+        _ => "unknown",
+    }
+}
+
 async fn measure() -> Result<()> {
     let options = options()?;
     let mut report = Report::new();
@@ -64,6 +83,9 @@ async fn measure() -> Result<()> {
         report.note(&format!("— {name}"));
         let result = match *name {
             "sites" => Box::pin(bench::sites::run(options.sites, &mut report)).await,
+            "nodes" => {
+                Box::pin(bench::nodes::run(options.nodes, options.runs.max(1), &mut report)).await
+            }
             _ => bench::run(name, options.runs.max(1), &mut report).await,
         };
         if let Err(error) = result {
@@ -72,6 +94,8 @@ async fn measure() -> Result<()> {
         }
     }
     let mut out = io::stdout().lock();
+    let (program, own) = (swarm_chaos::real::swarm()?, std::env::current_exe()?);
+    writeln!(out, "Profile of swarm: {}; of bench: {}\n", profile(&program), profile(&own))?;
     report.write(&mut out, options.markdown)?;
     out.flush()?;
     if !failed.is_empty() {

@@ -64,7 +64,7 @@ impl Block {
     pub fn ip(&self, number: usize) -> Result<Ipv4Addr> {
         let number = u32::try_from(number)?;
         // The first address of each block is skipped, because in the first block it is the network address.
-        ensure!(number + 1 < BLOCK, "a block has {} addresses", BLOCK - 1);
+        ensure!(number + 1 < BLOCK || !self.is_reserved, "a block has {} addresses", BLOCK - 1);
         Ok(Ipv4Addr::from_bits(self.base() + number + 1))
     }
 

@@ -78,18 +78,52 @@ impl Site {
     /// When the node does not start to serve requests.
     pub async fn start(&self, cluster: &mut Cluster, role: Option<Role>) -> Result<()> {
         let token = match role {
-            Some(role) => cluster.token(role).await?,
-            None => String::new(),
+            Some(role) => Some(cluster.token(role).await?),
+            None => None,
         };
         let number = cluster.len();
-        let enter = format!("--net=/run/netns/{}", self.network(&number.to_string()));
+        self.spawn(cluster, token.as_deref())?;
+        cluster.node(number).serving().await
+    }
+
+    /// Like [`Self::start`], with a join token and without waiting.
+    ///
+    /// # Errors
+    /// When the program does not start.
+    pub fn spawn(&self, cluster: &mut Cluster, token: Option<&str>) -> Result<()> {
+        let enter = format!("--net=/run/netns/{}", self.network(&cluster.len().to_string()));
         let node = cluster.add_place()?;
         node.wrap(vec!["nsenter".to_owned(), enter]);
-        match role {
-            None => node.spawn(&["init", "--foreground"])?,
-            Some(_) => node.spawn(&["join", "--foreground", "--token", &token, "10.66.0.1"])?,
+        match token {
+            None => node.spawn(&["init", "--foreground"]),
+            Some(token) => node.spawn(&["join", "--foreground", "--token", token, "10.66.0.1"]),
         }
-        node.serving().await
+    }
+
+    /// Replaces ARP with permanent entries, and silences IPv6. All namespaces share the kernel's limit of usually
+    /// 1,024 learned neighbours, against which permanent entries do not count.
+    ///
+    /// # Errors
+    /// When `ip` fails.
+    pub fn pin_neighbours(&self) -> Result<()> {
+        let script = tempfile::NamedTempFile::new()?;
+        let mac = |host: usize| format!("02:00:00:00:00:{host:02x}");
+        let entry =
+            |it| format!("neigh replace 10.66.0.{it} lladdr {} dev lan nud permanent\n", mac(it));
+        let entries: String = (1..=self.machines).map(entry).collect();
+        for number in 0..self.machines {
+            let own = format!("link set lan address {} addrgenmode none", mac(number + 1));
+            std::fs::write(
+                &script,
+                format!("link set lan down\n{own}\nlink set lan up\n{entries}"),
+            )?;
+            ip(&format!(
+                "-n {} -batch {}",
+                self.network(&number.to_string()),
+                script.path().display()
+            ))?;
+        }
+        Ok(())
     }
 }
 

@@ -47,7 +47,9 @@ pub async fn run(world: World, stop: CancellationToken) {
             world.violate(&what);
             return;
         }
-        tokio::time::sleep(LOOK).await;
+        // A poll compares whole views, so its cost grows with the square of the nodes.
+        let crowds = u32::try_from(observer.views.len() / 16).unwrap_or(u32::MAX);
+        tokio::time::sleep(LOOK * crowds.max(1)).await;
     }
 }
 

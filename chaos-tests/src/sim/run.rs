@@ -130,7 +130,8 @@ pub fn random(seed: u64) -> Report {
 
 /// Runs the scenario with this name.
 pub fn scenario(name: &str, seed: u64) -> Option<Report> {
-    let scenario = scenarios::ALL.iter().find(|scenario| scenario.name == name)?;
+    let mut all = scenarios::ALL.iter().chain([&scenarios::THOUSAND]);
+    let scenario = all.find(|scenario| scenario.name == name)?;
     Some(simulate(scenario.name, seed, scenario.shape, scenario.body))
 }
 

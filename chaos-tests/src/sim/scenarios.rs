@@ -5,6 +5,7 @@ mod addresses;
 mod anchors;
 mod authorities;
 mod clocks;
+mod crowd;
 mod descriptions;
 mod disks;
 mod distance;
@@ -76,10 +77,16 @@ const COMPACTING_FIVE: Shape = shape(5, 0, 100);
 /// A cluster with so many workers that the leader sends its log to only some of them.
 const CROWDED: Shape = Shape { max_learners: 2, ..shape(3, 5, 100) };
 
-/// All scenarios.
-pub const ALL: [Scenario; 76] = [
+/// A scenario that takes minutes and gigabytes, and only runs when it is named.
+pub const THOUSAND: Scenario =
+    Scenario { name: "thousand-nodes", shape: THREE, body: crowd::loses_a_tenth::<1000> };
+
+/// All other scenarios.
+pub const ALL: [Scenario; 78] = [
     Scenario { name: "witness", shape: shape(1, 0, 100), body: witness::manager_dies },
     Scenario { name: "witness-changes-seats", shape: ONE, body: witness::changes_seats },
+    Scenario { name: "session-cut", shape: THREE, body: lanes::session },
+    Scenario { name: "twenty-nodes", shape: THREE, body: crowd::loses_a_tenth::<20> },
     Scenario { name: "metered-link", shape: THREE, body: metered::there_and_back },
     Scenario { name: "metered-hub-outage", shape: shape(1, 1, 10_000), body: metered::hub_outage },
     Scenario { name: "state-survives-cuts", shape: THREE, body: anchors::cut_in_turn },

@@ -5,13 +5,20 @@
 use anyhow::{Context as _, ensure};
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use swarm_model::command::Op;
+use swarm_model::id::ServiceId;
 use swarm_model::node::Reachability;
+use swarm_model::restart::RestartCondition;
 use swarm_net::rpc::Lane;
 use swarm_node::backend::Backend as _;
 use tokio::time::sleep;
 
 use super::super::run::Run;
-use super::{goes_on, heal_and_settle, leader_of, new_leader, others, until_settled};
+use super::super::workload::service_spec;
+use super::{
+    agree, busy_follower, goes_on, heal_and_settle, leader_of, new_leader, others, until_exact,
+    until_settled,
+};
 
 /// Minimum number of acknowledged writes while a lane is blocked.
 const LEAST_WRITES: u64 = 5;
@@ -39,6 +46,28 @@ pub(super) fn gossip(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
         let status = run.cluster.node(leading)?.core().consensus.status_now();
         ensure!(status.is_leader() && status.term == term, "the leader changed needlessly");
         heal_and_settle(run).await
+    }
+    .boxed()
+}
+
+/// The end of a task reaches the leader by gossip while the node's session is blocked.
+pub(super) fn session(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
+    async move {
+        let mut spec = Box::new(service_spec("once", 3, 0, 0));
+        spec.task_template.restart_policy.condition = RestartCondition::None;
+        let id = ServiceId::from_raw(run.chance.wide());
+        agree(run, Op::CreateService { id, spec }).await?;
+        until_exact(run, 10).await?;
+        let number = busy_follower(run)?;
+        run.cluster.cut_lane(number, &others(run, &[number]), Lane::Rpc)?;
+        let runtime = run.cluster.runtime(number)?;
+        let task = *runtime.running().first().context("the node runs no task")?;
+        runtime.crash(task, 1);
+        sleep(std::time::Duration::from_secs(2)).await;
+        let view = run.cluster.node(leader_of(run)?)?.view();
+        let has_ended = view.tasks.get(&task).is_some_and(|it| it.status.state.is_terminal());
+        ensure!(has_ended, "the leader does not know that the task has ended");
+        Ok(())
     }
     .boxed()
 }
