@@ -185,7 +185,14 @@ pub fn save_peers(dir: &Path, peers: &Peers) -> Result<(), ConfigError> {
 }
 
 pub(crate) fn load<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, ConfigError> {
-    let bytes = match swarm_file::read(path) {
+    load_with(swarm_file::read, path)
+}
+
+pub(crate) fn load_with<T: DeserializeOwned>(
+    read: fn(&Path) -> io::Result<swarm_file::Bytes>,
+    path: &Path,
+) -> Result<Option<T>, ConfigError> {
+    let bytes = match read(path) {
         Ok(bytes) => bytes,
         Err(error)
             if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) =>
@@ -201,10 +208,18 @@ pub(crate) fn load<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, Config
 }
 
 pub(crate) fn save<T: Serialize>(path: &Path, value: &T) -> Result<(), ConfigError> {
+    save_with(swarm_file::write, path, value)
+}
+
+pub(crate) fn save_with<T: Serialize>(
+    write: fn(&Path, &[u8]) -> io::Result<()>,
+    path: &Path,
+    value: &T,
+) -> Result<(), ConfigError> {
     let failed = |source| ConfigError::Io { action: "write", path: path.to_owned(), source };
     let malformed = |source| ConfigError::Malformed { path: path.to_owned(), source };
     let bytes = serde_json::to_vec_pretty(value).map_err(malformed)?;
-    swarm_file::write(path, &bytes).map_err(failed)
+    write(path, &bytes).map_err(failed)
 }
 
 /// Adds checksums to the small files in `dir` that an older version of the program wrote without checksums. Makes

@@ -5,12 +5,15 @@ use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
+use std::sync::{PoisonError, RwLock};
 
 use swarm_file::DiskReserve;
+use swarm_file::vault::keys_of;
 use swarm_model::log_sink::LogKind;
 use swarm_shipping::journal;
 
 use super::entry::{AuditEntry, AuditQuery, AuditResult, ENTRIES_MAX};
+use super::sealed;
 
 /// The directory in the data directory.
 const DIR: &str = "audit";
@@ -18,6 +21,9 @@ const DIR: &str = "audit";
 const FILE_BYTES: u64 = 2 << 20;
 /// The last free bytes of a disk are left to the node's state.
 const FREE_BYTES: u64 = 16 << 20;
+
+/// Held exclusively while a file is converted.
+static CONVERSION: RwLock<()> = RwLock::new(());
 
 /// A file and its predecessors.
 #[derive(Debug, Clone, Copy)]
@@ -42,6 +48,7 @@ impl Series {
     }
 
     pub(crate) fn append(self, data_dir: &Path, entries: &[AuditEntry]) -> io::Result<()> {
+        let _unchanged = CONVERSION.read().unwrap_or_else(PoisonError::into_inner);
         let path = self.path(data_dir, 0);
         match fs::metadata(&path) {
             Ok(file) if file.len() >= FILE_BYTES => self.rotate(data_dir)?,
@@ -60,7 +67,22 @@ impl Series {
         let mut text = if last == [b'\n'] { Vec::new() } else { vec![b'\n'] };
         super::lines::append(&mut text, entries)?;
         journal::write(LogKind::Audit, text.trim_ascii_start());
-        file.write_all(&text)
+        file.write_all(&sealed::seal(&keys_of(data_dir), text))
+    }
+
+    /// Rewrites the files with the current key of the data directory.
+    pub(crate) fn convert(self, data_dir: &Path) -> io::Result<()> {
+        // A rotation only moves files to where the conversion has not been yet.
+        for path in (0..self.files).map(|age| self.path(data_dir, age)) {
+            let _alone = CONVERSION.write().unwrap_or_else(PoisonError::into_inner);
+            swarm_file::remove_if_exists(&swarm_file::draft(&path))?;
+            let converted = match fs::read(&path) {
+                Err(error) if error.kind() == ErrorKind::NotFound => None,
+                stored => sealed::convert(&keys_of(data_dir), stored?),
+            };
+            converted.map_or(Ok(()), |it| swarm_file::replace(&path, &it))?;
+        }
+        Ok(())
     }
 
     fn rotate(self, data_dir: &Path) -> io::Result<()> {
@@ -75,6 +97,7 @@ impl Series {
 
     /// The last [`ENTRIES_MAX`] entries that match, in the order in which they were written.
     pub(crate) fn search(self, data_dir: &Path, query: &AuditQuery) -> io::Result<Vec<AuditEntry>> {
+        let keys = keys_of(data_dir);
         // All files are opened first, because they may be rotated during the search.
         let files: Vec<_> =
             (0..self.files).map(|age| File::open(self.path(data_dir, age))).collect();
@@ -88,6 +111,7 @@ impl Series {
                 Err(error) if error.kind() == ErrorKind::NotFound => continue,
                 file => io::copy(&mut file?, &mut text)?,
             };
+            let text = sealed::open(&keys, text);
             let entries = text
                 .rsplit(|byte| *byte == b'\n')
                 .filter_map(|line| serde_json::from_slice(line).ok());

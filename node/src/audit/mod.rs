@@ -7,6 +7,7 @@ mod entry;
 mod files;
 mod lines;
 mod repeats;
+pub(crate) mod sealed;
 mod writer;
 
 pub(crate) use changes::note;

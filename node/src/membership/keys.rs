@@ -261,7 +261,7 @@ impl KeyRing {
         *self.held.write().unwrap_or_else(PoisonError::into_inner) = None;
         *self.drawn.lock().unwrap_or_else(PoisonError::into_inner) = None;
         for name in [CA_FILE, NEXT_FILE, SECRET_FILE, SEALING_FILE] {
-            if let Err(error) = swarm_file::remove(&self.dir.join(name)) {
+            if let Err(error) = swarm_file::vault::remove(&self.dir.join(name)) {
                 tracing::warn!(name, %error, "cannot remove a file with manager keys");
             }
         }
@@ -274,12 +274,12 @@ impl KeyRing {
 /// When the keys cannot be written.
 pub fn save(dir: &Path, keys: &ManagerKeys) -> Result<(), KeyError> {
     let path = dir.join(SECRET_FILE);
-    swarm_file::write_bytes(&path, keys.secret.expose())
+    swarm_file::vault::write_bytes(&path, keys.secret.expose())
         .map_err(|source| KeyError::Secret { path, source })?;
     if !keys.sealing.is_empty() {
         let path = dir.join(SEALING_FILE);
         let bytes = keys.sealing.iter().flat_map(|key| key.expose()).copied().collect();
-        swarm_file::write_bytes(&path, &swarm_file::Bytes::new(bytes))
+        swarm_file::vault::write_bytes(&path, &swarm_file::Bytes::new(bytes))
             .map_err(|source| KeyError::Sealing { path, source })?;
     }
     keys.root.save(&dir.join(CA_FILE))?;
@@ -297,14 +297,14 @@ pub fn save(dir: &Path, keys: &ManagerKeys) -> Result<(), KeyError> {
 /// wrote them without a checksum. Blocks on the disk.
 pub(crate) fn renew(dir: &Path) {
     for name in [SECRET_FILE, SEALING_FILE] {
-        if let Err(error) = swarm_file::renew_bytes(&dir.join(name)) {
+        if let Err(error) = swarm_file::vault::renew_bytes(&dir.join(name)) {
             tracing::warn!(name, %error, "cannot rewrite a file with manager keys");
         }
     }
 }
 
 fn load_secret(path: &Path) -> Result<ClusterSecret, KeyError> {
-    let bytes = swarm_file::read_bytes(path)
+    let bytes = swarm_file::vault::read_bytes(path)
         .and_then(|bytes| {
             <[u8; 32]>::try_from(&bytes[..]).map_err(|_length| {
                 let way_out = "it must have 32 bytes: restore it from a copy or another manager";
@@ -318,7 +318,7 @@ fn load_secret(path: &Path) -> Result<ClusterSecret, KeyError> {
 /// Reads the sealing keys. The file is missing on a manager that has not encrypted anything yet.
 fn load_sealing(path: &Path) -> Result<Vec<SealKey>, KeyError> {
     let failed = |source| KeyError::Sealing { path: path.to_owned(), source };
-    let bytes = match swarm_file::read_bytes(path) {
+    let bytes = match swarm_file::vault::read_bytes(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
         bytes => bytes.map_err(failed)?,
     };

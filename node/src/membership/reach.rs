@@ -10,6 +10,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
+use swarm_file::vault;
 use swarm_images::Proxies;
 use swarm_model::id::NodeId;
 use swarm_net::port::Duplex;
@@ -65,17 +66,26 @@ pub(crate) fn internet(stored: &BTreeMap<String, String>) -> Arc<dyn Internet> {
     Arc::new(Machine(Proxies::read(|name| variables.get(name).cloned())))
 }
 
+/// What a locked node may know: the contacts of `managers`, and the proxy's variables unless they hold a password.
+pub(crate) fn public(dir: &Path, managers: &[NodeId]) -> (Contacts, BTreeMap<String, String>) {
+    let stored: Option<Stored> = config::load_with(vault::read, &dir.join(FILE)).ok().flatten();
+    let Stored { mut contacts, mut proxy } = stored.unwrap_or_default();
+    contacts.told.retain(|id, _| managers.contains(id));
+    proxy.retain(|_, value| !value.contains('@'));
+    (contacts, proxy)
+}
+
 /// Stores how a new node has reached `manager`. Blocks on the disk.
 pub(crate) fn joined(dir: &Path, manager: NodeId, contact: Contact) -> Result<(), ConfigError> {
     let proxy = contact.tcp_port.map(|_| environment()).unwrap_or_default();
     let contacts = Contacts { joined: [(manager, contact)].into(), ..Contacts::default() };
-    config::save(&dir.join(FILE), &Stored { contacts, proxy })
+    config::save_with(vault::write, &dir.join(FILE), &Stored { contacts, proxy })
 }
 
 /// Equips `mesh`, opens the TCP port if there is one, and stores the contacts that the mesh learns.
 pub(crate) fn start(mesh: &Mesh, dir: &Path, config: &NodeConfig, tasks: &TaskGroup) {
     let (path, offers) = (dir.join(FILE), &config.offers);
-    let stored = config::load::<Stored>(&path)
+    let stored = config::load_with::<Stored>(vault::read, &path)
         .inspect_err(|error| tracing::warn!(%error, "ignoring the stored names and TCP ports"));
     let Stored { contacts, proxy } = stored.ok().flatten().unwrap_or_default();
     let tcp = offers.tcp_address(config.listen);
@@ -89,7 +99,9 @@ pub(crate) fn start(mesh: &Mesh, dir: &Path, config: &NodeConfig, tasks: &TaskGr
         while contacts.changed().await.is_ok() {
             let contacts = contacts.borrow_and_update().clone();
             let (path, stored) = (path.clone(), Stored { contacts, proxy: proxy.clone() });
-            if let Err(error) = Blocking::Threads.run(move || config::save(&path, &stored)).await {
+            if let Err(error) =
+                Blocking::Threads.run(move || config::save_with(vault::write, &path, &stored)).await
+            {
                 tracing::warn!(%error, "cannot store the members' names and TCP ports");
             }
         }

@@ -20,7 +20,7 @@ impl Drop for LastSave<'_> {
         if self.0.host().is_manager() {
             save(&self.1, &reports::reports(self.0));
         } else {
-            swarm_file::remove_if_exists(&self.1).ok();
+            swarm_file::vault::remove(&self.1).ok();
         }
     }
 }
@@ -28,7 +28,7 @@ impl Drop for LastSave<'_> {
 pub(super) async fn run(fed: &Federation) {
     let path = fed.host().data_dir().join(FILE);
     let file = path.clone();
-    let load = move || io::Result::Ok(serde_json::from_slice(&swarm_file::read(&file)?)?);
+    let load = move || io::Result::Ok(serde_json::from_slice(&swarm_file::vault::read(&file)?)?);
     match Blocking::Threads.run(load).await {
         Ok(saved) => reports::merge(fed, saved),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -45,7 +45,7 @@ pub(super) async fn run(fed: &Federation) {
 
 fn save(path: &Path, snapshot: &Snapshot) {
     let text = serde_json::to_vec(&snapshot.current()).expect("the maps have text keys");
-    if let Err(error) = swarm_file::write(path, &text) {
+    if let Err(error) = swarm_file::vault::write(path, &text) {
         tracing::warn!(%error, "cannot save the summaries of sites");
     }
 }

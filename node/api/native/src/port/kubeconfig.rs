@@ -119,7 +119,7 @@ impl Handle {
 
 impl Owner {
     async fn run(mut self, mut messages: mpsc::Receiver<Message>) {
-        let stored = on_disk(self.path.clone(), swarm_file::read).await.ok();
+        let stored = on_disk(self.path.clone(), swarm_file::vault::read).await.ok();
         let keys = stored.and_then(|it| serde_json::from_slice::<Keys>(&it).ok());
         self.keys = keys.filter(|it| it.cluster == self.cluster);
         loop {
@@ -145,7 +145,7 @@ impl Owner {
                 Command::Close => {
                     (self.serving, self.keys) = (None, None);
                     tracing::info!("the port for kubectl is closed");
-                    on_disk(self.path.clone(), swarm_file::remove).await.map(|()| None)
+                    on_disk(self.path.clone(), swarm_file::vault::remove).await.map(|()| None)
                 }
             };
             answer.send(done).ok();
@@ -169,7 +169,7 @@ impl Owner {
         keys.access.listen = socket.local_addr()?;
         if known != Some(keys.access.listen) {
             let text = serde_json::to_vec_pretty(&keys)?;
-            on_disk(self.path.clone(), move |path| swarm_file::write(path, &text)).await?;
+            on_disk(self.path.clone(), move |path| swarm_file::vault::write(path, &text)).await?;
         }
         let users = Users::Kubeconfig(public_key(&keys.access.certificate)?);
         let own = KeyAndCertificate {
