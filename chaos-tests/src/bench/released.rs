@@ -1,4 +1,5 @@
-//! Compares the writes of this program with those of the release that `SWARM_RELEASED` names.
+//! Compares the writes of this program with those of the release that `SWARM_RELEASED` names, and the writes
+//! of an encrypted cluster with those of a plain one.
 //!
 //! Two new clusters take many short turns, so that other load on the machine affects both alike.
 
@@ -10,7 +11,7 @@ use anyhow::{Context as _, Result};
 use super::load::drive;
 use super::processor_time::processor_time;
 use super::report::{Report, Row};
-use crate::real::{Client, Cluster};
+use crate::real::{Client, Cluster, Swarm};
 
 const TURN: Duration = Duration::from_millis(300);
 const TURNS_PER_RUN: usize = 4;
@@ -61,7 +62,7 @@ fn used_by(cluster: &Cluster) -> Result<Duration> {
         .sum()
 }
 
-/// Adds a row with the rate and with the processor time of all daemons for one write.
+/// Compares this program with the released `program`.
 pub(super) async fn compare(
     program: &Path,
     clients: usize,
@@ -69,6 +70,28 @@ pub(super) async fn compare(
     report: &mut Report,
 ) -> Result<()> {
     let clusters = (Cluster::start(3, 0).await?, Cluster::of_program(program, 3).await?);
+    measure(clusters, ("writes against the release", "release"), clients, runs, report).await
+}
+
+/// Compares a cluster with encryption at rest and one without.
+pub(super) async fn encryption(runs: usize, report: &mut Report) -> Result<()> {
+    for clients in [1, 16, 256] {
+        let clusters = (Cluster::start(3, 0).await?, Cluster::start(3, 0).await?);
+        let turn_on = ["update", "--autolock", "key", "--attended"];
+        Swarm::at(&clusters.0.nodes()[0].dir, &turn_on).run().await?.ok()?;
+        measure(clusters, ("encrypted writes", "unencrypted"), clients, runs, report).await?;
+    }
+    Ok(())
+}
+
+/// Adds a row with the rate and with the processor time of all daemons for one write.
+async fn measure(
+    clusters: (Cluster, Cluster),
+    (what, other): (&str, &str),
+    clients: usize,
+    runs: usize,
+    report: &mut Report,
+) -> Result<()> {
     let mut sides = [Side::new(clusters.0, clients).await?, Side::new(clusters.1, clients).await?];
     for turn in 0..runs * TURNS_PER_RUN {
         sides[turn % 2].turn().await?;
@@ -79,9 +102,9 @@ pub(super) async fn compare(
         |(rate, micros): (f64, f64)| format!("{rate:.0}/s, {micros:.0} µs of processor time each");
     let (rate, time) = (ours.0 / theirs.0, ours.1 / theirs.1);
     report.add(Row {
-        what: format!("writes against the release, {clients} clients"),
+        what: format!("{what}, {clients} clients"),
         figure: shown(ours),
-        raw: format!("release {}", shown(theirs)),
+        raw: format!("{other} {}", shown(theirs)),
         ratio: format!("{rate:.2}, {time:.2}"),
         target: format!("≥ {:.2}, ≤ {:.2}", 1.0 - TOLERANCE, 1.0 + TOLERANCE),
         met: Some(rate >= 1.0 - TOLERANCE && time <= 1.0 + TOLERANCE),

@@ -1,0 +1,86 @@
+//! Encryption is turned on, rotated and turned off on real file systems that lose power or are full.
+
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use swarm_chaos::real::{Client, Cluster, Disk, Stopwatch, spec, wait_until};
+use swarm_native::types::Written;
+
+use crate::encryption::{MARKER, OFF, ON, ROTATE, revealing, run, secrets_in};
+use crate::support::SOON;
+
+const CUTS: u32 = 201;
+
+/// Creates configs, and collects the names of the acknowledged ones.
+async fn write(mut client: Client, round: u32, names: &mut Vec<String>) -> Result<()> {
+    for number in 0..10 {
+        let name = format!("c-{round}-{number}");
+        client
+            .post::<Written>("/v1/configs/create", &spec::config(&name, MARKER.as_bytes())?)
+            .await?;
+        names.push(name);
+    }
+    Ok(())
+}
+
+fn first_map(dir: &Path) -> Option<std::ffi::OsString> {
+    dir.join("store/kv").read_dir().ok()?.flatten().map(|it| it.file_name()).max()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn power_cuts_during_conversions_lose_nothing() -> Result<()> {
+    if super::tools().is_none() {
+        return Ok(());
+    }
+    let mut cluster = Cluster::start_on(1, 0, &[], |at| Disk::ext4(at, 256).map(Some)).await?;
+    let (dir, mut names) = (cluster.nodes()[0].dir.clone(), Vec::new());
+    let secrets = secrets_in(&dir)?;
+    for (round, line) in (0..CUTS).zip([ON, ROTATE, OFF].into_iter().cycle()) {
+        let (client, before, watch) = (cluster.client(0), first_map(&dir), Stopwatch::start());
+        let work = async {
+            let _any = tokio::join!(run(&dir, line), write(client, round, &mut names));
+        };
+        // The first map is converted first. The cuts are spread over the time after that.
+        let moment = async {
+            while first_map(&dir) == before && watch.elapsed() < SOON {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+            tokio::time::sleep(Duration::from_millis(1) * (round / 3)).await;
+        };
+        tokio::select! { () = work => {}, () = moment => {} }
+        cluster.cut_power(&[0])?;
+        cluster.power_on(&[0])?;
+        cluster.node(0).serving().await.with_context(|| format!("round {round}: {line}"))?;
+        wait_until(line, SOON, async || run(&dir, line).await.ok()).await?;
+        if round % 10 == 0 {
+            let found = revealing(&dir, &secrets)?;
+            ensure!(found.is_empty() == (line != OFF), "round {round}: {line}: {found:?}");
+        }
+    }
+    let listed = run(&dir, "config ls").await?;
+    names.retain(|name| !listed.contains(name));
+    ensure!(names.is_empty(), "lost: {names:?}");
+    ensure!(!dir.join("store/agent.damaged").exists(), "a table was taken for damaged");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_with_a_full_disk_is_converted() -> Result<()> {
+    if super::tools().is_none() {
+        return Ok(());
+    }
+    let disk = |at: &Path| at.ends_with("n1").then(|| Disk::small(at, 96)).transpose();
+    let mut cluster = Cluster::start_on(1, 1, &[], disk).await?;
+    let [manager, full] = [0, 1].map(|it| cluster.nodes()[it].dir.clone());
+    let create = "service create --name web --mode global --monitor 0s --env A=% --runtime process sleep 1000";
+    run(&manager, create).await?;
+    let (secrets, filler) = (secrets_in(&full)?, cluster.disk(1).context("no disk")?.fill()?);
+    for line in [ON, ROTATE, OFF, ON] {
+        filler.grow()?;
+        run(&manager, line).await?;
+        let found = revealing(&full, &secrets)?;
+        ensure!(found.is_empty() == (line != OFF), "{line}: {found:?}");
+    }
+    Ok(())
+}
