@@ -6,9 +6,9 @@ use anyhow::{Result, bail};
 use tokio::time::{Instant, sleep};
 
 /// The shortest and the longest pause between two checks. In between, a pause is a twentieth of the wait so far,
-/// because many checks start a program, and would otherwise keep a core busy.
+/// or twice the duration of the check: many checks start a program, and would otherwise keep a core busy.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
-const PAUSE_MAX: Duration = Duration::from_millis(200);
+const PAUSE_MAX: Duration = Duration::from_millis(300);
 
 /// Calls `look` repeatedly until it returns a value.
 ///
@@ -21,13 +21,14 @@ pub async fn wait_until<T>(
 ) -> Result<T> {
     let began = Instant::now();
     loop {
+        let asked = Instant::now();
         if let Some(seen) = look().await {
             return Ok(seen);
         }
         if began.elapsed() >= deadline {
             bail!("timed out after {deadline:?} waiting for: {what}");
         }
-        sleep((began.elapsed() / 20).clamp(PAUSE_MIN, PAUSE_MAX)).await;
+        sleep((began.elapsed() / 20).max(asked.elapsed() * 2).clamp(PAUSE_MIN, PAUSE_MAX)).await;
     }
 }
 

@@ -98,6 +98,25 @@ fn every_member_uses_the_lints_and_settings_of_the_workspace() {
 }
 
 #[test]
+fn debug_assertions_are_on_in_the_crates_that_have_some() {
+    let workspace =
+        std::fs::read_to_string(root().join("Cargo.toml")).expect("the root manifest exists");
+    let mut unchecked = files(&[".rs"]);
+    unchecked.retain(|file| {
+        ["!", "_eq!", "_ne!"].iter().any(|end| file.content.contains(&format!("debug_assert{end}")))
+    });
+    for member in members() {
+        let (.., name) = &entries(&member)[0];
+        if workspace.contains(&format!("\n{}.debug-assertions = true", name.trim_matches('"'))) {
+            unchecked
+                .retain(|file| !file.path.starts_with(&member.path.replace("Cargo.toml", "src")));
+        }
+    }
+    let paths: Vec<_> = unchecked.into_iter().map(|file| file.path).collect();
+    expect_none("debug assertions that the profile `dev` leaves out", &paths);
+}
+
+#[test]
 fn every_crate_is_a_member() {
     let workspace =
         std::fs::read_to_string(root().join("Cargo.toml")).expect("the root manifest exists");

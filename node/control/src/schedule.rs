@@ -232,7 +232,7 @@ fn next_civil(cron: &Cron, from: DateTime, until: Option<DateTime>) -> Option<Da
     let last = from.date().year().saturating_add(YEARS_MAX);
     let mut date = from.date();
     let mut time = from.time();
-    debug_assert_eq!(from.subsec_nanosecond(), 0, "clocks change at whole seconds");
+    assert_eq!(from.subsec_nanosecond(), 0, "clocks change at whole seconds");
     loop {
         if until.is_some_and(|until| date > until.date()) || date.year() > last {
             return None;
