@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_model::event::Subject;
+use swarm_model::feature::Feature;
 use swarm_model::id::{NodeId, ServiceId};
 use swarm_model::standalone::StandaloneSpec;
 use swarm_raft::News;
@@ -68,7 +69,8 @@ async fn sweep(core: &Core) -> bool {
     let mut gone = core.work.run(move || listing.list()).await;
     let is_gone = |id: &ServiceId| {
         let view = core.consensus.view();
-        let mut containers = view.services.values().filter_map(|it| it.template.standalone());
+        let mut containers =
+            view.services_with(Feature::Standalone).filter_map(|it| it.template.standalone());
         !view.services.contains_key(id) && !containers.any(|it| may_borrow(it, core.id, *id))
     };
     gone.retain(is_gone);

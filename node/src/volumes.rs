@@ -3,15 +3,19 @@
 //! If the replica does not know a volume, the volume's directory is kept, because the replica may be behind or
 //! restored from a backup.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use imbl::OrdMap;
+use imbl::ordmap::DiffItem;
 use swarm_model::actor::Actor;
 use swarm_model::command::Op;
 use swarm_model::id::{NodeId, ObjectId, RequestId};
 use swarm_model::meta::Revision;
 use swarm_model::task::Task;
 use swarm_model::view::View;
+use swarm_model::volume_data::VolumeData;
 
 use crate::core::Core;
 use crate::{lost_data, propose, volume_mounts, volume_users};
@@ -30,13 +34,19 @@ pub(crate) async fn clean(core: &Core) {
 
 /// Runs until the daemon exits.
 pub(crate) async fn run(core: Arc<Core>) {
-    let (cancel, mut views) = (core.tasks.token(), core.consensus.views());
+    let (cancel, mut views) = (core.tasks.token(), core.consensus.task_views());
     let work = async {
+        let mut removals = Removals::default();
         loop {
-            let ids = match views.wait_for(|view| !removed(view, core.id).is_empty()).await {
-                Ok(view) => removed(&view, core.id),
-                Err(_ending) => return,
+            let mut ids = Vec::new();
+            let has_data = |view: &Arc<View>| {
+                let is_here = |id: &ObjectId| view.volume_data[id].nodes.contains_key(&core.id);
+                ids = removals.follow(view).iter().copied().filter(is_here).collect();
+                !ids.is_empty()
             };
+            if views.wait_for(has_data).await.is_err() {
+                return;
+            }
             for id in ids {
                 delete(&core, id).await;
             }
@@ -46,17 +56,31 @@ pub(crate) async fn run(core: Arc<Core>) {
     let forgotten = Box::pin(announce_forgotten(&core));
     let is_used = |view: &View, id| user(view, core.id, id).is_some();
     let mounts =
-        Box::pin(volume_mounts::run(&core.mounts, core.work, core.consensus.views(), is_used));
+        Box::pin(volume_mounts::run(&core.mounts, core.work, core.consensus.task_views(), is_used));
     cancel.run_until_cancelled(futures::future::join3(forgotten, work, mounts)).await;
 }
 
-/// The removed volumes that have data on `node`.
-fn removed(view: &View, node: NodeId) -> Vec<ObjectId> {
-    let here = view
-        .volume_data
-        .iter()
-        .filter(|(_, data)| data.removed.is_some() && data.nodes.contains_key(&node));
-    here.map(|(id, _)| *id).collect()
+/// Finds the removed volumes that still have data, by following the changes of the view.
+#[derive(Debug, Default)]
+pub(crate) struct Removals {
+    seen: OrdMap<ObjectId, Arc<VolumeData>>,
+    ids: BTreeSet<ObjectId>,
+}
+
+impl Removals {
+    /// Those of `view`.
+    pub(crate) fn follow(&mut self, view: &View) -> &BTreeSet<ObjectId> {
+        for change in self.seen.diff(&view.volume_data) {
+            let (DiffItem::Add(id, _)
+            | DiffItem::Remove(id, _)
+            | DiffItem::Update { new: (id, _), .. }) = change;
+            self.ids.remove(id);
+            self.ids
+                .extend(view.volume_data.get(id).filter(|it| it.removed.is_some()).map(|_| *id));
+        }
+        self.seen = view.volume_data.clone();
+        &self.ids
+    }
 }
 
 /// Deletes the data of a removed volume.

@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use swarm_model::feature::Feature;
 use swarm_model::id::{ObjectId, ServiceId};
 use swarm_model::runtime::{NetworkReference, Program, RuntimeSpec};
 use swarm_model::service::ServiceSpec;
@@ -70,7 +71,7 @@ fn keep<T: Clone + PartialEq>(old: &[T], new: &mut [T]) {
 /// Whether a name stands for different services in two of `networks`. The first network then provides the answer.
 fn has_ambiguous_name(view: &View, networks: &[NetworkReference]) -> bool {
     let mut names: BTreeMap<String, BTreeMap<ObjectId, BTreeSet<ServiceId>>> = BTreeMap::new();
-    for service in view.services.values() {
+    for service in view.services_with_any(networks.iter().map(|it| Feature::Uses(it.network))) {
         let joined = service.template.runtime.program().networks.iter();
         for joined in joined.filter(|it| networks.iter().any(|own| own.network == it.network)) {
             for name in joined.aliases.iter().chain([&service.spec.name]) {

@@ -8,6 +8,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
+use swarm_model::feature::Feature;
 use swarm_model::id::ServiceId;
 use swarm_model::service::{Service, ServiceMode};
 use swarm_model::task::{Eviction, REBALANCED_WITHIN, Task};
@@ -49,7 +50,9 @@ impl<'a> RoundInput<'a> {
             ids.extend(view.service_tasks.iter().map(|(service, _, _)| *service));
         } else if !scope.nodes.is_empty() {
             // An update fails when the last node that meets its constraints is gone.
-            let affected = view.services.values().filter(|it| is_global(it) || it.is_rolling());
+            let affected = view
+                .services_with(Feature::FollowsNodes)
+                .filter(|it| is_global(it) || it.is_rolling());
             ids.extend(affected.map(|service| service.id));
         }
         // A prepared task may wait for the end of a removed service's task on its node.

@@ -1,5 +1,6 @@
 //! Sets and stacks: groups of objects that are declared together, and pruned together.
 
+use swarm_model::feature::Feature;
 use swarm_model::name::Name;
 use swarm_model::owner::Owner;
 use swarm_model::released_labels::{SET_LABEL, STACK_LABEL};
@@ -17,8 +18,11 @@ pub enum Set {
 impl Set {
     /// The ids of the services and named objects in the set.
     pub fn members(&self, view: &View) -> impl Iterator<Item = u128> {
-        let services = view.services.values().filter(|it| self.has(&it.spec.owner));
-        let objects = view.objects.values().filter(|it| self.has(it.spec.owner()));
+        let (Self::Named(name) | Self::Stack(name)) = self;
+        let services =
+            view.services_with(Feature::Set(name.as_str())).filter(|it| self.has(&it.spec.owner));
+        let objects =
+            view.objects_with(Feature::Set(name.as_str())).filter(|it| self.has(it.spec.owner()));
         services.map(|it| it.id.raw()).chain(objects.map(|it| it.id.raw()))
     }
 

@@ -5,6 +5,7 @@
 use std::rc::Rc;
 
 use swarm_model::anchor::{Store, StoreName, folders, moves_with_state, stores, written_shares};
+use swarm_model::feature::Feature;
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::node::Reachability;
 use swarm_model::service::{Service, ServiceMode};
@@ -194,7 +195,7 @@ fn is_removed(view: &View, task: &Task) -> bool {
 pub(crate) fn removed_writers(view: &View, service: &Service) -> Vec<NodeId> {
     let mut nodes = Vec::new();
     for own in folders(&service.spec, &service.template).filter(|it| it.is_declared) {
-        for other in view.services.values().filter(|it| it.removing) {
+        for other in view.services_with(Feature::Removing).filter(|it| it.removing) {
             let writes =
                 |task: &Task| folders(&other.spec, &task.template).any(|it| it.path == own.path);
             let writers = view.tasks_of(other.id).filter(|task| task.holds_node() && writes(task));
@@ -211,7 +212,8 @@ pub(crate) fn namesake(view: &View, service: &Service, slot: Slot) -> Option<Rc<
         return None;
     }
     let name = &service.spec.name;
-    let removed = view.services.values().filter(|it| it.removing && it.spec.name == *name);
+    let removed =
+        view.services_with(Feature::Removing).filter(|it| it.removing && it.spec.name == *name);
     let removed = removed.filter(|it| !view.separates(&it.spec.namespace, &service.spec.namespace));
     let task = removed.flat_map(|it| view.tasks_in(it.id, slot)).find(|it| it.holds_node())?;
     let node = NodeNames::of(view).get(task.node?);
@@ -231,7 +233,8 @@ pub(crate) fn share_in_use(view: &View, service: &Service, slot: Slot) -> Option
         |store: Store<'_>| matches!(store.name, StoreName::Folder(_)) && store.node(view).is_some();
     let ends =
         |it: &Service| it.removing || it.spec.mode == ServiceMode::Replicated { replicas: 0 };
-    view.services.values().filter(|it| ends(it)).find_map(|other| {
+    let ending = view.services_with_any([Feature::Removing, Feature::Stopped].into_iter());
+    ending.into_iter().filter(|it| ends(it)).find_map(|other| {
         let share = written_shares(&other.template).find(|it| own.contains(it))?;
         let task = view.tasks_of(other.id).find(|task| {
             task.holds_node()

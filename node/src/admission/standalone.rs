@@ -1,6 +1,7 @@
 //! The policy for the options of a standalone container.
 
 use swarm_access::policy;
+use swarm_model::feature::Feature;
 use swarm_model::id::{ServiceId, TaskId};
 use swarm_model::service::ServiceSpec;
 use swarm_model::spec_error::SpecError;
@@ -62,7 +63,9 @@ pub(super) fn check(view: &View, record: &NamespaceRecord, spec: &ServiceSpec) -
 /// its peer, whose volumes stay while others borrow them.
 fn is_neighbour(view: &View, record: &NamespaceRecord, id: ServiceId) -> bool {
     let is_gone = || {
-        let mut others = view.services.values().filter(|it| it.spec.namespace != record.spec.name);
+        let mut others = view
+            .services_with(Feature::Standalone)
+            .filter(|it| it.spec.namespace != record.spec.name);
         !view.tasks.contains_key(&TaskId::from_raw(id.raw()))
             && !others.any(|it| {
                 StandaloneOptions::of(&it.template).borrowed.iter().any(|it| it.owner == id)

@@ -22,10 +22,11 @@ const RETRY: Duration = Duration::from_millis(500);
 
 /// Runs until cancelled.
 pub(super) async fn run(core: &Core) {
-    let mut views = core.consensus.views();
+    let mut views = core.consensus.task_views();
+    let mut removals = volumes::Removals::default();
     loop {
         let view = views.borrow_and_update().clone();
-        let next = next_removal(&view).or_else(|| next_report(&view));
+        let next = next_removal(&view).or_else(|| next_report(&view, &mut removals));
         drop(view);
         if let Some(op) = next
             && let Err(error) = core.consensus.propose(&core.own_command(op)).await
@@ -42,9 +43,8 @@ pub(super) async fn run(core: &Core) {
 }
 
 /// The command that forgets one directory of a removed volume on a removed node.
-fn next_report(view: &View) -> Option<Op> {
-    let mut removed = view.volume_data.iter().filter(|(_, data)| data.removed.is_some());
-    removed.find_map(|(volume, _)| {
+fn next_report(view: &View, removals: &mut volumes::Removals) -> Option<Op> {
+    removals.follow(view).iter().find_map(|volume| {
         let (node, _slots) = lost_data::removed_holders(view, *volume).next()?;
         Some(Op::ReportVolume { node, volume: *volume, has_data: false })
     })

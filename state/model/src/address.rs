@@ -8,6 +8,8 @@ use crate::balancer::BalancerSpec;
 use crate::id::{ObjectId, ServiceId, TaskId};
 use crate::kind::Kind;
 use crate::kind::network::PREFIX;
+use crate::name::Name;
+use crate::namespace::Namespace;
 use crate::network::NetworkSpec;
 use crate::object::{Declaration as _, ObjectSpec};
 use crate::subnet::Subnet;
@@ -56,6 +58,12 @@ impl View {
     /// All networks with their ids.
     pub fn networks(&self) -> impl Iterator<Item = (ObjectId, &NetworkSpec)> {
         self.objects_of(Kind::Network).filter_map(|it| Some((it.id, NetworkSpec::of(&it.spec)?)))
+    }
+
+    /// Whether there is a network.
+    pub fn has_networks(&self) -> bool {
+        let first = (Kind::Network, Name::before_all(), Namespace::default());
+        self.object_names.range(first..).next().is_some_and(|(key, _)| key.0 == Kind::Network)
     }
 
     /// The network of a balancer.

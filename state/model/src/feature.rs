@@ -15,10 +15,12 @@ use crate::config::ConfigSpec;
 use crate::history::History;
 use crate::id::{ObjectId, ServiceId, TaskId};
 use crate::meta::Version;
+use crate::mount::MountSource;
 use crate::object::{Declaration as _, Object};
+use crate::owner::Owner;
 use crate::port::Port;
 use crate::secret::SecretSpec;
-use crate::service::Service;
+use crate::service::{Priority, Service, ServiceMode};
 use crate::task::Task;
 use crate::task_template::TaskTemplate;
 use crate::volume::VolumeSpec;
@@ -54,6 +56,20 @@ pub enum Feature<'a> {
     Repels,
     /// The inputs have a source of this kind and name.
     Reads(&'a str, &'a str),
+    /// A service is global, or its update is rolling, so a change of any node concerns it.
+    FollowsNodes,
+    /// A service is a standalone container.
+    Standalone,
+    /// A service has a bind mount with this source.
+    Binds(&'a str),
+    /// A service or object is in a set or a stack with this name.
+    Set(&'a str),
+    /// A service is scaled to zero.
+    Stopped,
+    /// A service has a priority other than the default.
+    Prioritized,
+    /// A service names an image with this digest.
+    Digest(&'a str),
 }
 
 /// A service's name in lower case, and `web` if the name is like `tasks.web` or `web.1`. Two services can share a
@@ -121,7 +137,21 @@ impl Features {
             let images = service.template.runtime.images();
             all.extend(images.map(|it| hash(Feature::Image(base_name(it)))));
             all.extend(service.spec.autoscale.as_ref().map(|_| hash(Feature::Autoscaled)));
-            all.extend(service.removing.then(|| hash(Feature::Removing)));
+            let images =
+                service.template.runtime.images().chain(service.spec.task_metadata.images.values());
+            all.extend(images.filter_map(|it| Some(hash(Feature::Digest(it.rsplit_once('@')?.1)))));
+            all.extend(templates(service).flat_map(binds).map(hash));
+            all.extend(of_owner(&service.spec.owner));
+            let mode = service.spec.mode;
+            let is_global = matches!(mode, ServiceMode::Global {} | ServiceMode::GlobalJob {});
+            let flags = [
+                (Feature::Removing, service.removing),
+                (Feature::FollowsNodes, is_global || service.is_rolling()),
+                (Feature::Standalone, service.template.standalone().is_some()),
+                (Feature::Stopped, mode == ServiceMode::Replicated { replicas: 0 }),
+                (Feature::Prioritized, service.spec.priority != Priority::default()),
+            ];
+            all.extend(flags.into_iter().filter(|it| it.1).map(|it| hash(it.0)));
             all
         });
     }
@@ -158,13 +188,26 @@ impl Features {
                     .filter(|it| it.released_at.is_some())
                     .map(|_| Feature::Released),
             ];
-            ports.map(|it| of_port(&it)).chain(others.into_iter().flatten().map(hash)).collect()
+            let others = others.into_iter().flatten().map(hash).chain(of_owner(spec.owner()));
+            ports.map(|it| of_port(&it)).chain(others).collect()
         });
         let balancers = both.map(|it| BalancerSpec::of(&it?.spec));
         replace(&mut self.selectors, id.raw(), balancers, |BalancerSpec { selector, .. }| {
             [(selector.keys().cloned().collect(), hash(Vec::from_iter(selector.values())))].into()
         });
     }
+}
+
+/// [`Feature::Binds`] for each bind mount of a template.
+pub fn binds(template: &TaskTemplate) -> impl Iterator<Item = Feature<'_>> {
+    template.runtime.program().mounts.iter().filter_map(|it| match &it.source {
+        MountSource::Bind(bind) => Some(Feature::Binds(&bind.path)),
+        MountSource::Volume(_) | MountSource::Tmpfs(_) => None,
+    })
+}
+
+fn of_owner(owner: &Owner) -> impl Iterator<Item = u64> {
+    owner.set.iter().chain(&owner.stack).map(|it| hash(Feature::Set(it)))
 }
 
 fn of_port(port: &Port) -> u64 {

@@ -1,5 +1,6 @@
 //! Finds services, tasks and objects in a view by their [features](crate::feature).
 
+use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -32,6 +33,13 @@ impl View {
         all.sort_by_key(|it| it.id);
         all.dedup_by_key(|it| it.id);
         all
+    }
+
+    /// The services that may have `feature`, now or in their history.
+    pub fn services_ever_with(&self, feature: Feature<'_>) -> Vec<&Arc<Service>> {
+        let both = [&self.features.services, &self.features.histories];
+        let ids: BTreeSet<u128> = both.into_iter().flat_map(|it| find(it, hash(feature))).collect();
+        ids.into_iter().filter_map(|id| self.services.get(&ServiceId::from_raw(id))).collect()
     }
 
     /// The tasks that have not ended and may have `feature`.
@@ -68,23 +76,25 @@ impl View {
         let labels = balancer.selector.iter().map(|(key, value)| Feature::Label(key, value));
         let mut lists: Vec<_> =
             labels.map(|it| (it, find(&self.features.tasks, hash(it)))).collect();
-        let is_foreign = |task: &Task| {
-            self.services
-                .get(&task.service)
-                .is_some_and(|it| self.separates(&it.spec.namespace, &balancer.namespace))
-        };
         while !lists.is_empty() {
             if let Some(rarest) =
                 lists.iter_mut().find_map(|(label, ids)| ids.next().is_none().then_some(*label))
             {
                 return self
                     .tasks_with(rarest)
-                    .filter(|it| balancer.selects(it) && !is_foreign(it))
+                    .filter(|it| self.is_selected_by(it, balancer))
                     .collect();
             }
         }
         // A valid selector has a label.
         Vec::new()
+    }
+
+    /// Whether `balancer` selects `task`, and the task is not another tenant's.
+    pub fn is_selected_by(&self, task: &Task, balancer: &BalancerSpec) -> bool {
+        let is_foreign =
+            |it: &Arc<Service>| self.separates(&it.spec.namespace, &balancer.namespace);
+        balancer.selects(task) && !self.services.get(&task.service).is_some_and(is_foreign)
     }
 
     /// The balancers that select `task`. Takes one lookup for each set of selector keys.

@@ -2,8 +2,7 @@
 //!
 //! The nodes report their copies. This module does not decide which node makes a copy.
 
-use std::collections::BTreeMap;
-
+use crate::feature::Feature;
 use crate::id::NodeId;
 use crate::service::Service;
 use crate::tenant::Tenant;
@@ -62,15 +61,16 @@ pub fn keys_of<'a>(
     images_of(service).map(move |(name, digest)| (name, key(tenant, digest)))
 }
 
+/// The names under which services use the image with this [`key`].
+pub fn names_of<'a>(view: &'a View, key: &'a str) -> impl Iterator<Item = &'a str> {
+    let services = view.services_with(Feature::Digest(split_key(key).1));
+    services.flat_map(move |it| keys_of(view, it)).filter(move |it| it.1 == key).map(|it| it.0)
+}
+
 /// The images in no registry that services run now, ordered by key.
 pub fn loaded_images(view: &View) -> Vec<LoadedImage<'_>> {
-    if view.image_copies.is_empty() {
-        return Vec::new();
-    }
-    let used = view.services.values().flat_map(|service| keys_of(view, service));
-    let used: BTreeMap<String, &str> = used.map(|(name, key)| (key, name)).collect();
-    let loaded = used.into_iter().filter_map(|(key, name)| {
-        let (key, holders) = view.image_copies.get_key_value(&key)?;
+    let loaded = view.image_copies.iter().filter_map(|(key, holders)| {
+        let name = names_of(view, key).last()?;
         let ((tenant, digest), holders) = (split_key(key), holders.iter().copied());
         let holders = holders.filter(|node| view.nodes.contains_key(node)).collect();
         Some(LoadedImage { name, digest, tenant, holders })

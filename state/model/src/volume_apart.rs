@@ -4,6 +4,7 @@
 //! record, which depends on the name of its service.
 
 use crate::encoding::Format;
+use crate::feature::Feature;
 use crate::fnv;
 use crate::id::{NodeId, ObjectId};
 use crate::name::Name;
@@ -50,7 +51,8 @@ pub fn is_apart(view: &View, service: &Service, volume: ObjectId, home: NodeId) 
     let is_owner = |other: &Service| {
         !other.removing && other.template.standalone().is_none() && may_use(&other.spec)
     };
-    view.services.values().any(|it| is_owner(it) && never_meet(view, &service.spec, &it.spec))
+    view.services_with(Feature::Uses(volume))
+        .any(|it| is_owner(it) && never_meet(view, &service.spec, &it.spec))
 }
 
 /// A node that suits `service`, and on which `slot` of another service has used `volume`. Services that are both

@@ -1,10 +1,9 @@
 //! Records which nodes hold the images that are in no registry.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use swarm_model::id::NodeId;
-use swarm_model::image_copies::{ImageCopies, keys_of};
+use swarm_model::image_copies::{ImageCopies, names_of};
 use swarm_model::outcome::Done;
 
 use super::Change;
@@ -17,18 +16,16 @@ impl Change<'_> {
         for holders in copies.values_mut() {
             holders.retain(|holder| *holder != node && view.nodes.contains_key(holder));
         }
-        let used = view.services.values().flat_map(|service| keys_of(view, service));
-        let used: BTreeSet<String> = used.map(|(_name, digest)| digest).collect();
+        let is_used = |key: &str| names_of(view, key).next().is_some();
         // Only services add entries, so a node cannot make the state grow.
-        let is_known = |digest: &&String| {
-            used.contains(digest.as_str()) || view.image_copies.contains_key(*digest)
-        };
+        let is_known =
+            |digest: &&String| is_used(digest.as_str()) || view.image_copies.contains_key(*digest);
         if view.nodes.contains_key(&node) {
             for digest in digests.iter().filter(is_known) {
                 copies.entry(digest.clone()).or_default().insert(node);
             }
         }
-        copies.retain(|digest, holders| !holders.is_empty() || used.contains(digest.as_str()));
+        copies.retain(|digest, holders| !holders.is_empty() || is_used(digest.as_str()));
         self.view.image_copies = Arc::new(copies);
         Done::Nothing
     }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{Method, StatusCode};
 use swarm_kube::dormant::{self, WHEN_DELETED};
+use swarm_model::feature::Feature;
 use swarm_model::id::NodeId;
 use swarm_model::kind::Declaration as _;
 use swarm_model::kind::ObjectSpec;
@@ -81,7 +82,10 @@ fn is_stopping(snapshot: &Snapshot, target: &Target) -> bool {
         });
         is_surplus || task.desired > DesiredState::Running
     };
-    snapshot.view.tasks.values().any(|task| uses_data(task, volume.id, slot) && ends(task))
+    snapshot
+        .view
+        .tasks_with(Feature::Uses(volume.id))
+        .any(|task| uses_data(task, volume.id, slot) && ends(task))
 }
 
 /// Whether a volume is mounted by at least one service, and all those services are scaled to 0.
@@ -269,7 +273,9 @@ fn check_unused(
 ) -> Result<(), Error> {
     let view = &snapshot.view;
     let slot = member.map(|it| it.slot);
-    let Some(task) = view.tasks.values().find(|task| uses_data(task, volume.id, slot)) else {
+    let Some(task) =
+        view.tasks_with(Feature::Uses(volume.id)).find(|task| uses_data(task, volume.id, slot))
+    else {
         return Ok(());
     };
     let user = view

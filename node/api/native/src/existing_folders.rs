@@ -16,6 +16,7 @@ use swarm_model::cluster::WorkerChanges;
 use swarm_model::command::{Command, Op};
 use swarm_model::edit::Edit;
 use swarm_model::encoding::Format;
+use swarm_model::feature::Feature;
 use swarm_model::id::{NodeId, RequestId, ServiceId};
 use swarm_model::meta::{Revision, Term};
 use swarm_model::node::{Node, Role};
@@ -272,8 +273,9 @@ fn declared(spec: &ServiceSpec) -> impl Iterator<Item = &str> {
 /// Whether `node` suits `service` and the services that share its folders, and none of them has data elsewhere.
 fn may_start_on(view: &View, service: &Service, node: &Node) -> bool {
     let own: Vec<&str> = declared(&service.spec).collect();
+    let users = view.services_with_any(own.iter().copied().map(Feature::Binds));
     let mut users =
-        view.services.values().filter(|it| declared(&it.spec).any(|path| own.contains(&path)));
+        users.into_iter().filter(|it| declared(&it.spec).any(|path| own.contains(&path)));
     users.all(|user| suits(view, user, node))
 }
 

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use swarm_model::anchor::{Folder, Store, StoreName, folders, stores};
+use swarm_model::feature::Feature;
 use swarm_model::id::NodeId;
 use swarm_model::service::Service;
 use swarm_model::slot::Slot;
@@ -52,7 +53,9 @@ fn of_slot<'a>(
             let Some(node) = store.node(view).filter(|node| *node != heir) else { continue };
             check_volumes(view, owner, number, heir)?;
             moved.push(Loss { data: store.id, name: store.name, node });
-            for user in view.services.values().filter(|it| it.id == owner.id || shares(it, folder))
+            for user in view
+                .services_with(Feature::Binds(folder.path))
+                .filter(|it| it.id == owner.id || shares(it, folder))
             {
                 let mut tasks = view.tasks_on(node).filter(|task| task.service == user.id);
                 if view.nodes.contains_key(&node) && tasks.any(|task| is_in_the_way(task)) {

@@ -16,6 +16,7 @@ use swarm_access::resources::{CREATE, DELETE, GET, LIST, UPDATE, of_kind};
 use swarm_model::command::Op;
 use swarm_model::config::{Config, ConfigSpec, Data};
 use swarm_model::encoding::Format;
+use swarm_model::feature::Feature;
 use swarm_model::id::ObjectId;
 use swarm_model::kind::{Kind, SpecVisitor};
 use swarm_model::meta::{Meta, Revision, Version};
@@ -145,11 +146,11 @@ fn entry<'a, S: Declaration>(view: &View, object: &'a Object) -> Option<Entry<'a
 pub(super) async fn list<S: Declaration>(read: Read, params: Params) -> Result<Response, ApiError> {
     let filters = params.allow(&["filters", "stale"])?.text("filters");
     let filters = Filters::parse(filters, FILTERS)?;
-    let by_name = read.view.object_names.iter().filter(|((kind, ..), _)| *kind == S::KIND);
-    let objects = by_name.filter_map(|(_, id)| read.view.objects.get(id)).map(AsRef::as_ref);
+    let mut objects = Vec::from_iter(read.view.objects_of(S::KIND).map(|it| &**it));
+    objects.sort_by_key(|&it| (it.spec.name(), it.spec.namespace()));
     // The list also has the removed volumes whose data are still being deleted.
-    let removed = read.view.volume_data.values().filter_map(|data| data.removed.as_ref());
-    let objects = objects.chain(removed.filter(|object| object.spec.kind() == S::KIND));
+    let removed = read.view.volume_data.values().take_while(|_| S::KIND == Kind::Volume);
+    let objects = objects.into_iter().chain(removed.filter_map(|data| data.removed.as_ref()));
     let wanted = objects.filter(|object| {
         let name = object.spec.name().as_str();
         filters.prefix("id", &object.id.to_string())
@@ -278,8 +279,8 @@ pub(super) fn ask_for_newest(view: &View, of: Option<&str>, mut spec: ServiceSpe
 /// services the new version.
 fn left_behind(view: &View, id: ObjectId) -> Option<String> {
     let object = view.objects.get(&id)?;
-    let services = view.service_names.iter().filter_map(|((name, _), id)| {
-        let service = view.services.get(id)?;
+    let services = users(view, id).into_iter().filter_map(|service| {
+        let name = &service.spec.name;
         let mut uses = service.template.runtime.program().uses().filter(|it| it.id == object.id);
         let is_older = uses.any(|it| it.version.is_some_and(|used| used != object.meta.version));
         is_older.then(|| (name.to_string(), service.template.on_change))
@@ -313,8 +314,8 @@ fn followers(view: &View, id: ObjectId) -> Vec<String> {
     if !matches!(kind, Kind::Config | Kind::Secret) {
         return Vec::new();
     }
-    let warnings = view.service_names.iter().filter_map(|((name, _), service)| {
-        let template = &view.services.get(service)?.template;
+    let warnings = users(view, id).into_iter().filter_map(|service| {
+        let (name, template) = (&service.spec.name, &service.template);
         let used = template.runtime.program().uses().find(|it| it.id == id)?.version;
         match template.on_change {
             OnChange::Restart if used == newest => Some(format!(
@@ -329,6 +330,15 @@ fn followers(view: &View, id: ObjectId) -> Vec<String> {
         }
     });
     warnings.collect()
+}
+
+/// The services that may use an object and are not being removed, by name.
+fn users(view: &View, id: ObjectId) -> Vec<&swarm_model::service::Service> {
+    let mut all = Vec::from_iter(
+        view.services_with(Feature::Uses(id)).filter(|it| !it.removing).map(|it| &**it),
+    );
+    all.sort_by_key(|&it| (&it.spec.name, &it.spec.namespace));
+    all
 }
 
 /// Deletes a config that no service uses.

@@ -9,6 +9,7 @@ use swarm_control::node_names::NodeNames;
 use swarm_control::task_name;
 use swarm_model::command::Op;
 use swarm_model::encoding::Format;
+use swarm_model::feature::Feature;
 use swarm_model::id::{NodeId, RequestId};
 use swarm_model::kind::Kind;
 use swarm_model::node::Reachability;
@@ -127,7 +128,9 @@ fn has_data_elsewhere(view: &View, volume: &Object, here: NodeId) -> bool {
 fn is_needed_elsewhere(view: &View, volume: &Object, here: NodeId) -> bool {
     has_data_elsewhere(view, volume, here)
         || volume_users::services(view, volume.id).next().is_some()
-        || view.tasks.values().any(|task| task.node != Some(here) && volumes::uses(task, volume.id))
+        || view
+            .tasks_with(Feature::Uses(volume.id))
+            .any(|task| task.node != Some(here) && volumes::uses(task, volume.id))
 }
 
 /// Refuses to remove a volume from the node `here` if a Kubernetes claim, a container or a service needs the

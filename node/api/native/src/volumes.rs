@@ -10,6 +10,7 @@ use axum::response::Response;
 use swarm_control::node_names::NodeNames;
 use swarm_control::task_name;
 use swarm_model::encoding::Format;
+use swarm_model::feature::Feature;
 use swarm_model::id::NodeId;
 use swarm_model::kind::Kind;
 use swarm_model::object::{Object, ObjectSpec};
@@ -44,7 +45,7 @@ pub(super) fn status(view: &View, volume: &Object) -> VolumeStatus {
         let mut volumes = spec.task_template.runtime.program().volumes();
         volumes.any(|volume| volume.volume == Some(id))
     };
-    let services = view.services.values().filter(|service| {
+    let services = view.services_ever_with(Feature::Uses(id)).into_iter().filter(|service| {
         let history = view.histories.get(&service.id);
         let mut kept = history.into_iter().flat_map(|history| history.records());
         let now = [Some(&service.spec), service.previous_spec.as_ref()];
@@ -216,7 +217,7 @@ fn node_of(
         // volume's tasks to see the imported data. The directories of lost slots concern only one node.
         let given = if wanted.is_empty() { given } else { Some(node) };
         let may_use = |task: &&Arc<Task>| given.is_none() || task.node == given;
-        let mut tasks = view.tasks.values().filter(may_use);
+        let mut tasks = view.tasks_with(Feature::Uses(volume.id)).filter(may_use);
         if let Some(task) =
             tasks.find(|task| slot_directories::is_used_by(task, volume.id, &wanted))
         {

@@ -4,9 +4,10 @@
 //! another service, unless its constraints exclude that node. A task that runs without a record is not followed,
 //! because its folder is on a network file system.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_model::anchor::{Folder, folders};
+use swarm_model::feature::Feature;
 use swarm_model::id::{NodeId, ServiceId};
 use swarm_model::service::Service;
 use swarm_model::task_state::ObservedState;
@@ -22,6 +23,8 @@ pub(super) struct FolderColocation {
     users: BTreeMap<String, Vec<ServiceId>>,
     /// For each pair of service and slot number: the node of a task that does not run yet.
     starting: BTreeMap<(ServiceId, u32), NodeId>,
+    /// The services whose tasks are in `starting`.
+    loaded: BTreeSet<ServiceId>,
 }
 
 /// The folders that `service` may share. A path with a template may differ between services.
@@ -30,23 +33,29 @@ pub(super) fn shareable(service: &Service) -> impl Iterator<Item = Folder<'_>> {
 }
 
 impl FolderColocation {
-    /// Collects the folders of all services. Tasks on nodes that accept no new tasks are ignored.
-    pub(super) fn of(view: &View) -> Self {
-        let mut uses = Self::default();
-        for service in view.services.values().filter(|it| shareable(it).next().is_some()) {
-            for folder in shareable(service) {
-                uses.users.entry(folder.path.to_owned()).or_default().push(service.id);
-            }
-            let active = view.tasks_of(service.id).filter(|task| task.is_active());
+    /// Collects the services that share a folder with `own`. Tasks on nodes that accept no new tasks are ignored.
+    pub(super) fn load(&mut self, view: &View, own: &Service) {
+        let mut new = Vec::new();
+        for Folder { path, .. } in shareable(own) {
+            self.users.entry(path.to_owned()).or_insert_with(|| {
+                let users = view.services_with(Feature::Binds(path));
+                let users = Vec::from_iter(
+                    users.filter(|it| shareable(it).any(|it| it.path == path)).map(|it| it.id),
+                );
+                new.extend(users.iter().copied().filter(|id| self.loaded.insert(*id)));
+                users
+            });
+        }
+        for service in new {
+            let active = view.tasks_of(service).filter(|task| task.is_active());
             for task in active.filter(|task| task.status.state < ObservedState::Running) {
                 let node =
                     task.node.filter(|id| view.nodes.get(id).is_some_and(|it| it.takes_tasks()));
                 if let Some((node, number)) = node.zip(task.slot.ordinal()) {
-                    uses.add(service.id, number, node);
+                    self.add(service, number, node);
                 }
             }
         }
-        uses
     }
 
     /// Records that the task of `service` in slot `number` is about to start on `node`.

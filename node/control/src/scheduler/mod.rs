@@ -215,11 +215,13 @@ impl<'a> Scheduler<'a> {
     fn with_first_use(&mut self, service: &Service, wish: &Wish) -> Wish {
         let (view, mut wish) = (self.facts.view, *wish);
         if let Some(number) = wish.without_data {
-            let uses = self.first_uses.get_or_insert_with(|| VolumeColocation::of(view));
+            let uses = self.first_uses.get_or_insert_default();
+            uses.load(view, service);
             wish.home = uses.home(view, service, number);
         }
         if let Some(number) = wish.without_folder {
-            let uses = self.folder_uses.get_or_insert_with(|| FolderColocation::of(view));
+            let uses = self.folder_uses.get_or_insert_default();
+            uses.load(view, service);
             if wish.home == Home::Anywhere {
                 wish.home = uses.home(view, service, number);
             }

@@ -9,6 +9,7 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
+use swarm_model::feature::Feature;
 use swarm_model::id::NodeId;
 use swarm_model::resources::Resources;
 use swarm_model::service::{Priority, Service};
@@ -81,7 +82,13 @@ impl Preemption {
         fate: &dyn Fn(&Task) -> Fate,
     ) -> PreemptionResult<'a> {
         let priority = class.service.spec.priority;
-        let services = || facts.view.services.values().map(|service| service.spec.priority).min();
+        let services = || {
+            let others = Vec::from_iter(
+                facts.view.services_with(Feature::Prioritized).map(|it| it.spec.priority),
+            );
+            let default = (others.len() < facts.view.services.len()).then(Default::default);
+            others.into_iter().chain(default).min()
+        };
         let lowest = *self.lowest.get_or_insert_with(|| services().unwrap_or(priority));
         if priority <= lowest || task.restart.displaced {
             return PreemptionResult::None;

@@ -4,9 +4,10 @@
 //! assumed to be on the node of the first placed task. Without this assumption, services that start together could
 //! be placed on different nodes, and each service would get its own copy of the volume.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_model::anchor::slot_number;
+use swarm_model::feature::Feature;
 use swarm_model::id::{NodeId, ObjectId, ServiceId};
 use swarm_model::service::Service;
 use swarm_model::task_template::TaskTemplate;
@@ -18,23 +19,29 @@ use crate::volume_affinity::Home;
 /// For each pair of volume and slot number: the services whose tasks use the volume in that slot, and the nodes
 /// of those tasks.
 #[derive(Debug, Default)]
-pub(super) struct VolumeColocation(BTreeMap<(ObjectId, u32), Vec<(ServiceId, NodeId)>>);
+pub(super) struct VolumeColocation {
+    users: BTreeMap<(ObjectId, u32), Vec<(ServiceId, NodeId)>>,
+    loaded: BTreeSet<ObjectId>,
+}
 
 fn volumes(template: &TaskTemplate) -> impl Iterator<Item = ObjectId> {
     template.runtime.program().node_volumes().filter_map(|volume| volume.volume)
 }
 
 impl VolumeColocation {
-    /// Collects the volume uses of all active tasks. Tasks on nodes that accept no new tasks are ignored.
-    pub(super) fn of(view: &View) -> Self {
-        let mut uses = Self::default();
-        for task in view.tasks.values().filter(|task| task.is_active()) {
-            let node = task.node.filter(|id| view.nodes.get(id).is_some_and(|it| it.takes_tasks()));
-            if let Some((node, number)) = node.zip(slot_number(&task.template, task.slot)) {
-                uses.add(task.service, &task.template, number, node);
+    /// Collects the active tasks that use the volumes of `service`, once for each volume. Tasks on nodes that
+    /// accept no new tasks are ignored.
+    pub(super) fn load(&mut self, view: &View, service: &Service) {
+        for volume in volumes(&service.template).filter(|it| self.loaded.insert(*it)) {
+            let active = view.tasks_with(Feature::Uses(volume)).filter(|task| task.is_active());
+            for task in active.filter(|task| volumes(&task.template).any(|it| it == volume)) {
+                let node =
+                    task.node.filter(|id| view.nodes.get(id).is_some_and(|it| it.takes_tasks()));
+                if let Some((node, number)) = node.zip(slot_number(&task.template, task.slot)) {
+                    self.users.entry((volume, number)).or_default().push((task.service, node));
+                }
             }
         }
-        uses
     }
 
     /// Records that the task of `service` in slot `number` is on `node`.
@@ -46,7 +53,7 @@ impl VolumeColocation {
         node: NodeId,
     ) {
         for volume in volumes(template) {
-            self.0.entry((volume, number)).or_default().push((service, node));
+            self.users.entry((volume, number)).or_default().push((service, node));
         }
     }
 
@@ -55,11 +62,13 @@ impl VolumeColocation {
     pub(super) fn home(&self, view: &View, service: &Service, number: u32) -> Home {
         let used = |volume| {
             if swarm_model::anchor::is_shared(view, volume) {
-                let (_, node) =
-                    self.0.range((volume, 0)..=(volume, u32::MAX)).find_map(|it| it.1.first())?;
+                let (_, node) = self
+                    .users
+                    .range((volume, 0)..=(volume, u32::MAX))
+                    .find_map(|it| it.1.first())?;
                 return Some(Home::On { node: *node, volume });
             }
-            let mut users = self.0.get(&(volume, number))?.iter().copied();
+            let mut users = self.users.get(&(volume, number))?.iter().copied();
             let (user, node) = users.find(|(_, node)| !is_apart(view, service, volume, *node))?;
             (user != service.id).then_some(Home::On { node, volume })
         };

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use swarm_access::Caller;
 use swarm_fleet::agent::Fault;
 use swarm_fleet::render::{Content, Format, Values};
+use swarm_model::feature::Feature;
 use swarm_model::kind::Kind;
 use swarm_model::meta::Version;
 use swarm_model::name::Name;
@@ -96,13 +97,13 @@ impl Home {
     }
 
     pub(super) fn services<'a>(&self, view: &'a View) -> impl Iterator<Item = &'a Service> {
-        let all = view.services.values().map(AsRef::as_ref);
+        let all = view.services_with(Feature::Set(self.name.as_str())).map(AsRef::as_ref);
         all.filter(|it: &&Service| !it.removing && self.has(&it.spec.namespace, &it.spec.owner))
     }
 
     /// The versions of all members by id, except those that hold data and therefore outlast a fleet.
     pub(super) fn members(&self, view: &View) -> BTreeMap<u128, Version> {
-        let objects = view.objects.values().filter(|it| {
+        let objects = view.objects_with(Feature::Set(self.name.as_str())).filter(|it| {
             it.spec.kind() != Kind::Volume && self.has(it.spec.namespace(), it.spec.owner())
         });
         let link = swarm_kube::links::member_of(self.name.as_str());

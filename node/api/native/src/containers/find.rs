@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use swarm_control::{Outlook, outlook};
 use swarm_model::address::Holder;
+use swarm_model::feature::Feature;
 use swarm_model::id::{NodeId, ServiceId};
 use swarm_model::job::RunPhase;
 use swarm_model::restart::RestartCondition;
@@ -30,7 +31,8 @@ pub(super) struct Container {
 
 /// All containers of `node`.
 pub(super) fn all(view: &View, node: NodeId) -> impl Iterator<Item = Container> {
-    let own = view.services.values().filter_map(move |it| standalone(view, node, it));
+    let own =
+        view.services_with(Feature::Standalone).filter_map(move |it| standalone(view, node, it));
     own.chain(view.tasks_on(node).filter_map(move |task| of_task(view, node, task)))
 }
 

@@ -55,7 +55,8 @@ pub(super) fn split_folders(view: &View, spec: &ServiceSpec) -> Vec<String> {
     if view.nodes.len() < 2 || !mounts.any(|it| matches!(it.source, MountSource::Bind(_))) {
         return Vec::new();
     }
-    let others = view.services.values().filter(|it| !it.removing && it.spec.name != spec.name);
+    let others = view.services_with_any(swarm_model::feature::binds(&spec.task_template));
+    let others = others.into_iter().filter(|it| !it.removing && it.spec.name != spec.name);
     let others = others.filter(|it| !view.separates(&it.spec.namespace, &spec.namespace));
     others.filter_map(|it| split(spec, &it.spec).or_else(|| split(&it.spec, spec))).collect()
 }
