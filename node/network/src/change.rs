@@ -1,33 +1,40 @@
 //! The difference between two topologies when services or tasks change. A topology is everything that the data
-//! plane of a node needs to know. The time to apply a change depends on the changed services, not on the size of
-//! the cluster. This module does no I/O.
+//! plane of a node needs to know. The time to apply a change depends on the changed services and tasks, not on the
+//! size of the cluster. This module does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddrV4};
 
 use serde::{Deserialize, Serialize};
+use swarm_model::endpoint::Balance;
 use swarm_model::id::{NodeId, ObjectId, TaskId};
 use swarm_model::port::Protocol;
 
 use crate::guard::Membership;
+use crate::list_edit::ListEdit;
 use crate::topology::{
-    LocalTask, Network, PublishedPort, Sandbox, Service, ServiceKey, Services, Topology,
+    Endpoint, LocalTask, Network, PublishedPort, Sandbox, Service, ServiceKey, Services, Topology,
 };
 
 /// The changed entries of a map. The value `None` removes the entry.
 type Entries<K, V> = Vec<(K, Option<V>)>;
 
+type PortKey = (Protocol, u16);
+
 /// The difference to the next topology.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Change {
     services: BTreeMap<ObjectId, Entries<ServiceKey, Service>>,
-    /// Each of these replaces the port with the same protocol and number.
-    ports: Vec<PublishedPort>,
+    ports: Entries<PortKey, PublishedPort>,
     forwards: Entries<Ipv4Addr, Vec<PublishedPort>>,
     tasks: Entries<TaskId, LocalTask>,
     remote: Entries<Ipv4Addr, NodeId>,
     exposed: Entries<SocketAddrV4, BTreeSet<Protocol>>,
     groups: Entries<Ipv4Addr, BTreeSet<Membership>>,
+    /// The tasks that enter or leave entries which otherwise stay the same.
+    endpoints: Vec<(ObjectId, ServiceKey, ListEdit<Endpoint>)>,
+    targets: Vec<(PortKey, ListEdit<SocketAddrV4>)>,
+    backends: Vec<(Ipv4Addr, usize, ListEdit<SocketAddrV4>)>,
 }
 
 fn differing<K: Ord + Copy, V: Clone + PartialEq>(
@@ -53,8 +60,22 @@ fn picked<K: Ord + Copy, V: Clone>(
     entries.iter().filter_map(|(key, _)| Some((*key, map.get(key)?.clone()))).collect()
 }
 
-fn position(ports: &[PublishedPort], port: &PublishedPort) -> Option<usize> {
-    ports.iter().position(|it| (it.protocol, it.published) == (port.protocol, port.published))
+fn position(ports: &[PublishedPort], key: PortKey) -> Option<usize> {
+    ports.iter().position(|it| (it.protocol, it.published) == key)
+}
+
+fn by_key(ports: &[PublishedPort]) -> BTreeMap<PortKey, PublishedPort> {
+    ports.iter().map(|it| ((it.protocol, it.published), it.clone())).collect()
+}
+
+fn with_targets(port: &PublishedPort, targets: Vec<SocketAddrV4>) -> PublishedPort {
+    PublishedPort { addresses: port.addresses.clone(), targets, ..*port }
+}
+
+fn with_tasks(service: &Service, tasks: Vec<Endpoint>) -> Service {
+    let (name, aliases) = (service.name.clone(), service.aliases.clone());
+    let (records, ports) = (service.records.clone(), service.ports.clone());
+    Service { name, aliases, tasks, records, ports, ..*service }
 }
 
 /// A copy of `network` with these services.
@@ -64,7 +85,7 @@ fn with(network: &Network, services: Services) -> Network {
 }
 
 impl Change {
-    /// The change from `old` to `new`; `None` if the two topologies differ in their networks, peers, host ports or
+    /// The change from `old` to `new`; `None` if the two topologies differ in their networks, peers or
     /// IPv6 settings. Both may be the same part of two larger topologies.
     pub fn between(old: &Topology, new: &Topology) -> Option<Self> {
         let Topology {
@@ -88,8 +109,6 @@ impl Change {
             floating_ports,
             metered,
         } = new;
-        let on_host =
-            |it: &PublishedPort| (it.protocol, it.published, it.is_reserved, it.addresses.clone());
         let is_alike = (peers, closed, ipv6, lans)
             == (&old.peers, &old.closed, &old.ipv6, &old.lans)
             && (tenants, sandbox) == (&old.tenants, &old.sandbox)
@@ -97,8 +116,7 @@ impl Change {
                 == (&old.has_guards, &old.guarded_ports, &old.node_access)
             && (floating, floating_ports, metered)
                 == (&old.floating, &old.floating_ports, &old.metered)
-            && networks.keys().eq(old.networks.keys())
-            && ports.iter().map(on_host).eq(old.ports.iter().map(on_host));
+            && networks.keys().eq(old.networks.keys());
         let of_network = |(old, (id, new)): (&Network, (&ObjectId, &Network))| {
             let is_same = with(old, Services::new()) == with(new, Services::new());
             is_same.then(|| (*id, differing(&old.services, &new.services)))
@@ -106,16 +124,50 @@ impl Change {
         let both = is_alike.then(|| old.networks.values().zip(networks))?;
         let mut services: BTreeMap<_, _> = both.map(of_network).collect::<Option<_>>()?;
         services.retain(|_, changed| !changed.is_empty());
-        let ports = old.ports.iter().zip(ports).filter(|(old, new)| old != new);
         Some(Self {
             services,
-            ports: ports.map(|(_, new)| new.clone()).collect(),
+            ports: differing(&by_key(&old.ports), &by_key(ports)),
             forwards: differing(&old.forwards, forwards),
             tasks: differing(&old.tasks, tasks),
             remote: differing(&old.remote, remote),
             exposed: differing(&old.exposed, exposed),
             groups: differing(&old.groups, groups),
+            ..Self::default()
         })
+    }
+
+    /// Adds the change between two topologies that list only some tasks of their services and ports. They must
+    /// share no entry with this change. Returns `None` if a service or a port differs in more than its tasks. The
+    /// result applies only to a [sorted](Topology::sort) topology.
+    pub fn with_sample(mut self, old: &Topology, new: &Topology) -> Option<Self> {
+        let Self { services, ports, forwards, tasks, remote, exposed, groups, .. } =
+            Self::between(old, new)?;
+        for (network, entries) in services {
+            for (key, new) in entries {
+                let (old, new) = (old.networks.get(&network)?.services.get(&key)?, new?);
+                (with_tasks(old, Vec::new()) == with_tasks(&new, Vec::new())).then_some(())?;
+                self.endpoints.push((network, key, ListEdit::between(&old.tasks, &new.tasks)));
+            }
+        }
+        let edit = |old: &PublishedPort, new: &PublishedPort| {
+            let is_alike = with_targets(old, Vec::new()) == with_targets(new, Vec::new());
+            is_alike.then(|| ListEdit::between(&old.targets, &new.targets))
+        };
+        for (key, new) in ports {
+            self.targets.push((key, edit(&old.ports[position(&old.ports, key)?], &new?)?));
+        }
+        for (address, new) in forwards {
+            let new = new?;
+            let old = old.forwards.get(&address).filter(|it| it.len() == new.len())?;
+            for (at, (old, new)) in old.iter().zip(&new).enumerate() {
+                self.backends.push((address, at, edit(old, new)?));
+            }
+        }
+        self.tasks.extend(tasks);
+        self.remote.extend(remote);
+        self.exposed.extend(exposed);
+        self.groups.extend(groups);
+        Some(self)
     }
 
     /// Whether a task comes, goes or changes on any node.
@@ -123,28 +175,76 @@ impl Change {
         !self.tasks.is_empty() || !self.remote.is_empty()
     }
 
-    /// Applies the change. Returns two partial topologies, one from before the change and one from after it. Each
-    /// partial topology has all networks, but only the services, ports and tasks that this change affects.
-    pub fn apply(&self, topology: &mut Topology) -> [Topology; 2] {
-        let mut before = self.part(topology);
-        for (id, network) in &mut topology.networks {
-            replace(&mut network.services, self.services.get(id).map_or(&[], Vec::as_slice));
-        }
-        for port in &self.ports {
-            if let Some(at) = position(&topology.ports, port) {
-                topology.ports[at].clone_from(port);
+    /// Applies the change.
+    pub fn apply(&self, topology: &mut Topology) {
+        self.apply_except_nodes(topology);
+        replace(&mut topology.remote, &self.remote);
+    }
+
+    fn apply_except_nodes(&self, topology: &mut Topology) {
+        let Topology { networks, ports, forwards, .. } = topology;
+        for (id, entries) in &self.services {
+            if let Some(network) = networks.get_mut(id) {
+                replace(&mut network.services, entries);
             }
         }
-        replace(&mut topology.forwards, &self.forwards);
+        for (key, port) in &self.ports {
+            let next = ports.partition_point(|it| (it.protocol, it.published) < *key);
+            let old = position(ports, *key).map_or(next..next, |at| at..at + 1);
+            drop(ports.splice(old, port.clone()));
+        }
+        replace(forwards, &self.forwards);
+        for (id, key, edit) in &self.endpoints {
+            if let Some(service) = networks.get_mut(id).and_then(|it| it.services.get_mut(key)) {
+                edit.apply(&mut service.tasks);
+            }
+        }
+        for (key, edit) in &self.targets {
+            if let Some(at) = position(ports, *key) {
+                edit.apply(&mut ports[at].targets);
+            }
+        }
+        for (address, at, edit) in &self.backends {
+            if let Some(port) = forwards.get_mut(address).and_then(|it| it.get_mut(*at)) {
+                edit.apply(&mut port.targets);
+            }
+        }
         replace(&mut topology.tasks, &self.tasks);
         replace(&mut topology.exposed, &self.exposed);
         replace(&mut topology.groups, &self.groups);
-        let mut after = self.part(topology);
-        // Balancing depends on the node of every task of a service, so both partial topologies also need the nodes
-        // of unchanged tasks.
-        let changed = self.remote.iter().map(|(address, _)| *address);
-        let addresses: BTreeSet<_> =
-            changed.chain(targets(&before)).chain(targets(&after)).collect();
+    }
+
+    /// Applies the change. Returns two partial topologies, one from before the change and one from after it. They
+    /// have only the networks, services, ports and tasks that this change affects, and a
+    /// [sample](ListEdit::sample) of each edited list. `silent` has the nodes whose tasks are avoided.
+    pub(crate) fn apply_in_parts(
+        &self,
+        topology: &mut Topology,
+        silent: &BTreeSet<NodeId>,
+    ) -> [Topology; 2] {
+        let mut networks: BTreeSet<ObjectId> = self.services.keys().copied().collect();
+        networks.extend(self.endpoints.iter().map(|it| it.0));
+        networks.extend(topology.ipv6.iter().flat_map(|it| &it.networks));
+        for (id, new) in &self.tasks {
+            networks.extend(
+                new.iter().chain(topology.tasks.get(id)).flat_map(|it| it.addresses.keys()),
+            );
+        }
+        let mut addresses: BTreeSet<Ipv4Addr> = self.remote.iter().map(|it| it.0).collect();
+        let part = |of: &Topology| {
+            let mut part = self.part(of, &networks);
+            self.add_samples(&mut part, of, &|it| {
+                !addresses.contains(&it)
+                    && of.remote.get(&it).is_none_or(|node| !silent.contains(node))
+            });
+            part
+        };
+        let mut before = part(topology);
+        self.apply_except_nodes(topology);
+        let mut after = part(topology);
+        // Balancing depends on the node of every listed task, so both partial topologies also need the nodes of
+        // unchanged tasks.
+        addresses.extend(targets(&before).chain(targets(&after)));
         let nodes = |all: &BTreeMap<Ipv4Addr, NodeId>| {
             addresses.iter().filter_map(|address| Some((*address, *all.get(address)?))).collect()
         };
@@ -154,14 +254,14 @@ impl Change {
         [before, after]
     }
 
-    fn part(&self, of: &Topology) -> Topology {
-        let network = |(id, network): (&ObjectId, &Network)| {
+    fn part(&self, of: &Topology, networks: &BTreeSet<ObjectId>) -> Topology {
+        let network = |id: &ObjectId| {
             let changed = self.services.get(id).map_or(&[][..], Vec::as_slice);
-            (*id, with(network, picked(&network.services, changed)))
+            of.networks.get(id).map(|it| (*id, with(it, picked(&it.services, changed))))
         };
-        let ports = self.ports.iter().filter_map(|port| position(&of.ports, port));
+        let ports = self.ports.iter().filter_map(|(key, _)| position(&of.ports, *key));
         Topology {
-            networks: of.networks.iter().map(network).collect(),
+            networks: networks.iter().filter_map(network).collect(),
             tasks: picked(&of.tasks, &self.tasks),
             ports: ports.map(|at| of.ports[at].clone()).collect(),
             forwards: picked(&of.forwards, &self.forwards),
@@ -171,6 +271,30 @@ impl Change {
             has_guards: of.has_guards,
             groups: picked(&of.groups, &self.groups),
             ..Topology::default()
+        }
+    }
+
+    /// Only random balancing treats a task regardless of the others, so other lists stay whole.
+    fn add_samples(&self, part: &mut Topology, of: &Topology, answers: &dyn Fn(Ipv4Addr) -> bool) {
+        for (id, key, edit) in &self.endpoints {
+            let whole = of.networks.get(id).and_then(|it| it.services.get(key));
+            let Some((whole, network)) = whole.zip(part.networks.get_mut(id)) else { continue };
+            let serves = |it: &Endpoint| {
+                whole.balance == Balance::Random && it.is_ready && answers(it.address)
+            };
+            let tasks = edit.sample::<String>(&whole.tasks, |it| &it.slot, &serves);
+            network.services.insert(*key, with_tasks(whole, tasks));
+        }
+        let sample = |whole: &PublishedPort, edit: &ListEdit<SocketAddrV4>| {
+            let serves = |it: &SocketAddrV4| whole.balance == Balance::Random && answers(*it.ip());
+            with_targets(whole, edit.sample::<SocketAddrV4>(&whole.targets, |it| it, &serves))
+        };
+        for (key, edit) in &self.targets {
+            part.ports.extend(position(&of.ports, *key).map(|at| sample(&of.ports[at], edit)));
+        }
+        for (address, at, edit) in &self.backends {
+            let whole = of.forwards.get(address).and_then(|it| it.get(*at));
+            part.forwards.entry(*address).or_default().extend(whole.map(|it| sample(it, edit)));
         }
     }
 }

@@ -1,7 +1,8 @@
 //! The requests to a data plane, and the client that sends these requests.
 //!
-//! The client and the data plane may have different versions: unknown fields are ignored, and missing fields have
-//! defaults.
+//! Topologies and their changes are bincode behind the byte [`PROTOCOL`], and only a daemon of the same version sends
+//! them. All other messages pass between any two versions, so they are JSON: unknown fields are ignored, and missing
+//! fields have defaults.
 //!
 //! The *topology* is everything that a data plane needs to know about the networks. Data planes send packets to
 //! each other in encrypted *frames*. A *ticket* allows one node to send frames to another. Two data planes
@@ -14,6 +15,7 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use bincode::config::standard;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use swarm_model::id::{NodeId, ObjectId, TaskId};
@@ -74,6 +76,38 @@ pub enum Request {
     Remove,
 }
 
+impl Request {
+    /// The bytes of the request, without its length.
+    ///
+    /// # Errors
+    /// When a value has no encoding.
+    pub fn encode(&self) -> io::Result<Vec<u8>> {
+        if matches!(self, Self::Set(_) | Self::Change(_)) {
+            return bincode::serde::encode_to_vec((PROTOCOL, self), standard())
+                .map_err(io::Error::other);
+        }
+        Ok(serde_json::to_vec(self)?)
+    }
+
+    /// The inverse of [`Self::encode`].
+    ///
+    /// # Errors
+    /// When the bytes are malformed, or belong to another [`PROTOCOL`].
+    pub fn decode(bytes: &[u8]) -> io::Result<Self> {
+        match bytes {
+            [PROTOCOL, body @ ..] => {
+                let decoded =
+                    bincode::serde::decode_from_slice(body, standard().with_limit::<{ 1 << 28 }>());
+                decoded.map(|(request, _)| request).map_err(io::Error::other)
+            }
+            [other @ 0..32, ..] => Err(io::Error::other(format!(
+                "the data plane speaks protocol {PROTOCOL}, not {other}"
+            ))),
+            _ => Ok(serde_json::from_slice(bytes)?),
+        }
+    }
+}
+
 /// The handshake message between two data planes. It contains a secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
@@ -96,8 +130,12 @@ pub enum Response {
     Failed(String),
 }
 
-/// The revision of the messages that describe a topology. It tells apart builds with the same version.
-pub const PROTOCOL: u32 = 5;
+/// The revision of the messages that describe a topology. It tells apart builds with the same version. It
+/// must stay below 32, where the first bytes of JSON begin.
+pub const PROTOCOL: u8 = 6;
+
+/// With more peers than this, a data plane [asks for the keys](PeerStatus::wants_key) that its packets need.
+pub const FEW_PEERS: usize = 16;
 
 /// Keys are replaced after this time.
 pub const KEY_LIFETIME: Duration = Duration::from_secs(3600);
@@ -109,7 +147,7 @@ pub struct Status {
     /// The version of its program.
     pub version: String,
     /// The [`PROTOCOL`] of its program.
-    pub protocol: u32,
+    pub protocol: u8,
     /// The UDP port for frames.
     pub port: u16,
     /// The nodes that this data plane exchanges frames with.
@@ -153,7 +191,7 @@ pub struct PeerStatus {
     pub is_relayed: bool,
     /// Whether the path has a metered link. Keys are then agreed on only when packets need them.
     pub is_metered: bool,
-    /// Whether packets on a metered path need a new key.
+    /// Whether packets need a new key. Only set on a metered path, or with more than [`FEW_PEERS`].
     pub wants_key: bool,
     /// The round trip in microseconds; `None` before the first answer, and if a measurement got no answer.
     pub round_trip_us: Option<u64>,
@@ -248,7 +286,7 @@ impl Client {
         let mut stream = UnixStream::connect(&self.socket)?;
         stream.set_read_timeout(Some(timeout))?;
         stream.set_write_timeout(Some(timeout))?;
-        write(&mut stream, request)?;
+        send(&mut stream, &request.encode()?)?;
         match read(&mut stream)? {
             Response::Failed(why) => Err(Error::Refused(why)),
             response => Ok((response, stream)),
@@ -303,16 +341,23 @@ impl Client {
 
 /// Writes a message, prefixed with its length.
 pub(crate) fn write(stream: &mut UnixStream, message: &impl Serialize) -> io::Result<()> {
-    let body = serde_json::to_vec(message)?;
+    send(stream, &serde_json::to_vec(message)?)
+}
+
+fn send(stream: &mut UnixStream, body: &[u8]) -> io::Result<()> {
     let length = u32::try_from(body.len()).unwrap_or(u32::MAX);
     if length > MESSAGE_MAX {
         return Err(io::ErrorKind::FileTooLarge.into());
     }
-    stream.write_all(&[&length.to_le_bytes()[..], &body].concat())
+    stream.write_all(&[&length.to_le_bytes()[..], body].concat())
+}
+
+fn read<T: DeserializeOwned>(stream: &mut UnixStream) -> io::Result<T> {
+    Ok(serde_json::from_slice(&receive(stream)?)?)
 }
 
 /// Reads a message that is prefixed with its length.
-pub(crate) fn read<T: DeserializeOwned>(stream: &mut UnixStream) -> io::Result<T> {
+pub(crate) fn receive(stream: &mut UnixStream) -> io::Result<Vec<u8>> {
     let mut length = [0; 4];
     stream.read_exact(&mut length)?;
     let length = u32::from_le_bytes(length);
@@ -323,7 +368,7 @@ pub(crate) fn read<T: DeserializeOwned>(stream: &mut UnixStream) -> io::Result<T
     // memory.
     let mut body = Vec::with_capacity(usize::try_from(length.min(1 << 20)).unwrap_or_default());
     stream.take(length.into()).read_to_end(&mut body)?;
-    Ok(serde_json::from_slice(&body)?)
+    Ok(body)
 }
 
 #[cfg(test)]
@@ -332,6 +377,18 @@ mod tests {
     use std::thread;
 
     use super::*;
+
+    #[test]
+    fn only_topologies_are_binary_and_another_protocol_is_refused() {
+        assert_eq!(Request::Status.encode().unwrap(), br#""Status""#);
+        assert!(matches!(Request::decode(br#""End""#), Ok(Request::End)));
+        let mut bytes = Request::Change(Box::default()).encode().unwrap();
+        assert_eq!(bytes[0], PROTOCOL);
+        assert!(matches!(Request::decode(&bytes), Ok(Request::Change(_))));
+        assert!((0..bytes.len()).all(|end| Request::decode(&bytes[..end]).is_err()));
+        bytes[0] += 1;
+        assert!(Request::decode(&bytes).unwrap_err().to_string().contains("speaks protocol"));
+    }
 
     #[test]
     fn a_request_waits_for_the_socket_but_not_forever() {

@@ -15,6 +15,7 @@ pub mod fuzz;
 pub mod guard;
 pub mod ipv6;
 mod kernel;
+mod list_edit;
 mod listen;
 mod occupant;
 mod plane;

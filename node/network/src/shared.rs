@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem::replace;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Condvar, Mutex, PoisonError, RwLock};
+use std::sync::{Condvar, Mutex, PoisonError, RwLock, RwLockReadGuard};
 use std::time::Duration;
 
 use swarm_model::id::TaskId;
@@ -20,7 +20,6 @@ pub(crate) type Resolvers = (TaskId, Vec<IpAddr>);
 /// The data that is derived from the newest topology.
 #[derive(Debug, Default)]
 struct Current {
-    zone: Arc<Zone>,
     resolvers: BTreeMap<Ipv4Addr, Resolvers>,
     networks: BTreeMap<String, Subnet>,
 }
@@ -29,6 +28,7 @@ struct Current {
 #[derive(Debug, Default)]
 pub(crate) struct Shared {
     current: RwLock<Current>,
+    zone: RwLock<Zone>,
     /// The local tasks in the newest topology. A starting container waits until its task is in this set.
     known: Mutex<BTreeSet<TaskId>>,
     changed: Condvar,
@@ -47,15 +47,12 @@ impl Shared {
     /// Replaces the topology. `zone` has its DNS names. The routes and rules for the topology must exist already.
     pub(crate) fn set(&self, topology: &Topology, zone: Zone) {
         let networks = topology.networks.values().map(|it| (it.name.clone(), it.subnet));
-        let current = Current {
-            zone: Arc::new(zone),
-            resolvers: resolvers(topology).collect(),
-            networks: networks.collect(),
-        };
+        let current =
+            Current { resolvers: resolvers(topology).collect(), networks: networks.collect() };
+        *self.current.write().unwrap_or_else(PoisonError::into_inner) = current;
         // Free the old names at the end of the function, after the lock is released, so that queries do not have
         // to wait.
-        let _old =
-            replace(&mut *self.current.write().unwrap_or_else(PoisonError::into_inner), current);
+        let _old = replace(&mut *self.zone.write().unwrap_or_else(PoisonError::into_inner), zone);
         let known = topology.tasks.keys().copied().collect();
         *self.known.lock().unwrap_or_else(PoisonError::into_inner) = known;
         self.changed.notify_all();
@@ -64,10 +61,10 @@ impl Shared {
     /// Applies a change. `before` and `after` are the affected part of the topology before and after the change.
     pub(crate) fn change(&self, [before, after]: [&Topology; 2]) {
         let mut current = self.current.write().unwrap_or_else(PoisonError::into_inner);
-        Arc::make_mut(&mut current.zone).change([before, after]);
         before.addresses().for_each(|address| drop(current.resolvers.remove(&address)));
         current.resolvers.extend(resolvers(after));
         drop(current);
+        self.zone.write().unwrap_or_else(PoisonError::into_inner).change([before, after]);
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         for task in before.tasks.keys() {
             known.remove(task);
@@ -76,13 +73,13 @@ impl Shared {
         self.changed.notify_all();
     }
 
-    /// The DNS names of the newest topology.
-    pub(crate) fn zone(&self) -> Arc<Zone> {
-        self.current.read().unwrap_or_else(PoisonError::into_inner).zone.clone()
+    /// The DNS names of the newest topology. Changes wait for the guard, so hold it for one lookup only.
+    pub(crate) fn zone(&self) -> RwLockReadGuard<'_, Zone> {
+        self.zone.read().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Like [`Self::zone`], but first waits up to `timeout` until a local container has the address `asker`.
-    pub(crate) fn zone_for(&self, asker: Ipv4Addr, timeout: Duration) -> Arc<Zone> {
+    pub(crate) fn zone_for(&self, asker: Ipv4Addr, timeout: Duration) -> RwLockReadGuard<'_, Zone> {
         let known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         let is_missing = |_: &mut BTreeSet<TaskId>| !self.zone().knows(asker);
         drop(self.changed.wait_timeout_while(known, timeout, is_missing));

@@ -18,7 +18,6 @@ use crate::ipv6::{Ipv6, Prefix};
 
 /// Everything that the data plane of a node needs to know.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(default)]
 pub struct Topology {
     /// The networks of the cluster.
     pub networks: BTreeMap<ObjectId, Network>,
@@ -87,7 +86,6 @@ pub enum NameRecord {
 
 /// The addresses at which sandboxed containers reach only published ports.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
 pub struct Sandbox {
     /// The addresses of this machine.
     pub own: BTreeSet<Ipv4Addr>,
@@ -97,7 +95,6 @@ pub struct Sandbox {
 
 /// The ports of nodes. Containers must not reach the UDP ports.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(default)]
 pub struct Closed {
     /// The ports of this node, at all addresses of its machine.
     pub own: BTreeSet<u16>,
@@ -108,6 +105,19 @@ pub struct Closed {
 }
 
 impl Topology {
+    /// Sorts the lists whose order means nothing. [`Change::with_sample`](crate::Change::with_sample) relies on it.
+    pub fn sort(&mut self) {
+        self.ports.sort_unstable_by_key(|it| (it.protocol, it.published));
+        for port in self.ports.iter_mut().chain(self.forwards.values_mut().flatten()) {
+            port.targets.sort_unstable();
+        }
+        for service in self.networks.values_mut().flat_map(|it| it.services.values_mut()) {
+            service.tasks.sort_unstable();
+            service.aliases.sort_unstable();
+            service.ports.sort_unstable();
+        }
+    }
+
     /// The addresses of all containers, on this node and on others.
     pub(crate) fn addresses(&self) -> impl Iterator<Item = Ipv4Addr> {
         let local = self.tasks.values().flat_map(|task| task.addresses.values());
@@ -194,13 +204,10 @@ pub struct Network {
     /// The addresses of its services and tasks.
     pub subnet: Subnet,
     /// Whether the network's containers are barred from connecting to the outside.
-    #[serde(default)]
     pub is_internal: bool,
     /// Whether the network's containers are barred from reaching each other.
-    #[serde(default)]
     pub is_isolated: bool,
     /// The services in the network.
-    #[serde(default, serialize_with = "to_pairs", deserialize_with = "from_pairs")]
     pub services: Services,
 }
 
@@ -227,15 +234,6 @@ pub fn numbered(services: impl IntoIterator<Item = Service>) -> Services {
     (0..).map(|id| ServiceKey::Service(ServiceId::from_raw(id))).zip(services).collect()
 }
 
-/// JSON has only strings as keys.
-fn to_pairs<S: serde::Serializer>(services: &Services, to: S) -> Result<S::Ok, S::Error> {
-    to.collect_seq(services)
-}
-
-fn from_pairs<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Services, D::Error> {
-    Vec::deserialize(from).map(Services::from_iter)
-}
-
 /// A service in a network.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Service {
@@ -245,18 +243,14 @@ pub struct Service {
     /// directly to the addresses of the tasks.
     pub address: Option<Ipv4Addr>,
     /// Its other names in this network.
-    #[serde(default)]
     pub aliases: Vec<String>,
     /// How its virtual address chooses a task.
-    #[serde(default)]
     pub balance: Balance,
     /// Its running tasks.
     pub tasks: Vec<Endpoint>,
     /// Further records, each with its name in the network.
-    #[serde(default)]
     pub records: Vec<(String, NameRecord)>,
     /// The ports that the tasks listen on, as far as they are known.
-    #[serde(default)]
     pub ports: Vec<(Protocol, u16)>,
 }
 
@@ -270,7 +264,7 @@ impl Service {
 }
 
 /// A task of a service.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Endpoint {
     /// The task's slot in the service, as it appears in the task's name.
     pub slot: String,
@@ -279,18 +273,15 @@ pub struct Endpoint {
     /// Whether it may receive new connections.
     pub is_ready: bool,
     /// The task's host name, if it differs from the default that [`hostname`] returns.
-    #[serde(default)]
     pub hostname: Option<String>,
 }
 
 /// A container on this node.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(default)]
 pub struct LocalTask {
     /// Its addresses by network.
     pub addresses: BTreeMap<ObjectId, Ipv4Addr>,
-    /// Its networks in the order in which names are looked up. Older daemons send no order, and the networks are
-    /// then searched in the order of their ids.
+    /// Its networks in the order in which names are looked up.
     pub order: Vec<ObjectId>,
     /// The ports that outside clients may reach through other nodes.
     pub ports: Vec<(Protocol, u16)>,
@@ -332,13 +323,10 @@ pub struct PublishedPort {
     pub published: u16,
     /// The node addresses that the port is bound to. An empty list means all addresses, and 0.0.0.0 means all IPv4
     /// addresses.
-    #[serde(default)]
     pub addresses: Vec<Ipv4Addr>,
     /// Whether other programs of the node must not take the port.
-    #[serde(default)]
     pub is_reserved: bool,
     /// How the port chooses a container.
-    #[serde(default)]
     pub balance: Balance,
     /// The addresses and listening ports of the containers that can serve this port, on any node.
     pub targets: Vec<SocketAddrV4>,

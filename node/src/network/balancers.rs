@@ -42,7 +42,7 @@ pub(super) fn add(
     for &id in &scope.balancers {
         let Some(spec) = view.balancer(id) else { continue };
         let Some(network) = view.network_of(spec) else { continue };
-        let mut members = members(view, network, spec, is_ready);
+        let mut members = members(view, scope, network, spec, is_ready);
         let backends = spec.owner.resource.iter().flat_map(|it| meanings.backends_of(it));
         let backends =
             backends.filter(|it| view.backend_refusal(&spec.namespace, it.address).is_none());
@@ -147,11 +147,12 @@ fn is_listed(spec: &BalancerSpec, task: &Task) -> bool {
 /// The running tasks that a balancer selects.
 fn members(
     view: &View,
+    scope: &Scope,
     network: ObjectId,
     spec: &BalancerSpec,
     is_ready: &dyn Fn(&Task) -> bool,
 ) -> Vec<Member> {
-    let tasks = view.tasks_selected_by(spec).into_iter().filter(|task| is_listed(spec, task));
+    let tasks = scope.selected_by(view, spec).into_iter().filter(|task| is_listed(spec, task));
     let is_of_pods = spec.owner.resource.is_some();
     let member = |task: &Task| {
         let address = match task.template.runtime.container()?.network {

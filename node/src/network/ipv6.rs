@@ -29,6 +29,12 @@ pub(super) fn of(view: &View) -> Option<Ipv6> {
     Some(Ipv6 { prefix: prefix(view)?, networks })
 }
 
+/// Whether an object is a network with IPv6.
+pub(super) fn is_on(view: &View, id: ObjectId) -> bool {
+    view.cluster.is_some()
+        && view.objects.get(&id).and_then(|it| NetworkSpec::of(&it.spec)).is_some_and(has_ipv6)
+}
+
 /// The IPv6 subnet of an object; `None` unless it is a network with IPv6.
 pub fn subnet(view: &View, id: ObjectId) -> Option<Ipv6Subnet> {
     NetworkSpec::of(&view.objects.get(&id)?.spec).filter(|spec| has_ipv6(spec))?;

@@ -4,7 +4,7 @@
 //! Each pair of nodes agrees on its keys directly, without a leader. The keys stay valid until they are replaced,
 //! even while a daemon is down.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,10 +15,11 @@ use swarm_model::id::NodeId;
 use swarm_net::frame;
 use swarm_net::rpc::{Method, Refusal, RefusalCode};
 use swarm_net::transport::Peer;
-use swarm_network::control::{Hello, KEY_LIFETIME, Request, Response};
+use swarm_network::control::{FEW_PEERS, Hello, KEY_LIFETIME, PeerStatus, Request, Response};
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
+use super::topology::addresses;
 use super::{ask, status};
 use crate::core::Core;
 
@@ -30,18 +31,57 @@ const RETRY_MAX: Duration = Duration::from_secs(60);
 const DEADLINE: Duration = Duration::from_secs(3);
 /// The number of nodes that are asked at the same time.
 const CALLS: usize = 16;
+/// With many peers, the pause between two keys that no packet needs yet.
+const SPARE_PAUSE: Duration = Duration::from_secs(5);
+/// After a restart with running tasks, all keys are due for this long, because open connections need them.
+const EAGER: Duration = Duration::from_secs(30);
+
+/// Spreads the agreements with many peers over time.
+struct Pace {
+    /// The number of keys in the last round.
+    keys: usize,
+    next_spare: Instant,
+    eager_until: Instant,
+}
+
+impl Pace {
+    /// Calls [`postpone`], unless the daemon or the data plane has just restarted.
+    fn limit(
+        &mut self,
+        core: &Core,
+        peers: &mut BTreeMap<NodeId, PeerStatus>,
+        heard: &BTreeSet<NodeId>,
+    ) -> bool {
+        let (now, view) = (Instant::now(), core.consensus.view());
+        let keys = peers.values().filter(|it| it.key_age_s.is_some()).count();
+        if !peers.is_empty()
+            && keys * 2 < std::mem::replace(&mut self.keys, keys)
+            && view
+                .tasks_on(core.id)
+                .any(|it| it.status.runs() && addresses(&view, it).next().is_some())
+        {
+            self.eager_until = now + EAGER;
+        }
+        let turn = (now >= self.next_spare).then(|| {
+            self.next_spare = now + SPARE_PAUSE;
+            core.draw()
+        });
+        now >= self.eager_until && postpone(peers, heard, turn)
+    }
+}
 
 /// Agrees on keys with all reachable nodes, and replaces old keys. The value in `told` changes whenever this
 /// node's data plane has received a new state, or wants a key.
 pub(super) async fn run(core: &Core, mut told: watch::Receiver<u64>) {
     let mut members = core.gossip.members();
     let mut retry = RETRY;
-    let mut agreed = BTreeSet::new();
+    let (mut agreed, now) = (BTreeSet::new(), Instant::now());
+    let mut pace = Pace { keys: usize::MAX, next_spare: now + SPARE_PAUSE, eager_until: now };
     loop {
         told.borrow_and_update();
         members.borrow_and_update();
         let heard = core.heard();
-        let pause = renew(core, &heard, &mut agreed).await.unwrap_or(retry);
+        let pause = renew(core, &heard, &mut agreed, &mut pace).await.unwrap_or(retry);
         let news = async {
             loop {
                 tokio::select! {
@@ -70,8 +110,10 @@ async fn renew(
     core: &Core,
     heard: &BTreeSet<NodeId>,
     agreed: &mut BTreeSet<NodeId>,
+    pace: &mut Pace,
 ) -> Option<Duration> {
-    let peers = status(core).await.unwrap_or_default().peers;
+    let mut peers = status(core).await.unwrap_or_default().peers;
+    let again = pace.limit(core, &mut peers, heard).then_some(SPARE_PAUSE);
     let left = |age: Option<u64>| KEY_LIFETIME.checked_sub(Duration::from_secs(age?));
     // A metered path gets a key only when the data plane asks for one.
     let peers = peers.into_iter().filter(|(_, peer)| !peer.is_metered || peer.wants_key);
@@ -91,8 +133,27 @@ async fn renew(
     let results: Vec<_> = iter(due).map(agree).buffer_unordered(CALLS).collect().await;
     let have_all = results.iter().all(Option::is_some);
     agreed.extend(results.into_iter().flatten());
-    let next = fresh.into_iter().filter_map(|(_, left)| left).min();
+    let next = fresh.into_iter().filter_map(|(_, left)| left).chain(again).min();
     have_all.then(|| next.unwrap_or(KEY_LIFETIME))
+}
+
+/// Among many peers, keeps only those whose key is wanted, and one without a key if there is a `turn` to choose it
+/// by. Returns whether a reachable peer lacks a key. Keys for all pairs at once would overrun a large cluster, but
+/// in the end each pair has one, so that its traffic depends on no daemon.
+fn postpone(
+    peers: &mut BTreeMap<NodeId, PeerStatus>,
+    heard: &BTreeSet<NodeId>,
+    turn: Option<u128>,
+) -> bool {
+    if peers.len() <= FEW_PEERS {
+        return false;
+    }
+    let lacking = peers
+        .iter()
+        .filter(|(id, it)| heard.contains(id) && !it.is_metered && it.key_age_s.is_none());
+    let spare = lacking.map(|it| *it.0).min_by_key(|id| id.raw() ^ turn.unwrap_or(0));
+    peers.retain(|id, it| it.wants_key || turn.and(spare) == Some(*id));
+    spare.is_some()
 }
 
 async fn agree(core: &Core, node: NodeId) -> Result<(), String> {
@@ -121,4 +182,24 @@ pub(crate) async fn serve(core: Arc<Core>, from: Peer, body: Bytes) -> Result<By
     let answer = hello(ask(&core, Request::Answer(from.node_id, theirs)).await);
     let answer = answer.map_err(|why| Refusal::new(RefusalCode::Unavailable, why))?;
     Ok(frame::encode(&answer))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn among_many_peers_only_wanted_keys_and_one_more_are_due() {
+        let due = |count: u128, key_age_s, turn| {
+            let peer = |id| PeerStatus { wants_key: id == 3, key_age_s, ..PeerStatus::default() };
+            let mut peers =
+                BTreeMap::from_iter((0..count).map(|id| (NodeId::from_raw(id), peer(id))));
+            let heard = peers.keys().copied().collect();
+            (postpone(&mut peers, &heard, turn), Vec::from_iter(peers.keys().map(|it| it.raw())))
+        };
+        assert_eq!(due(2, None, None), (false, vec![0, 1]));
+        assert_eq!(due(200, None, None), (true, vec![3]));
+        assert_eq!(due(200, None, Some(7)), (true, vec![3, 7]));
+        assert_eq!(due(200, Some(9999), Some(7)), (false, vec![3]));
+    }
 }

@@ -21,6 +21,7 @@ mod ports;
 mod reconnect;
 pub(crate) mod relay;
 pub(crate) mod routes;
+mod sample;
 pub(crate) mod sandbox;
 mod scope;
 mod taken_ports;
@@ -28,7 +29,7 @@ mod tenants;
 mod topology;
 mod tracker;
 #[cfg(test)]
-mod tracker_tests;
+pub(crate) mod tracker_tests;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -55,8 +56,9 @@ use crate::core::Core;
 
 pub use ipv6::subnet as ipv6_subnet;
 pub(crate) use keys::serve;
-pub(crate) use ports::of as published_ports;
+pub(crate) use ports::within as published_ports;
 pub use ports::{has_closed_ports, is_internal};
+pub(crate) use scope::{Differences, Scope, changed};
 pub use taken_ports::of as taken_ports_of;
 pub(crate) use taken_ports::{first as first_taken_port, publisher, tell as tell_taken_ports};
 pub(crate) use topology::{addresses, takes_connections, templates_in_use};
@@ -125,13 +127,13 @@ pub(crate) async fn run(core: Arc<Core>, listen: SocketAddr, read: Reader) {
 
 fn has_networks(view: &Arc<View>) -> bool {
     // The builds of a sandboxed tenant need the data plane, too.
-    view.networks().next().is_some() || tenants::has_sandbox(view) || !view.floating().is_empty()
+    view.has_networks() || tenants::has_sandbox(view) || !view.floating().is_empty()
 }
 
 /// Keeps a data plane running while the cluster has networks. Increments the counter in `told` each time the data
 /// plane receives a new topology.
 async fn follow(core: &Core, listen: SocketAddr, read: Reader, told: watch::Sender<u64>) {
-    let mut views = core.consensus.views();
+    let mut views = core.consensus.task_views();
     let (mut members, mut facts) = (core.gossip.members(), core.sandbox.0.subscribe());
     let mut posts = core.board.get().map(|board| board.posts());
     // The ports that other programs occupy, as last reported to the other nodes.
@@ -175,7 +177,7 @@ async fn follow(core: &Core, listen: SocketAddr, read: Reader, told: watch::Send
                     told.send_modify(|count| *count += 1);
                 }
             }
-            interfaces.follow(core, &view).await;
+            interfaces.follow(core, &view, tracker.ipv6()).await;
             let next = Instant::now() + GATHER;
             tokio::select! {
                 changed = views.changed() => if changed.is_err() { return },

@@ -44,13 +44,8 @@ struct Targets {
 
 /// The published ports of node `own`: the ports of its own tasks, and the ingress ports, which every node
 /// publishes. `heard` has the other nodes that gossip can reach. A task on an unreachable node does not count as
-/// ready.
-pub(crate) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Vec<PublishedPort> {
-    within(view, &Scope::all(view), own, heard)
-}
-
-/// Like [`of`], for the services of `scope`.
-pub(super) fn within(
+/// ready. Only the services of `scope` are included.
+pub(crate) fn within(
     view: &View,
     scope: &Scope,
     own: NodeId,
@@ -76,14 +71,14 @@ pub(super) fn within(
         let owner = owners.get(&key(port));
         owner.map_or_else(|| !is_removed(view, task), |owner| owner.id == task.service)
     };
-    let with_ipv6 = super::ipv6::of(view).map(|ipv6| ipv6.networks).unwrap_or_default();
+    let with_ipv6 = |id: &_| super::ipv6::is_on(view, *id);
     for task in scope.tasks(view).into_iter().filter(|task| !task.ports().is_empty()) {
         // TCP is forwarded to the task's address in its first network with IPv6. If no network has IPv6, the
         // target is the address in the task's first network, which is the value of `{{.Task.Address}}`.
-        let tcp = addresses(view, task).min_by_key(|(id, _)| !with_ipv6.contains(id));
+        let tcp = addresses(view, task).min_by_key(|(id, _)| !with_ipv6(id));
         // UDP is forwarded to the source address of the task's default route. The task replies from that address,
         // so replies come from the same address that the request was sent to.
-        let udp = addresses(view, task).min_by_key(|(id, _)| (!with_ipv6.contains(id), *id));
+        let udp = addresses(view, task).min_by_key(|(id, _)| (!with_ipv6(id), *id));
         let (Some((_, tcp)), Some((_, udp))) = (tcp, udp) else { continue };
         let Ok(options) = StandaloneOptions::for_ports(&task.template) else { continue };
         if has_closed_ports(view, &task.template) {
@@ -227,6 +222,10 @@ mod tests {
         let last = |it: SocketAddrV4| it.ip().octets()[3];
         let port = |it: PublishedPort| (it.published, it.targets.into_iter().map(last).collect());
         of(view, own, &heard).into_iter().map(port).collect()
+    }
+
+    fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Vec<PublishedPort> {
+        within(view, &Scope::all(view), own, heard)
     }
 
     #[test]

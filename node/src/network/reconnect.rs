@@ -24,12 +24,11 @@ pub(super) struct Interfaces {
 impl Interfaces {
     /// Updates the containers of this node to match `view`. Call this function only after the data plane has the
     /// rules for `view`.
-    pub(super) async fn follow(&mut self, core: &Core, view: &View) {
+    pub(super) async fn follow(&mut self, core: &Core, view: &View, ipv6: Option<&Ipv6>) {
         let mut before = std::mem::take(&mut self.addresses);
-        let ipv6 = super::ipv6::of(view);
-        if self.ipv6 != ipv6 {
+        if self.ipv6.as_ref() != ipv6 {
             before.clear();
-            self.ipv6 = ipv6;
+            self.ipv6 = ipv6.cloned();
         }
         let tasks = view.tasks_on(core.id).filter(|task| task.template.standalone().is_some());
         let running: Vec<_> = tasks.filter(|task| task.status.runs()).collect();

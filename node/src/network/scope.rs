@@ -3,39 +3,54 @@
 //! Several of them can contribute to one entry of a topology, such as a port. A scope holds either all of these or
 //! none, so each entry that is computed from a scope is the same as in the whole topology.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use swarm_model::address::Holder;
+use swarm_model::balancer::BalancerSpec;
 use swarm_model::feature::Feature;
-use swarm_model::id::{ObjectId, ServiceId};
+use swarm_model::id::{NodeId, ObjectId, ServiceId, TaskId};
 use swarm_model::kind::Kind;
 use swarm_model::port::Port;
 use swarm_model::service::Service;
 use swarm_model::task::Task;
+use swarm_model::task_template::TaskTemplate;
 use swarm_model::view::View;
 
 use super::meanings::Meanings;
 
-/// Some services with all their tasks, and some balancers. A view may lack any of them.
+/// Some services with their tasks, and some balancers. A view may lack any of them.
 #[derive(Debug, Default)]
-pub(super) struct Scope {
-    pub(super) services: BTreeSet<ServiceId>,
+pub(crate) struct Scope {
+    pub(crate) services: BTreeSet<ServiceId>,
     pub(super) balancers: BTreeSet<ObjectId>,
+    /// The networks in which they have entries.
+    pub(super) networks: BTreeSet<ObjectId>,
+    /// Limits the scope to these tasks: see [`sample`](super::sample).
+    pub(super) sample: Option<BTreeMap<ServiceId, BTreeSet<TaskId>>>,
+}
+
+/// What differs between two views.
+#[derive(Debug, Default)]
+pub(crate) struct Differences {
+    items: Vec<Item>,
+    /// The tasks whose entries may differ, by service.
+    pub(crate) tasks: BTreeMap<ServiceId, BTreeSet<TaskId>>,
 }
 
 /// A step in the search for a scope.
-#[derive(Clone, Copy)]
+#[derive(Debug, Clone, Copy)]
 enum Item {
     Service(ServiceId),
     Balancer(ObjectId),
     Port(u16),
+    Network(ObjectId),
 }
 
 /// The old and the new entries that differ. The parts that both maps share are skipped.
-fn changed<'a, K: Ord, V: PartialEq>(
+pub(crate) fn changed<'a, K: Ord, V: PartialEq>(
     old: &'a OrdMap<K, V>,
     new: &'a OrdMap<K, V>,
 ) -> impl Iterator<Item = (&'a K, &'a V)> {
@@ -46,30 +61,32 @@ fn changed<'a, K: Ord, V: PartialEq>(
     entries.flatten()
 }
 
-impl Scope {
-    /// Everything in `view`.
-    pub(super) fn all(view: &View) -> Self {
-        let of_tasks = view.service_tasks.iter().map(|it| it.0);
-        Self {
-            services: view.services.keys().copied().chain(of_tasks).collect(),
-            balancers: view.balancers().map(|(id, _)| id).collect(),
-        }
-    }
-
-    /// The scope of the differences between two views; `None` if a node or a network has changed, which may affect
-    /// everything.
-    pub(super) fn between(old: &View, new: &View, meanings: [&Meanings; 2]) -> Option<Self> {
+impl Differences {
+    /// `heard` has the nodes that gossip could reach at the time of each view. Returns `None` if a network or a
+    /// namespace has changed, which may affect everything.
+    pub(crate) fn between([old, new]: [&View; 2], heard: [&BTreeSet<NodeId>; 2]) -> Option<Self> {
         let cluster = |view: &View| view.cluster.as_ref().map(|it| it.id);
         if cluster(old) != cluster(new)
             || old.floating() != new.floating()
             || old.namespaces.all().diff(new.namespaces.all()).next().is_some()
-            || old.nodes.diff(&new.nodes).next().is_some()
         {
             return None;
         }
-        let mut open = of_meanings(new, meanings)?;
-        open.extend(changed(&old.services, &new.services).map(|(id, _)| Item::Service(*id)));
-        open.extend(changed(&old.tasks, &new.tasks).map(|(_, task)| Item::Service(task.service)));
+        let mut tasks: BTreeSet<TaskId> = changed(&old.tasks, &new.tasks).map(|it| *it.0).collect();
+        let nodes = changed(&*old.nodes, &*new.nodes)
+            .map(|it| it.0)
+            .chain(heard[0].symmetric_difference(heard[1]));
+        tasks.extend(nodes.flat_map(|id| new.tasks_on(*id)).map(|it| it.id));
+        let mut open = Vec::new();
+        for (id, _) in changed(&old.services, &new.services) {
+            // The progress of an update is of no concern.
+            let [before, after] = [old, new].map(|view| {
+                view.services
+                    .get(id)
+                    .map(|it| (&it.spec, &it.previous_spec, &it.template, it.removing))
+            });
+            open.extend((before != after).then_some(Item::Service(*id)));
+        }
         for (id, object) in changed(&old.objects, &new.objects) {
             if object.spec.kind() == Kind::Network {
                 return None;
@@ -86,9 +103,57 @@ impl Scope {
             if holder == Holder::Last && old.subnet(network) != new.subnet(network) {
                 return None;
             }
-            open.extend(owner(new, holder));
+            if let Holder::Task(id) = holder {
+                tasks.insert(id);
+            } else {
+                open.extend(owner(new, holder));
+            }
         }
-        Some(Self::around(open, [old, new]))
+        let mut all = Self { items: open, tasks: BTreeMap::new() };
+        for view in [old, new] {
+            for task in
+                tasks.iter().filter_map(|id| view.tasks.get(id)).filter(|it| it.holds_node())
+            {
+                if networks(&task.template).next().is_some()
+                    || !view.balancers_selecting(task).is_empty()
+                {
+                    all.tasks.entry(task.service).or_default().insert(task.id);
+                }
+            }
+        }
+        Some(all)
+    }
+
+    /// Adds what a change of the meanings affects; `None` if it may affect everything.
+    pub(super) fn with_meanings(mut self, view: &View, meanings: [&Meanings; 2]) -> Option<Self> {
+        self.items.extend(of_meanings(view, meanings)?);
+        Some(self)
+    }
+
+    /// The scope of all differences, with whole services.
+    pub(crate) fn scope(&self, views: [&View; 2]) -> Scope {
+        self.scope_with(self.tasks.keys().copied().collect(), views)
+    }
+
+    /// The scope of `services`, and of all differences except those of tasks.
+    pub(super) fn scope_with(&self, services: Vec<ServiceId>, views: [&View; 2]) -> Scope {
+        Scope::around(
+            services.into_iter().map(Item::Service).chain(self.items.iter().copied()).collect(),
+            views,
+        )
+    }
+}
+
+impl Scope {
+    /// Everything in `view`.
+    pub(crate) fn all(view: &View) -> Self {
+        let of_tasks = view.service_tasks.iter().map(|it| it.0);
+        Self {
+            services: view.services.keys().copied().chain(of_tasks).collect(),
+            balancers: view.balancers().map(|(id, _)| id).collect(),
+            networks: view.networks().map(|(id, _)| id).collect(),
+            sample: None,
+        }
     }
 
     /// The items in `open`, and all items that share an entry with them in one of the views.
@@ -99,6 +164,7 @@ impl Scope {
                 Item::Service(id) => scope.services.insert(id),
                 Item::Balancer(id) => scope.balancers.insert(id),
                 Item::Port(number) => ports.insert(number),
+                Item::Network(id) => scope.networks.insert(id),
             };
             if is_new {
                 for view in views {
@@ -114,9 +180,34 @@ impl Scope {
         self.services.iter().filter_map(|id| view.services.get(id))
     }
 
+    /// Its tasks of one service.
+    pub(super) fn tasks_of<'a>(&self, view: &'a View, service: ServiceId) -> Vec<&'a Arc<Task>> {
+        match &self.sample {
+            Some(sample) => sample
+                .get(&service)
+                .into_iter()
+                .flatten()
+                .filter_map(|id| view.tasks.get(id))
+                .collect(),
+            None => view.tasks_of(service).collect(),
+        }
+    }
+
+    /// The tasks that one of its balancers selects.
+    pub(super) fn selected_by<'a>(
+        &self,
+        view: &'a View,
+        balancer: &BalancerSpec,
+    ) -> Vec<&'a Arc<Task>> {
+        if self.sample.is_none() {
+            return view.tasks_selected_by(balancer);
+        }
+        self.tasks(view).into_iter().filter(|it| view.is_selected_by(it, balancer)).collect()
+    }
+
     /// Its tasks that may have a process on a node, by id.
-    pub(super) fn tasks<'a>(&self, view: &'a View) -> Vec<&'a Arc<Task>> {
-        let tasks = self.services.iter().flat_map(|id| view.tasks_of(*id));
+    pub(crate) fn tasks<'a>(&self, view: &'a View) -> Vec<&'a Arc<Task>> {
+        let tasks = self.services.iter().flat_map(|id| self.tasks_of(view, *id));
         let mut tasks: Vec<_> = tasks.filter(|task| task.holds_node()).collect();
         tasks.sort_unstable_by_key(|task| task.id);
         tasks
@@ -147,6 +238,11 @@ fn of_meanings(view: &View, [old, new]: [&Meanings; 2]) -> Option<Vec<Item>> {
     )
 }
 
+/// The networks that a template joins.
+pub(super) fn networks(template: &TaskTemplate) -> impl Iterator<Item = ObjectId> {
+    template.runtime.program().networks.iter().map(|it| it.network)
+}
+
 fn owner(view: &View, holder: Holder) -> Option<Item> {
     match holder {
         Holder::Last => None,
@@ -162,6 +258,13 @@ fn add_related(view: &View, item: Item, open: &mut Vec<Item>) {
         Item::Service(id) => {
             let service = view.services.get(&id).into_iter();
             open.extend(service.flat_map(|it| &it.spec.task_template.ports).filter_map(port));
+            open.extend(
+                view.services
+                    .get(&id)
+                    .into_iter()
+                    .flat_map(|it| networks(&it.template))
+                    .map(Item::Network),
+            );
             let mut templates = BTreeSet::new();
             for task in view.tasks_of(id).filter(|task| !task.status.state.is_terminal()) {
                 open.extend(task.ports().iter().filter_map(port));
@@ -170,11 +273,11 @@ fn add_related(view: &View, item: Item, open: &mut Vec<Item>) {
                     task.amendment.as_ref().map(|it| &it.labels),
                 )) {
                     open.extend(view.balancers_selecting(task).into_iter().map(Item::Balancer));
+                    open.extend(networks(&task.template).map(Item::Network));
                 }
                 // An address that a user has chosen can have several holders.
                 let own = Holder::Task(task.id);
-                let networks = task.template.runtime.program().networks.iter().map(|it| it.network);
-                for (network, address) in view.addresses_of(own, networks) {
+                for (network, address) in view.addresses_of(own, networks(&task.template)) {
                     let others = view.holders(network, address).filter(|it| *it != own);
                     open.extend(others.filter_map(|it| owner(view, it)));
                 }
@@ -183,7 +286,9 @@ fn add_related(view: &View, item: Item, open: &mut Vec<Item>) {
         Item::Balancer(id) => {
             let ports = view.balancer(id).into_iter().flat_map(|it| it.published());
             open.extend(ports.filter_map(|it| port(&it)));
+            open.extend(view.balancer(id).and_then(|it| view.network_of(it)).map(Item::Network));
         }
+        Item::Network(_) => {}
         Item::Port(number) => {
             open.extend(view.services_with(Feature::Port(number)).map(|it| Item::Service(it.id)));
             open.extend(view.tasks_with(Feature::Port(number)).map(|it| Item::Service(it.service)));

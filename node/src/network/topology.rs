@@ -9,6 +9,8 @@ use swarm_model::address::Holder;
 use swarm_model::endpoint::EndpointMode;
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::ingress::INGRESS;
+use swarm_model::network::NetworkSpec;
+use swarm_model::object::Declaration as _;
 use swarm_model::service::Service;
 use swarm_model::task::Task;
 use swarm_model::task_template::TaskTemplate;
@@ -34,6 +36,15 @@ pub(super) fn of(
     own: NodeId,
     heard: &BTreeSet<NodeId>,
 ) -> Topology {
+    with_nodes(
+        Topology { ipv6: ipv6::of(view), ..part(view, meanings, &Scope::all(view), own, heard) },
+        view,
+        own,
+    )
+}
+
+/// `rest` with the entries that describe the nodes.
+pub(super) fn with_nodes(rest: Topology, view: &View, own: NodeId) -> Topology {
     let others = || {
         view.nodes
             .values()
@@ -47,7 +58,7 @@ pub(super) fn of(
         metered: metered.map(|it| it.id).collect(),
         floating: floating::of(view, own),
         node_access: node_access(view, own),
-        ..part(view, meanings, &Scope::all(view), own, heard)
+        ..rest
     }
 }
 
@@ -62,7 +73,7 @@ fn node_access(view: &View, own: NodeId) -> Option<NodeAccess> {
     is_free.then(|| NodeAccess { network, subnet, source, api: crate::identity::on_host(own) })
 }
 
-/// Like [`of`], but without peers, and only with the entries of `scope`. [`Scope::between`] has to notice a change
+/// Like [`of`], but without peers, and only with the entries of `scope`. `Differences` has to notice a change
 /// of anything that this function reads.
 pub(super) fn part(
     view: &View,
@@ -71,13 +82,13 @@ pub(super) fn part(
     own: NodeId,
     heard: &BTreeSet<NodeId>,
 ) -> Topology {
-    let mut topology = Topology {
-        ipv6: ipv6::of(view),
-        has_guards: !meanings.policies.is_empty(),
-        ..Topology::default()
-    };
+    let mut topology =
+        Topology { has_guards: !meanings.policies.is_empty(), ..Topology::default() };
     let mut by_network = services(view, scope, own, heard);
-    for (id, spec) in view.networks() {
+    for &id in &scope.networks {
+        let Some(spec) = view.objects.get(&id).and_then(|it| NetworkSpec::of(&it.spec)) else {
+            continue;
+        };
         let Some(subnet) = view.subnet(id) else { continue };
         // Containers join the ingress network only to publish ports, so they are isolated from each other in it.
         let is_isolated = spec.name.as_str() == INGRESS;
@@ -118,7 +129,7 @@ pub(super) fn part(
     balancers::add(&mut topology, (view, meanings), scope, own, &|task| {
         takes_connections(task, own, heard)
     });
-    topology.ports.sort_unstable_by_key(|it| (it.protocol, it.published));
+    topology.sort();
     if tenants::has_sandbox(view) {
         let is_open = |task: &&Task| {
             addresses(view, task).next().is_some() && !ports::has_closed_ports(view, &task.template)
@@ -195,15 +206,15 @@ pub(crate) fn takes_connections(task: &Task, own: NodeId, heard: &BTreeSet<NodeI
 /// The templates that give a service its names: its current template, and those of its running tasks. Old tasks
 /// thus keep their networks, aliases and ports during an update, which may wait or fail.
 pub(crate) fn templates_in_use<'a>(
-    view: &'a View,
     service: &'a Service,
+    tasks: impl Iterator<Item = &'a Arc<Task>>,
 ) -> Vec<&'a Arc<TaskTemplate>> {
     let mut templates = vec![&service.template];
     // A standalone container leaves a network at once.
     if service.template.standalone().is_some() {
         return templates;
     }
-    for task in view.tasks_of(service.id).filter(|task| task.status.runs()) {
+    for task in tasks.filter(|task| task.status.runs()) {
         if !templates.contains(&&task.template) {
             templates.push(&task.template);
         }
@@ -221,14 +232,15 @@ fn services(
     let mut all: BTreeMap<ObjectId, Services> = BTreeMap::new();
     for service in scope.services(view) {
         let mut entries: BTreeMap<ObjectId, topology::Service> = BTreeMap::new();
-        for template in templates_in_use(view, service) {
+        let tasks = scope.tasks_of(view, service.id);
+        for template in templates_in_use(service, tasks.iter().copied()) {
             for joined in &template.runtime.program().networks {
                 let has_pods = service.spec.owner.resource.is_some()
                     && (joined.name == POD_NETWORK
                         || joined.name == tenant_network::NAME
                             && view.is_tenant(&service.spec.namespace));
                 let new = || {
-                    let native = entry(view, joined.network, service, own, heard);
+                    let native = entry(view, joined.network, service, &tasks, own, heard);
                     if has_pods { for_pods(native) } else { native }
                 };
                 let found = entries.entry(joined.network).or_insert_with(new);
@@ -270,6 +282,7 @@ fn entry(
     view: &View,
     network: ObjectId,
     service: &Service,
+    tasks: &[&Arc<Task>],
     own: NodeId,
     heard: &BTreeSet<NodeId>,
 ) -> topology::Service {
@@ -295,7 +308,7 @@ fn entry(
         address: address.copied().filter(|_address| endpoint.mode == EndpointMode::Vip),
         balance: endpoint.balance,
         aliases: Vec::from_iter(alias),
-        tasks: view.tasks_of(service.id).filter_map(member).collect(),
+        tasks: tasks.iter().copied().filter_map(member).collect(),
         ports: Vec::new(),
         records: Vec::new(),
     }

@@ -9,12 +9,13 @@ use swarm_model::traffic::Reader;
 use swarm_model::view::View;
 use swarm_network::Change;
 use swarm_network::control::Request;
+use swarm_network::ipv6::Ipv6;
 use swarm_network::topology::{Closed, Topology};
 
 use super::meanings::Meanings;
 use super::sandbox::Facts;
-use super::scope::Scope;
-use super::{blocked_ports, tenants, topology};
+use super::scope::{Differences, Scope};
+use super::{blocked_ports, sample, tenants, topology};
 
 /// Remembers what a data plane has been told. After a failed request, the caller starts with a new tracker.
 #[derive(Debug)]
@@ -70,18 +71,14 @@ impl Tracker {
         let known = self.last.as_ref().map(|it| it.view.resources.clone()).unwrap_or_default();
         self.meanings.advance(self.read, [&known, &view.resources]);
         if !std::mem::take(&mut self.has_news)
-            && let Some(last) = self.last.as_mut().filter(|last| last.heard == heard)
-            && let Some(change) =
-                change([&last.view, &view], [&before, &self.meanings], self.own, &heard)
+            && let Some(change) = self.change(&view, &before, &heard)
+            && let Some(last) = &mut self.last
         {
             change.apply(&mut last.topology);
-            last.view = view;
+            (last.view, last.heard) = (view, heard);
             return request(change);
         }
-        let closed = Closed { tunnels: self.tunnels, ..blocked_ports::of(&view, self.listen) };
-        let mut topology =
-            Topology { closed, ..topology::of(&view, &self.meanings, self.own, &heard) };
-        tenants::add_sandbox(&mut topology, &view, &self.facts);
+        let topology = self.protect(topology::of(&view, &self.meanings, self.own, &heard), &view);
         let request =
             match self.last.take().and_then(|last| Change::between(&last.topology, &topology)) {
                 Some(change) => request(change),
@@ -90,20 +87,47 @@ impl Tracker {
         self.last = Some(Told { view, heard, topology });
         request
     }
-}
 
-/// The change between the topologies of two views; `None` if the whole topology has to be computed.
-fn change(
-    views: [&View; 2],
-    meanings: [&Meanings; 2],
-    own: NodeId,
-    heard: &BTreeSet<NodeId>,
-) -> Option<Change> {
-    let scope = Scope::between(views[0], views[1], meanings)?;
-    if scope.services.is_empty() && scope.balancers.is_empty() {
-        return Some(Change::default());
+    /// The networks with IPv6, as the data plane knows them.
+    pub(super) fn ipv6(&self) -> Option<&Ipv6> {
+        self.last.as_ref()?.topology.ipv6.as_ref()
     }
-    let [before, after] =
-        [0, 1].map(|at| topology::part(views[at], meanings[at], &scope, own, heard));
-    Change::between(&before, &after)
+
+    /// Adds the ports and addresses of nodes that containers must not reach.
+    fn protect(&self, mut topology: Topology, view: &View) -> Topology {
+        topology.closed = Closed { tunnels: self.tunnels, ..blocked_ports::of(view, self.listen) };
+        tenants::add_sandbox(&mut topology, view, &self.facts);
+        topology
+    }
+
+    /// The change that leads to `view`; `None` if the whole topology has to be computed.
+    fn change(&self, view: &View, before: &Meanings, heard: &BTreeSet<NodeId>) -> Option<Change> {
+        let (last, own) = (self.last.as_ref()?, self.own);
+        let (views, meanings, heard) =
+            ([&*last.view, view], [before, &self.meanings], [&last.heard, heard]);
+        if last.view.nodes != view.nodes {
+            let [old, new] = views
+                .map(|it| self.protect(topology::with_nodes(Topology::default(), it, own), it));
+            (old == new).then_some(())?;
+        }
+        let differences = Differences::between(views, heard)?.with_meanings(view, meanings)?;
+        let parts = |scope: &Scope| {
+            if scope.services.is_empty() && scope.balancers.is_empty() {
+                return <[Topology; 2]>::default();
+            }
+            [0, 1].map(|at| topology::part(views[at], meanings[at], scope, own, heard[at]))
+        };
+        let of_whole = |scope: &Scope| {
+            let [old, new] = parts(scope);
+            Change::between(&old, &new)
+        };
+        let scopes = sample::split(&differences, views, &|it| {
+            topology::takes_connections(it, own, heard[1])
+        });
+        let narrow = scopes.and_then(|[whole, sampled]| {
+            let [old, new] = parts(&sampled);
+            of_whole(&whole)?.with_sample(&old, &new)
+        });
+        narrow.or_else(|| of_whole(&differences.scope(views)))
+    }
 }

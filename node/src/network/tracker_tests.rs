@@ -11,27 +11,31 @@ use swarm_model::container::ContainerSpec;
 use swarm_model::feature::Feature;
 use swarm_model::id::{NodeId, ObjectId, ServiceId, TaskId};
 use swarm_model::meta::{Meta, Version};
+use swarm_model::node::Role;
 use swarm_model::object::{Object, ObjectSpec};
 use swarm_model::port::{Port, Protocol, PublishMode};
 use swarm_model::reference::NetworkReference;
 use swarm_model::resource::{Resource, ResourceKey, ResourceSpec};
 use swarm_model::runtime::RuntimeSpec;
 use swarm_model::service::{Service, ServiceMode, ServiceSpec};
+use swarm_model::slot::Slot;
 use swarm_model::task::Task;
-use swarm_model::task_state::ObservedState;
+use swarm_model::task_state::{DesiredState, ObservedState};
 use swarm_model::task_template::TaskTemplate;
 use swarm_model::traffic::{Meaning, Peer, Policy, Ports, Requirement, Rule};
 use swarm_model::view::View;
 use swarm_network::control::Request;
 use swarm_network::topology::Topology;
 
-use super::scope::Scope;
+use super::scope::Differences;
 use super::tracker::Tracker;
-use super::{blocked_ports, topology};
+use super::{blocked_ports, sample, topology};
 use crate::dispatch::assignments::testing::{self, NODE};
 
 const NETWORK: ObjectId = ObjectId::from_raw(1 << 20);
-const OTHER: NodeId = NodeId::from_raw(2);
+pub(crate) const OTHER: NodeId = NodeId::from_raw(2);
+/// The choices for a template with an ingress port.
+pub(crate) const WITH_PORT: usize = 4 * 2 * 4;
 
 fn listen() -> SocketAddr {
     (Ipv4Addr::LOCALHOST, 2377).into()
@@ -63,6 +67,7 @@ impl Choices {
         let (name, aliases) = ("cluster.local".to_owned(), Vec::new());
         container.program.networks =
             vec![NetworkReference { network: NETWORK, name, aliases, address: None }];
+        container.program.hostname = Some("{{.Node.Hostname}}".to_owned());
         let mode = self.of([PublishMode::Ingress, PublishMode::Host]);
         let port = |published| Port { protocol: Protocol::Tcp, target: 80, published, mode };
         let ports =
@@ -127,6 +132,35 @@ fn put_task(view: &mut View, number: u16, choices: &mut Choices) {
     view.put_task(task);
 }
 
+/// Starts, changes or ends a further task of one of the first two applications, with its service's template.
+fn put_replica(view: &mut View, number: u16, choices: &mut Choices) {
+    use ObservedState::{Failed, Running};
+    let Some(service) = view.services.get(&ServiceId::from_raw((number % 2).into())) else {
+        return;
+    };
+    let new = Task {
+        service: service.id,
+        slot: Slot::Replica((number / 4).into()),
+        template: service.template.clone(),
+        node: Some(choices.of([OTHER, NODE])),
+        ..testing::task(u128::from(number) + 20_000, "app")
+    };
+    let mut task =
+        view.remove_task(new.id).filter(|it| it.holds_node()).map_or(new, |it| Task::clone(&it));
+    task.status.state = choices.of([Running, Running, Running, Failed]);
+    task.desired =
+        choices.of([DesiredState::Running, DesiredState::Running, DesiredState::Shutdown]);
+    view.set_address(NETWORK, Holder::Task(task.id), task.holds_node().then(|| address(4, number)));
+    view.put_task(task);
+}
+
+fn put_node(view: &mut View, choices: &mut Choices) {
+    let mut node = swarm_model::fuzz::sample::node(OTHER, Role::Worker);
+    node.status.addr = choices.of(["192.0.2.1:2377", "192.0.2.2:2377"]).to_owned();
+    node.description.hostname = choices.of(["a", "b"]).to_owned();
+    view.nodes.insert(OTHER, Arc::new(node));
+}
+
 fn put_balancer(view: &mut View, app: u16, choices: &mut Choices) {
     let port = json!({"Port": 80, "TargetPort": choices.of([80, 81]), "PublishedPort": choices.of([None, Some(1), Some(4)])});
     let spec = json!({
@@ -180,14 +214,18 @@ fn put_application(view: &mut View, app: u16) {
     put_balancer(view, app, &mut Choices(0));
 }
 
-fn cluster(applications: u16) -> View {
+pub(crate) fn cluster(applications: u16) -> View {
     let mut view = View::default();
     put_network(&mut view, false);
     (0..applications).for_each(|app| put_application(&mut view, app));
     view
 }
 
-fn edit(view: &mut View, heard: &mut BTreeSet<NodeId>, (kind, number, choices): (u8, u16, usize)) {
+pub(crate) fn edit(
+    view: &mut View,
+    heard: &mut BTreeSet<NodeId>,
+    (kind, number, choices): (u8, u16, usize),
+) {
     let (app, choices) = (number / 2, &mut Choices(choices));
     let (service, balancer) = (ServiceId::from_raw(app.into()), ObjectId::from_raw(app.into()));
     let task = TaskId::from_raw(number.into());
@@ -203,7 +241,9 @@ fn edit(view: &mut View, heard: &mut BTreeSet<NodeId>, (kind, number, choices): 
         9..14 => drop(view.remove_task(task)),
         14..19 => put_service(view, app, choices),
         19..24 => put_balancer(view, app, choices),
-        36.. => put_resource(view, app, choices),
+        36..44 => put_resource(view, app, choices),
+        44..46 => put_node(view, choices),
+        46.. => put_replica(view, number, choices),
         _ => put_task(view, number, choices),
     }
 }
@@ -226,16 +266,17 @@ proptest! {
     #[test]
     fn the_changes_add_up_to_the_whole_topology(
         applications in 0..24_u16,
-        steps in prop::collection::vec(prop::collection::vec((0..44_u8, 0..10_u16, any::<usize>()), 1..4), 1..40),
+        steps in prop::collection::vec(prop::collection::vec((0..80_u8, 0..10_u16, any::<usize>()), 1..4), 1..40),
     ) {
         let (mut view, mut heard) = (cluster(applications), BTreeSet::from([OTHER]));
         let (mut tracker, mut plane) = (Tracker::new(NODE, listen(), read), Topology::default());
         for edits in steps {
             edits.into_iter().for_each(|it| edit(&mut view, &mut heard, it));
             check_index(&view);
-            match tracker.advance(Arc::new(view.clone()), heard.clone()) {
+            let request = tracker.advance(Arc::new(view.clone()), heard.clone());
+            match request.map(|it| Request::decode(&it.encode().unwrap()).unwrap()) {
                 Some(Request::Set(whole)) => plane = *whole,
-                Some(Request::Change(change)) => drop(change.apply(&mut plane)),
+                Some(Request::Change(change)) => change.apply(&mut plane),
                 other => prop_assert!(other.is_none()),
             }
             let closed = blocked_ports::of(&view, listen());
@@ -248,7 +289,9 @@ proptest! {
 
 #[test]
 fn a_change_visits_one_application_among_20_and_among_2000() {
-    let edits: [fn(&mut View); 3] = [
+    let edits: [fn(&mut View); 5] = [
+        |view| put_service(view, 9, &mut Choices(WITH_PORT)),
+        |view| put_service(view, 9, &mut Choices(0)),
         |view| put_application(view, 5000),
         |view| {
             view.remove_task(TaskId::from_raw(6));
@@ -268,12 +311,34 @@ fn a_change_visits_one_application_among_20_and_among_2000() {
         edits.map(|edit| {
             let old = view.clone();
             edit(&mut view);
-            let scope = Scope::between(&old, &view, [&Default::default(); 2]).unwrap();
+            let scope = Differences::between([&old, &view], [&BTreeSet::new(); 2])
+                .unwrap()
+                .scope([&old, &view]);
             assert_eq!((scope.services.len(), scope.balancers.len()), (1, 1));
             let request = tracker.advance(Arc::new(view.clone()), [OTHER].into());
             assert!(matches!(request, Some(Request::Change(_))));
-            serde_json::to_string(&request).unwrap()
+            request.unwrap().encode().unwrap()
         })
+    });
+    assert_eq!(few, many);
+}
+
+#[test]
+fn a_replaced_task_visits_three_tasks_among_20_replicas_and_among_2000() {
+    let [few, many] = [20, 2000].map(|replicas| {
+        let (mut view, heard) = (cluster(1), BTreeSet::from([OTHER]));
+        put_service(&mut view, 0, &mut Choices(WITH_PORT));
+        (0..replicas).for_each(|it| put_replica(&mut view, it * 2, &mut Choices(0)));
+        let (old, mut tracker) = (view.clone(), Tracker::new(NODE, listen(), |_| None));
+        tracker.advance(Arc::new(old.clone()), heard.clone());
+        view.remove_task(TaskId::from_raw(20_010));
+        put_replica(&mut view, 9000, &mut Choices(0));
+        let differences = Differences::between([&old, &view], [&heard; 2]).unwrap();
+        let [whole, sampled] =
+            sample::split(&differences, [&old, &view], &Task::takes_work).unwrap();
+        assert!(whole.services.is_empty() && whole.balancers.is_empty());
+        assert_eq!([&old, &view].map(|it| sampled.tasks(it).len()), [2, 2]);
+        tracker.advance(Arc::new(view), heard).unwrap().encode().unwrap()
     });
     assert_eq!(few, many);
 }

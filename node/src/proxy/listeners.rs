@@ -42,13 +42,8 @@ impl Listeners {
         self.open.retain(|at, _route| wanted.contains_key(at));
         let failed_before = std::mem::take(&mut self.failed);
         for (at, route) in wanted {
-            if let Some(current) = self.open.get(&at) {
-                // Replace the route without waking the listener. The listener only has to wake when the channel
-                // closes.
-                current.send_if_modified(|current| {
-                    *current = route;
-                    false
-                });
+            if self.open.contains_key(&at) {
+                self.reroute(at, route);
                 continue;
             }
             let permit = core.proxy.listeners.clone().try_acquire_owned();
@@ -68,6 +63,17 @@ impl Listeners {
                     self.failed.insert(at, error.kind());
                 }
             }
+        }
+    }
+
+    /// Replaces the route of a socket, if it is open.
+    pub(super) fn reroute(&self, at: SocketAddrV4, route: Route) {
+        if let Some(current) = self.open.get(&at) {
+            // The listener only has to wake when the channel closes.
+            current.send_if_modified(|current| {
+                *current = route;
+                false
+            });
         }
     }
 

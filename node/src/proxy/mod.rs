@@ -13,6 +13,7 @@ mod listeners;
 mod loopback;
 mod permission;
 mod plan;
+mod planner;
 mod relay;
 mod rootless;
 mod route;
@@ -29,7 +30,7 @@ use std::time::Duration;
 
 use rustix::process::{Resource, Rlimit, geteuid, getrlimit, setrlimit};
 use swarm_model::view::View;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, sleep_until};
 
 use self::rootless::Rootless;
 use self::stand_ins::StandIns;
@@ -51,7 +52,7 @@ const RETRY_MAX: Duration = Duration::from_secs(2);
 /// The proxy's sockets, which differ between nodes with and without root.
 enum Sockets {
     Root(StandIns),
-    Rootless(Rootless),
+    Rootless(Box<Rootless>),
 }
 
 /// Runs until the node stops. `listen` is the listening address of the mesh.
@@ -60,13 +61,13 @@ pub(crate) async fn run(core: Arc<Core>, listen: SocketAddr) {
 }
 
 async fn follow(core: &Arc<Core>, listen: SocketAddr) {
-    let (mut views, mut members) = (core.consensus.views(), core.gossip.members());
+    let (mut views, mut members) = (core.consensus.task_views(), core.gossip.members());
     let is_root = geteuid().is_root();
-    let is_needed = |view: &Arc<View>| {
-        let has_rootless = !is_root || view.nodes.values().any(|node| is_rootless(node));
-        has_rootless && view.networks().next().is_some()
-    };
-    if views.wait_for(is_needed).await.is_err() {
+    let is_needed =
+        |view: &Arc<View>| !is_root || view.nodes.values().any(|node| is_rootless(node));
+    if core.consensus.cluster_views().wait_for(is_needed).await.is_err()
+        || views.wait_for(|view| view.has_networks()).await.is_err()
+    {
         return;
     }
     // Raise the daemon's limit on open files. Tasks do not inherit the higher limit.
@@ -75,21 +76,30 @@ async fn follow(core: &Arc<Core>, listen: SocketAddr) {
     core.proxy.open(getrlimit(Resource::Nofile).current);
     let mut sockets = match is_root {
         true => Sockets::Root(StandIns::default()),
-        false => Sockets::Rootless(Rootless::new(listen.ip())),
+        false => Sockets::Rootless(Box::new(Rootless::new(listen.ip()))),
     };
-    let mut retry = RETRY;
+    let (mut retry, mut again, mut seen) = (RETRY, None, Arc::<View>::default());
     loop {
         let view = views.borrow_and_update().clone();
         members.borrow_and_update();
-        let repeats = match &mut sockets {
-            Sockets::Root(stand_ins) => stand_ins.apply(core, &view).await,
-            Sockets::Rootless(rootless) => rootless.apply(core, &view).await,
+        let is_new = match &mut sockets {
+            Sockets::Root(_) => stand_ins::may_differ(&seen, &view),
+            Sockets::Rootless(rootless) => rootless.follow(core, view.clone()),
         };
-        retry = tokio::select! {
-            changed = views.changed() => if changed.is_err() { return } else { RETRY },
-            changed = members.changed() => if changed.is_err() { return } else { retry },
-            () = sleep(retry), if repeats => (retry * 2).min(RETRY_MAX),
-        };
+        if is_new || again.is_some_and(|at: Instant| at <= Instant::now()) {
+            let repeats = match &mut sockets {
+                Sockets::Root(stand_ins) => stand_ins.apply(core, &view).await,
+                Sockets::Rootless(rootless) => rootless.apply(core).await,
+            };
+            retry = if is_new { RETRY } else { (retry * 2).min(RETRY_MAX) };
+            again = repeats.then(|| Instant::now() + retry);
+        }
+        seen = view;
+        tokio::select! {
+            changed = views.changed() => if changed.is_err() { return },
+            changed = members.changed() => if changed.is_err() { return },
+            () = sleep_until(again.unwrap_or_else(Instant::now)), if again.is_some() => {}
+        }
         sleep(GATHER).await;
     }
 }

@@ -6,7 +6,7 @@
 use std::net::Ipv4Addr;
 
 use swarm_model::address::Holder;
-use swarm_model::id::NodeId;
+use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::ingress::INGRESS;
 use swarm_model::port::Protocol;
 use swarm_model::task::TaskStatus;
@@ -45,7 +45,8 @@ pub(super) fn check(
     if !view.nodes.contains_key(&caller) {
         return Err(Denial::Outsider);
     }
-    let is_isolated = |id| view.networks().any(|it| it.0 == id && it.1.name.as_str() == INGRESS);
+    let is_isolated =
+        |id: ObjectId| view.objects.get(&id).is_some_and(|it| it.spec.name().as_str() == INGRESS);
     let has_caller = |network| {
         let mut tasks = view.tasks_on(caller).filter(|it| it.holds_node());
         tasks.any(|it| view.addresses.contains_key(&(network, Holder::Task(it.id))))

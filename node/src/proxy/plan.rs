@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddrV4};
 
 use swarm_model::address::Holder;
-use swarm_model::id::{NodeId, ObjectId, TaskId};
+use swarm_model::id::{NodeId, ObjectId, ServiceId, TaskId};
 use swarm_model::ingress::INGRESS;
 use swarm_model::port::Protocol;
 use swarm_model::service::Service;
@@ -15,7 +15,7 @@ use swarm_model::view::View;
 use super::endpoints::Endpoints;
 use super::route::{Route, Target};
 use super::{loopback, scope};
-use crate::network::{addresses, published_ports, takes_connections, templates_in_use};
+use crate::network::{Scope, addresses, published_ports, takes_connections, templates_in_use};
 
 /// What the proxy of a node without root has to provide.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -27,11 +27,14 @@ pub(super) struct Plan {
     /// The endpoints of each local task that is attached to a network. An endpoint is the loopback address at
     /// which the task reaches a port of a service.
     pub(super) tasks: BTreeMap<TaskId, Endpoints>,
+    /// The names in all networks.
+    pub(super) names: BTreeMap<ObjectId, Names>,
 }
 
 /// The plan of node `own`. `heard` are the other nodes that gossip can reach.
 pub(super) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Plan {
-    let mut plan = Plan { published: published(view, own, heard), ..Plan::default() };
+    let mut plan =
+        Plan { published: published(view, &Scope::all(view), own, heard), ..Plan::default() };
     let names = names(view, own);
     for task in view.tasks_on(own).filter(|task| task.holds_node()) {
         for (network, _address) in addresses(view, task) {
@@ -44,50 +47,49 @@ pub(super) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Plan {
             }
         }
     }
-    plan
+    Plan { names, ..plan }
 }
 
 /// For each name and port in a network: its loopback address, and the services behind it. Several services can
 /// share an alias.
-type Names<'a> = BTreeMap<(String, u16), (SocketAddrV4, Vec<&'a Service>)>;
+type Names = BTreeMap<(String, u16), (SocketAddrV4, Vec<ServiceId>)>;
 
 /// The service names in every network. All networks are included, so that an address does not depend on the tasks
 /// that run on this node.
-fn names(view: &View, own: NodeId) -> BTreeMap<ObjectId, Names<'_>> {
+fn names(view: &View, own: NodeId) -> BTreeMap<ObjectId, Names> {
     let mut services: Vec<&Service> = view.services.values().map(|it| &**it).collect();
     // The addresses are derived from hashes. Sort by age, so that the older service keeps its address if two
     // hashes collide.
     services.sort_by_key(|service| (service.meta.created_at, service.id));
-    let (mut all, mut taken) = (BTreeMap::<ObjectId, Names<'_>>::new(), BTreeSet::new());
-    let templates = services.into_iter().flat_map(|service| {
-        templates_in_use(view, service).into_iter().map(move |template| (service, template))
-    });
-    for (service, template) in templates {
+    let (mut all, mut taken) = (BTreeMap::<ObjectId, Names>::new(), BTreeSet::new());
+    for service in services {
+        for (network, name, port) in names_of(view, service) {
+            let free = || {
+                let at = loopback::endpoint_addresses(own, network, &name, port)
+                    .find(|at| taken.insert(*at));
+                (at.expect("there are fewer endpoints than addresses"), Vec::new())
+            };
+            let entry = all.entry(network).or_default().entry((name.clone(), port));
+            entry.or_insert_with(free).1.push(service.id);
+        }
+    }
+    all
+}
+
+/// The names of a service, each with a network and a port.
+pub(super) fn names_of(view: &View, service: &Service) -> BTreeSet<(ObjectId, String, u16)> {
+    let mut all = BTreeSet::new();
+    for template in templates_in_use(service, view.tasks_of(service.id)) {
         let ports = scope::ports(service, template);
-        let networks = template
-            .runtime
-            .program()
-            .networks
-            .iter()
-            .filter(|it| !view.is_borrowed(&service.spec.namespace, it.network));
         // Tasks in the ingress network do not reach each other.
-        for reference in networks.filter(|it| it.name != INGRESS) {
-            let names = reference.aliases.iter().chain([&service.spec.name]);
-            let names: BTreeSet<_> = names.map(|it| it.as_str().to_ascii_lowercase()).collect();
-            for (name, port) in
-                names.iter().flat_map(|it| ports.iter().map(move |port| (it, *port)))
-            {
-                let free = || {
-                    let mut found =
-                        loopback::endpoint_addresses(own, reference.network, name, port);
-                    let at = found.find(|at| taken.insert(*at));
-                    (at.expect("there are fewer endpoints than addresses"), Vec::new())
-                };
-                let entry = all.entry(reference.network).or_default().entry((name.clone(), port));
-                let (_, behind) = entry.or_insert_with(free);
-                if behind.iter().all(|it| it.id != service.id) {
-                    behind.push(service);
-                }
+        let networks = template.runtime.program().networks.iter().filter(|it| it.name != INGRESS);
+        for joined in networks.filter(|it| !view.is_borrowed(&service.spec.namespace, it.network)) {
+            for name in joined.aliases.iter().chain([&service.spec.name]) {
+                all.extend(
+                    ports
+                        .iter()
+                        .map(|port| (joined.network, name.as_str().to_ascii_lowercase(), *port)),
+                );
             }
         }
     }
@@ -97,10 +99,10 @@ fn names(view: &View, own: NodeId) -> BTreeMap<ObjectId, Names<'_>> {
 /// The route to a port of `services` in a network. If the replica shows no ready task, all running tasks are
 /// tried. One of them may be ready anyway, because the replica does not learn of changes in readiness while there
 /// is no leader.
-fn route(
+pub(super) fn route(
     view: &View,
     (network, port): (ObjectId, u16),
-    services: &[&Service],
+    services: &[ServiceId],
     own: NodeId,
     heard: &BTreeSet<NodeId>,
 ) -> Route {
@@ -109,7 +111,7 @@ fn route(
             && view.addresses.contains_key(&(network, Holder::Task(task.id)))
             && scope::task_ports(view, task).contains(&port)
     };
-    let tasks = services.iter().flat_map(|service| view.tasks_of(service.id));
+    let tasks = services.iter().flat_map(|id| view.tasks_of(*id));
     let mut tasks: Vec<&Task> = tasks.map(|task| &**task).filter(serves).collect();
     if tasks.iter().any(|task| takes_connections(task, own, heard)) {
         tasks.retain(|task| takes_connections(task, own, heard));
@@ -117,7 +119,11 @@ fn route(
     let target =
         |task: &Task| Some(Target { task: task.id, node: task.node?, port, only_if_ready: true });
     Route {
-        balance: services.first().map(|it| it.spec.endpoint.balance).unwrap_or_default(),
+        balance: services
+            .first()
+            .and_then(|id| view.services.get(id))
+            .map(|it| it.spec.endpoint.balance)
+            .unwrap_or_default(),
         targets: tasks.into_iter().filter_map(target).collect(),
         // An endpoint can only be reached by programs on this machine.
         inside: vec![Subnet::around(Ipv4Addr::LOCALHOST, 8)],
@@ -125,14 +131,19 @@ fn route(
 }
 
 /// The same published ports as on a node with root, restricted to TCP.
-fn published(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> BTreeMap<u16, Route> {
-    let running = view.tasks.values().filter(|task| task.status.runs());
+pub(super) fn published(
+    view: &View,
+    scope: &Scope,
+    own: NodeId,
+    heard: &BTreeSet<NodeId>,
+) -> BTreeMap<u16, Route> {
+    let running = scope.tasks(view).into_iter().filter(|task| task.status.runs());
     let mut holders: BTreeMap<Ipv4Addr, &Task> = BTreeMap::new();
     for task in running {
         holders.extend(addresses(view, task).map(|(_, address)| (address, &**task)));
     }
     let mut routes = BTreeMap::new();
-    for port in published_ports(view, own, heard) {
+    for port in published_ports(view, scope, own, heard) {
         let target = |at: &SocketAddrV4| {
             let task = holders.get(at.ip())?;
             // A port in host mode is forwarded to a single task, even if that task is not ready.

@@ -16,7 +16,7 @@ use swarm_network::control::TakenPort;
 use super::endpoints::Endpoints;
 use super::files;
 use super::listeners::Listeners;
-use super::plan::{self, Plan};
+use super::planner::Planner;
 use super::route::Route;
 use crate::core::Core;
 use crate::membership::interfaces;
@@ -30,6 +30,9 @@ const FILE_VARIABLE: &str = "SWARM_ENDPOINTS_FILE";
 pub(super) struct Rootless {
     /// The address on which the mesh listens.
     listen: IpAddr,
+    planner: Planner,
+    /// The addresses of the published ports.
+    addresses: Vec<Ipv4Addr>,
     services: Listeners,
     published: Listeners,
     /// The content of the endpoint files; `None` if the content is unknown.
@@ -43,6 +46,8 @@ impl Rootless {
     pub(super) fn new(listen: IpAddr) -> Self {
         Self {
             listen,
+            planner: Planner::default(),
+            addresses: Vec::new(),
             services: Listeners::default(),
             published: Listeners::default(),
             written: None,
@@ -51,10 +56,26 @@ impl Rootless {
         }
     }
 
-    /// Updates the sockets, the files and the tasks' variables to match `view`. Returns whether the call has to be
+    /// Follows a view. Returns whether [`Self::apply`] is needed, because more than routes has changed.
+    pub(super) fn follow(&mut self, core: &Core, view: Arc<View>) -> bool {
+        let Some(routes) = self.planner.advance(view, core.id, core.heard()) else { return true };
+        for (at, route) in routes.services {
+            self.services.reroute(at, route);
+        }
+        for (port, route) in routes.published {
+            for ip in &self.addresses {
+                self.published.reroute(SocketAddrV4::new(*ip, port), route.clone());
+            }
+        }
+        false
+    }
+
+    /// Updates the sockets, the files and the tasks' variables to match the plan. Returns whether the call has to be
     /// repeated even if the view stays the same.
-    pub(super) async fn apply(&mut self, core: &Arc<Core>, view: &View) -> bool {
-        let Plan { services, published, mut tasks } = plan::of(view, core.id, &core.heard());
+    pub(super) async fn apply(&mut self, core: &Arc<Core>) -> bool {
+        let plan = &self.planner.plan;
+        let (services, published, mut tasks) =
+            (plan.services.clone(), plan.published.clone(), plan.tasks.clone());
         // Published ports require the call to be repeated, because the machine's addresses can change at any time.
         let has_ports = !published.is_empty();
         self.publish(core, published).await;
@@ -93,6 +114,7 @@ impl Rootless {
             addresses.iter().map(|ip| (SocketAddrV4::new(*ip, *port), route.clone()))
         });
         self.published.set(core, wanted.collect(), TcpListener::bind);
+        self.addresses = addresses;
         let taken = self.published.failed().iter().filter(|(_, why)| **why == ErrorKind::AddrInUse);
         let taken: BTreeSet<u16> = taken.map(|(at, _)| at.port()).collect();
         let entry =

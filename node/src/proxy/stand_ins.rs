@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 
-use swarm_model::id::{NodeId, ObjectId, TaskId};
+use swarm_model::id::{NodeId, ObjectId, ServiceId, TaskId};
 use swarm_model::task::Task;
 use swarm_model::view::View;
 use swarm_network::StandIn;
@@ -38,6 +38,18 @@ pub(super) fn wanted(view: &View, own: NodeId) -> BTreeMap<TaskId, Wanted> {
         Some((task.id, Wanted { node, addresses, ports: scope::task_ports(view, task) }))
     };
     tasks.filter_map(entry).collect()
+}
+
+/// Whether [`wanted`] may differ between two views. Pure.
+pub(super) fn may_differ(old: &View, new: &View) -> bool {
+    let has_other_ports = |id: &ServiceId| {
+        let [before, after] =
+            [old, new].map(|view| view.services.get(id).map(|it| &it.spec.proxy_ports));
+        before != after && new.tasks_of(*id).next().is_some()
+    };
+    old.nodes != new.nodes
+        || network::changed(&old.tasks, &new.tasks).any(|(_, task)| scope::is_proxied(new, task))
+        || network::changed(&old.services, &new.services).any(|(id, _)| has_other_ports(id))
 }
 
 /// The stand-ins that exist.

@@ -56,6 +56,22 @@ fn find(all: &Addresses, name: &str) -> Option<BTreeSet<Ipv4Addr>> {
     Some(found.flat_map(|(_, addresses)| addresses).copied().collect())
 }
 
+/// Removes the addresses in `before`, and adds those in `after`. A name keeps its other addresses.
+fn exchange(all: &mut Addresses, before: &Addresses, after: Addresses) {
+    for (key, gone) in before {
+        let Some(addresses) = all.get_mut(key) else { continue };
+        for address in gone {
+            addresses.remove(address);
+        }
+        if addresses.is_empty() {
+            all.remove(key);
+        }
+    }
+    for (key, new) in after {
+        all.entry(key).or_default().extend(new);
+    }
+}
+
 impl Names {
     /// The names of the services of `network`.
     pub(super) fn new(network: &Network) -> Self {
@@ -69,15 +85,12 @@ impl Names {
 
     /// Replaces the names of some services: removes the entries of `before`, and adds the entries of `after`.
     pub(super) fn replace(&mut self, before: &Self, after: Self) {
-        before.addresses.keys().for_each(|key| drop(self.addresses.remove(key)));
-        before.idle.keys().for_each(|key| drop(self.idle.remove(key)));
-        before.hostnames.keys().for_each(|key| drop(self.hostnames.remove(key)));
+        exchange(&mut self.addresses, &before.addresses, after.addresses);
+        exchange(&mut self.idle, &before.idle, after.idle);
+        exchange(&mut self.hostnames, &before.hostnames, after.hostnames);
         before.hosts.keys().for_each(|key| drop(self.hosts.remove(key)));
         before.stated.keys().for_each(|key| drop(self.stated.remove(key)));
         self.stated.extend(after.stated);
-        self.addresses.extend(after.addresses);
-        self.idle.extend(after.idle);
-        self.hostnames.extend(after.hostnames);
         self.hosts.extend(after.hosts);
     }
 

@@ -71,8 +71,8 @@ impl Zone {
 
     /// Applies a change. `before` and `after` are the affected part of the topology before and after the change.
     pub(crate) fn change(&mut self, [before, after]: [&Topology; 2]) {
-        let both = before.networks.values().zip(after.networks.values());
-        for ((_, names), (before, after)) in self.networks.values_mut().zip(both) {
+        for ((id, before), after) in before.networks.iter().zip(after.networks.values()) {
+            let Some((_, names)) = self.networks.get_mut(id) else { continue };
             let [before, after] = [before, after].map(Names::new);
             names.replace(&before, after);
         }

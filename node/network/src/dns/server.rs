@@ -224,15 +224,14 @@ impl Server {
         let mut links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
         let namespace = open_namespace(&mut links, task);
         drop(links);
-        let (zone, mut servers) = (self.shared.zone(), Vec::new());
+        let mut servers = Vec::new();
         for address in addresses {
+            let zone = self.shared.zone();
             let from = namespace.as_ref().filter(|_| !zone.needs_host(address));
             if from.is_some() || zone.may_use_host(asker) {
                 servers.push(Upstream { address: SocketAddr::new(address, upstream::PORT), from });
             }
         }
-        // A change of the zone would have to copy it while this thread waits.
-        drop(zone);
         ask(&servers)
     }
 

@@ -37,6 +37,8 @@ pub(crate) struct VethPair<'a> {
     pub(crate) peer: &'a str,
     pub(crate) peer_in: BorrowedFd<'a>,
     pub(crate) mtu: u32,
+    /// The most TCP data that the first end sends at once; `None` for 64 KiB.
+    pub(crate) gso_max: Option<u32>,
 }
 
 /// The interfaces of the network namespace in which this value was created.
@@ -78,8 +80,12 @@ impl Links {
         const DATA: u16 = 2;
         const PEER: u16 = 1;
         const NAMESPACE: u16 = 28;
+        const GSO_MAX_SIZE: u16 = 41;
         let namespace = u32::try_from(pair.peer_in.as_raw_fd()).unwrap_or_default();
         let mut attributes = Attributes::default();
+        if let Some(size) = pair.gso_max {
+            attributes.number(GSO_MAX_SIZE, size);
+        }
         attributes.text(NAME, pair.name).number(MTU, pair.mtu).nest(INFO, |info| {
             info.text(KIND, "veth").nest(DATA, |data| {
                 data.nest(PEER, |peer| {

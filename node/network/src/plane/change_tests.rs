@@ -9,10 +9,11 @@ use swarm_model::endpoint::Balance;
 use swarm_model::id::{ClusterId, NodeId, ObjectId, TaskId};
 use swarm_model::port::Protocol;
 
-use super::rules::{Interfaces, inside, ipv6};
+use super::rules::{Interfaces, Pools, inside, ipv6};
 use crate::Change;
 use crate::dns::Zone;
 use crate::ipv6::{Ipv6, Prefix};
+use crate::kernel::{Firewall, Value};
 use crate::topology::{Endpoint, LocalTask, Network, PublishedPort, Service, Topology, numbered};
 
 const NETWORK: ObjectId = ObjectId::from_raw(1);
@@ -67,7 +68,7 @@ fn topology(tasks: &[(u8, u8, bool)]) -> Topology {
         if !service.tasks.is_empty() {
             topology.forwards.entry(address(200 + at / 2)).or_default().push(port.clone());
         }
-        topology.ports.push(port);
+        topology.ports.extend((at > 0 || !service.tasks.is_empty()).then_some(port));
         services.push(service);
     }
     // Services and forwards come and go with their tasks, except for the first service.
@@ -77,47 +78,109 @@ fn topology(tasks: &[(u8, u8, bool)]) -> Topology {
     let network = Network { name, subnet, is_internal: false, is_isolated: false, services };
     topology.networks.insert(NETWORK, network);
     topology.ipv6 = Some(Ipv6 { prefix: prefix(), networks: [NETWORK].into() });
+    topology.sort();
     topology
+}
+
+/// The maps, with the tasks of each front end sorted: their order does not matter.
+fn in_order(rules: &Firewall) -> Firewall {
+    let mut maps = rules.maps.clone();
+    for name in ["endpoints", "targets", "backends"] {
+        let elements = &mut maps.get_mut(name).unwrap().elements;
+        let mut values: Vec<_> = elements
+            .iter()
+            .map(|(key, it)| (key[..key.len() - 4].to_vec(), format!("{it:?}")))
+            .collect();
+        values.sort();
+        elements.values_mut().zip(values).for_each(|(it, sorted)| *it = Value::Chain(sorted.1));
+    }
+    Firewall { maps, chains: Vec::new() }
 }
 
 proptest! {
     #[test]
-    fn a_change_leads_to_the_rules_and_names_of_the_whole_topology(
-        mut tasks in prop::collection::vec((0..4_u8, 0..8_u8, any::<bool>()), 6),
-        (at, node, services, is_ready) in (0..6_usize, 0..4_u8, 0..8_u8, any::<bool>()),
+    fn changes_lead_to_the_rules_and_names_of_the_whole_topology(
+        mut tasks in prop::collection::vec((0..4_u8, 0..8_u8, any::<bool>()), 4..24),
+        steps in prop::collection::vec(
+            prop::collection::vec((0..24_usize, 0..4_u8, 0..8_u8, any::<bool>()), 1..4),
+            1..4,
+        ),
         silent in prop::collection::btree_set(1..3_u128, 0..2),
-        is_ipv6: bool,
+        (is_ipv6, is_sampled) in (any::<bool>(), prop::bool::weighted(0.7)),
     ) {
-        let mut now = topology(&tasks);
-        // A task stays on its node.
-        let node = if node == 3 || tasks[at].0 == 3 { node } else { tasks[at].0 };
-        tasks[at] = (node, services, is_ready);
-        let next = topology(&tasks);
+        let (mut now, mut pools, own) = (topology(&tasks), Pools::default(), is_ipv6.then(prefix));
         let silent: BTreeSet<_> = silent.into_iter().map(NodeId::from_raw).collect();
-        let rules = |of: &Topology| match is_ipv6 {
-            true => ipv6(&of.avoiding(&silent), prefix(), Interfaces::default()),
-            false => inside(&of.avoiding(&silent), Interfaces::default()),
+        let rules = |of: &Topology| match own {
+            Some(prefix) => ipv6(of, prefix, Interfaces::default()),
+            None => inside(of, Interfaces::default()),
         };
-        let (mut table, mut zone) = (rules(&now), Zone::new(&now.avoiding(&silent)));
-        let change = Change::between(&now, &next).unwrap();
-        let [before, after] = change.apply(&mut now);
-        prop_assert_eq!(&now, &next);
-        table.follow(&rules(&before), &rules(&after));
-        let expected = rules(&next);
-        prop_assert_eq!(&table.maps, &expected.maps);
-        prop_assert!(expected.chains.iter().all(|chain| table.chains.contains(chain)));
-        zone.change([&before.avoiding(&silent), &after.avoiding(&silent)]);
-        prop_assert_eq!(zone, Zone::new(&next.avoiding(&silent)));
+        let mut table = pools.set(&now.avoiding(&silent), own, rules(&now));
+        let mut zone = Zone::new(&now.avoiding(&silent));
+        for edits in steps {
+            let old = tasks.clone();
+            for (at, node, services, is_ready) in edits {
+                // A task stays on its node.
+                let at = at % old.len();
+                let node = if node == 3 || old[at].0 == 3 { node } else { old[at].0 };
+                tasks[at] = (node, services, is_ready);
+            }
+            let next = topology(&tasks);
+            let sampled = Change::default().with_sample(&now, &next).filter(|_| is_sampled);
+            let change = sampled.or_else(|| Change::between(&now, &next)).unwrap();
+            let parts = change.apply_in_parts(&mut now, &silent);
+            let parts = parts.map(|it| it.avoiding(&silent).into_owned());
+            prop_assert_eq!(&now, &next);
+            let [before, after] = pools.change(parts.each_ref(), own, parts.each_ref().map(rules));
+            for (name, map) in &before.maps {
+                let there = &table.maps[name].elements;
+                prop_assert!(map.elements.iter().all(|(key, it)| there.get(key) == Some(it)));
+            }
+            table.follow(&before, &after);
+            let expected = Pools::default().set(&next.avoiding(&silent), own, rules(&next));
+            prop_assert_eq!(in_order(&table), in_order(&expected));
+            prop_assert!(expected.chains.iter().all(|chain| table.chains.contains(chain)));
+            zone.change(parts.each_ref());
+            prop_assert_eq!(&zone, &Zone::new(&next.avoiding(&silent)));
+        }
     }
 }
 
 #[test]
-fn other_networks_and_ports_need_the_whole_topology() {
+fn an_ended_task_touches_as_many_elements_among_20_as_among_2000() {
+    let [few, many] = [20, 2000].map(|count: u32| {
+        let [mut now, next] = [0, 1].map(|first| {
+            let mut all = topology(&[(1, 1, true)]);
+            let addresses = (first..count).map(|it| Ipv4Addr::from(0x0a01_0000 + it));
+            let endpoint = |address: Ipv4Addr| Endpoint {
+                slot: address.to_string(),
+                address,
+                is_ready: true,
+                hostname: None,
+            };
+            let service = all.networks.values_mut().flat_map(|it| it.services.values_mut()).next();
+            service.unwrap().tasks = addresses.clone().map(endpoint).collect();
+            all.ports[0].targets = addresses.clone().map(|it| SocketAddrV4::new(it, 80)).collect();
+            all.remote = addresses.map(|it| (it, NodeId::from_raw(1))).collect();
+            all.sort();
+            all
+        });
+        let mut pools = Pools::default();
+        pools.set(&now, None, Firewall::default());
+        let change = Change::default().with_sample(&now, &next).unwrap();
+        let parts = change.apply_in_parts(&mut now, &BTreeSet::new());
+        let rules = parts.each_ref().map(|it| inside(it, Interfaces::default()));
+        let rules = pools.change(parts.each_ref(), None, rules);
+        (parts, rules.map(|it| it.maps.values().map(|map| map.elements.len()).sum::<usize>()))
+    });
+    assert_eq!(few, many);
+}
+
+#[test]
+fn other_networks_and_closed_ports_need_the_whole_topology() {
     let old = topology(&[]);
-    let edits: [fn(&mut Topology); 4] = [
+    let edits: [fn(&mut Topology); 3] = [
         |it| it.ipv6 = None,
         |it| it.networks.values_mut().for_each(|network| network.is_internal = true),
-        |it| it.ports[0].published = 99,
         |it| it.closed.own = [1].into(),
     ];
     for edit in edits {

@@ -30,6 +30,7 @@ pub(super) const HOP: Ipv6Addr = Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 1);
 pub(super) struct Ipv6Network {
     links: Links,
     table: Table,
+    pools: rules::Pools,
     /// The name of the overlay device.
     overlay: &'static str,
     /// The gateway's IPv4 address. The IPv6 address that is derived from it is the source address of ICMPv6 errors
@@ -66,6 +67,7 @@ impl Ipv6Network {
         Ok(Self {
             links: Links::here()?,
             table: Table::of(Family::Ipv6, table.to_owned())?,
+            pools: rules::Pools::default(),
             overlay,
             gateway,
             policy_routes: BTreeSet::new(),
@@ -91,7 +93,9 @@ impl Ipv6Network {
         {
             return Err(io::Error::other(NO_IPV6));
         }
-        self.table.set(rules::ipv6(topology, prefix, interfaces)).map_err(|error| {
+        let rules =
+            self.pools.set(topology, Some(prefix), rules::ipv6(topology, prefix, interfaces));
+        self.table.set(rules).map_err(|error| {
             let options = "NF_TABLES_IPV6, NFT_FIB_IPV6 and NFT_REJECT_IPV6";
             io::Error::other(format!("the kernel refuses the rules, which need {options}: {error}"))
         })?;
@@ -161,7 +165,8 @@ impl Ipv6Network {
         interfaces: Interfaces,
     ) -> io::Result<()> {
         let Some(prefix) = self.prefix else { return Ok(()) };
-        let [before, after] = parts.map(|part| rules::ipv6(part, prefix, interfaces));
+        let rules = parts.map(|part| rules::ipv6(part, prefix, interfaces));
+        let [before, after] = self.pools.change(parts, Some(prefix), rules);
         self.table.patch(&before, &after)
     }
 

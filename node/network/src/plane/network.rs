@@ -2,8 +2,6 @@
 //! host, and a link to each container.
 //!
 //! The host's firewall sees only packets that enter or leave this network, not packets between containers.
-//!
-//! A *topology* is the desired state of this node's networks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -73,6 +71,7 @@ pub(super) struct ContainerNetwork {
     /// The interfaces and rules of the containers' network. The `host_` fields hold those of the host.
     links: Links,
     table: Table,
+    pools: rules::Pools,
     ipv6: Ipv6Network,
     /// The nodes for which this process has added policy routes, by their numbers from [`entry::numbers`].
     policy_routes: BTreeSet<u32>,
@@ -158,6 +157,7 @@ impl ContainerNetwork {
             interfaces: Interfaces::default(),
             links,
             table,
+            pools: rules::Pools::default(),
             ipv6,
             policy_routes: BTreeSet::new(),
             routed: None,
@@ -178,7 +178,8 @@ impl ContainerNetwork {
     fn connect_host(&mut self) -> io::Result<()> {
         if self.host_links.index(&self.device).is_none() {
             let peer_in = self.namespace.as_fd();
-            let pair = VethPair { name: &self.device, peer: HOST, peer_in, mtu: LINK_MTU };
+            let pair =
+                VethPair { name: &self.device, peer: HOST, peer_in, mtu: LINK_MTU, gso_max: None };
             // A link that replaces a removed one gets the same index, and thus the same addresses. The conntrack
             // entries of open connections lead to these addresses.
             let before = self.within(|| fs::read_to_string(format!("{SETTINGS}/{LINK_INDEX}")))?;
@@ -258,7 +259,7 @@ impl ContainerNetwork {
     pub(super) fn set_inside(&mut self, topology: &Topology, note: Note<'_>) {
         note("set the routes to other nodes", self.set_routes(topology));
         note("set the return routes to other nodes", self.set_policy_routes(topology));
-        let inside = rules::inside(topology, self.interfaces);
+        let inside = self.pools.set(topology, None, rules::inside(topology, self.interfaces));
         note("set the firewall rules of containers", self.table.set(inside));
         let host = (HOST, self.behind);
         note("set up IPv6", self.ipv6.set(&self.namespace, topology, self.interfaces, host));
@@ -322,7 +323,8 @@ impl ContainerNetwork {
     /// Updates the rules for a part of the topology that has changed from `before` to `after`.
     pub(super) fn change(&mut self, [before, after]: [&Topology; 2]) -> io::Result<()> {
         self.ipv6.change([before, after], self.interfaces)?;
-        let [before, after] = [before, after].map(|part| rules::inside(part, self.interfaces));
+        let rules = [before, after].map(|part| rules::inside(part, self.interfaces));
+        let [before, after] = self.pools.change([before, after], None, rules);
         self.table.patch(&before, &after)
     }
 
@@ -404,11 +406,13 @@ impl ContainerNetwork {
         inside: &File,
     ) -> io::Result<()> {
         let (name, peer_in) = (task_device(task), self.namespace.as_fd());
+        // The frames of such a packet fit into one system call. A router also sends the larger packets of others.
+        let gso_max = (!is_router).then_some(60_000);
         // An earlier start of the task may have failed after it created the interface.
         self.links.remove(&name)?;
         within(inside, || {
             let mut links = Links::here()?;
-            links.add_pair(&VethPair { name: INSIDE, peer: &name, peer_in, mtu: MTU })?;
+            links.add_pair(&VethPair { name: INSIDE, peer: &name, peer_in, mtu: MTU, gso_max })?;
             links.set_up("lo")?;
             for address in addresses.values() {
                 add_address_inside(&mut links, *address, lans)?;

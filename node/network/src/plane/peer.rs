@@ -62,6 +62,8 @@ pub(super) struct Peer {
     relayed: AtomicU64,
     pub(super) refused: AtomicU64,
     is_metered: AtomicBool,
+    /// See [`FEW_PEERS`](crate::control::FEW_PEERS).
+    pub(super) is_one_of_many: AtomicBool,
     /// Whether a packet was addressed to the node since the last key was installed.
     is_used: AtomicBool,
     /// Whether the daemon was asked for a new key.
@@ -100,6 +102,7 @@ impl Peer {
             relayed: AtomicU64::new(0),
             refused: AtomicU64::new(0),
             is_metered: AtomicBool::new(false),
+            is_one_of_many: AtomicBool::new(false),
             is_used: AtomicBool::new(false),
             has_asked: AtomicBool::new(false),
         }
@@ -119,9 +122,9 @@ impl Peer {
         self.is_used.store(true, Ordering::Relaxed);
     }
 
-    /// Whether a metered path needs a new key. A silent node may have restarted, and lost its keys.
+    /// Whether a path whose keys come on demand needs one. A silent node may have restarted, and lost its keys.
     fn wants_key(&self) -> bool {
-        if !self.is_metered() {
+        if !self.is_metered() && !self.is_one_of_many.load(Ordering::Relaxed) {
             return false;
         }
         let lifetime = match (self.is_used.load(Ordering::Relaxed), self.is_silent()) {
@@ -136,6 +139,11 @@ impl Peer {
     pub(super) fn begins_to_want_key(&self) -> bool {
         let wants = self.wants_key();
         !self.has_asked.swap(wants, Ordering::Relaxed) && wants
+    }
+
+    /// Counts a further frame of a packet whose first frame was [heard](Self::heard).
+    pub(super) fn record_received(&self, bytes: u64) {
+        self.received.fetch_add(bytes, Ordering::Relaxed);
     }
 
     /// The address of the node.

@@ -52,13 +52,14 @@ pub(super) struct Routes {
     numbers: BTreeMap<NodeId, u32>,
     /// The peers by their numbers.
     entries: HashMap<u32, Arc<Peer>>,
-    remote: HashMap<Ipv4Addr, Arc<Peer>>,
+    /// Copies share this map: a change copies the routes if a packet is on its way.
+    remote: imbl::HashMap<Ipv4Addr, Arc<Peer>>,
     local: HashSet<Ipv4Addr>,
     subnets: Vec<Subnet>,
     /// `None` if no network has IPv6.
     prefix: Option<Prefix>,
     /// The tickets by their numbers.
-    issued: HashMap<u32, Issued>,
+    issued: BTreeMap<u32, Issued>,
     /// The ticket numbers in `issued`, oldest first.
     order: Vec<u32>,
 }
@@ -184,6 +185,10 @@ impl Peers {
                 let new = || Arc::new(Peer::new(*node, *place));
                 let peer = routes.peers.entry(*node).or_insert_with(new);
                 peer.set_metered(topology.metered.contains(node));
+                peer.is_one_of_many.store(
+                    topology.peers.len() > crate::control::FEW_PEERS,
+                    std::sync::atomic::Ordering::Relaxed,
+                );
                 peer.expect_at(*place);
             }
             let Routes { peers, numbers, entries, issued, order, .. } = routes;

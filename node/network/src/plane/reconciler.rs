@@ -24,7 +24,7 @@ use crate::control::{NO_IPV6, TakenPort};
 use crate::dns::Zone;
 use crate::kernel::{LinkEvents, Wake, Watch, set_docker_rules, wait};
 use crate::shared::Shared;
-use crate::topology::Topology;
+use crate::topology::{PublishedPort, Topology};
 
 /// Delay before failed steps are retried.
 const RETRY: Duration = Duration::from_secs(2);
@@ -219,16 +219,21 @@ impl Reconciler {
         let mut state = self.lock();
         let State { network, forwarding, lans, wanted, avoided, problems, .. } = &mut *state;
         let topology = wanted.as_mut()?;
-        let [before, after] = change.apply(topology);
+        let had_clients = topology.has_outside_clients();
+        let [before, after] = change.apply_in_parts(topology, avoided);
         if before.tasks != after.tasks {
             self.update_lans(lans, topology);
         }
         self.peers.change_tasks([&before, &after], &topology.peers);
         let (before, after) = (before.avoiding(avoided), after.avoiding(avoided));
         let parts = [&*before, &*after];
+        let on_host =
+            |it: &PublishedPort| (it.protocol, it.published, it.is_reserved, it.addresses.clone());
+        let has_same_ports = before.ports.iter().map(on_host).eq(after.ports.iter().map(on_host));
         let is_done = !needs_retry(problems)
-            && network.fits_host(&after)
+            && had_clients == topology.has_outside_clients()
             && network.change(parts).is_ok()
+            && (has_same_ports && network.fits_host(&after) || self.update_host(network, topology))
             && forwarding.set(needs_forwarding(topology)).is_ok();
         if is_done {
             self.shared.change(parts);
@@ -239,6 +244,17 @@ impl Reconciler {
             self.wake.notify();
         }
         Some(state.problems.clone())
+    }
+
+    /// Updates only the ports of the host. Returns whether all steps have succeeded.
+    fn update_host(&self, network: &mut ContainerNetwork, topology: &Topology) -> bool {
+        let (before, mut is_done) = (network.taken().to_vec(), true);
+        network.set_host(topology, &mut |_, done| is_done &= done.is_ok());
+        if network.taken() != before {
+            self.watcher.notify();
+        }
+        self.wake.notify();
+        is_done
     }
 
     /// Updates only the LANs, and leaves a failure to the repair thread.

@@ -19,7 +19,7 @@ use super::paths::Paths;
 use super::peers::Peers;
 use super::reconciler::Reconciler;
 use super::watcher::Watcher;
-use crate::control::{Request, Response, Status, read, write};
+use crate::control::{Request, Response, Status, receive, write};
 use crate::floating::Keeper;
 use crate::shared::Shared;
 use crate::topology::Topology;
@@ -63,7 +63,10 @@ impl Plane {
             let answer = move || {
                 stream.set_read_timeout(Some(REQUEST_TIMEOUT))?;
                 stream.set_write_timeout(Some(REQUEST_TIMEOUT))?;
-                let request = read(&mut stream)?;
+                let request = match Request::decode(&receive(&mut stream)?) {
+                    Ok(request) => request,
+                    Err(error) => return write(&mut stream, &Response::Failed(error.to_string())),
+                };
                 let is_watcher = matches!(request, Request::Watch);
                 let response = plane.answer(request, &stream).unwrap_or_else(Response::Failed);
                 write(&mut stream, &response)?;

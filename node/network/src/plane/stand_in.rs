@@ -40,7 +40,13 @@ impl StandIn {
         let inside = in_new_namespace(|| {
             disable_ipv6("default")?;
             let (mut links, peer_in) = (Links::here()?, namespace.as_fd());
-            links.add_pair(&VethPair { name: INSIDE, peer: &device, peer_in, mtu: MTU })?;
+            links.add_pair(&VethPair {
+                name: INSIDE,
+                peer: &device,
+                peer_in,
+                mtu: MTU,
+                gso_max: None,
+            })?;
             links.set_up("lo")?;
             addresses.values().try_for_each(|address| links.add_address(INSIDE, *address))?;
             links.set_up(INSIDE)?;

@@ -79,6 +79,7 @@ pub(crate) fn with_missing_features(error: io::Error) -> io::Error {
 fn pair() -> io::Result<()> {
     let here = File::open("/proc/thread-self/ns/net")?;
     Links::here()?.add_pair(&VethPair {
+        gso_max: None,
         name: "one",
         peer: "other",
         peer_in: here.as_fd(),

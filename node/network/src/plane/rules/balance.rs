@@ -3,14 +3,15 @@
 //! share a chain if they choose randomly among the same number of tasks, or if they all choose by the client's
 //! address.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddrV4;
 
 use swarm_model::endpoint::Balance;
 
 use super::{Interfaces, Maps, bytes, except, lacks, node_access, only, port, read, rule};
 use crate::ipv6::Prefix;
-use crate::kernel::{Chain, Expression, Field, Hook, Value};
+use crate::kernel::{Chain, Expression, Field, Firewall, Hook, Value};
+use crate::list_edit::ListEdit;
 use crate::topology::Topology;
 
 /// The number of hash buckets for [`Balance::Client`].
@@ -100,7 +101,7 @@ impl Origin {
     }
 }
 
-/// Fills the maps, and returns the chains. With a `prefix`, the chains forward to the IPv6 addresses of tasks.
+/// Adds the empty maps, and returns the chain that uses them. [`Pools`] fills the maps.
 pub(super) fn balance(
     topology: &Topology,
     interfaces: Interfaces,
@@ -113,20 +114,108 @@ pub(super) fn balance(
     maps.add("targets", 12, Some(8));
     maps.add("forwards", 12, Some(0));
     maps.add("backends", 16, Some(8));
-    let mut choices = BTreeSet::new();
+    vec![arriving(topology, interfaces, prefix)]
+}
+
+/// The tasks of a front end by their index, and how an index is picked.
+type Pool = (Choice, Vec<SocketAddrV4>);
+
+/// The tasks of all front ends, in the order in which one table has them. The last task takes the index of a task
+/// that ends, so the other elements stay as they are.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(in crate::plane) struct Pools(BTreeMap<(Origin, Vec<u8>), Pool>);
+
+impl Pools {
+    /// Starts anew, and adds all elements and chains to `rules`. With a `prefix`, the chains forward to IPv6.
+    pub(in crate::plane) fn set(
+        &mut self,
+        topology: &Topology,
+        prefix: Option<Prefix>,
+        rules: Firewall,
+    ) -> Firewall {
+        self.0.clear();
+        let [_, rules] =
+            self.change([&Topology::default(), topology], prefix, [Firewall::default(), rules]);
+        rules
+    }
+
+    /// Follows a part of the topology, and adds the affected elements to its rules from before and after.
+    pub(in crate::plane) fn change(
+        &mut self,
+        parts: [&Topology; 2],
+        prefix: Option<Prefix>,
+        [mut before, mut after]: [Firewall; 2],
+    ) -> [Firewall; 2] {
+        let [mut old, mut new] =
+            parts.map(|it| if prefix.is_some() { pools(&it.with_ipv6()) } else { pools(it) });
+        let fronts: BTreeSet<_> = old.0.keys().chain(new.0.keys()).cloned().collect();
+        let mut choices = BTreeSet::new();
+        for front in fronts {
+            let [old, new, mut pool] = [&mut old, &mut new, &mut *self]
+                .map(|it| it.0.remove(&front).unwrap_or((Choice::Random(0), Vec::new())));
+            let length = pool.1.len();
+            if old.1.len() == length {
+                put(&mut before, &front, &pool, 0..length);
+                put(&mut after, &front, &new, 0..new.1.len());
+                pool = new;
+            } else {
+                let ListEdit { removed, added } = ListEdit::between(&old.1, &new.1);
+                let mut freed = BTreeSet::new();
+                for task in removed {
+                    let found = (0..length).find(|at| pool.1[*at] == task && !freed.contains(at));
+                    freed.extend(found);
+                }
+                let touched =
+                    freed.iter().copied().chain(length - freed.len()..length + added.len());
+                put(&mut before, &front, &pool, touched.clone());
+                for at in freed.iter().rev() {
+                    pool.1.swap_remove(*at);
+                }
+                pool.1.extend(added);
+                pool.0 = Choice::Random(u32::try_from(pool.1.len()).unwrap_or(u32::MAX));
+                put(&mut after, &front, &pool, touched);
+            }
+            if !pool.1.is_empty() {
+                choices.insert((front.0, pool.0));
+                self.0.insert(front, pool);
+            }
+        }
+        after
+            .chains
+            .extend(choices.into_iter().map(|(origin, choice)| origin.choose(choice, prefix)));
+        [before, after]
+    }
+}
+
+/// Adds the element of a front end, and those of its tasks with these indexes.
+fn put(
+    rules: &mut Firewall,
+    (origin, key): &(Origin, Vec<u8>),
+    (choice, tasks): &Pool,
+    indexes: impl Iterator<Item = usize>,
+) {
+    let [chains, endpoints] = origin.maps();
+    if let Some(map) = rules.maps.get_mut(chains).filter(|_| !tasks.is_empty()) {
+        map.elements.insert(key.clone(), Value::Chain(origin.chain(*choice)));
+    }
+    if let Some(map) = rules.maps.get_mut(endpoints) {
+        map.elements.extend(indexes.filter_map(|at| {
+            let key = [&key[..], &u32::try_from(at).ok()?.to_ne_bytes()].concat();
+            Some((key, Value::Data(origin.value(*tasks.get(at)?))))
+        }));
+    }
+}
+
+/// The front ends of a topology that have tasks.
+fn pools(topology: &Topology) -> Pools {
+    let mut all = Pools::default();
     let mut lead = |origin: Origin, key: Vec<u8>, how: Balance, tasks: Vec<SocketAddrV4>| {
-        let is_remote = |task: &SocketAddrV4| topology.remote.contains_key(task.ip());
-        let (choice, tasks) = choose(how, tasks, is_remote);
-        if tasks.is_empty() {
-            return;
+        if !tasks.is_empty() {
+            all.0.insert(
+                (origin, key),
+                choose(how, tasks, |it| topology.remote.contains_key(it.ip())),
+            );
         }
-        let [chains, endpoints] = origin.maps();
-        for (number, task) in (0_u32..).zip(tasks) {
-            let key = [&key[..], &number.to_ne_bytes()].concat();
-            maps.put(endpoints, key, Value::Data(origin.value(task)));
-        }
-        maps.put(chains, key, Value::Chain(origin.chain(choice)));
-        choices.insert((origin, choice));
     };
     for service in topology.networks.values().flat_map(|network| network.services.values()) {
         if let Some(address) = service.address {
@@ -144,8 +233,7 @@ pub(super) fn balance(
             lead(Origin::Forward, key, it.balance, it.targets.clone());
         }
     }
-    let chains = choices.into_iter().map(|(origin, choice)| origin.choose(choice, prefix));
-    chains.chain([arriving(topology, interfaces, prefix)]).collect()
+    all
 }
 
 /// Finds the front end of a new connection.

@@ -17,7 +17,7 @@ use super::{
 use crate::kernel::{Chain, Expression, Field, Firewall, Header, Hook, Reply, Value};
 use crate::topology::{LocalTask, Topology};
 
-/// All rules for `topology`.
+/// The rules for `topology`, without the parts that [`Pools`](super::Pools) adds.
 pub(in crate::plane) fn inside(topology: &Topology, interfaces: Interfaces) -> Firewall {
     let mut maps = Maps::default();
     // The sets hold, in this order: the addresses of all tasks; pairs of equal addresses, for tasks that connect

@@ -23,6 +23,7 @@ use swarm_model::port::Protocol;
 use crate::ipv6::Prefix;
 use crate::kernel::{Chain, Expression, Field, Hook, KeyField, Map, Reply, Value, interface_name};
 
+pub(super) use balance::Pools;
 pub(super) use blocked_ports::close;
 pub(super) use inside::inside;
 pub(super) use ipv6::ipv6;
