@@ -174,7 +174,22 @@ impl Joined {
         content: &[u8],
         give: &mut impl FnMut([u8; TUN_HEADER], &[u8]),
     ) {
+        if self.append((ticket, counter), content) {
+            return;
+        }
         let Some((offload, packet)) = Offload::split(content) else { return };
+        self.finish(give);
+        self.packet.extend_from_slice(packet);
+        self.offload = offload;
+        (self.size, self.is_complete) =
+            (packet.len() - usize::from(offload.headers), offload.headers == 0);
+        self.next = (ticket, counter.wrapping_add(1));
+    }
+
+    /// Adds the payload of a frame if it continues the packet, and returns whether it does. The addresses in such
+    /// a frame are not used, so they need no check.
+    pub(crate) fn append(&mut self, (ticket, counter): (u32, u64), content: &[u8]) -> bool {
+        let Some((offload, packet)) = Offload::split(content) else { return false };
         let headers = usize::from(offload.headers);
         let payload = &packet[headers..];
         let fits = self.packet.len() + payload.len() < JOINED_MAX && payload.len() <= self.size;
@@ -182,18 +197,15 @@ impl Joined {
             && self.next == (ticket, counter)
             && offload.headers == self.offload.headers
             && offload.sum_start == self.offload.sum_start;
-        if continues && fits && !self.is_complete && !self.packet.is_empty() {
-            self.packet.extend_from_slice(payload);
-            let flags = usize::from(offload.sum_start) + TCP_FLAGS;
-            self.packet[flags] |= packet[flags];
-            self.is_complete = payload.len() < self.size;
-        } else {
-            self.finish(give);
-            self.packet.extend_from_slice(packet);
-            self.offload = offload;
-            (self.size, self.is_complete) = (payload.len(), headers == 0);
+        if !continues || !fits || self.is_complete || self.packet.is_empty() {
+            return false;
         }
+        self.packet.extend_from_slice(payload);
+        let flags = usize::from(offload.sum_start) + TCP_FLAGS;
+        self.packet[flags] |= packet[flags];
+        self.is_complete = payload.len() < self.size;
         self.next = (ticket, counter.wrapping_add(1));
+        true
     }
 
     /// Passes the pending packet to `give`, if there is one.

@@ -6,7 +6,7 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, IoSlice, Read as _, Write as _};
-use std::os::fd::AsRawFd as _;
+use std::os::fd::{AsFd, AsRawFd as _, BorrowedFd};
 
 use super::link::Ethernet;
 
@@ -18,6 +18,12 @@ pub(crate) const HEADER: usize = 10;
 #[derive(Debug)]
 pub(crate) struct Tun(File);
 
+impl AsFd for Tun {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.0.as_fd()
+    }
+}
+
 impl Tun {
     /// Opens or creates the device of this name in the namespace of the calling thread.
     pub(crate) fn open(name: &str) -> io::Result<Self> {
@@ -26,7 +32,7 @@ impl Tun {
         Ok(Self(file))
     }
 
-    /// Waits for a packet, and writes it with its header to `buffer`.
+    /// Writes the next packet with its header to `buffer`.
     pub(crate) fn read(&self, buffer: &mut [u8]) -> io::Result<usize> {
         (&self.0).read(buffer)
     }

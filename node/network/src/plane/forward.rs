@@ -3,15 +3,13 @@
 //! Packets travel between nodes in frames, which are encrypted UDP datagrams. If the direct path to a node does
 //! not answer, the daemon relays the frames through the mesh.
 
-use std::io::{self, IoSliceMut};
+use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::thread;
 use std::time::Instant;
 
-use quinn_udp::RecvMeta;
-use rustix::event::{PollFd, PollFlags, poll};
 use swarm_model::id::NodeId;
 
 use super::entry;
@@ -26,11 +24,9 @@ use crate::kernel::TUN_HEADER;
 use crate::relay::{Frames, Listener};
 
 /// Maximum number of bytes in one send call.
-const BATCH: usize = 65_000;
+pub(super) const BATCH: usize = 65_000;
 /// Maximum size of a packet from a device, including its headers.
-const PACKET: usize = 64 + 65_536;
-/// The number of buffers for one receive call.
-const BUFFERS: usize = 4;
+pub(super) const PACKET: usize = 64 + 65_536;
 
 /// Where frames have come from.
 #[derive(Debug, Clone, Copy)]
@@ -58,31 +54,15 @@ impl Forwarder {
         Ok(self.wire.socket.local_addr()?.port())
     }
 
-    /// Starts a thread for each direction, and one for the frames that the daemon relays.
+    /// Starts a thread for the replies to outside clients, and one for the frames that the daemon relays.
     pub(super) fn start(self: &Arc<Self>, daemon: Listener) -> io::Result<()> {
-        let (out, back, into) = (self.clone(), self.clone(), self.clone());
-        thread::Builder::new().name("frames-out".to_owned()).spawn(move || out.send_all())?;
+        let back = self.clone();
         thread::Builder::new().name("answers-out".to_owned()).spawn(move || back.answer_all())?;
-        thread::Builder::new().name("frames-in".to_owned()).spawn(move || into.receive_all())?;
         let relayed = self.clone();
         thread::Builder::new()
             .name("relayed-in".to_owned())
             .spawn(move || relayed.receive_relayed(&daemon))?;
         Ok(())
-    }
-
-    /// Sends the packets that are addressed to containers on other nodes.
-    fn send_all(&self) {
-        let (mut buffer, mut frames) = (vec![0; PACKET], Vec::with_capacity(BATCH));
-        loop {
-            // Retry after an error: the call was interrupted, or the device is down for a moment.
-            let Ok(length) = self.wire.devices.overlay.read(&mut buffer) else { continue };
-            let packet = buffer[..length].split_first_chunk::<TUN_HEADER>();
-            match packet {
-                Some((header, packet)) => self.forward(*header, packet, &mut frames),
-                None => self.count_lost(None),
-            }
-        }
     }
 
     /// Sends the reply packets for clients that have connected through other nodes.
@@ -97,30 +77,6 @@ impl Forwarder {
                 self.send((routes.entered(number)?, place), header, packet, &mut frames)
             });
             self.count_lost(sent);
-        }
-    }
-
-    fn receive_all(&self) {
-        let mut buffers = vec![vec![0; 65_536]; BUFFERS];
-        let mut joined = Joined::default();
-        loop {
-            let mut metas = [RecvMeta::default(); BUFFERS];
-            let mut slices: Vec<_> =
-                buffers.iter_mut().map(|buffer| IoSliceMut::new(buffer)).collect();
-            match self.wire.state.recv((&self.wire.socket).into(), &mut slices, &mut metas) {
-                Ok(count) => {
-                    for (buffer, meta) in buffers.iter_mut().zip(&metas[..count]) {
-                        let source = Source::Direct(meta.addr);
-                        self.receive(&mut buffer[..meta.len], meta.stride, source, &mut joined);
-                    }
-                }
-                // Nothing has arrived, so wait for more datagrams. All other errors are ignored, because they only
-                // report that an earlier frame was sent to a node that is gone.
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    poll(&mut [PollFd::new(&self.wire.socket, PollFlags::IN)], None).ok();
-                }
-                Err(_) => {}
-            }
         }
     }
 
@@ -196,6 +152,8 @@ impl<W: Wire> Forwarder<W> {
         let mut each = 0;
         frames.clear();
         let count = self.wire.frames_max();
+        // A partial block costs the cipher as much as several whole ones.
+        let most = if packet.len() > 2 * most { most - (most + OFFLOAD_LENGTH) % 16 } else { most };
         cut(header, packet, most, |content| {
             if each > 0 && (frames.len() + each > BATCH || frames.len() / each >= count) {
                 self.transmit(peer, frames, each);
@@ -277,21 +235,12 @@ impl<W: Wire> Forwarder<W> {
             let bytes = u64::try_from(frame.len()).unwrap_or_default();
             let opened = opener.open(frame);
             if let Some((counter, content)) = opened {
-                let way = match source {
-                    Source::Direct(from) => {
-                        let place = SocketAddr::new(from.ip().to_canonical(), from.port());
-                        // A node may change its address. Only the newest frame updates the address, because an
-                        // older frame may have been delayed.
-                        if peer.place() != place && opener.is_newest(counter) {
-                            peer.move_to(place);
-                        }
-                        Way::Direct
-                    }
-                    Source::Mesh(_) => {
-                        peer.record_relayed(bytes);
-                        Way::Mesh
-                    }
-                };
+                if matches!(source, Source::Direct(_)) && joined.append((ticket, counter), content)
+                {
+                    peer.record_received(bytes);
+                    continue;
+                }
+                let way = note_source(peer, source, bytes, || opener.is_newest(counter));
                 peer.heard(ticket, bytes);
                 if way == Way::Mesh {
                     // Relayed frames are a reason to check the direct path.
@@ -344,6 +293,25 @@ impl<W: Wire> Forwarder<W> {
                 }
                 self.paths.note_answer();
             }
+        }
+    }
+}
+
+/// Records where an authentic frame of `peer` has come from.
+fn note_source(peer: &Peer, source: Source, bytes: u64, is_newest: impl Fn() -> bool) -> Way {
+    match source {
+        Source::Direct(from) => {
+            let place = SocketAddr::new(from.ip().to_canonical(), from.port());
+            // A node may change its address. Only the newest frame updates the address, because an
+            // older frame may have been delayed.
+            if peer.place() != place && is_newest() {
+                peer.move_to(place);
+            }
+            Way::Direct
+        }
+        Source::Mesh(_) => {
+            peer.record_relayed(bytes);
+            Way::Mesh
         }
     }
 }

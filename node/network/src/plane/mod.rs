@@ -23,6 +23,7 @@ mod path;
 mod paths;
 mod peer;
 mod peers;
+mod pump;
 mod reconciler;
 mod relay;
 mod rules;
@@ -129,6 +130,7 @@ fn start_and_serve(dir: &Path, node: &str, listen: SocketAddr) -> io::Result<()>
     let shared = Arc::new(Shared::default());
     let names = network.within(|| Server::bind(shared.clone(), dir));
     names.map_err(about("open the port of the DNS server"))?.start()?;
+    pump::start(&forwarder)?;
     forwarder.start(Listener::bind(dir).map_err(about("open the socket for relayed frames"))?)?;
     // Until now, only a signal could end this process. From now on, a request does.
     ignore_termination_signals();

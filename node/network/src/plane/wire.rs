@@ -5,7 +5,6 @@ use std::io;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 
 use quinn_udp::{Transmit, UdpSocketState};
-use rustix::event::{PollFd, PollFlags, poll};
 use rustix::net::sockopt::set_socket_send_buffer_size_force;
 use swarm_model::id::NodeId;
 
@@ -87,13 +86,8 @@ impl Wire for Sockets {
         let send = |contents: &[u8], segment_size| {
             let transmit =
                 Transmit { destination, ecn: None, contents, segment_size, src_ip: None };
-            match self.state.try_send((&self.socket).into(), &transmit) {
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    poll(&mut [PollFd::new(&self.socket, PollFlags::OUT)], None)?;
-                    self.state.try_send((&self.socket).into(), &transmit)
-                }
-                sent => sent,
-            }
+            // A full buffer drops the frames: this thread may also be the one that receives.
+            self.state.try_send((&self.socket).into(), &transmit)
         };
         if send(frames, Some(each).filter(|each| *each < frames.len())).is_err() {
             // The frames exceed the MTU of the link. Send them one by one, so that the kernel can fragment them.
