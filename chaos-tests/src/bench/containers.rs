@@ -45,7 +45,7 @@ const UPDATE: Duration = Duration::from_secs(3);
 const STARTS: u32 = 40;
 const PROCESSOR: Duration = Duration::from_millis(15);
 /// A container may use at most the CPU time of `runc` divided by this number.
-const SHARE: u32 = 4;
+const SHARE: u32 = 5;
 const MEMORY: u64 = 1 << 20;
 
 /// Adds the rows to the report.

@@ -12,12 +12,14 @@ pub struct Meter;
 
 thread_local! {
     static LIVE: Cell<isize> = const { Cell::new(0) };
+    static CALLS: Cell<u64> = const { Cell::new(0) };
     static PEAK: Cell<isize> = const { Cell::new(0) };
 }
 
 fn count(bytes: usize, sign: isize) {
     let bytes = isize::try_from(bytes).unwrap_or(isize::MAX);
     // Errors are ignored, since the counters of an exiting thread may already be destroyed.
+    let _ended = CALLS.try_with(|calls| calls.set(calls.get() + u64::from(sign > 0)));
     let _ended = LIVE.try_with(|live| {
         live.set(live.get().saturating_add(bytes.saturating_mul(sign)));
         let _ended = PEAK.try_with(|peak| peak.set(peak.get().max(live.get())));
@@ -46,6 +48,11 @@ unsafe impl GlobalAlloc for Meter {
         // SAFETY: the caller has the same obligations.
         unsafe { System.realloc(pointer, layout, size) }
     }
+}
+
+/// The number of allocations that this thread has made.
+pub fn allocations() -> u64 {
+    CALLS.get()
 }
 
 /// Runs `work`. Returns its result and its peak memory use in bytes. The peak is 0 if no [`Meter`] is installed.

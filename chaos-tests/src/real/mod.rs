@@ -16,6 +16,7 @@ mod dockerd;
 mod groups;
 mod kube_apiserver;
 mod mock_site;
+pub(crate) mod mock_worker;
 pub mod network;
 mod node;
 mod partition;

@@ -1,5 +1,7 @@
 //! Feeds malformed input to every decoder in a short run, and replays all inputs that ever broke a decoder.
 
+mod costs;
+
 use swarm_chaos::decoders::meter::{Meter, measure};
 use swarm_chaos::decoders::{corpus, feed, run, targets};
 

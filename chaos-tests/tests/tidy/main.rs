@@ -6,6 +6,7 @@ mod cycles;
 mod documents;
 mod examples;
 mod manifests;
+mod scans;
 mod sources;
 mod tree;
 

@@ -23,8 +23,9 @@ const WAYS: [Way; 3] = [Way::Veth, Way::Vxlan, Way::Overlay];
 /// multiple of the CPU time with plain veth.
 const CPU: f64 = 0.6;
 const CPU_RATIO: f64 = 6.0;
-/// Minimum speed of one connection, in gigabits per second.
+/// Minimum speed of one connection, in gigabits per second and as a share of the speed of VXLAN.
 const SPEED: f64 = 3.0;
+const SPEED_RATIO: f64 = 0.4;
 /// Maximum amount by which the round-trip time may exceed that of veth.
 const ROUND_TRIP: Duration = Duration::from_micros(80);
 const ANSWER: Duration = Duration::from_millis(1);
@@ -66,9 +67,9 @@ pub(super) fn run(runs: usize, report: &mut Report) -> Result<()> {
         what: "overlay: one TCP connection".to_owned(),
         figure: format!("{own:.2} Gbit/s"),
         raw: format!("veth {veth:.1}, VXLAN {vxlan:.1} Gbit/s"),
-        ratio: format!("{:.2}×", own / veth),
-        target: format!("≥ {SPEED} Gbit/s"),
-        met: Some(own >= SPEED),
+        ratio: format!("{:.2}× VXLAN", own / vxlan),
+        target: format!("≥ {SPEED} Gbit/s, ≥ {SPEED_RATIO}×"),
+        met: Some(own >= SPEED && own / vxlan >= SPEED_RATIO),
     });
     let [veth, vxlan, own] = figures.each_ref().map(|(.., trips)| trips.median());
     report.add(Row {
