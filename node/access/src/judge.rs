@@ -94,6 +94,7 @@ fn by_objects(view: &View, rights: &Rights, op: &Op) -> Verdict {
         }
         Op::Backups(..) => judge.admin("change the settings of backups"),
         Op::AddAddresses(_) | Op::RemoveAddresses(_) => judge.cluster(UPDATE, CLUSTER),
+        Op::Autolock(_) => judge.admin("change autolock"),
         Op::EditLogSink(_) => judge.admin("change log sinks"),
         Op::EditRecords(_) => judge.admin("change the records of sites and fleets"),
         Op::RemoveNode { .. } | Op::AbandonNode { .. } => judge.cluster(DELETE, NODES),

@@ -397,6 +397,8 @@ pub enum Op {
     AddAddresses(AddressRange),
     /// Removes floating addresses that were added together, unless a balancer uses one.
     RemoveAddresses(AddressRange),
+    /// Changes autolock, or stores a node's report about it.
+    Autolock(Box<crate::autolock::AutolockEdit>),
 }
 
 /// Configs have operations of their own, which predate the generic operations for objects. The older operations

@@ -13,6 +13,7 @@ pub mod amendment;
 pub mod anchor;
 pub mod assignment;
 pub mod authority;
+pub mod autolock;
 pub mod autoscale;
 pub mod backup;
 pub mod catalog;

@@ -83,6 +83,8 @@ pub struct View {
     pub backups: OrdMap<ObjectId, Arc<BackupPlan>>,
     /// The log sinks.
     pub log_sinks: Arc<LogSinks>,
+    /// `None` until autolock is first turned on.
+    pub autolock: Option<Arc<crate::autolock::Autolock>>,
     /// The state of this cluster as a hub or a site. Empty in filtered views.
     pub records: Records,
     /// The earlier specs of services, from their first update on.

@@ -101,6 +101,7 @@ pub fn governed(view: &View, op: &Op) -> BTreeSet<Namespace> {
         | Op::SetSealingKey { .. }
         | Op::ReportVolume { .. }
         | Op::EditLogSink(_)
+        | Op::Autolock(_)
         | Op::AddAddresses(_)
         | Op::RemoveAddresses(_)
         | Op::Backups(..)

@@ -78,6 +78,7 @@ impl Change<'_> {
             | Op::CreateToken { .. }
             | Op::SetSealingKey { .. }
             | Op::EditLogSink(_)
+            | Op::Autolock(_)
             | Op::AddAddresses(_)
             | Op::RemoveAddresses(_)
             | Op::Backups(..)

@@ -10,6 +10,7 @@ mod admission;
 mod alert;
 mod amendment;
 mod authority;
+mod autolock;
 mod autoscale;
 mod backup;
 mod balancer;
@@ -43,6 +44,8 @@ mod task;
 mod transfer;
 mod update;
 mod volume;
+
+use std::collections::BTreeMap;
 
 use swarm_model::actor::Actor;
 use swarm_model::command::{Command, Op};
@@ -203,6 +206,7 @@ impl Change<'_> {
             }
             Op::PinKey { id, key } => self.pin_key(*id, *key),
             Op::Backups(id, edit) => self.edit_backups(*id, edit),
+            Op::Autolock(edit) => self.edit_autolock(edit),
             Op::AddAddresses(range) => self.add_addresses(*range),
             Op::RemoveAddresses(range) => self.remove_addresses(*range),
             Op::EditLogSink(edit) => self.edit_log_sink(edit),
@@ -231,7 +235,13 @@ impl Change<'_> {
 
     /// Emits an event. If a user asked for the change, the event names that user.
     fn emit(&mut self, subject: Subject, action: Action, name: &str, more: &[(&str, String)]) {
-        let by = (!self.actor.is_cluster()).then(|| ("by".to_owned(), self.actor.to_string()));
+        let mut attributes = BTreeMap::new();
+        for (key, value) in more.iter().filter(|(_, value)| !value.is_empty()) {
+            attributes.insert((*key).to_owned(), value.clone());
+        }
+        if !self.actor.is_cluster() {
+            attributes.insert("by".to_owned(), self.actor.to_string());
+        }
         self.events.push(Event {
             place: Place::of_subject(self.view, &subject),
             revision: self.at,
@@ -239,12 +249,7 @@ impl Change<'_> {
             subject,
             action,
             name: name.to_owned(),
-            attributes: more
-                .iter()
-                .filter(|(_, value)| !value.is_empty())
-                .map(|(key, value)| ((*key).to_owned(), value.clone()))
-                .chain(by)
-                .collect(),
+            attributes,
         });
     }
 

@@ -107,6 +107,8 @@ struct Stored {
     backups: Vec<(ObjectId, Arc<BackupPlan>)>,
     #[serde(default)]
     transfers: Vec<Arc<Transfer>>,
+    #[serde(default)]
+    autolock: Option<Arc<swarm_model::autolock::Autolock>>,
 }
 
 /// Converts `object` to a config; `None` for other kinds of objects.
@@ -218,6 +220,7 @@ impl Machine {
             image_copies: view.image_copies.clone(),
             backups: view.backups.clone().into_iter().collect(),
             log_sinks: view.log_sinks.clone(),
+            autolock: view.autolock.clone(),
             records: view.records.clone().into_iter().collect(),
             access: view.access.edits(),
             resources: view.resources.all().values().cloned().collect(),
@@ -230,7 +233,9 @@ impl Machine {
         // only after a costly failed attempt in each older format.
         let is_first = stored.histories.is_empty() && stored.runs.is_empty();
         let has_objects = !stored.objects.is_empty() || !stored.former_objects.is_empty();
-        let oldest = if !stored.transfers.is_empty() || !stored.backups.is_empty() {
+        let oldest = if stored.autolock.is_some() {
+            Format::Thirteenth
+        } else if !stored.transfers.is_empty() || !stored.backups.is_empty() {
             Format::Twelfth
         } else if !stored.records.is_empty() {
             Format::Eleventh
@@ -277,6 +282,7 @@ impl Machine {
             image_copies: stored.image_copies,
             backups: stored.backups.into_iter().collect(),
             log_sinks: stored.log_sinks,
+            autolock: stored.autolock,
             records: stored.records.into_iter().collect(),
             access: Arc::new(stored.access.into_iter().collect()),
             former_objects: stored.former_objects.into_iter().collect(),

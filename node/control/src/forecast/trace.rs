@@ -113,6 +113,7 @@ impl Trace {
             | Op::RemoveObject { .. }
             | Op::SetSealingKey { .. }
             | Op::EditLogSink(_)
+            | Op::Autolock(_)
             | Op::AddAddresses(_)
             | Op::RemoveAddresses(_)
             | Op::Backups(..)
