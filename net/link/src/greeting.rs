@@ -31,6 +31,18 @@ pub enum Greeting {
     },
     /// The hub has shown another key than the pinned one. It answers with its lineage, and the site greets again.
     Lineage,
+    /// The leader of a site lists, in its next message, the nodes that the hub may unlock. One notice follows.
+    Unlockable {
+        /// The site.
+        name: Name,
+    },
+    /// A node asks for [`Notice::Half`]. It connects with a key of its own.
+    Unlock {
+        /// The site.
+        name: Name,
+        /// The node.
+        node: swarm_model::id::NodeId,
+    },
 }
 
 /// A message of the hub.
@@ -51,6 +63,8 @@ pub enum Notice {
     Probe,
     /// The site wants a new key, or is the picked copy of a clone. Asks for [`Reply::Rekeyed`].
     Rekey,
+    /// The hub's half of the key of a node's files.
+    Half([u8; 32]),
 }
 
 /// The site's answer to a notice.

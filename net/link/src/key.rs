@@ -54,6 +54,11 @@ impl ClusterKey {
     fn pair(&self) -> Ed25519KeyPair {
         Ed25519KeyPair::from_seed_unchecked(&self.0).expect("a seed has 32 bytes")
     }
+
+    /// The hub's half for `node`, which has connected with `key`.
+    pub fn unlock_half(&self, node: swarm_model::id::NodeId, key: PublicKey) -> [u8; 32] {
+        self.derive("unlock", &[&node.raw().to_be_bytes()[..], &key.as_bytes()[..]].concat())
+    }
 }
 
 impl fmt::Debug for ClusterKey {

@@ -28,6 +28,7 @@ fn on_leader(fed: &Federation, apis: &Apis) -> Loops {
     vec![
         crate::exports::run_outbound(fed.clone()).boxed(),
         crate::site::run(fed.clone(), apis.applier.clone()).boxed(),
+        crate::link::unlocking::publish(fed.clone()).boxed(),
         crate::transfer::keep(fed.clone()).boxed(),
         crate::link::dialer::run(fed.clone(), crate::handlers::from_hub).boxed(),
     ]

@@ -413,7 +413,7 @@ pub fn remove_site(hub: &Hub, name: &Name) -> Result<Change, Error> {
     find_site(hub, name)?;
     let keys = hub.fleets().flat_map(|(id, _)| [Progress::key(id, name), Removal::key(id, name)]);
     let edits = keys
-        .chain([Site::key(name), Site::receipt_key(name)])
+        .chain([Site::key(name), Site::receipt_key(name), Site::unlock_key(name)])
         .map(|key| store::remove(hub.records(), &key))
         .collect();
     Ok(Change { edits, ..Change::default() })

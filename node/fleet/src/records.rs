@@ -66,6 +66,11 @@ impl Site {
     pub fn receipt_key(name: &Name) -> String {
         format!("receipt/{name}")
     }
+
+    /// The key of the record with the nodes that the hub unlocks, and with its secret for them.
+    pub fn unlock_key(name: &Name) -> String {
+        format!("unlock/{name}")
+    }
 }
 
 /// Whether a site gets releases and secrets.

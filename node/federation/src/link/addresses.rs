@@ -118,7 +118,16 @@ pub(super) async fn dial(
     membership: &Membership,
     key: &ClusterKey,
 ) -> io::Result<Dialed> {
-    let all = &entries(membership);
+    dial_through(fed.host().tunnels().map(|it| it.0), membership, key).await
+}
+
+/// Like [`dial`], without a running node. TCP needs `internet`.
+pub(super) async fn dial_through(
+    internet: Option<std::sync::Arc<dyn swarm_net::tunnel::Internet>>,
+    membership: &Membership,
+    key: &ClusterKey,
+) -> io::Result<Dialed> {
+    let (all, internet) = (&entries(membership), &internet);
     // A busy hub has answered, so no other way is tried.
     let judge = |dialed: io::Result<Dialed>| match dialed {
         Err(error) if error.kind() != io::ErrorKind::ConnectionRefused => Err(error.to_string()),
@@ -126,7 +135,7 @@ pub(super) async fn dial(
     };
     let tcp = |to: Host| {
         let dialing = async move {
-            let (internet, _) = fed.host().tunnels().ok_or(io::ErrorKind::Unsupported)?;
+            let internet = internet.clone().ok_or(io::ErrorKind::Unsupported)?;
             let dialer = Dialer::bind((Ipv4Addr::UNSPECIFIED, 0).into())?;
             let tunnel = dialer.tunnel(internet, to.clone()).await.map_err(io::Error::other)?;
             let (link, stream) = dialer.dial(tunnel, key, membership.hub).await?;

@@ -198,7 +198,9 @@ async fn ask(
                 return Err(Error::Conflict(printable(&reason, REASON_MAX)));
             }
             Some(Notice::Unavailable(reason)) => printable(&reason, REASON_MAX),
-            Some(Notice::Probe | Notice::Rekey) | None => "the hub has not answered".to_owned(),
+            Some(Notice::Probe | Notice::Rekey | Notice::Half(_)) | None => {
+                "the hub has not answered".to_owned()
+            }
         };
         if began.elapsed() > PATIENCE {
             return Err(Error::Unavailable(format!("{reason}: run the command again")));
@@ -251,6 +253,11 @@ pub async fn update(fed: &Federation, wanted: &HubChange) -> Result<Name, Error>
 pub async fn leave(fed: &Federation) -> Result<Name, Error> {
     change(fed, || async {
         let (hub, name) = (fed.hub(), Membership::required(&fed.host().view())?.name);
+        if super::unlocking::is_used(&fed.host().view()) {
+            return Err(Error::Conflict(
+                "the hub unlocks this site's nodes: first run `swarm update --autolock` without hub".to_owned(),
+            ));
+        }
         let remove = |key: &str| store::remove(hub.records(), key);
         let mut edits =
             Vec::from([Membership::KEY, HubTerms::KEY, HubSettings::KEY, ATTEMPT].map(remove));

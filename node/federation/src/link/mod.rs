@@ -14,6 +14,7 @@ mod session;
 pub mod sites;
 mod streams;
 pub mod tokens;
+pub mod unlocking;
 
 pub use dialer::LinkState;
 pub use handle::Links;

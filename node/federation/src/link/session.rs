@@ -19,7 +19,7 @@ use tokio::time::timeout;
 use super::presence::{Held, Presence, Table};
 use super::records::printable;
 use super::streams::{self, OnDrop};
-use super::{enrolment, peers, rotation};
+use super::{enrolment, peers, rotation, unlocking};
 use crate::error::Error;
 use crate::federation::{Federation, lock};
 
@@ -51,6 +51,14 @@ impl Reception {
         let _close = OnDrop(|| held.link.close());
         let last = match greeting {
             Greeting::Lineage => return Ok(()),
+            Greeting::Unlock { name, node } => {
+                unlocking::notice(unlocking::half(&self.fed, &name, node, key).boxed().await)
+            }
+            Greeting::Unlockable { name } => {
+                let mut stream = held.notices.lock().await;
+                let taken = unlocking::take_list(&self.fed, &name, key, &mut stream).boxed().await;
+                unlocking::notice(taken)
+            }
             Greeting::Join(request) if request.key != key => return Ok(()),
             Greeting::Join(request) => {
                 match enrolment::enrol(&self.fed, &request, false).boxed().await {
