@@ -23,6 +23,7 @@ use crate::error_text::with_sources;
 use crate::frontend::Frontend;
 use crate::lifecycle::{clean_up, live};
 use crate::membership::keys::KeyError;
+pub use crate::pid_file::PID_FILE;
 use crate::recovery::quarantine::OpenError;
 use crate::recovery::request::RecoveryRequest;
 use crate::recovery::start_count;
@@ -30,8 +31,6 @@ use crate::remote::upgrader::Upgrader;
 use crate::setup::directory_lock::DAEMON_LOG;
 use crate::{api_socket, disk};
 
-/// The file with the daemon's process id in the data directory.
-pub const PID_FILE: &str = "swarm.pid";
 /// Pause before a node that had to stop is started again.
 const RESTART_PAUSE: Duration = Duration::from_secs(2);
 /// How long to wait for the port, which the previous daemon releases when it exits.

@@ -1,11 +1,13 @@
 //! The server of a node's APIs, as the daemon sees it. The crate `swarm-native` implements it.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use swarm_net::task::TaskGroup;
 
 use crate::api_socket::BindError;
+use crate::autolock::{AskHub, Lock};
 use crate::gate::Gate;
 
 /// Serves the APIs, once for each start of the node.
@@ -15,6 +17,20 @@ pub trait Frontend: Send + Sync {
     /// # Errors
     /// The native socket cannot be bound. Nothing is served then.
     fn serve(&self, path: &Path, gate: Gate, tasks: &TaskGroup) -> Result<Serving, BindError>;
+
+    /// Like `serve`, for a node that waits for its key.
+    ///
+    /// # Errors
+    /// The same as for `serve`.
+    fn serve_locked(
+        &self,
+        path: &Path,
+        lock: &Arc<Lock>,
+        tasks: &TaskGroup,
+    ) -> Result<Serving, BindError>;
+
+    /// How a node asks its hub for a key.
+    fn hub(&self) -> AskHub;
 
     /// Tells the networks what the stored resources mean for them.
     fn traffic(&self) -> swarm_model::traffic::Reader;

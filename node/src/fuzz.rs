@@ -7,7 +7,7 @@ use serde::Serialize;
 use swarm_model::actor::Actor;
 use swarm_model::assignment::AssignmentMessage;
 use swarm_model::fuzz::{Target, sample};
-use swarm_model::id::{ClusterId, Incarnation, NodeId, RequestId, TaskId};
+use swarm_model::id::{ClusterId, Incarnation, NodeId, RequestId, SealingKeyId, TaskId};
 use swarm_model::node::{Availability, Role};
 use swarm_model::task::TaskStatus;
 use swarm_model::task_state::ObservedState;
@@ -16,6 +16,9 @@ use swarm_net::frame;
 use swarm_net::fuzz::{ROOT_PEM, message};
 use swarm_runtime::fuzz::{json, json_of};
 
+use crate::autolock::UnlockKey;
+use crate::autolock::key_file::KeyFile;
+use crate::autolock::messages::{LockAsk, UnlockAsk, UnlockSubnet};
 use crate::backend::TaskLine;
 use crate::config::{NodeConfig, Peers};
 use crate::dispatch::wire::{Hello, StatusBatch};
@@ -35,6 +38,29 @@ pub const TARGETS: &[Target] = &[
         "node.manager-keys",
         |bytes| ManagerKeys::decode(bytes).is_ok(),
         || vec![frame_of(&(ROOT_PEM.to_owned(), [7u8; 32]))],
+    ),
+    crate::autolock::tpm::fuzz::BLOB,
+    crate::autolock::tpm::fuzz::RESPONSE,
+    Target::new("node.key-file", KeyFile::opens_like_sample, || vec![KeyFile::sample()]),
+    Target::new("node.unlock", message::<UnlockAsk>, || {
+        let key = SealingKeyId::from_raw(7);
+        vec![frame_of(&UnlockAsk { node: NODE, key, ticket: vec![1; 40].into() })]
+    }),
+    Target::new("node.lock-grant", message::<LockAsk>, || {
+        let subnets = vec![UnlockSubnet([10, 0, 0, 2].into(), 24)];
+        vec![frame_of(&LockAsk { key: SealingKeyId::from_raw(7), subnets })]
+    }),
+    Target::new(
+        "node.unlock-key",
+        |bytes| String::from_utf8_lossy(bytes).parse::<UnlockKey>().is_ok(),
+        || vec![format!("SWMKEY-1-{}", "A".repeat(43)).into()],
+    ),
+    Target::new(
+        "node.unlock-methods",
+        |bytes| {
+            String::from_utf8_lossy(bytes).parse::<swarm_model::autolock::UnlockMethods>().is_ok()
+        },
+        || vec![b"key,tpm:0+7,peers,hub".to_vec()],
     ),
     Target::new("node.leave", message::<LeaveRequest>, || {
         let actor = Actor { node: NODE, uid: Some(0), user: None };
@@ -76,6 +102,7 @@ pub const TARGETS: &[Target] = &[
     backup::envelope::fuzz::HEAD,
     backup::fuzz::ARCHIVE,
     agent::RECORD,
+    crate::audit::sealed::FUZZ,
     Target::new("node.log-query", message::<(Vec<TaskId>, LogQuery)>, || {
         let query = LogQuery { tail: Some(5), follow: true, ..LogQuery::default() };
         vec![frame_of(&(vec![TaskId::from_raw(3)], query))]
@@ -153,5 +180,6 @@ fn grant() -> JoinGrant {
         peers: peers(),
         snapshot_interval: 10_000,
         manager_keys: Some(bytes::Bytes::from_static(&[1, 2])),
+        autolock: None,
     }
 }

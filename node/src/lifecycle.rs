@@ -28,9 +28,10 @@ use tokio_util::sync::CancellationToken;
 use crate::agent::node_settings::Offers;
 use crate::agent::resources;
 use crate::assembly::{Parts, assemble};
+use crate::autolock::{self, Lock, keeper};
 use crate::clock::{RandomIds, SystemClock};
 use crate::config::{self, NodeConfig};
-use crate::daemon::{DaemonError, Ended, PID_FILE};
+use crate::daemon::{DaemonError, Ended};
 use crate::disk::{RESERVE_BYTES, reserve};
 use crate::frontend::{Frontend, Serving};
 use crate::images::{self, NodeImages};
@@ -39,6 +40,7 @@ use crate::membership::keys::KeyRing;
 use crate::membership::members::ReplicaMembers;
 use crate::membership::{certificate, keys};
 use crate::node::Node;
+use crate::pid_file::PidFile;
 use crate::recovery::isolation::Isolation;
 use crate::recovery::quarantine::{self, RealHome};
 use crate::recovery::{epoch, recover};
@@ -68,6 +70,16 @@ pub(crate) async fn live(
     let config = NodeConfig::load(dir)?;
     // The path must be absolute: supervisors and sockets outlive the working directory.
     let dir = fs::canonicalize(dir).map_err(io_error(format!("use {}", dir.display())))?;
+    let tasks = TaskGroup::new();
+    if let Some(lock) = Lock::of(&dir, &config)?.map(Arc::new) {
+        Box::pin(crate::unlocking::wait(&dir, &lock, &**frontend, &tasks, stop)).await?;
+        if lock.leave.is_cancelled() {
+            tasks.shutdown(SHUTDOWN).await;
+            return clean_up(&dir).await.map(|()| Ended::Left);
+        } else if stop.is_cancelled() {
+            return Ok(Ended::Stopped);
+        }
+    }
     let identity = Identity::load(&dir)?;
     if identity.node_id() != config.node_id || identity.cluster_id() != config.cluster_id {
         return Err(DaemonError::MixedUp { dir });
@@ -75,7 +87,6 @@ pub(crate) async fn live(
     if epoch::fence(&dir)?.is_some() {
         end_tasks(&dir).await;
     }
-    let tasks = TaskGroup::new();
     let given = Given { dir: &dir, offers, upgrader, frontend, config, identity, read_only };
     let ended = serve(given, &tasks, stop).await;
     // Stop the background tasks even after a failed start, because the next start needs the port and the tables.
@@ -110,6 +121,7 @@ pub(crate) async fn clean_up(dir: &Path) -> Result<(), DaemonError> {
     // Ignore errors, because most nodes have no in-memory directory.
     crate::agent::inputs::retain(&dir, &[]);
     swarm_runtime::remove_tree(&disk::memory_dir(&dir)).ok();
+    autolock::forget(&dir);
     setup::directory_lock::clear(&dir).map_err(io_error(format!("empty {}", dir.display())))
 }
 
@@ -147,6 +159,8 @@ async fn serve(
     }
     if let Some(mesh) = mesh.clone() {
         core.tasks.spawn("certificate", follow_identity(mesh, core.clone()));
+        let keeper = keeper::run(core.clone(), frontend.hub());
+        tasks.spawn("autolock", tasks.token().run_until_cancelled_owned(keeper).map(drop));
         core.tasks.spawn("address", address::follow(core.clone(), addresses));
     }
     tracing::info!(node_id = %core.id, addr = %core.addr(), "serving");
@@ -227,32 +241,6 @@ fn serve_apis(
             Ok((frontend.serve(&api_socket::spare_socket(dir), gate, tasks)?, true))
         }
         bound => Ok((bound?, false)),
-    }
-}
-
-/// The file with this process's id. The file is removed when this value is dropped.
-struct PidFile(PathBuf);
-
-impl PidFile {
-    fn write(dir: &Path) -> Self {
-        let path = dir.join(PID_FILE);
-        if let Err(error) = config::write_private(&path, std::process::id().to_string().as_bytes())
-        {
-            tracing::warn!(path = %path.display(), %error, "cannot write the pid file");
-        }
-        Self(path)
-    }
-}
-
-impl Drop for PidFile {
-    fn drop(&mut self) {
-        // The next daemon may already have written its own id to the file, so check the content before removing
-        // the file.
-        let own =
-            fs::read_to_string(&self.0).is_ok_and(|pid| pid == std::process::id().to_string());
-        if own && let Err(error) = fs::remove_file(&self.0) {
-            tracing::debug!(%error, "cannot remove the pid file");
-        }
     }
 }
 

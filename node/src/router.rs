@@ -12,6 +12,7 @@ use swarm_net::rpc::{Method, Refusal, RefusalCode};
 use swarm_net::transport::{Caller, Handler, MessageStream, Peer};
 use tokio::sync::watch;
 
+use crate::autolock::{control, grants};
 use crate::core::Core;
 use crate::doctor::peer_clocks;
 use crate::federation::streams;
@@ -123,6 +124,7 @@ type Answer = BoxFuture<'static, Result<Bytes, Refusal>>;
 
 fn stranger(core: Arc<Core>, addr: std::net::SocketAddr, method: Method, body: Bytes) -> Answer {
     match method {
+        Method::Unlock => grants::serve_unlock(core, addr, body).boxed(),
         Method::Join => join::serve(core, addr, body).boxed(),
         Method::RenewExpired => async move { certificate::serve_expired(&core, &body) }.boxed(),
         _ => async { Err(not_allowed()) }.boxed(),
@@ -138,10 +140,12 @@ fn member(core: Arc<Core>, peer: Peer, method: Method, body: Bytes) -> Answer {
         | Method::RaftOutline => core.consensus.handle_call(peer, method, body),
         Method::Propose => propose::serve(core, peer, body).boxed(),
         Method::JoinFor => join::serve_forwarded(core, peer.addr, body).boxed(),
-        Method::ReadIndex => propose::serve_read_index(core).boxed(),
+        Method::ReadIndex => propose::serve_read_index(core, peer.node_id).boxed(),
         Method::ManagerKeys => async move { maintenance::serve_keys(&core) }.boxed(),
         Method::Seal => sealing::serve_seal(core, peer, body).boxed(),
         Method::HoldSealingKey => sealing::serve_hold(core, body).boxed(),
+        Method::LockGrant => grants::serve_grant(core, peer, body).boxed(),
+        Method::ProbeTpm => control::serve_probe(core, body).boxed(),
         Method::HoldCa => authority::serve_hold(core, body).boxed(),
         Method::RenewCertificate => async move { certificate::serve(&core, peer, &body) }.boxed(),
         Method::Leave => departure::serve(core, peer, body).boxed(),
@@ -173,6 +177,7 @@ fn member(core: Arc<Core>, peer: Peer, method: Method, body: Bytes) -> Answer {
         Method::GossipSync => async move { core.gossip.handle_sync(peer, &body) }.boxed(),
         Method::Join
         | Method::RenewExpired
+        | Method::Unlock
         | Method::RaftAppend
         | Method::RaftSnapshot
         | Method::RaftTail

@@ -136,6 +136,12 @@ methods! {
     Join = 1, Join Unary Anonymous;
     /// A node presents its expired certificate, proves that it has the key, and gets a new certificate.
     RenewExpired = 2, Join Unary Anonymous;
+    /// A locked node presents its ticket, and gets the managers' half of its key.
+    Unlock = 130, Join Unary Anonymous;
+    /// The keys with which the caller locks its own key.
+    LockGrant = 131, Rpc Unary Member;
+    /// Asks whether the callee's TPM can keep a key.
+    ProbeTpm = 132, Rpc Unary Manager;
     /// A manager passes the request of a new node on to the leader.
     JoinFor = 120, Rpc Unary Manager;
     /// The leader's heartbeat.
@@ -292,7 +298,7 @@ mod tests {
     fn only_requests_for_certificates_need_none_and_they_have_their_own_lane() {
         for method in Method::ALL {
             let rule = method.rule();
-            let wants_one = matches!(method, Method::Join | Method::RenewExpired);
+            let wants_one = matches!(method, Method::Join | Method::RenewExpired | Method::Unlock);
             assert_eq!(rule.callers == Callers::Anonymous, wants_one, "{method:?}");
             assert_eq!(rule.lane == Lane::Join, wants_one, "{method:?}");
         }
@@ -309,6 +315,7 @@ mod tests {
         let asked = [
             Method::Enter,
             Method::JoinFor,
+            Method::ProbeTpm,
             Method::ManagerKeys,
             Method::HoldSealingKey,
             Method::HoldCa,

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use swarm_access::resources::{CREATE, DELETE, UPDATE};
 use swarm_model::access::{Access, AccessEdit, Credential, Grant, Grantee};
 use swarm_model::alert::AlertEdit;
+use swarm_model::autolock::AutolockEdit;
 use swarm_model::command::Op;
 use swarm_model::edit::Edit;
 use swarm_model::kind::ObjectSpec;
@@ -94,6 +95,12 @@ fn of_op(view: &View, op: &Op) -> Option<Changed> {
         }
         Op::RemoveConfig { id } | Op::RemoveObject { id, .. } => {
             object(DELETE, &view.objects.get(id)?.spec)
+        }
+        Op::Autolock(edit) => {
+            let AutolockEdit::Set { methods, key, .. } = &**edit else { return None };
+            let methods = methods.map_or_else(|| "off".to_owned(), |it| it.to_string());
+            let key = if key.is_some() { " with a new unlock key" } else { "" };
+            changed(UPDATE, None, format!("autolock {methods}{key}"))
         }
         Op::AddAddresses(range) => changed(CREATE, None, format!("address {range}")),
         Op::RemoveAddresses(range) => changed(DELETE, None, format!("address {range}")),

@@ -24,6 +24,7 @@ use swarm_state::store::{self, Position, Store};
 
 use crate::agent::node_settings::Offers;
 use crate::agent::resources;
+use crate::autolock::{grants, local};
 use crate::backup::site::Site;
 use crate::backup::{Backup, sha256};
 use crate::config::{self, NodeConfig, Peers};
@@ -111,6 +112,9 @@ pub fn restore(
     check_port(options.listen)?;
     let node_id = NodeId::from_raw(draw());
     let begun = begin(options, backup, site.is_some_and(|it| it.is_whole), node_id, clock, draw())?;
+    if let Some(autolock) = grants::for_restored(backup.machine.view(), &backup.keys, node_id) {
+        local::prepare(claim.path(), &autolock, None).map_err(SetupError::from)?;
+    }
     if let Some(site) = site {
         site.furnish(claim.path()).map_err(RestoreError::Images)?;
     }

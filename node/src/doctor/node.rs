@@ -26,6 +26,9 @@ pub(super) fn check(inputs: &Inputs) -> Option<Finding> {
     match found {
         Ok(finding) => Some(finding),
         Err(error) if is_denied(&*error) => None,
+        Err(_) if crate::autolock::is_locked(&inputs.data_dir) => {
+            Some(Finding::bad(CHECK, "is locked", "start its daemon, and run `swarm unlock`"))
+        }
         Err(error) => Some(Finding::bad(CHECK, "its daemon cannot start", with_sources(&*error))),
     }
 }

@@ -2,6 +2,7 @@
 //! works through a [`Pass`] for its caller. The crate `swarm-access` makes the decisions.
 
 mod alerts;
+mod autolock;
 mod choices;
 mod entrance;
 mod images;
@@ -14,6 +15,7 @@ mod proposal;
 mod sessions;
 mod shares;
 mod signed;
+mod trust;
 mod views;
 mod window;
 
@@ -24,4 +26,5 @@ pub use login::Confirmed;
 pub use pass::Pass;
 pub use sessions::SessionPort;
 pub use shares::Seat;
+pub use trust::ImageUse;
 pub use views::Views;

@@ -84,6 +84,9 @@ pub struct JoinGrant {
     pub snapshot_interval: u64,
     /// The managers' keys, encoded by [`ManagerKeys::encode`]. `None` for a worker.
     pub manager_keys: Option<Bytes>,
+    /// What the node needs to encrypt its files, if autolock is on.
+    #[serde(default)]
+    pub autolock: Option<(swarm_model::autolock::UnlockMethods, crate::autolock::LockGrant)>,
 }
 
 fn refuse(code: RefusalCode, message: impl Into<String>) -> Refusal {
@@ -185,6 +188,7 @@ pub(crate) async fn serve_forwarded(
         peers,
         snapshot_interval: cluster.spec.snapshot_interval,
         manager_keys: (role == Role::Manager).then(|| keys.encode(Some(cluster))),
+        autolock: crate::autolock::grants::for_new(&core, node_id).await?,
     };
     Ok(frame::encode(&grant))
 }

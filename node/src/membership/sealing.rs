@@ -174,6 +174,16 @@ pub(crate) async fn open(core: &Core, secret: ObjectId, sealed: &Data) -> Result
     opened.map(|data| data.to_vec().into()).map_err(|error| error.to_string())
 }
 
+/// Decrypts a value in the state of a backup. `None` if `keys` do not open it.
+pub(crate) fn open_with(
+    keys: &ManagerKeys,
+    secret: ObjectId,
+    sealed: &Data,
+) -> Option<swarm_file::Bytes> {
+    let (id, value) = split(sealed)?;
+    keys.sealing_key(id)?.open(&context(keys.root.cluster_id(), secret), value).ok()
+}
+
 /// Changes an encrypted value in the state of a backup. `None` if `keys` do not open it.
 pub(crate) fn edit(
     keys: &ManagerKeys,

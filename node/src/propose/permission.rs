@@ -4,6 +4,7 @@ use swarm_access::{Caller, Rights, judge};
 use swarm_model::actor::Actor;
 use swarm_model::alert::AlertEdit;
 use swarm_model::amendment::Amend;
+use swarm_model::autolock::AutolockEdit;
 use swarm_model::backup::BackupEdit;
 use swarm_model::cluster::WorkerChanges;
 use swarm_model::command::Op;
@@ -69,6 +70,7 @@ fn askers(op: &Op) -> Askers {
         | Op::UpdateCluster { .. }
         | Op::RotateToken { .. }
         | Op::EditLogSink(_)
+        | Op::Autolock(_)
         | Op::AddAddresses(_)
         | Op::RemoveAddresses(_)
         | Op::Backups(..)
@@ -135,12 +137,20 @@ fn is_own_pause(core: &Core, transfer: &Transfer) -> bool {
             .all(|it| own.contains(&it.volume) && it.slots.is_empty() && it.origin.len() < 200)
 }
 
+/// Whether `node` reports the encryption of its own files.
+fn is_own_lock(node: swarm_model::id::NodeId, op: &Op) -> bool {
+    matches!(op, Op::Autolock(it) if matches!(**it, AutolockEdit::Report(id, _) if id == node))
+}
+
 /// Checks whether the node `from` may request the change `op` from this leader.
 ///
 /// # Errors
 /// A refusal that gives the reason and says on which nodes users may request the change.
 pub(super) fn check(core: &Core, from: Peer, op: &Op) -> Result<(), Refusal> {
     let Peer { node_id, role, .. } = from;
+    if is_own_lock(node_id, op) {
+        return Ok(());
+    }
     if role == Role::Witness && !matches!(op, Op::ReportCertificate { .. }) {
         let message = "this node is a witness, and makes no changes: run the command on a manager";
         return Err(Refusal::new(RefusalCode::NotAllowed, message));

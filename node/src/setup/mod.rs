@@ -25,6 +25,7 @@ use tokio::time::Instant;
 
 use crate::agent::node_settings::Offers;
 use crate::agent::resources;
+use crate::autolock::{UnlockKey, local};
 use crate::config::{self, Bootstrap, NodeConfig};
 use crate::membership::join::{JoinGrant, JoinRequest};
 use crate::membership::keys::{self, ManagerKeys};
@@ -62,6 +63,8 @@ pub struct InitOptions {
     pub labels: BTreeMap<String, String>,
     /// The labels that the node declares itself, and the node's resources other than CPU and memory.
     pub offers: Offers,
+    /// The methods and the unlock key, if the cluster is encrypted from its start.
+    pub autolock: Option<(swarm_model::autolock::UnlockMethods, UnlockKey)>,
 }
 
 /// The options for joining an existing cluster.
@@ -123,6 +126,9 @@ pub fn init(
     let request = key.request()?;
     let certificate = root.issue(&request, node_id, Role::Manager, clock.now(), validity)?;
     let identity = Identity::new(key, certificate, root.cert_der().to_vec())?;
+    if let Some(autolock) = &options.autolock {
+        local::found(dir.path(), node_id, autolock)?;
+    }
     identity.save(dir.path())?;
     let secret = ClusterSecret::generate()?;
     let keys = ManagerKeys { root, next: Vec::new(), secret, sealing: Vec::new() };
@@ -200,6 +206,9 @@ pub fn furnish(
     offers: Offers,
 ) -> Result<Prepared, SetupError> {
     let identity = Identity::new(key, grant.certificate, grant.ca_certificate)?;
+    if let Some(autolock) = &grant.autolock {
+        local::prepare(dir, autolock, None)?;
+    }
     identity.save(dir)?;
     if let Some(bytes) = &grant.manager_keys {
         let keys = ManagerKeys::decode(bytes).map_err(SetupError::Answer)?;

@@ -1,0 +1,146 @@
+//! Turns a user's request into a change of autolock, after a check that the cluster can start by itself.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::join_all;
+use serde::{Deserialize, Serialize};
+use swarm_model::autolock::{AutolockEdit, UnlockMethods};
+use swarm_model::id::NodeId;
+use swarm_net::frame;
+use swarm_net::rpc::{Method, Refusal};
+
+use super::grants::{is_manager, malformed};
+use super::local;
+use super::unlock_key::UnlockKey;
+use crate::backend::ProposeError;
+use crate::core::Core;
+use crate::membership::sealing;
+use crate::propose;
+
+/// Time limit for a manager's trial of its TPM.
+const PROBE: Duration = Duration::from_secs(8);
+
+/// A change of autolock.
+#[derive(Clone, Default, Serialize, Deserialize, utoipa::ToSchema)]
+#[serde(rename_all = "PascalCase", default)]
+#[expect(missing_debug_implementations, reason = "holds the unlock key")]
+pub struct AutolockRequest {
+    /// `off`, or a list of `key`, `tpm`, `tpm:PCR+PCR`, `peers` and `hub`. Omitted: the methods stay.
+    pub methods: Option<String>,
+    /// Replace the unlock key by a random one.
+    pub rotate: bool,
+    /// Replace the unlock key by this one: `SWMKEY-1-` and 32 random bytes in base64 without padding. A client that
+    /// draws the key has it even if the response is lost.
+    pub unlock_key: Option<String>,
+    /// Accept that no manager returns from a power cut without a person.
+    pub attended: bool,
+    /// Only check the request.
+    pub dry_run: bool,
+}
+
+/// Why autolock was not changed.
+#[derive(Debug, thiserror::Error)]
+pub enum ChangeError {
+    /// The request is invalid.
+    #[error("{0}")]
+    Invalid(String),
+    /// The cluster's state does not allow the request.
+    #[error("{0}")]
+    Conflict(String),
+    /// The cluster cannot decide, or the caller lacks a right.
+    #[error(transparent)]
+    Propose(#[from] ProposeError),
+}
+
+impl AutolockRequest {
+    /// The methods after this request, if they are `now` before it.
+    ///
+    /// # Errors
+    /// When the text of the methods is invalid.
+    pub fn wanted(&self, now: Option<UnlockMethods>) -> Result<Option<UnlockMethods>, ChangeError> {
+        match self.methods.as_deref() {
+            None => Ok(now),
+            Some("off") => Ok(None),
+            Some(text) => text.parse().map(Some).map_err(ChangeError::Invalid),
+        }
+    }
+}
+
+/// The edit for `request`.
+pub(crate) async fn plan(
+    core: &Core,
+    request: &AutolockRequest,
+) -> Result<AutolockEdit, ChangeError> {
+    let barrier = propose::read_barrier(core).await;
+    barrier.map_err(|it| ProposeError::Unavailable { reason: it.to_string() })?;
+    let view = core.consensus.view();
+    let conflict = |text: &str| Err(ChangeError::Conflict(text.to_owned()));
+    if !view.all_run("0.12.0") {
+        return conflict("autolock needs version 0.12.0 on all nodes: see `swarm upgrade`");
+    }
+    let state = view.autolock.clone().unwrap_or_default();
+    let (methods, expected) = (request.wanted(state.methods)?, state.number);
+    let given = request.unlock_key.as_deref().map(str::parse::<UnlockKey>).transpose();
+    let given = given.map_err(ChangeError::Invalid)?;
+    let Some(wanted) = methods else {
+        if request.rotate || given.is_some() {
+            return conflict(
+                "autolock is off, so there is no unlock key: see `swarm update --autolock`",
+            );
+        }
+        return Ok(AutolockEdit::Set { expected, methods, starters: BTreeSet::new(), key: None });
+    };
+    let (starters, reasons) = starters(core, wanted.tpm).await;
+    let was_accepted = state.methods == methods && state.starters.is_empty();
+    if starters.is_empty() && !(wanted.hub || request.attended || was_accepted) {
+        return conflict(&format!(
+            "after a power cut of all nodes, no manager would start until a person runs `swarm unlock`{reasons}. \
+             Use a manager's tpm or the hub, or accept this with --attended"
+        ));
+    }
+    let new =
+        given.or_else(|| (request.rotate || state.methods.is_none()).then(UnlockKey::generate));
+    let mut key = None;
+    if let Some(new) = new.filter(|it| Some(it.id()) != state.key()) {
+        if state.keys.iter().any(|it| it.0 == new.id()) {
+            return conflict("the cluster has used this unlock key before");
+        }
+        let sealed = sealing::seal(core, UnlockKey::secret(new.id()), new.bytes().to_vec().into());
+        key = Some((new.id(), sealed.await?));
+    }
+    Ok(AutolockEdit::Set { expected, methods, starters, key })
+}
+
+/// The managers whose TPM works with `pcrs`, and why the others' do not.
+async fn starters(core: &Core, pcrs: Option<u32>) -> (BTreeSet<NodeId>, String) {
+    let (view, mut found, mut reasons) = (core.consensus.view(), BTreeSet::new(), String::new());
+    let Some(pcrs) = pcrs else { return (found, reasons) };
+    let managers: Vec<_> = view.nodes.values().filter(|it| is_manager(&view, it.id)).collect();
+    let probes: Vec<_> = managers.iter().map(|it| probe(core, it.id, pcrs)).collect();
+    let results = join_all(probes).await;
+    for (node, result) in managers.into_iter().zip(results) {
+        match result {
+            Ok(()) => found.extend([node.id]),
+            Err(reason) => reasons += &format!("; {}: {reason}", node.description.hostname),
+        }
+    }
+    (found, reasons)
+}
+
+async fn probe(core: &Core, node: NodeId, pcrs: u32) -> Result<(), String> {
+    if node == core.id {
+        return core.work.run(move || local::probe_tpm(pcrs)).await;
+    }
+    let answer = core.transport.call(node, Method::ProbeTpm, frame::encode(&pcrs), PROBE).await;
+    let fault = frame::decode::<Option<String>>(&answer.map_err(|it| it.to_string())?);
+    fault.map_err(|it| it.to_string())?.map_or(Ok(()), Err)
+}
+
+/// Answers [`Method::ProbeTpm`].
+pub(crate) async fn serve_probe(core: Arc<Core>, body: Bytes) -> Result<Bytes, Refusal> {
+    let pcrs = frame::decode(&body).map_err(malformed)?;
+    Ok(frame::encode(&probe(&core, core.id, pcrs).await.err()))
+}

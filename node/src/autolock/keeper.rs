@@ -1,0 +1,245 @@
+//! The loop of each node that makes its key file and its encryption follow the cluster's setting.
+//!
+//! The key file always holds every key that some file may need, so a power cut at any step loses nothing.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use swarm_file::vault::{self, Key, Keys};
+use swarm_model::actor::Actor;
+use swarm_model::autolock::{AutolockEdit, NodeLock, UnlockMethods};
+use swarm_model::command::Op;
+use swarm_model::config::Data;
+use swarm_model::id::{NodeId, RequestId, SealingKeyId};
+use swarm_model::node::Reachability;
+
+use super::control::{self, AutolockRequest};
+use super::grants::{self, is_manager};
+use super::hub::{AskHub, MEMBERSHIP};
+use super::key_file::{FILE, FIRST, KeyFile, newest};
+use super::messages::LockAsk;
+use super::unlock_key::UnlockKey;
+use super::{local, slots};
+use crate::core::Core;
+use crate::error_text::with_sources;
+use crate::{encryption, propose};
+
+/// The first and the longest pause after a failure.
+const RETRY: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(300));
+const NO_KEYRING: &str =
+    "a restart of the daemon locks the node, because the kernel's keyring is unusable";
+
+/// All that the key file depends on.
+#[derive(PartialEq)]
+struct Goal {
+    number: u64,
+    lock: Option<(UnlockMethods, SealingKeyId)>,
+    is_starter: bool,
+    /// Whether a starter has yet to store the change. Until then, it could not unlock this node with a new key.
+    waits: bool,
+    /// Whether all starters went down before they had stored the change.
+    is_stuck: bool,
+    addr: SocketAddr,
+    authority: Data,
+    managers: Vec<NodeId>,
+    membership: Data,
+}
+
+impl Goal {
+    fn of(core: &Core) -> Option<Self> {
+        let view = core.consensus.view();
+        let (state, cluster) = (view.autolock.as_ref()?, view.cluster.as_ref()?);
+        let (methods, is_starter) =
+            (state.methods.unwrap_or_default(), state.starters.contains(&core.id));
+        let is_up =
+            |id| view.nodes.get(id).is_some_and(|it| it.status.reachability != Reachability::Down);
+        let membership = view.records.get(MEMBERSHIP).filter(|_| methods.hub);
+        let nodes = view.nodes.keys().copied().take_while(|_| state.methods.is_some());
+        let lags = state.starters.iter().any(|it| is_up(it) && !state.is_done(*it));
+        let mut starters = state.starters.iter().filter(|it| is_manager(&view, **it)).peekable();
+        let is_stuck = starters.peek().is_some() && !lags && !starters.any(|it| state.is_done(*it));
+        Some(Self {
+            is_stuck: methods.peers && !is_starter && is_stuck,
+            number: state.number,
+            lock: state.methods.zip(state.key()),
+            is_starter,
+            waits: methods.peers && !is_starter && lags,
+            addr: core.addr(),
+            authority: cluster.ca_certificate.clone().into(),
+            managers: nodes.filter(|it| is_manager(&view, *it)).collect(),
+            membership: membership.map(|it| it.value.clone()).unwrap_or_default(),
+        })
+    }
+}
+
+/// Runs until it is dropped. Has no timer unless something has failed.
+pub(crate) async fn run(core: Arc<Core>, ask_hub: AskHub) {
+    let (mut views, mut pause) = (core.consensus.cluster_views(), RETRY.0);
+    loop {
+        let (mut goal, mut is_settled) = (Goal::of(&core), true);
+        if goal.is_some() || local::is_on(&core.data_dir) {
+            // An empty or outdated replica must not decrypt the node, or bring back an old key.
+            if propose::read_barrier(&core).await.is_err() {
+                tokio::time::sleep(RETRY.0 * 4).await;
+                continue;
+            }
+            goal = Goal::of(&core);
+            is_settled = Box::pin(attempt(&core, ask_hub, goal.as_ref())).await;
+        }
+        let changed = async {
+            while Goal::of(&core) == goal {
+                views.changed().await.ok()?;
+            }
+            Some(RETRY.0)
+        };
+        let next = match is_settled {
+            true => changed.await,
+            false => tokio::time::timeout(pause, changed).await.unwrap_or(Some(pause * 2)),
+        };
+        let Some(next) = next else { return };
+        pause = next.min(RETRY.1);
+    }
+}
+
+/// Works towards `goal`, and reports the result. Returns whether nothing has to be retried.
+async fn attempt(core: &Arc<Core>, ask_hub: AskHub, goal: Option<&Goal>) -> bool {
+    let mut problems = Vec::new();
+    let result = match goal.and_then(|it| Some((it, it.lock?))) {
+        Some((goal, lock)) => encrypt(core, ask_hub, goal, lock, &mut problems).await,
+        None => decrypt(core, goal.is_none()).await.map(|()| true),
+    };
+    let is_done = result == Ok(true);
+    problems.extend(result.err());
+    let (is_settled, file) = (problems.is_empty(), load(core).await.ok().flatten());
+    let mut methods = file.as_ref().map(KeyFile::ready).unwrap_or_default();
+    methods.tpm.take_if(|_| problems.iter().any(|it| it.starts_with(slots::TPM_FAILED)));
+    if is_done
+        && file.is_some()
+        && let Err(error) = local::remember(&core.data_dir, &keys(core))
+    {
+        problems.push(format!("{NO_KEYRING}: {error}"));
+    }
+    let report = NodeLock {
+        done: goal.filter(|_| is_done).map(|it| it.number),
+        key: file.map(|it| it.unlock_key),
+        methods,
+        problem: problems.join("; ").chars().take(400).collect(),
+    };
+    let state = core.consensus.view().autolock.clone();
+    if state.is_some_and(|it| it.nodes.get(&core.id) == Some(&report)) || is_settled && !is_done {
+        return is_settled;
+    }
+    if !problems.is_empty() {
+        tracing::warn!(problem = report.problem, "autolock is incomplete on this node");
+    }
+    (goal.is_none() || submit(core, AutolockEdit::Report(core.id, report)).await.is_ok())
+        && is_settled
+}
+
+async fn submit(core: &Core, edit: AutolockEdit) -> Result<(), String> {
+    let (actor, op) =
+        (Actor { node: core.id, uid: None, user: None }, Op::Autolock(Box::new(edit)));
+    let applied = propose::propose(core, actor, RequestId::from_raw(core.draw()), op).await;
+    applied.map(drop).map_err(|it| it.to_string())
+}
+
+fn keys(core: &Core) -> Keys {
+    vault::keys_of(&core.data_dir)
+}
+
+async fn load(core: &Core) -> Result<Option<KeyFile>, String> {
+    let dir = core.data_dir.clone();
+    core.work.run(move || KeyFile::load(&dir)).await.map_err(|it| with_sources(&it))
+}
+
+async fn store(core: &Core, file: &KeyFile, keys: &Keys) -> Result<(), String> {
+    let (dir, file, keys) = (core.data_dir.clone(), file.clone(), keys.clone());
+    core.work.run(move || local::store(&dir, file, &keys)).await.map_err(|it| with_sources(&it))
+}
+
+/// `keys` with another key for new files.
+fn succeeded(keys: Keys, current: Option<Key>) -> Keys {
+    let accepts_plain = keys.accepts_plain || current.is_none();
+    Keys { current, older: keys.current.into_iter().chain(keys.older).collect(), accepts_plain }
+}
+
+/// Returns false if the node has to wait for a starter. Adds the failures of single slots to `problems`.
+async fn encrypt(
+    core: &Arc<Core>,
+    ask_hub: AskHub,
+    goal: &Goal,
+    (methods, id): (UnlockMethods, SealingKeyId),
+    problems: &mut Vec<String>,
+) -> Result<bool, String> {
+    let mut keys = keys(core);
+    // A damaged file is replaced like an outdated one, since the running node has all keys.
+    let kept = load(core).await.ok().flatten().zip(keys.current.clone());
+    let kept = kept
+        .filter(|(it, key)| (it.unlock_key, it.methods) == (id, methods) && it.keys(key).is_some());
+    let is_new = kept.is_none();
+    if is_new && goal.is_stuck {
+        return Err("the managers with a TPM are down: start one, or repeat the command".to_owned());
+    } else if is_new && goal.waits {
+        return Ok(false);
+    }
+    let ask = LockAsk { key: id, subnets: slots::subnets(core, &goal.managers) };
+    let grant = grants::obtain(core, &ask).await?;
+    let (mut file, key) = kept.unwrap_or_else(|| {
+        let key = Key::generate();
+        keys = succeeded(keys.clone(), Some(key.clone()));
+        (KeyFile::new(&grant, methods, &key), key)
+    });
+    (file.authority, file.membership) = (goal.authority.clone(), goal.membership.clone());
+    (file.managers, file.first) = (goal.managers.clone(), None);
+    *problems = slots::fill(core, ask_hub, &mut file, &grant, &key).await;
+    let needs_hub = methods.hub && (!methods.peers || goal.managers.contains(&core.id));
+    if is_new && file.by_tpm.is_none() && (goal.is_starter || needs_hub && file.by_hub.is_none()) {
+        return Err(
+            "the node keeps its former state, since it would not return by itself".to_owned()
+        );
+    }
+    store(core, &file, &keys).await?;
+    let only = Keys::only(key);
+    if keys != only {
+        encryption::convert(core).await?;
+        store(core, &file, &only).await?;
+        tracing::info!(methods = %file.ready(), "the node's files are encrypted with a new key");
+    }
+    Ok(true)
+}
+
+/// Decrypts the node. If the cluster `is_unset` and `init` has left an unlock key, turns autolock on instead.
+async fn decrypt(core: &Arc<Core>, is_unset: bool) -> Result<(), String> {
+    let keys = succeeded(keys(core), None);
+    let file = load(core).await.ok().flatten();
+    if let Some(key) = newest(&keys) {
+        if let Some(KeyFile { first: Some(first), methods, .. }) =
+            file.as_ref().filter(|_| is_unset)
+        {
+            let first = key.open(FIRST, first.as_slice()).and_then(|it| UnlockKey::of_bytes(&it));
+            let request = AutolockRequest {
+                methods: Some(methods.to_string()),
+                unlock_key: Some(first.ok_or(local::MISMATCH)?.text()),
+                attended: true,
+                ..AutolockRequest::default()
+            };
+            let edit = control::plan(core, &request).await.map_err(|it| it.to_string())?;
+            return submit(core, edit).await;
+        }
+        match file.filter(|it| it.keys(key).is_some()) {
+            Some(file) => store(core, &file, &keys).await?,
+            None => vault::install(&core.data_dir, keys.clone()),
+        }
+        encryption::convert(core).await?;
+        tracing::info!("the node's files are no longer encrypted");
+    } else if !local::is_on(&core.data_dir) {
+        return Ok(());
+    }
+    let dir = core.data_dir.clone();
+    let remove = move || {
+        swarm_file::remove(&dir.join(FILE))?;
+        std::fs::File::open(&dir)?.sync_all().map(|()| local::forget(&dir))
+    };
+    core.work.run(remove).await.map_err(|error| format!("cannot remove {FILE}: {error}"))
+}

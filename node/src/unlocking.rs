@@ -1,0 +1,41 @@
+//! The time before an encrypted node can start: the daemon serves its sockets, and waits for the node's key.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use swarm_net::task::TaskGroup;
+use tokio_util::sync::CancellationToken;
+
+use crate::api_socket::{self, BindError};
+use crate::autolock::Lock;
+use crate::disk;
+use crate::frontend::Frontend;
+use crate::pid_file::PidFile;
+
+/// Returns when the node is unlocked, when its owner has it erased, or when `stop` is cancelled. The answer to
+/// `swarm unlock` continues in `tasks`.
+pub(crate) async fn wait(
+    dir: &Path,
+    lock: &Arc<Lock>,
+    frontend: &dyn Frontend,
+    tasks: &TaskGroup,
+    stop: &CancellationToken,
+) -> Result<(), BindError> {
+    let serving = match frontend.serve_locked(&dir.join(api_socket::SOCKET_NAME), lock, tasks) {
+        Err(error) if disk::is_unwritable(&error) => {
+            frontend.serve_locked(&api_socket::spare_socket(dir), lock, tasks)?
+        }
+        bound => bound?,
+    };
+    let _pid_file = PidFile::write(dir);
+    tracing::warn!(
+        "the node is locked, and starts no task until it has its key: see `swarm unlock`"
+    );
+    tokio::select! {
+        () = stop.cancelled() => {}
+        () = lock.leave.cancelled() => {}
+        () = lock.opened(frontend.hub()) => {}
+    }
+    serving.close.await;
+    Ok(())
+}
