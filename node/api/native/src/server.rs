@@ -17,6 +17,7 @@ use tokio::time::sleep;
 
 use swarm_net::task::TaskGroup;
 use swarm_node::audit::AuditLog;
+use swarm_node::autolock::{AskHub, Lock};
 use swarm_node::frontend::{Frontend, Serving};
 use swarm_node::gate::Gate;
 
@@ -219,6 +220,19 @@ async fn serve(
 pub struct Apis(pub Vec<Arc<dyn Translator>>, pub Page);
 
 impl Frontend for Apis {
+    fn hub(&self) -> AskHub {
+        swarm_federation::link::unlocking::ask
+    }
+
+    fn serve_locked(
+        &self,
+        path: &Path,
+        lock: &Arc<Lock>,
+        tasks: &TaskGroup,
+    ) -> Result<Serving, BindError> {
+        crate::locked::serve(path, &self.0, lock, tasks)
+    }
+
     fn catalog(&self) -> swarm_model::catalog::Catalog {
         swarm_kube::catalog
     }

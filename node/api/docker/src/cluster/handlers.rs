@@ -9,10 +9,11 @@ use http::StatusCode;
 use serde_json::{Value, json};
 use swarm_model::cluster::{Cluster, ClusterSpec};
 use swarm_native::types::{CaStatus, Info, NodeUpdate, TokenAnswer, Written};
+use swarm_node::autolock::{AutolockRequest, AutolockStatus};
 
 use super::leave::{clear, require_one_node};
 use super::record::{Phase, Record, Stored, not_a_manager};
-use super::settings::{self, Init, Spec, no_autolock};
+use super::settings::{self, Init, Spec};
 use crate::body::Parsed;
 use crate::call::Call;
 use crate::error::Error;
@@ -57,7 +58,29 @@ async fn active(node: &Node) -> Result<Stored, Error> {
 pub(crate) async fn describe(node: &Node, info: &Info, stored: &Stored) -> Result<Value, Error> {
     let cluster: Cluster = node.get("/v1/cluster", &[]).await?;
     let ca: CaStatus = node.get("/v1/ca", &[]).await?;
-    Ok(settings::to_docker(&cluster, stored, &ca, address(info)?))
+    let mut shown = settings::to_docker(&cluster, stored, &ca, address(info)?);
+    shown["Spec"]["EncryptionConfig"]["AutoLockManagers"] = json!(has_autolock(node).await?);
+    Ok(shown)
+}
+
+async fn has_autolock(node: &Node) -> Result<bool, Error> {
+    let status: AutolockStatus = node.get("/v1/autolock", &[("stale", "true")]).await?;
+    Ok(status.methods.is_some())
+}
+
+/// Docker's autolock knows only the unlock key. A cluster that already has other methods keeps them.
+async fn set_autolock(node: &Node, wanted: Option<bool>, rotate: bool) -> Result<(), Error> {
+    let request = match (has_autolock(node).await?, wanted) {
+        (false, Some(true)) => {
+            AutolockRequest { methods: Some("key".into()), attended: true, ..Default::default() }
+        }
+        (true, Some(false)) => {
+            AutolockRequest { methods: Some("off".into()), ..Default::default() }
+        }
+        (true, _) if rotate => AutolockRequest { rotate, ..Default::default() },
+        _ => return Ok(()),
+    };
+    node.post::<AutolockStatus>("/v1/autolock/update", &[], &request).await.map(drop)
 }
 
 /// Shows the swarm. The tokens are for `swarm join`, and are empty for a client that may not read them.
@@ -94,7 +117,7 @@ async fn init_once(node: &Node, request: Init, warnings: Vec<String>) -> Result<
         return Err(Error::unavailable(format!("{ALREADY_A_MEMBER} {hint}")));
     }
     let cluster: Cluster = node.get("/v1/cluster", &[]).await?;
-    let mut spec = cluster.spec.clone();
+    let (mut spec, locks) = (cluster.spec.clone(), request.locks());
     let (record, availability) = request.apply(&mut spec, address(&info)?, warnings)?;
     store(node, &cluster, &spec).await?;
     if availability.is_some() {
@@ -104,6 +127,7 @@ async fn init_once(node: &Node, request: Init, warnings: Vec<String>) -> Result<
     }
     networks::create_ingress(node).await?;
     stored.replace(node, &record).await?;
+    set_autolock(node, locks.then_some(true), false).await?;
     reply::ok(&info.node_id)
 }
 
@@ -142,6 +166,11 @@ async fn leave_once(call: &Call) -> Result<Reply, Error> {
         stored = Stored::read(node, false).await?;
     }
     clear(node, &info).await?;
+    // Docker's users discard the unlock key with their swarm, and expect their containers after a reboot.
+    let autolock: AutolockStatus = node.get("/v1/autolock", &[]).await?;
+    if autolock.methods.as_deref() == Some("key") {
+        set_autolock(node, Some(false), false).await?;
+    }
     stored.replace(node, &Record { phase: Phase::Left, ..Record::default() }).await?;
     Ok(reply::empty(StatusCode::OK))
 }
@@ -153,9 +182,7 @@ pub(crate) async fn update(call: &mut Call) -> Result<Reply, Error> {
     if let Some(warning) = warnings.into_iter().next() {
         return Err(Error::invalid(warning));
     }
-    if call.query.flag("rotateManagerUnlockKey") {
-        return Err(no_autolock());
-    }
+    let (locks, rotate) = (wanted.locks(), call.query.flag("rotateManagerUnlockKey"));
     let node = &call.node;
     let (stored, cluster) = (active(node).await?, node.get::<Cluster>("/v1/cluster", &[]).await?);
     if call.query.version()? != settings::version(&cluster, &stored).to_string() {
@@ -173,11 +200,12 @@ pub(crate) async fn update(call: &mut Call) -> Result<Reply, Error> {
         node.post::<CaStatus>("/v1/ca/rotate", &[], &()).await?;
     }
     stored.replace(node, &record).await?;
+    set_autolock(node, locks, rotate).await?;
     Ok(reply::empty(StatusCode::OK))
 }
 
-pub(crate) fn unlock_key() -> Result<Reply, Error> {
-    reply::ok(&json!({ "UnlockKey": "" }))
+pub(crate) async fn unlock_key(node: &Node) -> Result<Reply, Error> {
+    reply::ok(&node.get::<Value>("/v1/unlock-key", &[]).await?)
 }
 
 pub(crate) fn unlock() -> Result<Reply, Error> {

@@ -78,15 +78,15 @@ struct CaConfig {
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct Encryption {
-    auto_lock_managers: bool,
-}
-
-/// The error for requests to lock managers.
-pub(super) fn no_autolock() -> Error {
-    Error::unsupported("autolock", ": put the data directory on an encrypted disk")
+    auto_lock_managers: Option<bool>,
 }
 
 impl Init {
+    /// Whether the request turns autolock on.
+    pub(super) fn locks(&self) -> bool {
+        self.auto_lock_managers || self.spec.locks() == Some(true)
+    }
+
     /// Applies the request to `spec`, for a node with the address `own`. Returns the new record, and the node's
     /// availability if the request sets one.
     ///
@@ -100,9 +100,6 @@ impl Init {
     ) -> Result<(Record, Option<Availability>), Error> {
         if self.force_new_cluster {
             return Err(Error::unsupported("ForceNewCluster", ": use `swarm recover`"));
-        }
-        if self.auto_lock_managers {
-            return Err(no_autolock());
         }
         let port = for_frames(own).port();
         if ![0, port].contains(&self.data_path_port) {
@@ -134,14 +131,16 @@ impl Init {
 }
 
 impl Spec {
+    /// The wanted state of autolock, if the request names one.
+    pub(super) fn locks(&self) -> Option<bool> {
+        self.encryption_config.auto_lock_managers
+    }
+
     /// Applies the settings to the cluster's spec. Settings without a field in the spec are stored in `record`.
     ///
     /// # Errors
     /// When a setting is invalid, or is unsupported and too important to be ignored.
     pub(super) fn apply(self, spec: &mut ClusterSpec, record: &mut Record) -> Result<(), Error> {
-        if self.encryption_config.auto_lock_managers {
-            return Err(no_autolock());
-        }
         if let Some((field, _)) = self.ca_config.others.iter().find(|(_, value)| is_set(value)) {
             let hint = ": the cluster creates its own CA";
             return Err(Error::unsupported(&format!("CAConfig.{field}"), hint));
@@ -258,8 +257,6 @@ mod tests {
         assert!(warnings[0].contains("AdvertiseAddr eth1 has no effect"), "{warnings:?}");
         assert!(warnings[1].contains("Spec.Raft.ElectionTick has no effect"), "{warnings:?}");
         for (body, word) in [
-            (r#"{"AutoLockManagers":true}"#, "autolock"),
-            (r#"{"Spec":{"EncryptionConfig":{"AutoLockManagers":true}}}"#, "autolock"),
             (r#"{"Spec":{"CAConfig":{"ExternalCAs":[{"Protocol":"cfssl"}]}}}"#, "ExternalCAs"),
             (r#"{"Spec":{"Raft":{"SnapshotInterval":1}}}"#, "SnapshotInterval"),
             (r#"{"DataPathPort":4242}"#, "UDP port 4789"),
