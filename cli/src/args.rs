@@ -39,6 +39,9 @@ pub(crate) enum Command {
     Join(Box<commands::join::Join>),
     JoinToken(commands::join_token::JoinToken),
     Ca(commands::ca::Ca),
+    Autolock(commands::autolock::Autolock),
+    Unlock(commands::unlock::Unlock),
+    UnlockKey(commands::unlock::UnlockKey),
     Leave(commands::leave::Leave),
     Start(commands::start::Start),
     Update(commands::update::Update),
@@ -92,6 +95,8 @@ pub(crate) enum Command {
     Login(commands::login::Login),
     #[command(flatten)]
     Access(commands::access::Access),
+    #[command(subcommand)]
+    Trust(commands::trust::Trust),
     Audit(commands::audit::Audit),
     #[command(subcommand)]
     LogSink(commands::log_sink::LogSink),
@@ -130,19 +135,6 @@ mod tests {
             }
         }
         check(&Cli::command(), "");
-    }
-
-    #[test]
-    fn help_names_nothing_that_is_not_built() {
-        fn texts(command: &mut clap::Command, all: &mut String) {
-            all.push_str(&command.render_long_help().to_string());
-            for inner in command.get_subcommands_mut() {
-                texts(inner, all);
-            }
-        }
-        let mut all = String::new();
-        texts(&mut Cli::command(), &mut all);
-        assert!(!all.contains("autolock"), "--help mentions autolock");
     }
 
     #[test]

@@ -60,7 +60,9 @@ impl Exit {
                 Self::Conflict
             }
             "revision_conflict" => Self::Outdated,
-            "no_quorum" | "unavailable" | "site_offline" | "unknown_outcome" => Self::Unreachable,
+            "locked" | "no_quorum" | "unavailable" | "site_offline" | "unknown_outcome" => {
+                Self::Unreachable
+            }
             _ => Self::Failed,
         }
     }

@@ -51,6 +51,8 @@ impl Doctor {
             ));
         }
         let status = status(&global.client()?).await;
+        // A locked node becomes a finding.
+        swarm_node::autolock::resume(&global.data_dir()?).ok();
         let mut findings = doctor::examine(&inputs(global, status.as_ref()).await?);
         let mut risks: Vec<_> =
             status.iter().flat_map(|status| &status.risks).map(of_risk).collect();

@@ -7,9 +7,11 @@ use clap::Args;
 use swarm_manifest::duration;
 use swarm_model::cluster::{ClusterSpec, DefaultNetwork, WorkerChanges};
 use swarm_native::types::TokenAnswer;
+use swarm_node::autolock::AutolockRequest;
 use swarm_node::membership::interfaces;
 use swarm_node::setup::{InitOptions, Prepared};
 
+use super::autolock::{self, AutolockOptions};
 use super::node_options::NodeOptions;
 use super::{join_token, recover};
 use crate::client::Client;
@@ -37,7 +39,7 @@ pub(crate) struct Init {
     #[arg(long, conflicts_with_all = [
         "advertise_addr", "listen_addr", "availability", "cert_expiry", "task_history_limit",
         "snapshot_interval", "name", "generic_resources", "devices", "engine_labels", "labels", "max_voters",
-        "worker_changes", "default_network",
+        "worker_changes", "default_network", "autolock",
     ])]
     force_new_cluster: bool,
     /// Validity of node certificates, at least 1h
@@ -58,6 +60,8 @@ pub(crate) struct Init {
     /// Network of new services without --network: host (that of their node) or isolated (one of their own)
     #[arg(long, value_name = "WORD", default_value = "host")]
     default_network: DefaultNetwork,
+    #[command(flatten)]
+    autolock: AutolockOptions,
 }
 
 impl Init {
@@ -81,7 +85,10 @@ impl Init {
         let (listen, advertise) =
             (self.node.listen_addr.as_ref(), self.node.advertise_addr.as_ref());
         let decided = addresses::decide(listen, advertise, None, &machine)?;
+        let lock = self.autolock.of_new()?;
+        let key = lock.as_ref().map(|it| it.1.text());
         let prepared = backend::init(&InitOptions {
+            autolock: lock,
             data_dir: data_dir.to_owned(),
             listen: decided.listen,
             advertise: decided.advertise,
@@ -100,12 +107,34 @@ impl Init {
             labels: self.node.labels(),
             offers: self.node.offers.offers(),
         })?;
+        match &key {
+            // The output of a daemon usually goes to a log on the same disk.
+            Some(_) if self.node.foreground => note("save the key that `swarm unlock-key` shows"),
+            Some(key) => autolock::show_key(key, false)?,
+            None => {}
+        }
+        let announce = async |client: &Client| {
+            announce(client, &prepared).await?;
+            let Some(request) = self.autolock.request().filter(|_| key.is_some()) else {
+                return Ok(());
+            };
+            // Without a keyring, the node has started with plain files.
+            if !swarm_node::autolock::is_on(data_dir) {
+                autolock::send(client, &AutolockRequest { unlock_key: key.clone(), ..request })
+                    .await?;
+            }
+            // A daemon keeps its own handling of signals.
+            if self.node.foreground {
+                Ok(())
+            } else {
+                Box::pin(autolock::settle(client, true, false)).await
+            }
+        };
         if self.node.foreground {
-            let announce = async |client: &Client| announce(client, &prepared).await;
             return serving::in_foreground(data_dir, announce).await;
         }
         let (client, _daemon) = serving::in_background(data_dir, true).await?;
-        announce(&client, &prepared).await?;
+        announce(&client).await?;
         super::doctor::warn_about_machine(data_dir);
         systemd::advice_without_unit().into_iter().for_each(note);
         Ok(())

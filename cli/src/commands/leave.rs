@@ -5,11 +5,14 @@ use std::time::Duration;
 
 use clap::Args;
 use serde_json::Value;
+use swarm_model::id::NodeId;
 use swarm_native::types::{Info, LeaveRequest};
-use swarm_node::setup::directory_lock::LOST_AND_FOUND;
+use swarm_node::config::NodeConfig;
+use swarm_node::setup::directory_lock::PERMANENT;
 use tokio::time::{Instant, sleep};
 
 use crate::args::Global;
+use crate::client::Client;
 use crate::exit::{Exit, Failure};
 use crate::hosting::{backend, systemd};
 use crate::interrupt;
@@ -59,7 +62,7 @@ impl Leave {
         let info: Info = match client.get("/v1/info", &[]).await {
             Err(failure) if failure.exit == Exit::Unreachable && !global.names_host() => {
                 drop(progress);
-                return self.discard(&global.data_dir()?, failure).await;
+                return self.discard(client, &global.data_dir()?, failure).await;
             }
             answer => answer?,
         };
@@ -101,18 +104,40 @@ impl Leave {
     }
 
     /// Removes a node whose daemon does not answer. `silence` is the error of the unanswered request.
-    async fn discard(self, data_dir: &Path, silence: Failure) -> Result<(), Failure> {
+    async fn discard(
+        self,
+        client: &Client,
+        data_dir: &Path,
+        silence: Failure,
+    ) -> Result<(), Failure> {
         if !self.force {
             let hint = "to remove the node without its daemon, add --force";
             return Err(Failure::new(silence.exit, format!("{silence}; {hint}")));
         }
-        let node = backend::remove_stopped(data_dir, || systemd::remove(data_dir)).await?;
+        let node = match super::unlock::is_locked(client).await {
+            Ok(true) => erase_locked(client, data_dir).await?,
+            Ok(false) | Err(_) => {
+                backend::remove_stopped(data_dir, || systemd::remove(data_dir)).await?
+            }
+        };
         line(&format!(
             "Node removed from this machine. The cluster was not told: run `swarm node rm {node}` on \
              another manager, if there is one, when `swarm node ls` shows the node as down.\n\
              If the node stays ready, another machine runs with a copy of this disk: do not remove it."
         ))
     }
+}
+
+/// Has the daemon of a locked node erase it.
+async fn erase_locked(client: &Client, data_dir: &Path) -> Result<NodeId, Failure> {
+    let config = NodeConfig::load(data_dir).map_err(|it| Failure::failed(backend::chain(&it)))?;
+    let answer: Value = client.post("/v1/leave", &[], &LeaveRequest { force: true }).await?;
+    let pid = answer["DaemonPid"].as_u64().and_then(|it| it.try_into().ok()).unwrap_or_default();
+    if !has_ended(pid, || false).await || !is_empty(data_dir) {
+        return Err(Failure::failed("the daemon has not erased the node: see its log"));
+    }
+    systemd::remove(data_dir);
+    Ok(config.node_id)
 }
 
 /// Waits until the process has exited. Returns `false` if it is still running at the deadline, or if it starts
@@ -132,7 +157,11 @@ async fn has_ended(pid: u32, serves_again: impl Fn() -> bool) -> bool {
 fn is_empty(data_dir: &Path) -> bool {
     std::fs::read_dir(data_dir).map_or_else(
         |error| error.kind() == std::io::ErrorKind::NotFound,
-        |mut entries| entries.all(|entry| entry.is_ok_and(|it| it.file_name() == LOST_AND_FOUND)),
+        |mut entries| {
+            entries.all(|entry| {
+                entry.is_ok_and(|it| PERMANENT.iter().any(|name| it.file_name() == *name))
+            })
+        },
     )
 }
 
@@ -181,7 +210,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         assert!(is_empty(dir.path()));
         assert!(is_empty(&dir.path().join("gone")));
-        std::fs::create_dir(dir.path().join(LOST_AND_FOUND)).expect("made");
+        std::fs::create_dir(dir.path().join("lost+found")).expect("made");
         assert!(is_empty(dir.path()));
         std::fs::write(dir.path().join("node.json"), "{}").expect("written");
         assert!(!is_empty(dir.path()));

@@ -6,6 +6,7 @@ pub(crate) mod address;
 pub(crate) mod alert;
 pub(crate) mod apply;
 pub(crate) mod audit;
+pub(crate) mod autolock;
 pub(crate) mod backup;
 pub(crate) mod bundle;
 pub(crate) mod ca;
@@ -50,6 +51,8 @@ pub(crate) mod start;
 pub(crate) mod status;
 pub(crate) mod system;
 pub(crate) mod top;
+pub(crate) mod trust;
+pub(crate) mod unlock;
 pub(crate) mod update;
 pub(crate) mod upgrade;
 pub(crate) mod version;
@@ -111,6 +114,7 @@ pub(crate) fn run(cli: Cli) -> Result<(), Failure> {
     if matches!(command, Command::Join(_)) {
         arguments::hide_token();
     }
+    swarm_net::tick::start();
     let runtime = builder
         .enable_all()
         .build()
@@ -180,6 +184,7 @@ fn settled(global: Global, command: &Command) -> Result<Global, Failure> {
         | Command::Join(_)
         | Command::Daemon(_)
         | Command::Start(_)
+        | Command::Unlock(_)
         | Command::Dev(_)
         | Command::Doctor(_) => global.for_this_machine(),
         Command::Upgrade(command) if command.is_worker() => global.for_this_machine(),
@@ -209,7 +214,10 @@ async fn dispatch(global: &Global, command: Command) -> Result<(), Failure> {
         Command::Backup(command) => Box::pin(command.run(global)).await,
         Command::Upgrade(command) => Box::pin(command.run(global)).await,
         Command::Leave(command) => Box::pin(command.run(global)).await,
-        Command::Update(command) => command.run(&global.client()?).await,
+        Command::Update(command) => Box::pin(command.run(&global.client()?)).await,
+        Command::Autolock(command) => Box::pin(command.run(&global.client()?)).await,
+        Command::Unlock(command) => Box::pin(command.run(&global.client()?)).await,
+        Command::UnlockKey(command) => Box::pin(command.run(&global.client()?)).await,
         Command::Node(command) => Box::pin(command.run(&global.client()?)).await,
         Command::Service(command) => Box::pin(command.run(global)).await,
         Command::Apply(command) => Box::pin(command.run(global)).await,
@@ -239,6 +247,7 @@ async fn dispatch(global: &Global, command: Command) -> Result<(), Failure> {
         Command::Alert(command) => Box::pin(command.run(global)).await,
         Command::Context(command) => Box::pin(command.run(global)).await,
         Command::Access(command) => Box::pin(command.run(global)).await,
+        Command::Trust(command) => Box::pin(command.run(global)).await,
         Command::Audit(command) => Box::pin(command.run(global)).await,
         Command::Address(command) => Box::pin(command.run(global)).await,
         Command::LogSink(command) => Box::pin(command.run(global)).await,

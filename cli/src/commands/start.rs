@@ -43,6 +43,11 @@ impl Start {
         } else {
             serving::until_ready(&recover::start(data_dir).await?).await;
         }
+        if super::unlock::is_locked(&client).await == Ok(true)
+            && let Err(locked) = client.get::<Value>("/v1/info", &[]).await
+        {
+            crate::output::warning(&locked.message);
+        }
         line(&config.node_id.to_string())
     }
 }

@@ -10,8 +10,10 @@ use swarm_model::cluster::{Cluster, ClusterSpec, DefaultNetwork, WorkerChanges};
 use swarm_model::timing::Timing;
 use swarm_model::unknown_variant::UnknownVariant;
 use swarm_native::types::{PortInfo, Written};
+use swarm_node::autolock::AutolockRequest;
 
 use crate::client::Client;
+use crate::commands::autolock::{self, AutolockOptions};
 use crate::commands::guard::Guard;
 use crate::commands::text_file;
 use crate::exit::{Exit, Failure};
@@ -25,11 +27,14 @@ use crate::output;
 #[command(after_help = "Examples:\n  \
     swarm update --max-voters 3\n  \
     swarm update --api-listen on\n  \
+    swarm update --autolock tpm,peers\n  \
     swarm update --default-network isolated\n  \
     swarm update --task-history-limit 2 --cert-expiry 720h")]
 pub(crate) struct Update {
     #[command(flatten)]
     changes: Changes,
+    #[command(flatten)]
+    autolock: AutolockOptions,
     #[command(flatten)]
     guard: Guard,
 }
@@ -131,6 +136,20 @@ impl Update {
     /// When a value is invalid, there is nothing to change, or another user changed the settings meanwhile.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let cluster: Cluster = client.get("/v1/cluster", &[]).await?;
+        let Some(request) = self.autolock.request() else {
+            return self.store(client, cluster).await;
+        };
+        if self.changes.merged(&cluster.spec)? != cluster.spec {
+            // A refusal of autolock must not leave half of the command done.
+            autolock::send(client, &AutolockRequest { dry_run: true, ..request.clone() }).await?;
+            self.store(client, cluster).await?;
+        } else if self.guard.is_set() {
+            return Err(Failure::usage("--if-revision does not apply to --autolock"));
+        }
+        autolock::change(client, request, false).await
+    }
+
+    async fn store(&self, client: &Client, cluster: Cluster) -> Result<(), Failure> {
         let spec = self.changes.applied(&cluster.spec)?;
         let (body, mut version) = (body(&cluster.spec, &spec), cluster.meta.version);
         let written: Written = loop {
@@ -184,8 +203,8 @@ fn body(old: &ClusterSpec, spec: &ClusterSpec) -> Value {
 
 impl Changes {
     /// The settings after applying the options.
-    fn applied(&self, old: &ClusterSpec) -> Result<ClusterSpec, Failure> {
-        let spec = ClusterSpec {
+    fn merged(&self, old: &ClusterSpec) -> Result<ClusterSpec, Failure> {
+        Ok(ClusterSpec {
             task_history_limit: self.task_history_limit.unwrap_or(old.task_history_limit),
             snapshot_interval: self.snapshot_interval.unwrap_or(old.snapshot_interval),
             cert_expiry_ms: self.cert_expiry.map_or(old.cert_expiry_ms, duration::millis),
@@ -195,7 +214,12 @@ impl Changes {
             default_network: self.default_network.unwrap_or(old.default_network),
             api_listen: self.api_listen.unwrap_or(old.api_listen),
             oidc: self.oidc.applied(old.oidc.as_deref())?,
-        };
+        })
+    }
+
+    /// Like `merged`, but refuses settings that are unchanged or invalid.
+    fn applied(&self, old: &ClusterSpec) -> Result<ClusterSpec, Failure> {
+        let spec = self.merged(old)?;
         if spec == *old {
             let message = "nothing to change: the cluster already has these settings; `swarm update \
                 --help` shows all options";

@@ -74,6 +74,7 @@ pub(crate) fn token(text: &str) -> Result<JoinToken, String> {
 /// # Errors
 /// The reason why the node cannot continue; a conflict if its daemon runs.
 pub(crate) fn examine(data_dir: &Path) -> Result<RecoveryReport, Failure> {
+    swarm_node::autolock::resume(data_dir).map_err(|it| Failure::new(Exit::Conflict, it))?;
     recover::examine(data_dir).map_err(|error| unrecovered(&error))
 }
 
@@ -228,6 +229,7 @@ pub(crate) async fn run_daemon(data_dir: &Path, offers: &Offers) -> Result<(), F
     let mut node = Box::pin(daemon::run(data_dir, offers, upgrader, apis, stop.clone()));
     let ended = tokio::select! {
         never = daemon_log::keep_short(data_dir) => match never {},
+        never = super::memory::release_after_start() => match never {},
         ended = &mut node => Some(ended),
         _ = terminate.recv() => None,
         _ = interrupt.recv() => None,

@@ -20,6 +20,8 @@ const LEADER_WITHIN: Duration = Duration::from_secs(15);
 const LOOK_PAUSE: Duration = Duration::from_millis(10);
 /// Time for a new node to become ready. Over a slow link, that takes some twenty round trips.
 const READY_WITHIN: Duration = Duration::from_secs(20);
+/// How long a locked node gets to unlock by itself.
+const UNLOCKS_WITHIN: Duration = Duration::from_secs(3);
 
 /// Starts the daemon in the background. If the daemon exits before it serves, the node is removed. A daemon that
 /// is only slow keeps running.
@@ -52,6 +54,10 @@ pub(crate) async fn until_ready(client: &Client) {
     let end = Instant::now() + READY_WITHIN;
     while Instant::now() < end {
         let node = client.get::<NodeEntry>("/v1/nodes/self", &[("stale", "true")]).await;
+        let has_waited = Instant::now() + READY_WITHIN > end + UNLOCKS_WITHIN;
+        if has_waited && client.get::<Value>("/v1/ping", &[]).await.is_ok_and(|it| it == "locked") {
+            return;
+        }
         if node.is_ok_and(|entry| entry.node.status.reachability == Reachability::Ready) {
             return;
         }

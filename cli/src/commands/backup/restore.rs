@@ -152,6 +152,11 @@ impl Restore {
             super::omissions::warn_of(&lacks, "the restored cluster lacks", advice, "load");
             super::omissions::warn_of_fleets(&view, "the restored hub lacks", "load");
         }
+        if view.autolock.as_ref().is_some_and(|it| it.methods.is_some()) {
+            warning(
+                "autolock is on, with the key from the time of the backup: save what `swarm unlock-key` shows, and check `swarm autolock`",
+            );
+        }
         let mut hub = swarm_fleet::Hub::default();
         hub.advance(&view);
         if hub.fleets().next().is_some() {

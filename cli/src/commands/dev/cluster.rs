@@ -71,6 +71,7 @@ impl DevCluster {
             let data_dir = self.dir.path().join(format!("n{}", number + 1));
             if number == 0 {
                 backend::init(&InitOptions {
+                    autolock: None,
                     data_dir: data_dir.clone(),
                     listen: address,
                     advertise: address,

@@ -13,6 +13,7 @@ use clap::Subcommand;
 use swarm_model::node::Role;
 
 use crate::client::Client;
+use crate::commands::autolock;
 use crate::exit::Failure;
 use change::change;
 pub(crate) use change::path;
@@ -42,7 +43,9 @@ impl Node {
     /// # Errors
     /// When the node refuses or does not answer.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        match self {
+        let changes_members = matches!(self, Self::Demote(_) | Self::Rm(_));
+        let before = if changes_members { autolock::nodes(client).await } else { Vec::new() };
+        let result = match self {
             Self::Ls(command) => command.run(client).await,
             Self::Inspect(command) => command.run(client).await,
             Self::Ps(command) => command.run(client).await,
@@ -51,6 +54,8 @@ impl Node {
             Self::Promote(command) => role::set(client, command.to, Role::Manager).await,
             Self::Demote(command) => role::set(client, command.to, Role::Worker).await,
             Self::Rm(command) => command.run(client).await,
-        }
+        };
+        autolock::warn_of_changes(client, &before).await;
+        result
     }
 }
