@@ -236,5 +236,6 @@ impl Drop for NodeProcess {
             tracing::error!(dir = %self.dir.display(), %error, "could not kill all processes");
         }
         groups::remove_all(&self.dir);
+        swarm_node::autolock::forget(&self.dir);
     }
 }

@@ -205,6 +205,7 @@ impl Cluster {
         let dir = self.home.path().join("1");
         let mut ids = SeededIds(Chance::new(self.seed, "init"));
         let options = InitOptions {
+            autolock: None,
             data_dir: dir.clone(),
             listen: SocketAddr::from(([127, 0, 0, 1], 0)),
             advertise: Self::next_address(1),
@@ -469,7 +470,10 @@ impl Cluster {
         let machine = self.machines.get_mut(&number).context("the machine does not exist")?;
         self.network.stop(machine.id);
         match how {
-            Kill::Process => machine.disk.kill(),
+            Kill::Process => {
+                machine.disk.kill();
+                self.network.report_closed_port(machine.id);
+            }
             Kill::Power => {
                 machine.disk.crash();
                 machine.runtime.lose_power();
