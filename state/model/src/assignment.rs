@@ -13,7 +13,7 @@ use crate::meta::{Term, Version};
 use crate::slot::Slot;
 use crate::task_state::DesiredState;
 use crate::task_template::TaskTemplate;
-use crate::tenant::Confinement;
+use crate::tenant::{Confinement, TrustRules};
 
 /// The position of a message in the order of all assignment messages. An agent uses the position to ignore
 /// messages from a former leader.
@@ -58,6 +58,9 @@ pub struct Assignment {
     /// What was changed in the task.
     #[serde(default)]
     pub amendment: Option<Arc<Amendment>>,
+    /// The keys that sign the images of the task's namespace. They apply to each start of a container.
+    #[serde(default)]
+    pub trust: TrustRules,
 }
 
 /// One version of a secret that a task of the node uses.

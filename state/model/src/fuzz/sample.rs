@@ -284,6 +284,7 @@ pub fn assignments() -> [AssignmentMessage; 2] {
         configs: BTreeMap::from([(CONFIG, Version(7))]),
         addresses: BTreeMap::new(),
         confinement: None,
+        trust: Default::default(),
         amendment: None,
     };
     [

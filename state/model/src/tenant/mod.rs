@@ -5,6 +5,7 @@ mod allowance;
 mod amounts;
 mod spec;
 mod table;
+mod trust;
 
 pub use admission::{Admission, Charge};
 pub use allowance::{Allowance, AllowedBind, ParseAllowanceError};
@@ -13,3 +14,4 @@ pub use spec::{
     Confinement, HubMark, Level, NamespaceEdit, NamespaceRecord, NamespaceSpec, Quota, Tenant,
 };
 pub use table::Namespaces;
+pub use trust::{TRUST_RULES_MAX, TrustRule, TrustRules};

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::allowance::{Allowance, AllowedBind};
 use super::amounts::{Amounts, STATE_BYTES_MAX};
+use super::trust::TrustRule;
 use crate::meta::Version;
 use crate::namespace::Namespace;
 use crate::resources::Limits;
@@ -116,6 +117,9 @@ pub struct NamespaceSpec {
     /// On a site: set if the namespace belongs to a hub. Ignored in requests.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hub: Option<HubMark>,
+    /// The keys that sign its images. With one rule, all images need a signature.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub trust: BTreeSet<TrustRule>,
 }
 
 impl NamespaceSpec {
@@ -162,6 +166,19 @@ impl NamespaceRecord {
     /// Whether this is a tenant that gets nothing of the nodes without an allowance.
     pub fn is_sandboxed(&self) -> bool {
         self.tenant.is_some() && self.spec.level > Level::Privileged
+    }
+
+    /// Whether the namespace has other settings than keys. Keys alone change nothing about how a task runs.
+    pub fn confines(&self) -> bool {
+        let NamespaceSpec { name: _, level, quota, default_limits, allow, sites, hub, trust } =
+            &self.spec;
+        trust.is_empty()
+            || self.tenant.is_some()
+            || (*level, *quota, *default_limits)
+                != (Level::default(), Quota::default(), Limits::default())
+            || !allow.is_empty()
+            || sites.is_some()
+            || hub.is_some()
     }
 
     /// The limits of the tasks that declare none. A tenant's processes are always limited.

@@ -1,5 +1,6 @@
 //! All namespaces that have settings, with running totals of what they use.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use imbl::ordmap::DiffItem;
@@ -7,6 +8,7 @@ use imbl::{OrdMap, OrdSet};
 
 use super::amounts::Amounts;
 use super::spec::{Confinement, NamespaceRecord, Tenant};
+use super::trust::TrustRules;
 use crate::encoding::{Format, encode};
 use crate::history::History;
 use crate::id::ServiceId;
@@ -68,7 +70,19 @@ impl Namespaces {
 
     /// What nodes apply to the tasks of a namespace.
     pub fn confinement(&self, namespace: &Namespace) -> Option<Confinement> {
-        self.get(namespace).map(NamespaceRecord::confinement)
+        self.get(namespace).filter(|it| it.confines()).map(NamespaceRecord::confinement)
+    }
+
+    /// The keys that sign the images of a namespace.
+    pub fn trust(&self, namespace: &Namespace) -> &TrustRules {
+        static NONE: TrustRules = TrustRules::new();
+        self.get(namespace).map_or(&NONE, |it| &it.spec.trust)
+    }
+
+    /// The rules of all namespaces that have any.
+    pub fn all_trust(&self) -> BTreeMap<Namespace, TrustRules> {
+        let specs = self.iter().map(|it| &it.spec).filter(|it| !it.trust.is_empty());
+        specs.map(|it| (it.name.clone(), it.trust.clone())).collect()
     }
 
     /// The cost of a namespace's tasks that may have a process, including those that are stopping.

@@ -84,7 +84,8 @@ impl<'a> Pod<'a> {
             pod.copy_files();
         }
         // A quota needs a limit for the whole pod.
-        let limits_all = is_older || world.view.namespaces.get(&root.key().home()).is_some();
+        let limits_all = is_older
+            || world.view.namespaces.get(&root.key().home()).is_some_and(|it| it.confines());
         let (resources, disk_limit) = resources::of_pod(&spec, limits_all);
         pod.inputs.disk_limit = disk_limit;
         let mut task = TaskTemplate {
