@@ -301,6 +301,8 @@ impl Images {
             }
         }
         let lost = |digest: &Digest| self.blobs().size(*digest).is_none();
+        self.names()
+            .forget_signatures(&|image, blob| !leased.contains_key(&image) && lost(&blob))?;
         let lost: Vec<_> = self.names().images().into_keys().filter(lost).collect();
         self.names().remove(&[], &lost)?;
         drop(leased);

@@ -141,10 +141,11 @@ impl Images {
         }
     }
 
-    /// The digests of an image's blobs: the image itself, each manifest that is stored here, and the
-    /// configurations and layers that these manifests list. A listed blob need not be stored here.
+    /// The digests of an image's blobs: the image itself, its signatures, each manifest that is stored here, and
+    /// the configurations and layers that these manifests list. A listed blob need not be stored here.
     pub(crate) fn parts(&self, image: Digest) -> BTreeSet<Digest> {
         let mut parts = BTreeSet::from([image]);
+        parts.extend(self.names().signatures(image));
         for (digest, manifest) in self.manifests(image) {
             parts.extend([digest, manifest.config.digest]);
             parts.extend(manifest.layers.iter().map(|layer| layer.digest));

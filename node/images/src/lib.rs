@@ -36,6 +36,7 @@ mod registry;
 mod scrub;
 #[cfg(test)]
 mod scrub_tests;
+mod signatures;
 mod store;
 mod tasks;
 #[cfg(test)]
@@ -59,6 +60,7 @@ pub use reference::Reference;
 pub use registry::{Credentials, Fence, Login, Mirrors, Proxies, RegistrySettings, host_addresses};
 pub use registry::{Web, WebAnswer, WebStream, WebUrl, check_authorities, check_header};
 pub use scrub::{Damage, Scrub, Scrubbed};
+pub use signatures::{Distrust, FUZZ_TARGETS, SIGNATURES_BYTES_MAX, image_pattern, keys_for};
 pub use store::Lease;
 pub use tasks::{InUse, Tasks};
 pub use usage::{ImageUsage, Usage};

@@ -206,6 +206,9 @@ impl Images {
     pub(crate) fn rename_all(&self) -> Result<(), Error> {
         let mut found = BTreeMap::new();
         for digest in self.blobs().all()? {
+            if let Err(error) = self.adopt_signatures(digest) {
+                tracing::warn!(%digest, %error, "cannot recover the signatures of an image");
+            }
             let is_small = self.blobs().size(digest).is_some_and(|size| size < 1 << 20);
             if let Some(document) = is_small.then(|| self.document(digest).ok()).flatten() {
                 found.insert(digest, document);

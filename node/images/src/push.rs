@@ -36,7 +36,7 @@ impl fmt::Debug for Push {
 pub struct Pushed {
     /// Its digest in the registry.
     pub digest: Digest,
-    /// Names the platforms that were left out, and says why.
+    /// Names the platforms or signatures that were left out, and says why.
     pub warning: Option<String>,
 }
 
@@ -86,7 +86,18 @@ impl Images {
         };
         let pushed = Box::pin(upload.image(own, name.tag())).await;
         upload.parts.release().await;
-        let pushed = pushed?;
+        let mut pushed = pushed?;
+        if self.names().signatures(own).is_some() {
+            pushed.warning = match pushed.warning.take() {
+                Some(reduced) => {
+                    Some(format!("{reduced}; its signatures do not cover the new digest"))
+                }
+                None => {
+                    let failure = Box::pin(self.push_signatures(&upload.session, own)).await.err();
+                    failure.map(|it| format!("the image was pushed without its signatures: {it}"))
+                }
+            };
+        }
         if !is_received(&tagged_before, &self.tag_origin(name)) {
             let (images, name) = (self.clone(), name.clone());
             blocking(move || images.note_pushed(&name, own)).await?;

@@ -4,6 +4,7 @@ use std::io::{self, Read};
 use std::path::Path;
 
 use crate::manifest::Document;
+use crate::signatures::signed_by_tag;
 use crate::store::{ByUser, Way};
 use crate::{Digest, Error, Images, Reference};
 
@@ -61,6 +62,9 @@ impl Images {
             return Err(Error::Incomplete { what, digest });
         }
         self.blobs().sync()?;
+        if let Some(image) = tags.first().and_then(Reference::tag).and_then(signed_by_tag) {
+            self.adopt_artifact(image, digest)?;
+        }
         let by_user = ByUser { upload: tags.first().cloned(), ..self.by_user() };
         let is_earlier = |tag: &Reference| {
             by_user.upload.is_some() && self.names().by_user(tag).upload == by_user.upload

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 use tar::EntryType;
 
-use super::names::{clean, of_entry};
+use super::names::{SIGNATURES, clean, of_entry, subject_of};
 use crate::error::plain;
 use crate::layer::{Members, inflate};
 use crate::manifest::{
@@ -93,7 +93,7 @@ impl Images {
             received => received?,
         };
         let loaded = if let Some(list) = received.lists.get(OCI_LIST) {
-            images_of_oci(list)?
+            self.images_of_oci(list)?
         } else if let Some(list) = received.lists.get(DOCKER_LIST) {
             self.images_of_docker(list, &received, &mut lease)?
         } else {
@@ -236,13 +236,25 @@ impl Images {
         }
         Ok(loaded)
     }
-}
 
-fn images_of_oci(list: &[u8]) -> Result<Vec<Loaded>, Error> {
-    let index: Index = serde_json::from_slice(list)
-        .map_err(|error| none(format!("its {OCI_LIST} cannot be read: {error}")))?;
-    let image = |entry: &Descriptor| Loaded { name: of_entry(entry), digest: entry.digest };
-    Ok(index.manifests.iter().map(image).collect())
+    /// Also stores the signatures in the list. An archive may have only those, for an image that is already here.
+    fn images_of_oci(&self, list: &[u8]) -> Result<Vec<Loaded>, Error> {
+        let index: Index = serde_json::from_slice(list)
+            .map_err(|error| none(format!("its {OCI_LIST} cannot be read: {error}")))?;
+        let (mut loaded, mut signed) = (Vec::new(), None);
+        for entry in &index.manifests {
+            if let Some(image) = subject_of(entry, index.manifests[0].digest) {
+                self.adopt_artifact(image, entry.digest)?;
+                signed = Some(Loaded { name: None, digest: image });
+                continue;
+            }
+            if let Some(blob) = entry.annotations.get(SIGNATURES).and_then(|it| it.parse().ok()) {
+                self.adopt_signatures(blob)?;
+            }
+            loaded.push(Loaded { name: of_entry(entry), digest: entry.digest });
+        }
+        Ok(if loaded.is_empty() { Vec::from_iter(signed) } else { loaded })
+    }
 }
 
 impl Stored {

@@ -7,7 +7,7 @@ use std::mem::ManuallyDrop;
 use serde_json::{Value, json};
 use tar::{Builder, EntryType, Header};
 
-use super::names::{CONTAINERD, OCI};
+use super::names::{CONTAINERD, OCI, SIGNATURES};
 use crate::manifest::{Document, Manifest, OCI_INDEX, OCI_MANIFEST};
 use crate::{Digest, Error, Images, Reference};
 
@@ -71,6 +71,7 @@ impl Images {
             notes.insert(CONTAINERD, tagged.to_string());
             notes.insert(OCI, tagged.tag().unwrap_or_default().to_owned());
         }
+        notes.extend(self.names().signatures(digest).map(|it| (SIGNATURES, it.to_string())));
         let size = self.blobs().size(digest);
         Ok(json!({"mediaType": kind, "digest": digest, "size": size, "annotations": notes}))
     }

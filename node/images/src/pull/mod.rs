@@ -31,6 +31,7 @@ pub(crate) use follow::Follow;
 pub(crate) use in_flight::Arrivals;
 use in_flight::Unfinished;
 pub use relay::BlobSizes;
+pub(crate) use source::likely_holders;
 pub use source::{Chunks, Held, Source, Upstream};
 
 use crate::capabilities::capable_in_history;
@@ -231,6 +232,10 @@ impl Images {
         })
         .await?;
         job.complete(digest).await?;
+        // This node may become the last one with an image that is in no registry.
+        if !self.confirmed().has(digest) && self.names().signatures(digest).is_none() {
+            self.copy_signatures(digest, how).await;
+        }
         let (images, name) = (self.clone(), name.clone());
         blocking(move || {
             images.blobs().sync()?;

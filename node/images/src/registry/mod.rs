@@ -23,6 +23,7 @@ mod pool;
 mod profile_tests;
 mod proxy;
 mod push;
+mod referrers;
 mod refusal;
 mod route;
 mod session;

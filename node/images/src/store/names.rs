@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use serde::{Deserialize, Serialize};
 use swarm_model::units::Timestamp;
@@ -19,6 +19,8 @@ use crate::{Digest, Error, Reference};
 const TAG: u8 = b't';
 /// The key prefix of images, with or without a tag.
 const IMAGE: u8 = b'i';
+/// The key prefix for the blob with the signatures of an image.
+const SIGNATURES: u8 = b's';
 
 /// The key under which the table lists the images that services need.
 const PINS: &[u8] = b"p";
@@ -72,6 +74,11 @@ pub(crate) struct Names {
     table: Kv,
     added: Arc<Notify>,
     is_limited: bool,
+    signatures_turn: Mutex<()>,
+}
+
+fn signatures_key(image: Digest) -> Vec<u8> {
+    [&[SIGNATURES], image.as_bytes().as_slice()].concat()
 }
 
 fn tag_key(name: &Reference) -> Vec<u8> {
@@ -116,7 +123,7 @@ impl Names {
     }
 
     fn of(table: Kv) -> Self {
-        Self { table, added: Arc::default(), is_limited: false }
+        Self { table, added: Arc::default(), is_limited: false, signatures_turn: Mutex::default() }
     }
 
     /// Sets the signal for new images, and whether the number of entries is limited.
@@ -232,6 +239,39 @@ impl Names {
             writes.push(put(image_key(digest), &Known::default()));
         }
         Ok(self.table.apply_durably(&writes)?)
+    }
+
+    /// The blob with the signatures of an image.
+    pub(crate) fn signatures(&self, image: Digest) -> Option<Digest> {
+        serde_json::from_slice(&self.table.get(&signatures_key(image))?).ok()
+    }
+
+    /// Held from reading the signatures of an image until they are replaced.
+    pub(crate) fn signatures_turn(&self) -> MutexGuard<'_, ()> {
+        self.signatures_turn.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Sets the blob with the signatures of an image, durably.
+    pub(crate) fn set_signatures(&self, image: Digest, blob: Digest) -> Result<(), Error> {
+        self.check_room(1)?;
+        Ok(self.table.apply_durably(&[put(signatures_key(image), &blob)])?)
+    }
+
+    /// Forgets signatures. `is_lost` gets an image and the blob with its signatures.
+    pub(crate) fn forget_signatures(
+        &self,
+        is_lost: &dyn Fn(Digest, Digest) -> bool,
+    ) -> Result<(), Error> {
+        let removal = |(key, value): (Vec<u8>, Vec<u8>)| {
+            let image = Digest::from_bytes(key[1..].try_into().ok()?);
+            is_lost(image, serde_json::from_slice(&value).ok()?).then_some(Write::Remove(key))
+        };
+        let writes: Vec<_> =
+            self.table.scan(&[SIGNATURES]).into_iter().filter_map(removal).collect();
+        if !writes.is_empty() {
+            self.table.apply_durably(&writes)?;
+        }
+        Ok(())
     }
 
     /// The images that services need.
