@@ -436,6 +436,7 @@ mod tests {
             configs: BTreeMap::new(),
             addresses: BTreeMap::new(),
             confinement: None,
+            trust: Default::default(),
             amendment: None,
         }
     }

@@ -26,6 +26,7 @@ pub mod resources;
 pub mod restart;
 pub mod secrets;
 pub mod session;
+mod signatures;
 mod start;
 pub mod status_table;
 mod task;

@@ -63,8 +63,10 @@ impl Options {
         let launch = launch::launch(record, &here).map_err(invalid)?;
         let probes = launch::probes(assignment, &here).map_err(invalid)?;
         let tenant = assignment.confinement.as_ref().and_then(|it| it.tenant);
+        let records = renewals.clone();
+        let trust = Arc::new(move || records.borrow().assignment.trust.clone());
         let mut supply =
-            tenant.and_then(|it| self.images.for_tenant(it)).unwrap_or_else(|| self.images.clone());
+            self.images.for_namespace(tenant, trust).unwrap_or_else(|| self.images.clone());
         let inputs = assignment.template.inputs().map(|spec| {
             let sources = self.sources(spec, renewals.clone());
             supply = Arc::new(TaskImages(sources.clone(), supply.clone()));

@@ -121,7 +121,12 @@ impl TaskActor {
     pub(super) async fn run(mut self, beginning: Beginning) -> End {
         let images = self.order.as_ref().map(|order| order.supply.clone());
         self.had_turn = !matches!(beginning, Beginning::Fresh);
-        let end = self.live(beginning).await;
+        let signatures = super::signatures::follow(images.clone(), self.renewer.records.clone());
+        let end = tokio::select! {
+            biased;
+            end = self.live(beginning) => end,
+            never = signatures => match never {},
+        };
         self.presence = None;
         self.order.iter().for_each(|it| self.identities.forget(self.launch.task, &it.spec));
         let end = match end {

@@ -204,6 +204,7 @@ fn assignment(task: u128, program: &str, desired: DesiredState) -> Assignment {
         configs: BTreeMap::new(),
         addresses: BTreeMap::new(),
         confinement: None,
+        trust: Default::default(),
         amendment: None,
     }
 }

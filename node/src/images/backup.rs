@@ -42,6 +42,9 @@ impl NodeImages {
                 };
                 failure = Box::pin(fetch).await.err().map(|it| it.to_string()).or(failure);
             }
+            if let Some(digest) = name.digest() {
+                here.copy_signatures(digest, &how).await;
+            }
             let shown = name.tagged().as_ref().unwrap_or(&name).familiar();
             if let Err(why) =
                 Blocking::Threads.run(move || link(&here, &name, is_current, &dir)).await
@@ -105,8 +108,10 @@ impl NodeImages {
                 } else if file.file_name() == NAMES {
                     names = fs::read_to_string(file.path())?;
                 } else {
-                    here.receive_blob(&mut fs::File::open(file.path())?)
+                    let (blob, _size) = here
+                        .receive_blob(&mut fs::File::open(file.path())?)
                         .map_err(io::Error::other)?;
+                    here.adopt_signatures(blob).map_err(io::Error::other)?;
                     fs::remove_file(file.path())?;
                 }
             }

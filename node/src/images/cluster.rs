@@ -13,7 +13,7 @@ use swarm_model::view::View;
 use swarm_net::transport::Transport;
 use swarm_runtime::Interface;
 
-use super::{Cluster, copies, garbage_collection, login, scrub};
+use super::{Cluster, copies, garbage_collection, login, scrub, trust};
 use crate::core::Core;
 use crate::network::guests::Guest;
 
@@ -26,6 +26,7 @@ pub(crate) fn join(core: &Arc<Core>) {
     if images.connect(cluster) && !images.here().is_read_only() {
         core.tasks.spawn("images", garbage_collection::run(core.clone(), images.clone()));
         core.tasks.spawn("image copies", copies::run(core.clone(), images.clone()));
+        core.tasks.spawn("image signatures", trust::run(core.clone(), images.clone()));
         core.tasks.spawn("image scrub", scrub::run(core.clone(), images.clone()));
     }
 }

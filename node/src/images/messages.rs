@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use swarm_images::{Digest, Images, Reference};
+use swarm_model::config::Data;
 use swarm_model::tenant::Tenant;
 
 /// A request from another node.
@@ -15,6 +16,8 @@ pub(super) enum Ask {
     TenantName(Tenant, Reference),
     /// Like `Blob`, in a tenant's store.
     TenantBlob(Tenant, Digest),
+    /// Which signatures the node has of this image.
+    Signatures(Option<Tenant>, Digest),
 }
 
 /// The image that a name refers to on a node.
@@ -45,4 +48,6 @@ pub(super) enum Has {
     Whole,
     /// The image with the requested name.
     Image(Named),
+    /// The document with the signatures.
+    Signatures(Data),
 }

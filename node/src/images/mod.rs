@@ -32,11 +32,13 @@ mod suspect_layers;
 mod tasks;
 mod tenancy;
 mod tenants;
+mod trust;
 mod workers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::time::Duration;
 
 use futures::future::join_all;
 use swarm_build::Builder;
@@ -69,6 +71,8 @@ use crate::clock::SystemClock;
 pub const DIR: &str = "images";
 /// The folder for running builds and their cache mounts.
 pub const BUILDS: &str = "builds";
+/// How long a registry may take for the signatures of an image, where no client has a deadline.
+pub const SIGNATURE_PATIENCE: Duration = Duration::from_secs(40);
 
 /// The image that a service runs under some name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -264,7 +268,10 @@ impl NodeImages {
         is_fresh: bool,
     ) -> Result<Digest, Error> {
         let error = match self.here().pull(name, how).await {
-            Ok(pulled) => return Ok(pulled.digest),
+            Ok(pulled) => {
+                self.gather_signatures(name, pulled.digest, how).await;
+                return Ok(pulled.digest);
+            }
             Err(error) => error,
         };
         if is_fresh && Named::find(self.here(), name).is_some_and(|named| !named.is_pulled) {
@@ -281,6 +288,21 @@ impl NodeImages {
         // The blocking task fails to finish only while the daemon shuts down.
         let tagged = tokio::task::spawn_blocking(tag).await.unwrap_or(Ok(()));
         tagged.map(|()| pulled.digest).map_err(|error| *error)
+    }
+
+    /// Stores the signatures of an image that may be passed on to a cluster with other rules.
+    pub async fn gather_signatures(&self, name: &Reference, digest: Digest, how: &Pull) {
+        const WITHIN: Duration = Duration::from_secs(8);
+        let key = swarm_model::image_copies::key(self.tenant(), &digest.to_string());
+        let is_loaded = self.here().is_loaded(name, digest)
+            || self.cluster().is_some_and(|it| it.view().image_copies.contains_key(&key))
+            // Only Docker Hub's official images, which cosign does not sign, and local ones have such names.
+            || name.is_bare();
+        if is_loaded {
+            self.here().copy_signatures(digest, how).await;
+        } else if let Err(error) = self.here().fetch_signatures((name, digest), how, WITHIN).await {
+            tracing::info!(image = %name, error, "signatures of an image may be missing");
+        }
     }
 
     /// The image that a service of the same owner runs under this name.

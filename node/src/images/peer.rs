@@ -68,7 +68,7 @@ pub(super) async fn find(
         tenant.map_or_else(|| Ask::Name(name.clone()), |it| Ask::TenantName(it, name.clone()));
     match ask(transport, node, asked).await? {
         Has::Image(named) => Some(named),
-        Has::Nothing | Has::Part | Has::Whole => None,
+        Has::Nothing | Has::Part | Has::Whole | Has::Signatures(_) => None,
     }
 }
 
@@ -87,10 +87,19 @@ impl Source for Peer {
             Some(match ask(&self.transport, self.node, asked).await? {
                 Has::Whole => Held::Whole,
                 Has::Part => Held::Part,
-                Has::Nothing | Has::Image(_) => Held::Nothing,
+                Has::Nothing | Has::Image(_) | Has::Signatures(_) => Held::Nothing,
             })
         }
         .boxed()
+    }
+
+    fn signatures(&self, image: Digest) -> BoxFuture<'_, Vec<u8>> {
+        Box::pin(async move {
+            match ask(&self.transport, self.node, Ask::Signatures(self.tenant, image)).await {
+                Some(Has::Signatures(document)) => document.as_slice().to_vec(),
+                Some(_) | None => Vec::new(),
+            }
+        })
     }
 
     fn link_time(&self, bytes: usize) -> Duration {

@@ -13,11 +13,11 @@ use swarm_images::{
 };
 use swarm_model::inputs::PullPolicy;
 use swarm_model::lifecycle::PULLS;
-use swarm_model::tenant::Tenant;
+use swarm_model::tenant::{Tenant, TrustRules};
 use tokio::time::Instant;
 
-use super::{NodeImages, Running, not_provided, nowhere};
-use crate::agent::container::{Image, ImageProvider, Progress};
+use super::{NodeImages, Running, SIGNATURE_PATIENCE, not_provided, nowhere};
+use crate::agent::container::{Image, ImageProvider, Progress, Trust};
 use crate::agent::hindrance::{Awaited, Hindrance};
 use swarm_runtime::Access;
 
@@ -59,6 +59,32 @@ impl NodeImages {
         self.known(name).await.map(|it| it.digest).or_else(|| self.in_services(name))
     }
 
+    /// Verifies the signature before any layer is fetched. Returns the name with the verified digest.
+    async fn trusted(
+        &self,
+        name: Reference,
+        rules: &TrustRules,
+        policy: PullPolicy,
+        logins: &[String],
+    ) -> Result<Reference, Hindrance> {
+        if rules.is_empty() {
+            return Ok(name);
+        }
+        let digest = match name.digest().or_else(|| self.here().find(&name).ok()) {
+            Some(digest) => digest,
+            None => {
+                let how = self.pull_by(&name, policy, logins).await;
+                let resolved = self.resolve(&name, &how, None).boxed().await;
+                resolved.map_err(|it| hindrance(&it, not_provided(&name, &it)))?.0
+            }
+        };
+        let how = self.pull_by(&name, policy, logins).boxed();
+        let verdict = self.here().verify(rules, (&name, digest), how, SIGNATURE_PATIENCE).await;
+        // The task starts once the image is signed, or its key is trusted.
+        verdict.map_err(|why| Hindrance::Waits(Awaited::Image, why.to_string()))?;
+        Ok(name.pinned(digest))
+    }
+
     async fn get(
         &self,
         name: Reference,
@@ -73,6 +99,9 @@ impl NodeImages {
             return Ok(image);
         }
         progress(format!("{PULLS}{}", short(&name)));
+        // In a large cluster, the replica learns later than the agent which other nodes pull the image.
+        let lag = self.cluster().map(|it| swarm_raft::pacing::pause(&it.view()) * 2);
+        swarm_raft::pacing::rest(lag.unwrap_or_default()).await;
         let _permit = self.transfer_permit().await;
         let mut how = self.pull_by(&name, policy, logins).await;
         how.is_for_task = true;
@@ -98,41 +127,14 @@ impl NodeImages {
     }
 }
 
+/// Tasks get their images through [`ImageProvider::for_namespace`]. Only files may be read without rules.
 impl ImageProvider for NodeImages {
     fn provide(
         &self,
         image: String,
         progress: Progress,
     ) -> BoxFuture<'static, Result<Image, Hindrance>> {
-        let images = self.clone();
-        async move {
-            // Check first that the daemon's user can run containers, so that an image is not downloaded only to
-            // fail during unpacking.
-            swarm_runtime::check_user()?;
-            let name: Reference = image.parse().map_err(|error: Error| error.to_string())?;
-            images.get(name, PullPolicy::Missing, &[], progress).await
-        }
-        .boxed()
-    }
-
-    fn provide_by(
-        &self,
-        image: String,
-        policy: PullPolicy,
-        logins: Vec<String>,
-        progress: Progress,
-    ) -> BoxFuture<'static, Result<Image, Hindrance>> {
-        let images = self.clone();
-        async move {
-            swarm_runtime::check_user()?;
-            let name = image
-                .parse()
-                .map_err(|error: Error| Hindrance::Waits(Awaited::Image, error.to_string()))?;
-            let name = images.current(name, policy, &logins).await;
-            let image = images.get(name, policy, &logins, progress).await;
-            image.map_err(|why| Hindrance::Waits(Awaited::Image, why.to_string()))
-        }
-        .boxed()
+        OfNamespace(self.clone(), None, Arc::new(TrustRules::new)).provide(image, progress)
     }
 
     fn find(&self, image: String) -> BoxFuture<'static, Result<Image, String>> {
@@ -149,16 +151,64 @@ impl ImageProvider for NodeImages {
         self.suspects().fail(layers);
     }
 
-    fn for_tenant(&self, tenant: Tenant) -> Option<Arc<dyn ImageProvider>> {
-        Some(Arc::new(OfTenant(self.clone(), tenant)))
+    fn for_namespace(
+        &self,
+        tenant: Option<Tenant>,
+        trust: Trust,
+    ) -> Option<Arc<dyn ImageProvider>> {
+        Some(Arc::new(OfNamespace(self.clone(), tenant, trust)))
     }
 }
 
-/// Opens the store of a tenant at each use, so that a task can wait for a full disk.
-#[derive(Debug)]
-struct OfTenant(NodeImages, Tenant);
+/// The images for the tasks of one namespace.
+#[derive(Clone)]
+struct OfNamespace(NodeImages, Option<Tenant>, Trust);
 
-impl ImageProvider for OfTenant {
+impl std::fmt::Debug for OfNamespace {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("OfNamespace").field(&self.1).finish()
+    }
+}
+
+impl OfNamespace {
+    /// Opens the store of a tenant at each use, so that a task can wait for a full disk.
+    async fn store(&self) -> Result<NodeImages, Hindrance> {
+        // Check first that the daemon's user can run containers, so that an image is not downloaded only to fail
+        // during unpacking.
+        swarm_runtime::check_user()?;
+        let (all, tenant) = (self.0.clone(), self.1);
+        if tenant.is_none() {
+            return Ok(all);
+        }
+        let images = Blocking::Threads.run(move || all.of_tenant(tenant)).await;
+        images.map_err(|why| Hindrance::Waits(Awaited::Image, why))
+    }
+
+    /// Only pods have a `policy`.
+    async fn get(
+        &self,
+        images: &NodeImages,
+        image: &str,
+        (policy, logins): (Option<PullPolicy>, &[String]),
+        progress: Progress,
+    ) -> Result<Image, Hindrance> {
+        let mut name: Reference = image.parse().map_err(|error: Error| error.to_string())?;
+        if let Some(policy) = policy {
+            name = images.current(name, policy, logins).await;
+        }
+        let (policy, rules) = (policy.unwrap_or(PullPolicy::Missing), (self.2)());
+        let name = images.trusted(name, &rules, policy, logins).boxed().await?;
+        let image = images.get(name.clone(), policy, logins, progress).boxed().await?;
+        // A download can take hours.
+        let newest = (self.2)();
+        if newest != rules {
+            images.trusted(name.pinned(image.digest), &newest, policy, logins).boxed().await?;
+        }
+        Ok(image)
+    }
+}
+
+impl ImageProvider for OfNamespace {
     fn provide_by(
         &self,
         image: String,
@@ -166,13 +216,12 @@ impl ImageProvider for OfTenant {
         logins: Vec<String>,
         progress: Progress,
     ) -> BoxFuture<'static, Result<Image, Hindrance>> {
-        let (all, tenant) = (self.0.clone(), self.1);
-        async move {
-            let images = Blocking::Threads.run(move || all.of_tenant(Some(tenant))).await;
-            let images = images.map_err(|why| Hindrance::Waits(Awaited::Image, why))?;
-            images.provide_by(image, policy, logins, progress).await
-        }
-        .boxed()
+        let own = self.clone();
+        Box::pin(async move {
+            let images = own.store().await?;
+            let found = own.get(&images, &image, (Some(policy), logins.as_slice()), progress).await;
+            found.map_err(|why| Hindrance::Waits(Awaited::Image, why.to_string()))
+        })
     }
 
     fn provide(
@@ -180,24 +229,20 @@ impl ImageProvider for OfTenant {
         image: String,
         progress: Progress,
     ) -> BoxFuture<'static, Result<Image, Hindrance>> {
-        let (all, tenant) = (self.0.clone(), self.1);
-        async move {
-            let images = Blocking::Threads.run(move || all.of_tenant(Some(tenant))).await;
-            images
-                .map_err(|why| Hindrance::Waits(Awaited::Image, why))?
-                .provide(image, progress)
-                .await
-        }
-        .boxed()
+        let own = self.clone();
+        Box::pin(async move {
+            let images = own.store().await?;
+            own.get(&images, &image, (None, &[]), progress).await
+        })
     }
 
     fn find(&self, image: String) -> BoxFuture<'static, Result<Image, String>> {
-        let images = self.0.of_tenant(Some(self.1));
+        let images = self.0.of_tenant(self.1);
         async move { images?.find(image).await }.boxed()
     }
 
     fn suspect(&self, layers: Vec<PathBuf>) {
-        if let Some(images) = self.0.existing(Some(self.1)) {
+        if let Some(images) = self.0.existing(self.1) {
             images.suspect(layers);
         }
     }

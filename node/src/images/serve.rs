@@ -21,6 +21,7 @@ pub(crate) async fn find(core: Arc<Core>, body: Bytes) -> Result<Bytes, Refusal>
     let tenant = match ask {
         Ask::Name(_) | Ask::Blob(_) => None,
         Ask::TenantName(tenant, _) | Ask::TenantBlob(tenant, _) => Some(tenant),
+        Ask::Signatures(tenant, _) => tenant,
     };
     let Some(images) = core.images.as_ref().ok_or_else(none)?.existing(tenant) else {
         return Ok(frame::encode(&Has::Nothing));
@@ -29,6 +30,9 @@ pub(crate) async fn find(core: Arc<Core>, body: Bytes) -> Result<Bytes, Refusal>
     let find = move || match ask {
         Ask::Name(name) | Ask::TenantName(_, name) => {
             Named::find(&images, &name).map_or(Has::Nothing, Has::Image)
+        }
+        Ask::Signatures(_, image) => {
+            images.signatures(image).map_or(Has::Nothing, |it| Has::Signatures(it.into()))
         }
         Ask::Blob(digest) | Ask::TenantBlob(_, digest) => match images.held(digest) {
             Held::Nothing => Has::Nothing,

@@ -25,7 +25,10 @@ pub(super) async fn provide(core: &Core, transfer: &Transfer) -> Result<Vec<Imag
             continue;
         };
         let tenant = view.namespaces.confinement(&service.spec.namespace).and_then(|it| it.tenant);
-        let supply = tenant.and_then(|it| images.for_tenant(it)).unwrap_or_else(|| images.clone());
+        let rules = view.namespaces.trust(&service.spec.namespace).clone();
+        let supply = images
+            .for_namespace(tenant, Arc::new(move || rules.clone()))
+            .unwrap_or_else(|| images.clone());
         let others = task.template.runtime.companions().filter_map(|it| it.own_image());
         let names: Vec<String> = others.chain([&spec.image]).cloned().collect();
         for name in names {

@@ -8,13 +8,16 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use swarm_images::{Digest, ImageConfig};
 use swarm_model::inputs::PullPolicy;
-use swarm_model::tenant::Tenant;
+use swarm_model::tenant::{Tenant, TrustRules};
 use swarm_runtime::Access;
 
 use crate::agent::hindrance::Hindrance;
 
 /// A callback that receives a short text about the progress of providing an image.
 pub type Progress = Arc<dyn Fn(String) + Send + Sync>;
+
+/// A callback that returns the current rules of a task's namespace.
+pub type Trust = Arc<dyn Fn() -> TrustRules + Send + Sync>;
 
 /// The source of this node's images.
 pub trait ImageProvider: Debug + Send + Sync + 'static {
@@ -53,8 +56,13 @@ pub trait ImageProvider: Debug + Send + Sync + 'static {
     /// Marks the layers of a failed container as suspect, because a damaged file may have caused the failure.
     fn suspect(&self, layers: Vec<PathBuf>);
 
-    /// The source of a tenant's images; `None` if this source has no stored images to keep apart.
-    fn for_tenant(&self, _tenant: Tenant) -> Option<Arc<dyn ImageProvider>> {
+    /// The source for the tasks of a namespace: it has the tenant's images, and provides only those that `trust`
+    /// accepts. `None` if this source has no stored images.
+    fn for_namespace(
+        &self,
+        _tenant: Option<Tenant>,
+        _trust: Trust,
+    ) -> Option<Arc<dyn ImageProvider>> {
         None
     }
 }

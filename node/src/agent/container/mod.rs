@@ -23,7 +23,7 @@ use super::probe::Probes;
 use swarm_runtime::Launch;
 
 pub(super) use self::image_defaults::{Ready, complete};
-pub use self::image_provider::{Image, ImageProvider, NoImages, Progress};
+pub use self::image_provider::{Image, ImageProvider, NoImages, Progress, Trust};
 pub(super) use self::isolation::isolation;
 pub(super) use self::volumes::FreshVolumes;
 pub use self::volumes::VolumeDisk;

@@ -1,0 +1,79 @@
+//! Gets signatures onto this node when the rules of a namespace change. Its tasks can then start after a power
+//! cut, when neither other nodes nor the registry may answer.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::future::ready;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use swarm_images::{Pull, Reference};
+use swarm_model::feature::Feature;
+use swarm_model::namespace::Namespace;
+use swarm_model::tenant::TrustRules;
+use swarm_model::view::View;
+use tokio::time::sleep;
+
+use super::{NodeImages, SIGNATURE_PATIENCE, nowhere};
+use crate::core::Core;
+
+/// The first and the longest pause while an image lacks its signature.
+const RETRY: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(3600));
+
+/// Has no timer while all images are trusted.
+pub(super) async fn run(core: Arc<Core>, images: NodeImages) {
+    let (mut views, mut retry) = (core.consensus.cluster_views(), RETRY.0);
+    let mut settled = BTreeMap::<Namespace, TrustRules>::new();
+    loop {
+        let records = views.borrow_and_update().namespaces.all().clone();
+        let wanted = core.consensus.view().namespaces.all_trust();
+        settled.retain(|name, rules| wanted.get(name) == Some(&*rules));
+        for (name, rules) in &wanted {
+            if !settled.contains_key(name) && fetch(&core, &images, name, rules).boxed().await {
+                settled.insert(name.clone(), rules.clone());
+            }
+        }
+        let changed =
+            async { views.wait_for(|it| !it.namespaces.all().ptr_eq(&records)).await.is_ok() };
+        retry = tokio::select! {
+            biased;
+            is_open = changed => if is_open { RETRY.0 } else { return },
+            () = sleep(retry), if settled != wanted => RETRY.1.min(retry * 2),
+        };
+    }
+}
+
+/// Whether `rules` accept all images of the namespace that this node has.
+async fn fetch(
+    core: &Core,
+    images: &NodeImages,
+    namespace: &Namespace,
+    rules: &TrustRules,
+) -> bool {
+    let view = core.consensus.view();
+    let Some(store) = images.existing(view.namespaces.tenant(namespace)) else { return true };
+    let (names, mut are_trusted) = (names(&view, namespace), true);
+    drop(view);
+    for name in names {
+        if let Ok(digest) = store.here().find(&name) {
+            let (here, how) = (store.here(), store.pull(&name).boxed());
+            here.verify(rules, (&name, digest), how, SIGNATURE_PATIENCE).await.ok();
+            // A full disk may not have taken the signature.
+            let alone = ready(Pull { upstream: Some(nowhere("")), ..Pull::default() }).boxed();
+            are_trusted &=
+                here.verify(rules, (&name, digest), alone, SIGNATURE_PATIENCE).await.is_ok();
+        }
+    }
+    are_trusted
+}
+
+fn names(view: &View, namespace: &Namespace) -> BTreeSet<Reference> {
+    let mut all = BTreeSet::new();
+    for service in view.services_with(Feature::Namespace(namespace.as_str())) {
+        all.extend(service.spec.images());
+        all.extend(
+            view.tasks_of(service.id).filter(|it| it.holds_node()).flat_map(|it| it.images()),
+        );
+    }
+    all.into_iter().filter_map(|it| it.parse().ok()).collect()
+}
