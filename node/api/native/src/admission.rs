@@ -10,12 +10,13 @@ use swarm_model::spec_error::SpecError;
 use swarm_node::gate::Pass;
 
 use super::errors::ApiError;
-use super::new_ports;
+use super::{image_trust, new_ports};
 
-/// Checks the networks and the published ports that `op` adds to the cluster.
+/// Checks the networks, the images and the published ports that `op` adds to the cluster.
 ///
 /// # Errors
-/// When a new network has a reserved name or a forbidden subnet, or a new port is in use on this node.
+/// When a new network has a reserved name or a forbidden subnet, an image lacks its signature, or a new port is in
+/// use on this node.
 pub(super) async fn check(backend: &Pass, op: &Op) -> Result<(), ApiError> {
     if let Some(error) = new_network(backend, op) {
         return Err(ApiError::from(Rejection::Invalid { kind: Kind::Network, error }));
@@ -28,6 +29,7 @@ pub(super) async fn check(backend: &Pass, op: &Op) -> Result<(), ApiError> {
         }
     }
     backend.review(op).await.map_err(|it| ApiError::of_proposal(it, Default::default))?;
+    image_trust::check(backend, op).await?;
     new_ports::check(backend, op).await
 }
 

@@ -33,9 +33,7 @@ use super::guards::IfRevision;
 use super::request::{GUARD, Json, Params, Write};
 use super::state::Api;
 use super::types::{ApplyAnswer, ApplyRequest, ErrorBody};
-use super::{
-    admission, existing_folders, image_pins, new_subnets, node_ids, plan, services, sets, warnings,
-};
+use super::{existing_folders, image_pins, new_subnets, node_ids, plan, services, sets, warnings};
 use swarm_node::backend::ProposeError;
 use swarm_node::clock::RandomIds;
 
@@ -242,7 +240,7 @@ async fn make(
             }
             return describe(&view, &complete.records, &steps, view.revision, None);
         };
-        admission::check(&api.backend, &op).await?;
+        let write = &api.checked(write, &op).await?;
         of_folders.extend(Box::pin(existing_folders::record(api, write, &view, &op)).await?);
         match api.try_propose(write, request, op.clone()).await {
             Ok(applied) => {

@@ -6,7 +6,8 @@ use axum::response::Response;
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _, stream};
 use swarm_build::{Caller, Error, Event, Supply};
-use swarm_images::{Digest, Platform, Reference};
+use swarm_images::{Digest, Platform, Reference, keys_for};
+use swarm_model::tenant::TrustRules;
 use swarm_runtime::blocking::Blocking;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
@@ -18,7 +19,7 @@ use super::image_names::images;
 use super::request::Params;
 use super::state::Api;
 use super::types::ErrorBody;
-use swarm_node::images::{NodeImages, not_provided};
+use swarm_node::images::{NodeImages, SIGNATURE_PATIENCE, not_provided};
 
 /// Maximum number of progress lines that are queued for a client. While the queue is full, the build waits.
 const LINES: usize = 256;
@@ -49,7 +50,8 @@ pub(super) async fn build(
     let cancel = api.ending.child_token();
     // The response owns this guard, so the build is cancelled when the client disconnects.
     let guard = cancel.clone().drop_guard();
-    let supply = Box::new(Bases(images.clone()));
+    let rules = api.backend.trust(&api.backend.selection().namespace().unwrap_or_default());
+    let supply = Box::new(Bases(images.clone(), rules));
     let caller = Caller { supply, sandbox: None, events, cancel, handle: Handle::current() };
     api.tasks
         .spawn("image build", async move { drop(end.send(images.build(received, caller).await)) });
@@ -78,7 +80,7 @@ fn failed(error: Error) -> ApiError {
 
 /// Supplies the base images of a build: from this node, from other nodes, or from registries.
 #[derive(Debug)]
-struct Bases(NodeImages);
+struct Bases(NodeImages, TrustRules);
 
 impl Supply for Bases {
     fn image<'a>(
@@ -88,11 +90,21 @@ impl Supply for Bases {
         is_fresh: bool,
     ) -> BoxFuture<'a, Result<Digest, String>> {
         async move {
-            if let Some(digest) = self.0.stored_base(name, platform, is_fresh) {
-                return Ok(digest);
+            let Self(images, rules) = self;
+            if !rules.is_empty() {
+                keys_for(rules, name).map_err(|why| why.to_string())?;
             }
-            let how = self.0.pull(name).await;
-            self.0.base(name, platform, &how).await.map_err(|error| not_provided(name, &error))
+            let digest = match images.stored_base(name, platform, is_fresh) {
+                Some(digest) => digest,
+                None => {
+                    let how = images.pull(name).await;
+                    images.base(name, platform, &how).await.map_err(|it| not_provided(name, &it))?
+                }
+            };
+            let how = images.pull(name).boxed();
+            let verdict =
+                images.here().verify(rules, (name, digest), how, SIGNATURE_PATIENCE).await;
+            verdict.map(|()| digest).map_err(|why| why.to_string())
         }
         .boxed()
     }

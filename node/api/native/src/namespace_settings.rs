@@ -28,6 +28,7 @@ pub(super) fn completed(
         .memory
         .take_if(|it| new.quota.memory.is_none() && Some(*it) == implied.default_limits.memory);
     new.complete();
+    new.trust = crate::image_trust::canonical(&new.trust)?;
     let Limits { cpu, memory, pids } = new.default_limits;
     let reason = if cpu.is_some_and(|it| it.0 < 10)
         || memory.is_some_and(|it| it.0 < 1 << 20)

@@ -21,7 +21,7 @@ use crate::namespace_settings::{completed, consequences};
 use crate::request::{JsonWithFields, Params, Write};
 use crate::state::Api;
 use crate::types::{ErrorBody, NamespaceEntry, Written};
-use crate::{answer, migration, write_response};
+use crate::{answer, image_trust, migration, write_response};
 
 /// The namespaces that the caller sees.
 pub(super) fn names(api: &Api, view: &View) -> BTreeSet<Namespace> {
@@ -132,11 +132,11 @@ pub(crate) async fn create(
 
 /// Replaces the settings of a namespace. No task restarts.
 ///
-/// An omitted `Level` or `Sites` stays as it is; `Sites` may be `none`.
+/// An omitted `Level`, `Trust` or `Sites` stays as it is; `Sites` may be `none`.
 #[utoipa::path(post, path = "/v1/namespaces/{ref}/update", tag = "access", request_body = NamespaceSpec,
     params(("ref" = String, Path, description = "the name"),
         ("hub" = Option<bool>, Query, description = "whether a tenant of a site belongs to its hub"),
-        ("version" = Option<u64>, Query, description = "the version that the settings must have")),
+        ("version" = Option<u64>, Query, description = "the version that the settings must have; 0 for none")),
     responses((status = 200, description = "stored", body = Written),
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(crate) async fn update(
@@ -150,6 +150,7 @@ pub(crate) async fn update(
     current(&api).await;
     let old = find(&api, &reference)?;
     fields.keep_if_omitted("Level", &mut spec.level, &old.spec.level);
+    fields.keep_if_omitted("Trust", &mut spec.trust, &old.spec.trust);
     if !spec.name.is_default() && spec.name != old.spec.name {
         return Err(ApiError::invalid("Name: a namespace cannot be renamed"));
     }
@@ -158,9 +159,11 @@ pub(crate) async fn update(
     sites::settle(&api, &old, &mut spec, params.switch("hub")?)?;
     let edit = NamespaceEdit::Update(
         completed(&old.spec, spec, old.tenant.is_some())?,
-        version.or(old.version),
+        version.or(old.version).filter(|it| it.0 != 0),
     );
-    Ok(answer::json(StatusCode::OK, &commit(&api, &write, edit).await?))
+    let mut written = commit(&api, &write, edit).await?;
+    written.warnings.extend(Box::pin(image_trust::consequences(&api.backend, &old.spec)).await);
+    Ok(answer::json(StatusCode::OK, &written))
 }
 
 /// Removes a namespace with its accounts, roles, grants and images.
@@ -240,6 +243,7 @@ async fn commit(api: &Api, write: &Write, edit: NamespaceEdit) -> Result<Written
         warnings.push(format!("no node can run the containers of the namespace {name}: {why}"));
     }
     warnings.extend(record.spec.sites.as_ref().and_then(|it| sites::unmatched(api, it, None)));
+    warnings.extend(sites::unchecking(api, &record.spec));
     warnings.extend(consequences(&api.backend, record));
     Ok(written)
 }

@@ -7,9 +7,10 @@ use axum::response::Response;
 use http::StatusCode;
 use swarm_federation::link::Links;
 use swarm_federation::{commands, tenants};
-use swarm_fleet::{Selector, store};
+use swarm_fleet::{Reports as _, Selector, store};
 use swarm_model::access::hub::HubTerms;
 use swarm_model::namespace::Namespace;
+use swarm_model::release::Release;
 use swarm_model::tenant::{HubMark, NamespaceSpec};
 
 use super::change::parse;
@@ -47,6 +48,16 @@ pub(super) fn unmatched(api: &Api, text: &str, namespace: Option<&Namespace>) ->
             "none of these sites has the namespace: see `swarm namespace update {name} --sites`"
         )
     })
+}
+
+/// A warning if some sites of a namespace are too old for its trust rules.
+pub(super) fn unchecking(api: &Api, spec: &NamespaceSpec) -> Option<String> {
+    let selector: Selector =
+        spec.sites.as_ref().filter(|_| !spec.trust.is_empty())?.parse().ok()?;
+    let (hub, reports) = (api.federation.hub(), swarm_federation::hub::reports(&api.federation));
+    let summaries = hub.selected(&selector).filter_map(|it| reports.summary(it.0));
+    let old = summaries.filter(|it| Release::of(&it.facts.version) < Release(0, 12)).count();
+    (old > 0).then(|| format!("{old} of its sites check no signatures until they run version 0.12.0: see `swarm site ls`"))
 }
 
 /// Checks the selector of new settings, and gives them their mark. `to_hub` hands a tenant over, or takes it back.

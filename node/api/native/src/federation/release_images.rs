@@ -11,6 +11,7 @@ use tokio::time::timeout;
 use crate::errors::ApiError;
 use crate::image_names::failed;
 use crate::image_pins::{PATIENCE, refusal, silent};
+use crate::image_trust;
 use crate::registry_access::Access;
 use crate::state::Api;
 
@@ -43,7 +44,18 @@ async fn look_up(
     let (images, access) = Access::for_lookup(api, namespace)?;
     let resolve = async { images.resolve(&name, &access.pull(&images, &name).await, None).await };
     match timeout(PATIENCE, Box::pin(resolve)).await.unwrap_or(Err(silent(&name))) {
-        Ok((digest, warning)) => Ok((name.pinned(digest).familiar(), warning)),
+        Ok((digest, warning)) => {
+            let (how, rules) = (access.pull(&images, &name).await, api.backend.trust(namespace));
+            // Sites may have other rules. A warning means that the registry has just failed.
+            if warning.is_none() {
+                images.gather_signatures(&name, digest, &how).await;
+            }
+            let how = std::future::ready(how).boxed();
+            let verdict =
+                images.here().verify(&rules, (&name, digest), how, image_trust::PATIENCE).await;
+            verdict.map_err(|why| image_trust::refusal(&why))?;
+            Ok((name.pinned(digest).familiar(), warning))
+        }
         Err(error) => {
             let at_hand = images.here().find(&name).ok();
             Err(Box::pin(refusal(&images, access, &name, error, at_hand)).await)
