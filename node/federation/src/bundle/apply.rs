@@ -174,7 +174,8 @@ async fn store(
         Ledger::change(fed, &|it| it.add(&entry)).await?;
         let machines = machines(&host.view());
         let fetched = entry.payload.fetch(host, &machines, &|_| Origin::Hub(staging.clone())).await;
-        if let Err(Fault::Transient(why)) = fetched {
+        let signed = entry.payload.add_signatures(host, &release.signatures).await;
+        if let Err(Fault::Transient(why)) = fetched.and(signed) {
             return Err(Error::Unavailable(why));
         }
     }

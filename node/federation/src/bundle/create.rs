@@ -183,5 +183,6 @@ async fn gather(
             .await;
         payload.fetch(fed.host(), machines, &|_| Origin::Registry).await?;
     }
-    Ok(Delivered { fleet: fleet.clone(), digest, content, blobs })
+    let signatures = payload.signatures(fed.host()).await?;
+    Ok(Delivered { fleet: fleet.clone(), digest, content, blobs, signatures })
 }

@@ -1,8 +1,10 @@
 //! The index of a bundle for one site. The hub signs it.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use swarm_fleet::{FleetId, Target};
-use swarm_images::BlobSizes;
+use swarm_images::{BlobSizes, Digest};
 use swarm_model::config::Data;
 use swarm_model::name::Name;
 
@@ -46,6 +48,9 @@ pub(super) struct Delivered {
     pub(super) content: Data,
     /// All that it needs, also what the site already has.
     pub(super) blobs: BlobSizes,
+    /// The signatures of its images.
+    #[serde(default)]
+    pub(super) signatures: BTreeMap<Digest, Data>,
 }
 
 /// The blobs that come with an index. Does not verify the signature.

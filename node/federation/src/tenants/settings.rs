@@ -94,5 +94,11 @@ pub(super) fn edit(
         .iter()
         .filter(|it| before.is_none_or(|before| !before.spec.allow.contains(it)));
     spec.allow.extend(own.cloned());
+    let own = old
+        .spec
+        .trust
+        .iter()
+        .filter(|it| before.is_none_or(|before| !before.spec.trust.contains(it)));
+    spec.trust.extend(own.cloned());
     Ok((spec != old.spec).then_some(NamespaceEdit::Update(spec, Some(old.version))))
 }

@@ -12,7 +12,7 @@ use futures::{FutureExt as _, StreamExt as _, stream};
 use swarm_fleet::FleetId;
 use swarm_fleet::agent::{AgentState, Fault};
 use swarm_fleet::render::Content;
-use swarm_images::{Chunks, Digest, Upstream};
+use swarm_images::{Chunks, Digest, SIGNATURES_BYTES_MAX, Upstream};
 use swarm_link::{Kind, Stream};
 use swarm_model::access::hub::HubTerms;
 use swarm_model::meta::Version;
@@ -23,7 +23,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::ledger::{Entry, Ledger};
 use super::payload::{Item, Machines, Origin, Payload, machines, program_for};
-use super::request::{MESSAGE_BYTES_MAX, Reply, Request, SILENCE};
+use super::request::{MESSAGE_BYTES_MAX, Reply, Request, SILENCE, signatures_blob};
 use super::stock::{DEBOUNCE, RETRY};
 use crate::federation::{Federation, lock};
 use crate::link::Links;
@@ -121,7 +121,7 @@ async fn fetch(fed: &Federation, entry: &Entry) -> Result<(), Fault> {
 }
 
 /// Runs on a site's leader. Forgets old releases. Fetches the others again for a new leader or a new architecture,
-/// since the node that had them may be gone.
+/// since the node that had them may be gone. New trust rules may need other signatures.
 pub(crate) async fn keep(fed: Federation) {
     let pruning = async {
         let (mut views, mut seen) = (fed.host().views(), None);
@@ -133,12 +133,13 @@ pub(crate) async fn keep(fed: Federation) {
         }
     };
     let fetching = async {
-        let (mut views, mut served, mut retry) = (fed.host().views(), Machines::new(), RETRY.0);
+        let (mut views, mut served, mut retry) = (fed.host().views(), None, RETRY.0);
+        let needs = |view: &View| Some((machines(view), view.namespaces.all_trust()));
         let is_site = |view: &View| view.records.contains_key(HubTerms::KEY);
-        while views.wait_for(|it| is_site(it) && machines(it) != served).await.is_ok() {
+        while views.wait_for(|it| is_site(it) && needs(it) != served).await.is_ok() {
             // A new leader first has to hear the nodes that it can copy from.
             sleep(retry).await;
-            let (wanted, mut is_complete) = (machines(&fed.host().view()), true);
+            let (wanted, mut is_complete) = (needs(&fed.host().view()), true);
             let needed = Ledger::current(&fed.host().view());
             for entry in needed {
                 is_complete &=
@@ -163,6 +164,19 @@ struct FromHub {
 }
 
 impl Upstream for FromHub {
+    fn signatures(&self, _image: Digest, is_fresh: bool) -> BoxFuture<'_, io::Result<Vec<u8>>> {
+        Box::pin(async move {
+            let (mut chunks, mut document) =
+                (self.read(signatures_blob(is_fresh), 0).await?, Vec::new());
+            while document.len() <= SIGNATURES_BYTES_MAX
+                && let Some(part) = chunks.next().await
+            {
+                document.extend_from_slice(&part?);
+            }
+            Ok(document)
+        })
+    }
+
     fn read(&self, blob: Digest, offset: u64) -> BoxFuture<'_, io::Result<Chunks>> {
         Box::pin(async move {
             let fed = self.fed.clone();

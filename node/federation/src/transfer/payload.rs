@@ -1,6 +1,6 @@
 //! The images and programs of one release, and how a node gets them into its store.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures::FutureExt as _;
@@ -10,10 +10,12 @@ use swarm_fleet::agent::Fault;
 use swarm_fleet::render::{Content, Format, Program};
 use swarm_fleet::{Release, ReleaseKind};
 use swarm_images::{BlobSizes, Digest, Error, Login, Pull, Reference, Upstream};
+use swarm_model::config::Data;
 use swarm_model::namespace::Namespace;
+use swarm_model::tenant::TrustRules;
 use swarm_model::view::View;
 use swarm_node::federation::Host;
-use swarm_node::images::{NodeImages, nowhere};
+use swarm_node::images::{NodeImages, SIGNATURE_PATIENCE, nowhere};
 
 /// Architectures, as `uname -m` or images name them.
 pub(crate) type Machines = BTreeSet<String>;
@@ -121,15 +123,29 @@ impl Payload {
             return Ok(all);
         }
         let (store, view) = (self.store(host)?, host.view());
-        let protected = store.clone();
+        let (protected, rules) = (store.clone(), view.namespaces.trust(&self.namespace).clone());
         Blocking::Threads.run(move || protected.protect(&view)).await.map_err(Fault::Transient)?;
         for item in self.items(machines) {
             let origin = origin(&item);
             let is_listed = matches!(origin, Origin::Hub(_)) && item.size.is_none();
             let how = item.pull(&store, origin).await;
             let blobs = item.blobs(&store, machines, &how).await?;
+            let is_new = blobs.keys().any(|it| store.here().blob_size(*it).is_none());
+            if let Some(image) = item.name.digest().filter(|_| is_new && item.size.is_none()) {
+                // Rules may come later, when the link is down. Until then, a failure does not matter.
+                match is_listed {
+                    true => drop(
+                        store
+                            .here()
+                            .fetch_signatures((&item.name, image), &how, SIGNATURE_PATIENCE)
+                            .await,
+                    ),
+                    false => store.here().copy_signatures(image, &how).await,
+                }
+            }
             item.fetch(&store, &blobs, &how).await?;
             if is_listed {
+                item.fetch_signature(&store, &rules, how).await?;
                 // The cluster keeps such an image on several nodes.
                 let images = store.here().clone();
                 let list = move || images.list_as_loaded(&item.name).map_err(|it| item.fault(&it));
@@ -138,6 +154,37 @@ impl Payload {
             all.extend(blobs);
         }
         Ok(all)
+    }
+
+    /// The documents with the newest signatures of the images, for a bundle.
+    pub(crate) async fn signatures(&self, host: &Host) -> Result<BTreeMap<Digest, Data>, Fault> {
+        let mut lookups = Vec::new();
+        for name in &self.images {
+            let (store, Some(image)) = (self.store(host)?, name.digest()) else { continue };
+            let lookup = async move {
+                store.gather_signatures(name, image, &store.pull(name).await).await;
+                let document = Blocking::Threads.run(move || store.here().signatures(image)).await;
+                document.map(|it| (image, Data::from(it)))
+            };
+            lookups.push(lookup.boxed());
+        }
+        Ok(futures::future::join_all(lookups).await.into_iter().flatten().collect())
+    }
+
+    /// Stores the result of [`Self::signatures`].
+    pub(crate) async fn add_signatures(
+        &self,
+        host: &Host,
+        all: &BTreeMap<Digest, Data>,
+    ) -> Result<(), Fault> {
+        for (image, document) in all.clone() {
+            let store = self.store(host)?;
+            let add = move || {
+                store.here().add_signatures(image, document.as_slice()).map_err(|it| it.to_string())
+            };
+            Blocking::Threads.run(add).await.map_err(Fault::Transient)?;
+        }
+        Ok(())
     }
 }
 
@@ -193,6 +240,22 @@ impl Item {
         how: &Pull,
     ) -> Result<(), Fault> {
         store.here().fetch_blobs(&self.name, blobs, how).boxed().await.map_err(|it| self.fault(&it))
+    }
+
+    /// Asks the hub if the site lacks a signature that `rules` need. The deploy reports an untrusted image.
+    async fn fetch_signature(
+        &self,
+        store: &NodeImages,
+        rules: &TrustRules,
+        how: Pull,
+    ) -> Result<(), Fault> {
+        let Some(image) = self.name.digest() else { return Ok(()) };
+        let how = std::future::ready(how).boxed();
+        let verdict =
+            store.here().verify(rules, (&self.name, image), how, SIGNATURE_PATIENCE).await;
+        verdict.or_else(|why| {
+            if why.is_uncertain { Err(Fault::Transient(why.to_string())) } else { Ok(()) }
+        })
     }
 
     fn fault(&self, error: &Error) -> Fault {

@@ -14,6 +14,12 @@ pub(super) const MESSAGE_BYTES_MAX: usize = 4096;
 /// Either end gives up when the other is silent for this long.
 pub(super) const SILENCE: Duration = Duration::from_secs(60);
 
+/// The value of [`Request::blob`] that asks for the signatures of the item. With `is_fresh`, the hub first asks
+/// the registry. A hub before version 0.12.0 refuses the request.
+pub(super) fn signatures_blob(is_fresh: bool) -> Digest {
+    Digest::of(if is_fresh { "fresh signatures" } else { "signatures" }.as_bytes())
+}
+
 /// Asks for a blob, and says why the site may have it.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Request {

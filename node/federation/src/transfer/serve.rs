@@ -6,14 +6,14 @@ use std::time::Duration;
 use futures::{FutureExt as _, StreamExt as _};
 use swarm_file::blocking::Blocking;
 use swarm_fleet::render::Content;
-use swarm_images::{Hasher, Images};
+use swarm_images::{Digest, Hasher, Images};
 use swarm_link::Stream;
 use swarm_model::name::Name;
 use tokio::io::AsyncWriteExt as _;
 use tokio::time::{sleep, timeout};
 
 use super::payload::{Origin, Payload, reason};
-use super::request::{MESSAGE_BYTES_MAX, Reply, Request, SILENCE};
+use super::request::{MESSAGE_BYTES_MAX, Reply, Request, SILENCE, signatures_blob};
 use crate::federation::Federation;
 
 /// A refusal takes this long, so that a site does not make the hub ask a failing registry all the time.
@@ -33,7 +33,7 @@ pub(crate) async fn serve(fed: Federation, site: Name, mut stream: Stream) {
 async fn answer(fed: &Federation, site: &Name, stream: &mut Stream) -> io::Result<()> {
     let request: Request = timeout(SILENCE, stream.receive(MESSAGE_BYTES_MAX)).await??;
     let mut opening = open(fed, site, &request).boxed();
-    let (size, images) = loop {
+    let (blob, size, images) = loop {
         match timeout(SILENCE / 4, &mut opening).await {
             Err(_slow) => timeout(SILENCE, stream.send(&Reply::Wait)).await??,
             Ok(Ok(blob)) => break blob,
@@ -45,8 +45,8 @@ async fn answer(fed: &Federation, site: &Name, stream: &mut Stream) -> io::Resul
         }
     };
     timeout(SILENCE, stream.send(&Reply::Bytes(size.saturating_sub(request.offset)))).await??;
-    let (mut chunks, mut hasher) =
-        (images.serve(request.blob, size.min(request.offset)), Hasher::new());
+    let Some(blob) = blob else { return stream.shutdown().await };
+    let (mut chunks, mut hasher) = (images.serve(blob, size.min(request.offset)), Hasher::new());
     while let Some(mut chunk) = chunks.next().await.transpose()? {
         hasher.update(&chunk);
         while !chunk.is_empty() {
@@ -60,15 +60,19 @@ async fn answer(fed: &Federation, site: &Name, stream: &mut Stream) -> io::Resul
         }
     }
     // Sites would otherwise download a damaged blob again and again.
-    let blob = request.blob;
     if request.offset == 0 && hasher.finish() != blob {
         Blocking::Threads.run(move || images.discard_if_damaged(blob)).await;
     }
     stream.shutdown().await
 }
 
-/// Checks the request, and gets the blob to this node. Returns its size, and its store.
-async fn open(fed: &Federation, site: &Name, request: &Request) -> Result<(u64, Images), String> {
+/// Checks the request, and gets the blob to this node. Returns it with its size and its store. An unsigned image
+/// has no blob with signatures.
+async fn open(
+    fed: &Federation,
+    site: &Name,
+    request: &Request,
+) -> Result<(Option<Digest>, u64, Images), String> {
     let Request { fleet, content, item, machines, blob, .. } = request;
     crate::hub::pace_blobs(fed, site).await;
     let content =
@@ -79,11 +83,22 @@ async fn open(fed: &Federation, site: &Name, request: &Request) -> Result<(u64, 
     let item = items.find(|it| it.name.digest() == *item).ok_or_else(foreign)?;
     let store = payload.store(fed.host()).map_err(reason)?;
     let how = item.pull(&store, Origin::Registry).await;
+    if let Some(image) = request.item.filter(|_| [true, false].map(signatures_blob).contains(blob))
+    {
+        match *blob == signatures_blob(true) {
+            true => store.gather_signatures(&item.name, image, &how).await,
+            false => store.here().copy_signatures(image, &how).await,
+        }
+        let images = store.here().clone();
+        let document = Blocking::Threads.run(move || images.signatures(image)).await;
+        let size = document.as_ref().map_or(0, |it| it.len() as u64);
+        return Ok((document.as_deref().map(Digest::of), size, store.here().clone()));
+    }
     // A site also gets an index that has nothing for its machines, so that it can refuse the release.
     let none = Default::default();
     let machines = if request.item == Some(*blob) { &none } else { machines };
     let size =
         *item.blobs(&store, machines, &how).await.map_err(reason)?.get(blob).ok_or_else(foreign)?;
     item.fetch(&store, &[(*blob, size)].into(), &how).await.map_err(reason)?;
-    Ok((size, store.here().clone()))
+    Ok((Some(*blob), size, store.here().clone()))
 }
