@@ -14,4 +14,5 @@ pub(crate) mod lab;
 mod layered;
 mod links;
 mod monitoring;
+mod signatures;
 mod transfers;

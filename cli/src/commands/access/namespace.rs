@@ -220,6 +220,7 @@ fn describe(entry: &NamespaceEntry) -> String {
         format!("Level:   {level}"),
         format!("Allowed: {}", or_dash((!allow.is_empty()).then(|| allow.join(", ")))),
     ];
+    lines.extend(entry.spec.trust.iter().map(|it| format!("Signed:  {}", it.images)));
     lines.extend(entry.spec.sites.iter().map(|it| format!("Sites:   {it}")));
     lines.extend(entry.spec.hub.iter().map(|_| "Owner:   the hub".to_owned()));
     lines.extend(

@@ -1,0 +1,81 @@
+//! `swarm trust add --images` and `swarm trust rm`: change the rules in the settings of a namespace.
+
+use std::path::Path;
+
+use serde_json::json;
+use swarm_model::tenant::{NamespaceSpec, TrustRule};
+use swarm_native::types::{NamespaceEntry, Written};
+use swarm_signature::PublicKey;
+
+use crate::args::Global;
+use crate::commands::text_file;
+use crate::exit::{Exit, Failure};
+use crate::output;
+
+/// How often a change is repeated after another one came first.
+const RETRIES: usize = 16;
+
+fn read(file: &Path) -> Result<PublicKey, Failure> {
+    PublicKey::parse(&text_file::read(file)?)
+        .map_err(|why| Failure::usage(format!("{}: {why}", file.display())))
+}
+
+pub(super) fn fingerprint(rule: &TrustRule) -> String {
+    PublicKey::parse(&rule.key).map_or_else(|_| "invalid".to_owned(), |it| it.fingerprint())
+}
+
+pub(super) async fn add(global: &Global, file: &Path, patterns: &[String]) -> Result<(), Failure> {
+    let key = read(file)?;
+    let add = |spec: &mut NamespaceSpec| {
+        spec.trust
+            .extend(patterns.iter().map(|it| TrustRule { images: it.clone(), key: key.to_pem() }));
+        Ok(())
+    };
+    change(global, &add).await?;
+    output::line(&key.fingerprint())
+}
+
+pub(super) async fn remove(global: &Global, key: &str, patterns: &[String]) -> Result<(), Failure> {
+    let is_file = key == "-" || Path::new(key).exists();
+    let key = if is_file { read(Path::new(key))?.fingerprint() } else { key.to_owned() };
+    let remove = |spec: &mut NamespaceSpec| {
+        let own: Vec<_> = spec.trust.iter().filter(|it| fingerprint(it) == key).cloned().collect();
+        let absent = patterns.iter().find(|pattern| own.iter().all(|it| it.images != **pattern));
+        if own.is_empty() || absent.is_some() {
+            let (name, what) = (&spec.name, absent.map_or("images", String::as_str));
+            let message = format!(
+                "the namespace {name} has no key {key} for {what}: see `swarm trust ls`, and use -n or --upgrades"
+            );
+            return Err(Failure::new(Exit::NotFound, message));
+        }
+        spec.trust.retain(|it| {
+            !(own.contains(it) && (patterns.is_empty() || patterns.contains(&it.images)))
+        });
+        Ok(())
+    };
+    change(global, &remove).await?;
+    output::line(&key)
+}
+
+type Edit<'a> = dyn Fn(&mut NamespaceSpec) -> Result<(), Failure> + Sync + 'a;
+
+async fn change(global: &Global, edit: &Edit<'_>) -> Result<(), Failure> {
+    let path = format!("/v1/namespaces/{}", global.namespace()?.unwrap_or_default());
+    let (client, mut retries) = (global.client()?.everywhere(), 0..RETRIES);
+    loop {
+        let NamespaceEntry { mut spec, version, .. } = client.get(&path, &[]).await?;
+        edit(&mut spec)?;
+        // An empty list is not serialized, and an omitted one would stay as it is.
+        let mut body = json!(spec);
+        body["Trust"] = json!(spec.trust);
+        let version = version.map_or_else(|| "0".to_owned(), |it| it.to_string());
+        let query = [("version", version.as_str())];
+        match client.post::<_, Written>(&format!("{path}/update"), &query, &body).await {
+            Err(failure) if failure.exit == Exit::Conflict && retries.next().is_some() => {}
+            written => {
+                written?.warnings.iter().for_each(|it| output::warning(it));
+                return Ok(());
+            }
+        }
+    }
+}
