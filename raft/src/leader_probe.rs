@@ -8,12 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
 use swarm_model::id::NodeId;
 use swarm_net::rpc::Method;
 use swarm_net::transport::{CallError, Transport};
-use tokio::time::{sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use crate::contact::Contact;
@@ -46,7 +45,8 @@ impl LeaderProbe {
         loop {
             let leader = {
                 let now = server.borrow_watched();
-                now.current_leader.filter(|it| now.state == ServerState::Follower && *it != now.id)
+                let votes = now.membership_config.voter_ids().any(|id| id == now.id);
+                now.current_leader.filter(|it| votes && *it != now.id)
             };
             let watching = async {
                 if let Some(leader) = leader {
@@ -69,16 +69,23 @@ impl LeaderProbe {
         while !self.transport.is_port_closed(leader).await {
             self.suspicion(leader).await;
         }
-        let (heard, patience) = (self.contact.led(), self.tuner.timing().lease() / REFUTATION_PART);
-        // Any answer will do. The call uses the connection of the agent's session.
-        let call = self.transport.call(leader, Method::Clock, Bytes::new(), patience);
-        let (answer, ()) = futures::join!(call, sleep(patience));
-        if matches!(answer, Ok(_) | Err(CallError::Refused(_))) || self.contact.led() != heard {
+        if self.is_alive(leader).await {
             tracing::debug!(peer = %leader, "the leader answers, although its port is reported as closed");
         } else {
             tracing::info!(peer = %leader, "the leader's daemon is gone: its port is closed");
             self.contact.end_lease();
         }
+    }
+
+    /// Whether the leader answers a call in time, or sends anything else.
+    async fn is_alive(&self, leader: NodeId) -> bool {
+        let patience = self.tuner.timing().lease() / REFUTATION_PART;
+        // The last messages of a dead leader may still be under way.
+        let fresh = Instant::now() + LATE;
+        // Any answer will do. The call uses the connection of the agent's session.
+        let call = self.transport.call(leader, Method::Clock, Bytes::new(), patience);
+        let (answer, ()) = futures::join!(call, sleep(patience));
+        matches!(answer, Ok(_) | Err(CallError::Refused(_))) || self.contact.led() > Some(fresh)
     }
 
     /// Waits until the leader is late, while its lease still holds.

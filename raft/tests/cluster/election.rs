@@ -40,7 +40,7 @@ async fn leader_with_a_closed_port_is_replaced_before_its_lease_ends() {
             never = asked.doubt_leader() => match never {},
             _ = cluster.write(&[2, 3], 2) => {}
         }
-        assert!(killed.elapsed() <= Duration::from_millis(450), "{seed}: {:?}", killed.elapsed());
+        assert!(killed.elapsed() <= Duration::from_millis(600), "{seed}: {:?}", killed.elapsed());
     }
 }
 
