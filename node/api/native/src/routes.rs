@@ -283,10 +283,15 @@ impl Routes {
         let (creating, others): (Vec<Route>, Vec<Route>) = all()
             .into_iter()
             .partition(|it| it.path.ends_with("/create") && !it.path.contains('{'));
+        let paths = Vec::from_iter(creating.iter().map(|it| it.path.clone()));
+        let unrouted = move |method: Method, uri: Uri| {
+            let exists = paths.iter().any(|it| it == uri.path());
+            if exists { wrong_method(method, uri).boxed() } else { unknown(method, uri).boxed() }
+        };
         let router: Router = others
             .into_iter()
             .fold(Router::new(), |router, it| router.route(&it.path.clone(), it.into_handler()))
-            .fallback(unknown)
+            .fallback(unrouted)
             .method_not_allowed_fallback(wrong_method);
         Self { creating, router: TowerToHyperService::new(router) }
     }

@@ -87,6 +87,7 @@ async fn unknown_routes_and_methods_are_json_errors_too() {
     assert_eq!((unknown.status, unknown.code()), (404, "not_found"));
     let wrong = it.client.delete("/v1/status").await;
     assert_eq!((wrong.status, wrong.code()), (405, "invalid"));
+    assert_eq!(it.client.get("/v1/bundles/create").await.status, 405);
     assert_eq!(it.client.get("/v1/openapi.json").await.body["info"]["title"], "swarm");
     assert_eq!(it.client.get("/v1/version").await.body["ApiVersion"], "1");
 }
