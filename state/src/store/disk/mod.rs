@@ -30,8 +30,8 @@ pub trait Disk: Debug + Send + Sync + 'static {
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
     /// Renames a file, replacing any existing file at `to`. Durable after [`Disk::sync_dir`].
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
-    /// Renames `from` to the existing file `to`. The old file may get the name `from`, so that its space stays with
-    /// its table; the caller removes it.
+    /// Renames `from` to the existing file `to`. The old file may get the name `from`, so that its space stays
+    /// with its table; the caller removes it.
     fn replace(&self, from: &Path, to: &Path) -> io::Result<()> {
         self.rename(from, to)
     }

@@ -45,9 +45,14 @@ fn sort(disk: &dyn Disk, dir: &Path, start: u64) -> Result<Files, Error> {
     let next_epoch = epochs.last().map_or(1, |last| last + 1);
     let mut files =
         Files { live: Vec::new(), dead: Vec::new(), unfinished: Vec::new(), next_epoch };
-    let mut limit = u64::MAX;
+    let (keys, mut limit) = (segment::keys(dir, Table::Log), u64::MAX);
     for &epoch in epochs.iter().rev() {
-        match segment::read_header(disk, dir, Table::Log, epoch)? {
+        let header = segment::read_header(disk, dir, Table::Log, epoch)?;
+        // All keys are checked first, so that a foreign file does not pass for damage of its neighbour.
+        if let Some(Err(source)) = header.map(|it| keys.cipher(it.label, &[])) {
+            return Err(Error::Locked { path: dir.join(segment::name(epoch)), source });
+        }
+        match header {
             None => files.unfinished.push(epoch),
             Some(header) if header.first >= limit || limit <= start => files.dead.push(epoch),
             Some(header) => {
@@ -87,12 +92,6 @@ impl Recovery<'_> {
     }
 
     fn walk_all(&mut self, files: &Files) -> Result<(), Error> {
-        let keys = segment::keys(self.dir, Table::Log);
-        // All keys are checked first, so that a foreign file does not pass for damage of its neighbour.
-        for (header, _limit) in &files.live {
-            let locked = |source| Error::Locked { path: self.path(header.epoch), source };
-            keys.cipher(header.label, &[]).map_err(locked)?;
-        }
         for (at, &(header, limit)) in files.live.iter().enumerate() {
             let missing =
                 if at == 0 { header.first > self.start } else { header.first != self.next };
