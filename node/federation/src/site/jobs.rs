@@ -90,6 +90,7 @@ impl Jobs<'_> {
         if order.kind == ReleaseKind::Programs {
             transfer::may_install(&host.view(), self.terms.required_key.is_some())?;
         } else {
+            transfer::verify(self.fed, id, &order.digest, &content).boxed().await?;
             self.perform(id, release, Step::Check).boxed().await?;
         }
         transfer::download(self.fed, id, &order.digest, &content).boxed().await

@@ -94,6 +94,32 @@ pub(crate) async fn download(
     fetched
 }
 
+/// Gets and checks the signatures that this site requires of a release. They precede the trial of its deploy,
+/// which would ask the registry for them.
+pub(crate) async fn verify(
+    fed: &Federation,
+    fleet: &FleetId,
+    digest: &str,
+    content: &Content,
+) -> Result<(), Fault> {
+    let view = fed.host().view();
+    let Some(terms) = HubTerms::of(&view).filter(|_| !is_hub(&view)) else { return Ok(()) };
+    let payload = Payload::of_content(&terms.namespace(&fleet.namespace), content);
+    let (rules, machines) = (view.namespaces.trust(&payload.namespace).clone(), machines(&view));
+    if rules.is_empty() {
+        return Ok(());
+    }
+    let (store, items) = (payload.store(fed.host())?, payload.items(&machines));
+    let entry = Entry { fleet: fleet.clone(), digest: digest.to_owned(), payload };
+    for item in items {
+        let (fed, entry, machines) = (fed.clone(), entry.clone(), machines.clone());
+        let link = FromHub { fed, entry, machines, item: item.name.digest() };
+        let how = item.pull(&store, Origin::Hub(Arc::new(link))).await;
+        item.verify(&store, &rules, how).await?;
+    }
+    Ok(())
+}
+
 fn is_blocked(fed: &Federation) -> bool {
     check_window(fed).is_err() || !Links::of(fed).state().borrow().is_up()
 }

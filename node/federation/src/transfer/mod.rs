@@ -11,7 +11,7 @@ mod request;
 mod serve;
 mod stock;
 
-pub(crate) use download::{download, keep};
+pub(crate) use download::{download, keep, verify};
 pub(crate) use holds::protect;
 pub(crate) use install::{install, may_install};
 pub(crate) use ledger::downloaded;

@@ -145,7 +145,10 @@ impl Payload {
             }
             item.fetch(&store, &blobs, &how).await?;
             if is_listed {
-                item.fetch_signature(&store, &rules, how).await?;
+                // The rules may have changed. The agent or the tasks report an image that stays untrusted.
+                if let Err(fault @ Fault::Transient(_)) = item.verify(&store, &rules, how).await {
+                    return Err(fault);
+                }
                 // The cluster keeps such an image on several nodes.
                 let images = store.here().clone();
                 let list = move || images.list_as_loaded(&item.name).map_err(|it| item.fault(&it));
@@ -242,8 +245,8 @@ impl Item {
         store.here().fetch_blobs(&self.name, blobs, how).boxed().await.map_err(|it| self.fault(&it))
     }
 
-    /// Asks the hub if the site lacks a signature that `rules` need. The deploy reports an untrusted image.
-    async fn fetch_signature(
+    /// Asks the hub if the site lacks a signature that `rules` need.
+    pub(super) async fn verify(
         &self,
         store: &NodeImages,
         rules: &TrustRules,
@@ -253,8 +256,9 @@ impl Item {
         let how = std::future::ready(how).boxed();
         let verdict =
             store.here().verify(rules, (&self.name, image), how, SIGNATURE_PATIENCE).await;
-        verdict.or_else(|why| {
-            if why.is_uncertain { Err(Fault::Transient(why.to_string())) } else { Ok(()) }
+        verdict.map_err(|why| match why.is_uncertain {
+            true => Fault::Transient(why.to_string()),
+            false => Fault::Permanent(why.to_string()),
         })
     }
 
