@@ -39,13 +39,7 @@ pub(crate) async fn convert(core: &Arc<Core>) -> Result<(), String> {
         return Err(format!("the node must recover first: {why}"));
     }
     let node = Arc::clone(core);
-    let work = move || {
-        convert_all(&node).or_else(|_first| {
-            reserve::release(&node.data_dir);
-            convert_all(&node)
-        })
-    };
-    core.work.run(work).await
+    core.work.run(move || reserve::lend(&node.data_dir, &|| convert_all(&node))).await
 }
 
 fn convert_all(core: &Core) -> Result<(), String> {

@@ -96,7 +96,8 @@ async fn no_file_of_a_locked_manager_or_worker_has_a_marker_or_a_private_key() -
         ensure!(found.iter().all(|it| it.is_empty() == (line != OFF)), "{line}: {found:?}");
         assert_eq!(pids(&cluster)?, before, "{line} restarts no task");
     }
-    ensure!(run(dir, "exec early-box busybox env").await?.contains(MARKER));
+    let exec = format!("exec early-box.{} busybox env", cluster.ids().await[1]);
+    ensure!(run(dir, &exec).await?.contains(MARKER));
     ensure!(run(dir, "audit").await?.contains(&format!("{MARKER}-config")));
     deploy(dir, "late").await?;
     let key = run(dir, "unlock-key -q").await?;

@@ -112,7 +112,7 @@ impl KeyFile {
     }
 
     pub(super) fn save(&self, dir: &Path) -> Result<(), ConfigError> {
-        config::save(&dir.join(FILE), self)
+        crate::disk::reserve::lend(dir, &|| config::save(&dir.join(FILE), self))
     }
 
     /// The keys of the node's files, if `key` is the node's key.

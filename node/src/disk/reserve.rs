@@ -35,6 +35,21 @@ pub(crate) fn release(dir: &Path) {
     }
 }
 
+/// Runs `write`. While that fails and the disk of `dir` is full, frees a part of the reserve and repeats it.
+/// Blocks on the disk.
+pub(crate) fn lend<E>(dir: &Path, write: &dyn Fn() -> Result<(), E>) -> Result<(), E> {
+    let shrink = || {
+        let file = OpenOptions::new().write(true).open(dir.join(FILE)).ok()?;
+        file.set_len(file.metadata().ok()?.len().checked_sub(BYTES / 8)?).ok()
+    };
+    loop {
+        let written = write();
+        if written.is_ok() || disk::free_bytes(dir) >= BYTES / 2 || shrink().is_none() {
+            return written;
+        }
+    }
+}
+
 /// Allocates the reserve whenever there is enough space, until cancelled.
 pub(crate) async fn run(core: Arc<Core>) {
     let cancel = core.tasks.token();
@@ -51,7 +66,8 @@ pub(crate) async fn run(core: Arc<Core>) {
 
 fn take(dir: &Path) -> io::Result<()> {
     let path = dir.join(FILE);
-    if path.exists() || disk::free_bytes(dir) < RESERVE_BYTES + BYTES {
+    let is_whole = fs::metadata(&path).is_ok_and(|it| it.len() >= BYTES);
+    if is_whole || disk::free_bytes(dir) < RESERVE_BYTES + BYTES {
         return Ok(());
     }
     let file =

@@ -59,7 +59,8 @@ impl<'a> Volatile<'a> {
         let is_memory = |it: &&Path| statfs(*it).is_ok_and(|it| it.f_type == TMPFS_MAGIC);
         if !is_memory(&self.config.secrets.as_path()) {
             static TOLD: Once = Once::new();
-            TOLD.call_once(|| tracing::warn!("/run is not a tmpfs: the tokens of pods and the configs of processes are not encrypted there"));
+            let files = "the tokens of pods and the configs of processes";
+            TOLD.call_once(|| tracing::warn!(files, "/run is no tmpfs, and is not encrypted"));
         }
         let parent =
             [self.config.secrets.as_path(), Path::new("/dev/shm")].into_iter().find(is_memory);
