@@ -154,8 +154,8 @@ impl Service {
         // A read asks only for the vote. openraft would answer after the next sync of the log.
         let is_vote_only = prev.is_none() && request.leader_commit.is_none();
         if is_vote_only && self.records.archive.vote() == Some(request.vote) {
-            // A leader's heartbeats look like this until its first commit. Reads renew no lease, because they go on
-            // after a hand-over to a dead node.
+            // A leader's heartbeats look like this until its first commit. Reads renew no lease, because they
+            // go on after a hand-over to a dead node.
             if self.guard.applied_term() != Some(request.vote.leader_id.term) {
                 self.lease.renew(&request.vote);
             }
