@@ -142,7 +142,7 @@ async fn a_hub_unlocks_until_the_node_or_the_site_is_removed() -> Result<()> {
     let (hub, site) = (&Cluster::start(1, 0).await?, &mut Cluster::start(1, 1).await?);
     fails(&swarm(site, 0, "update --autolock hub", "").await?, 4, "swarm hub join")?;
     let token = run(hub, 0, "site token --name ship").await?;
-    swarm(site, 0, "hub join - --rights admin", &token).await?.ok()?;
+    swarm(site, 0, "hub join - --name ship --rights admin", &token).await?.ok()?;
     let key = run(site, 0, "update --autolock hub").await?;
     fails(&swarm(site, 0, "hub leave", "").await?, 4, "--autolock")?;
     let worker = site.node(1).info().await?.node_id;

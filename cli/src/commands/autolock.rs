@@ -108,7 +108,8 @@ impl AutolockOptions {
             Err(reason) if !self.attended => Err(Failure::new(
                 Exit::Conflict,
                 format!(
-                    "after a power cut, this node would not start until a person runs `swarm unlock`: {reason}. Accept this with --attended"
+                    "after a power cut, this node would not start until a person runs `swarm \
+                     unlock`: {reason}. Accept this with --attended"
                 ),
             )),
             Ok(()) | Err(_) => Ok(Some((methods, UnlockKey::generate()))),
@@ -165,7 +166,8 @@ pub(crate) async fn change(
         );
     } else if result.is_ok() && before.methods.is_none() {
         note(
-            "Volumes, images and the output of tasks are not encrypted. Free blocks may hold old data: run `fstrim`.",
+            "Volumes, images and the output of tasks are not encrypted. Free blocks may hold old \
+             data: run `fstrim`.",
         );
     }
     result
@@ -253,15 +255,22 @@ pub(crate) async fn warn_of_changes(client: &Client, before: &[AutolockNode]) {
     let starts = |it: &AutolockNode| it.role == Role::Manager && it.unattended;
     if before.iter().any(starts) && !now.iter().any(starts) {
         warning(
-            "no manager unlocks by itself any more, so a power cut of all nodes needs a person: see `swarm autolock`",
+            "no manager unlocks by itself any more, so a power cut of all nodes needs a person: see \
+             `swarm autolock`",
         );
     }
     let absent = now.iter().find(|it| it.role == Role::Manager && it.status == Reachability::Down);
     for gone in before.iter().filter(|old| now.iter().all(|it| it.id != old.id)) {
         let name = &gone.hostname;
+        if gone.methods.contains("hub") {
+            note(&format!(
+                "the hub stops unlocking {name} once this site reaches it: see `swarm hub status`"
+            ));
+        }
         if gone.methods.contains("tpm") {
             warning(&format!(
-                "the TPM of {name} still opens its disk: if the machine was stolen, run `swarm ca --rotate` and `swarm unlock-key --rotate`"
+                "the TPM of {name} still opens its disk: if the machine was stolen, run `swarm ca \
+                 --rotate` and `swarm unlock-key --rotate`"
             ));
         } else if let Some(absent) = absent.filter(|_| gone.methods.contains("peers")) {
             warning(&format!(

@@ -32,8 +32,8 @@ pub struct AutolockRequest {
     pub methods: Option<String>,
     /// Replace the unlock key by a random one.
     pub rotate: bool,
-    /// Replace the unlock key by this one: `SWMKEY-1-` and 32 random bytes in base64 without padding. A client that
-    /// draws the key has it even if the response is lost.
+    /// Replace the unlock key by this one: `SWMKEY-1-` and 32 random bytes in base64 without padding. A client
+    /// that draws the key has it even if the response is lost.
     pub unlock_key: Option<String>,
     /// Accept that no manager returns from a power cut without a person.
     pub attended: bool,

@@ -10,6 +10,9 @@ use swarm_net::tunnel::Internet;
 /// The key of the record that tells a site's name, and the key and addresses of its hub.
 pub(super) const MEMBERSHIP: &str = "link/membership";
 
+/// The beginning of a node's problem with the hub.
+pub(super) const FAILED: &str = "hub: ";
+
 /// Returns the hub's half of a node's key, or the reason why there is none.
 pub type AskHub = fn(HubQuestion) -> BoxFuture<'static, Result<[u8; 32], String>>;
 

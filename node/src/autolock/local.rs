@@ -1,4 +1,4 @@
-//! The keys that a machine has without a network: those in the kernel's keyring and in its TPM. All functions block.
+//! The keys that a machine has without a network: in the kernel's keyring and in its TPM. All functions block.
 
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};

@@ -50,7 +50,7 @@ pub(super) async fn fill(
     if file.methods.hub {
         match of_hub(core, ask_hub, file, key).await {
             Ok(slot) => file.by_hub = Some(slot),
-            Err(error) => problems.push(format!("hub: {error}")),
+            Err(error) => problems.push(format!("{}{error}", super::hub::FAILED)),
         }
     }
     problems

@@ -59,7 +59,9 @@ pub(crate) fn of(view: &View) -> AutolockStatus {
     let report = |id: NodeId| state.nodes.get(&id).cloned().unwrap_or_default();
     let starts_alone = |id: NodeId| {
         let it = report(id);
-        let by_hub = it.methods.hub && state.methods.is_none_or(|it| it.hub);
+        let by_hub = it.methods.hub
+            && !it.problem.contains(super::hub::FAILED)
+            && state.methods.is_none_or(|it| it.hub);
         it.key.is_none() || it.methods.tpm.is_some() || by_hub
     };
     let by_peers = state.methods.is_none_or(|it| it.peers)

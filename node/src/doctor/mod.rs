@@ -39,7 +39,10 @@ pub fn examine(inputs: &Inputs) -> Vec<Finding> {
     }
     findings.extend(disk::check(&inputs.data_dir));
     findings.extend(volumes::check(&inputs.data_dir));
-    findings.extend(network::check(inputs));
+    // A locked node has not opened its port yet.
+    if !crate::autolock::is_locked(&inputs.data_dir) {
+        findings.extend(network::check(inputs));
+    }
     if runs_tasks {
         findings.extend(networks::check(&inputs.data_dir));
     }

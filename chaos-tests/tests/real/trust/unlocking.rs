@@ -9,6 +9,7 @@ use swarm_node::autolock::{self, FileState};
 use tokio::process::{Child, Command};
 
 use crate::autolock::{all, locked, reboot, run, swarm, switch_off};
+use crate::pages::{commands, page};
 use crate::support::{SOON, fails};
 
 /// Starts the TPM of the first node, with the state `name`.
@@ -109,5 +110,10 @@ async fn a_missing_or_replaced_tpm_is_named_and_loses_nothing() -> Result<()> {
     cluster.node(0).restart()?;
     all(cluster, FileState::Encrypted, "tpm:7").await?;
     ensure!(run(cluster, 0, "config ls").await?.contains("kept"));
+
+    for line in commands(&page("docs/autolock.md")?, "Commands")? {
+        run(cluster, 0, line.trim_start_matches("swarm ")).await?;
+    }
+    ensure!(!autolock::is_on(&cluster.node(0).dir));
     Ok(())
 }

@@ -32,7 +32,8 @@ const BODY_MAX: usize = 4096;
 /// Time limit for a body, and for the start of the unlocked node.
 const PATIENCE: Duration = Duration::from_secs(20);
 /// Scripts match on Docker's wording.
-const FOR_DOCKER: &str = "Swarm is encrypted and needs to be unlocked before it can be used. Please use \"docker swarm unlock\" to unlock it.";
+const FOR_DOCKER: &str = "Swarm is encrypted and needs to be unlocked before it can be used. Please \
+    use \"docker swarm unlock\" to unlock it.";
 
 struct Socket {
     path: PathBuf,

@@ -14,7 +14,7 @@ use swarm_model::name::Name;
 use swarm_model::public_key::PublicKey;
 use swarm_model::view::View;
 use swarm_node::autolock::HubQuestion;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 use super::addresses::{self, Dialed};
 use super::dialer::{REASON_MAX, Uplink};
@@ -86,14 +86,15 @@ pub(crate) async fn publish(fed: Federation) {
     let (mut sent, mut since) = (None, Instant::now());
     loop {
         let is_up = states.borrow_and_update().is_up();
-        let wanted = listed(&fed.host().view()).filter(|_| is_up);
+        // A removal must not wait until the hub has admitted the link of a new leader.
+        let wanted = listed(&fed.host().view()).filter(|_| is_up || is_used(&fed.host().view()));
         if wanted != sent
             && let Some(list) = &wanted
             && let Err(error) = Box::pin(send(&fed, list)).await
         {
             tracing::debug!(%error, "the hub has not taken the list of the nodes that it may unlock");
             sent = None;
-            sleep(swarm_link::redial_pause(since.elapsed())).await;
+            timeout(swarm_link::redial_pause(since.elapsed()), states.changed()).await.ok();
             continue;
         }
         sent = wanted;
