@@ -86,31 +86,18 @@ impl<'de> Reader<'de> {
 
     /// Returns `None` if the fields are written by name.
     fn begin_struct(&mut self, owner: Owner, fields: usize) -> Result<Option<Known>, Error> {
-        let known = match self.format {
-            Format::First | Format::Second => Known::Listed(known::fields(owner)),
-            Format::Third
-            | Format::Fourth
-            | Format::Fifth
-            | Format::Sixth
-            | Format::Seventh
-            | Format::Eighth
-            | Format::Ninth
-            | Format::Tenth
-            | Format::Eleventh
-            | Format::Twelfth
-            | Format::Thirteenth => {
-                self.named |= is_declaration(owner.0);
-                if self.named {
-                    return Ok(None);
-                }
-                let count = self.number()?;
-                if count > fields {
-                    return Err(Error::unknown(owner.0, &format!("field number {count}")));
-                }
-                Known::First(count)
-            }
-        };
-        Ok(Some(known))
+        if self.format < Format::Third {
+            return Ok(Some(Known::Listed(known::fields(owner))));
+        }
+        self.named |= is_declaration(owner.0);
+        if self.named {
+            return Ok(None);
+        }
+        let count = self.number()?;
+        if count > fields {
+            return Err(Error::unknown(owner.0, &format!("field number {count}")));
+        }
+        Ok(Some(Known::First(count)))
     }
 
     fn variant(
