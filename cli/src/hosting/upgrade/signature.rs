@@ -70,7 +70,7 @@ pub(super) fn stage(
     binary: &Path,
     copy: &Path,
 ) -> Result<(Statement, PublicKey), Failure> {
-    // The first check keeps foreign files out of the directory. The second one counts: the source may have changed.
+    // The first check keeps foreign files out of the directory. The second counts: the source may have changed.
     Parts::read(binary)?.verify(keys)?;
     programs::copy(binary, copy)
         .map_err(|error| Failure::failed(format!("cannot write {}: {error}", copy.display())))?;

@@ -1,6 +1,6 @@
 //! Seals a key with a TPM 2.0. All calls block.
 //!
-//! The TPM stores nothing: it derives the same primary key from its seed each time, and the caller keeps the sealed
+//! The TPM stores nothing: it derives the same primary key each time, and the caller keeps the sealed
 //! object. Both have the attribute `noDA`, since a TPM otherwise counts a power cut as a wrong password.
 
 mod device;
