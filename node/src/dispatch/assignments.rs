@@ -1,6 +1,6 @@
 //! The assignments of one node in a view, and their changes since the previous view. Pure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_model::address::Holder;
 use swarm_model::assignment::{Assignment, AssignmentMessage, Generation, SecretContent};
@@ -9,6 +9,8 @@ use swarm_model::labels::Labelled as _;
 use swarm_model::meta::{Term, Version};
 use swarm_model::task::Task;
 use swarm_model::view::View;
+
+use super::interest;
 
 /// Approximate size of the assignments in one message: well below the frame limit.
 const MESSAGE_BYTES: usize = 1 << 20;
@@ -20,13 +22,20 @@ const BASE_BYTES: usize = 512;
 pub struct AssignmentSet {
     node: NodeId,
     sent: BTreeMap<TaskId, Assignment>,
+    /// The view that `sent` reflects.
+    seen: Option<Box<View>>,
     generation: Generation,
 }
 
 impl AssignmentSet {
     /// Starts without assignments; messages are numbered within `term`.
     pub fn new(node: NodeId, term: Term) -> Self {
-        Self { node, sent: BTreeMap::new(), generation: Generation { term, sequence: 0 } }
+        Self {
+            node,
+            sent: BTreeMap::new(),
+            seen: None,
+            generation: Generation { term, sequence: 0 },
+        }
     }
 
     fn next_generation(&mut self) -> Generation {
@@ -38,7 +47,8 @@ impl AssignmentSet {
     /// incremental update.
     pub fn full(&mut self, view: &View) -> AssignmentMessage {
         self.sent.clear();
-        let tasks = assigned(view, self.node).into_keys().collect();
+        self.seen = None;
+        let tasks = view.tasks_on(self.node).map(|it| it.id).collect();
         AssignmentMessage::Full { generation: self.next_generation(), tasks }
     }
 
@@ -64,15 +74,23 @@ impl AssignmentSet {
 
     /// The changes since the last message; may be empty.
     pub fn difference(&mut self, view: &View) -> Vec<AssignmentMessage> {
-        let now = assigned(view, self.node);
-        let removed: Vec<_> =
-            self.sent.keys().filter(|id| !now.contains_key(id)).copied().collect();
-        let changed: Vec<_> = now
-            .iter()
-            .filter(|(id, new)| self.sent.get(id).is_none_or(|old| old != *new))
-            .map(|(_, new)| new.clone())
-            .collect();
-        self.sent = now;
+        let due = self.seen.as_ref().and_then(|old| interest::affected(old, view, self.node));
+        let all =
+            || view.tasks_on(self.node).map(|it| it.id).chain(self.sent.keys().copied()).collect();
+        let due: BTreeSet<TaskId> = due.unwrap_or_else(all);
+        let (mut changed, mut removed) = (Vec::new(), Vec::new());
+        for id in due {
+            let task = view.tasks.get(&id).filter(|it| it.node == Some(self.node));
+            match task.and_then(|it| assignment(view, self.node, it)) {
+                Some(new) if self.sent.get(&id) == Some(&new) => {}
+                Some(new) => {
+                    self.sent.insert(id, new.clone());
+                    changed.push(new);
+                }
+                None => removed.extend(self.sent.remove(&id).map(|_| id)),
+            }
+        }
+        self.seen = Some(Box::new(view.clone()));
         self.messages(changed, removed)
     }
 
@@ -127,12 +145,6 @@ fn weight(assignment: &Assignment) -> usize {
         + BASE_BYTES * (1 + assignment.trust.len())
         + process.command.iter().map(String::len).sum::<usize>()
         + pairs.sum::<usize>()
-}
-
-fn assigned(view: &View, node: NodeId) -> BTreeMap<TaskId, Assignment> {
-    view.tasks_on(node)
-        .filter_map(|task| assignment(view, node, task).map(|made| (task.id, made)))
-        .collect()
 }
 
 fn assignment(view: &View, node: NodeId, task: &Task) -> Option<Assignment> {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use swarm_model::address::Holder;
-use swarm_model::id::{NodeId, ObjectId, ServiceId};
+use swarm_model::id::{NodeId, ObjectId, ServiceId, TaskId};
 use swarm_model::outcome::Kind;
 use swarm_model::view::View;
 
@@ -44,6 +44,44 @@ impl Interest {
                 new.tasks.get(id).is_some_and(|task| task.node == here)
             })
     }
+}
+
+/// The tasks whose assignments to `node` may differ between two views; `None` if all may.
+pub(super) fn affected(old: &View, new: &View, node: NodeId) -> Option<BTreeSet<TaskId>> {
+    if new.nodes.get(&node) != old.nodes.get(&node)
+        || !new.namespaces.all().ptr_eq(old.namespaces.all())
+    {
+        return None;
+    }
+    let mut tasks: BTreeSet<TaskId> = keys(&old.tasks, &new.tasks).collect();
+    for (_, holder) in keys(&old.addresses, &new.addresses) {
+        if let Holder::Task(id) = holder {
+            tasks.insert(id);
+        }
+    }
+    let services: BTreeSet<ServiceId> = keys(&old.services, &new.services).collect();
+    let objects: BTreeSet<ObjectId> = keys(&old.objects, &new.objects).collect();
+    if !services.is_empty() || !objects.is_empty() {
+        let users = new.tasks_on(node).filter(|task| {
+            services.contains(&task.service)
+                || task.template.inputs().is_some() && !objects.is_empty()
+                || task.template.runtime.program().uses().any(|it| objects.contains(&it.id))
+        });
+        tasks.extend(users.map(|it| it.id));
+    }
+    Some(tasks)
+}
+
+/// The keys of the entries that differ.
+fn keys<'a, K: Ord + Copy, V: PartialEq>(
+    old: &'a OrdMap<K, V>,
+    new: &'a OrdMap<K, V>,
+) -> impl Iterator<Item = K> {
+    old.diff(new).map(|item| match item {
+        DiffItem::Add(key, _)
+        | DiffItem::Remove(key, _)
+        | DiffItem::Update { new: (key, _), .. } => *key,
+    })
 }
 
 /// Whether an entry that `matters` was added, changed or removed.
