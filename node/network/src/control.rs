@@ -1,8 +1,8 @@
 //! The requests to a data plane, and the client that sends these requests.
 //!
-//! Topologies and their changes are bincode behind the byte [`PROTOCOL`], and only a daemon of the same version sends
-//! them. All other messages pass between any two versions, so they are JSON: unknown fields are ignored, and missing
-//! fields have defaults.
+//! Topologies and their changes are bincode behind the byte [`PROTOCOL`], and only a daemon of the same version
+//! sends them. All other messages pass between any two versions, so they are JSON: unknown fields are ignored, and
+//! missing fields have defaults.
 //!
 //! The *topology* is everything that a data plane needs to know about the networks. Data planes send packets to
 //! each other in encrypted *frames*. A *ticket* allows one node to send frames to another. Two data planes

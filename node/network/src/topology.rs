@@ -105,7 +105,7 @@ pub struct Closed {
 }
 
 impl Topology {
-    /// Sorts the lists whose order means nothing. [`Change::with_sample`](crate::Change::with_sample) relies on it.
+    /// Sorts the lists whose order means nothing. [`Change::with_sample`](crate::Change::with_sample) needs it.
     pub fn sort(&mut self) {
         self.ports.sort_unstable_by_key(|it| (it.protocol, it.published));
         for port in self.ports.iter_mut().chain(self.forwards.values_mut().flatten()) {

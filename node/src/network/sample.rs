@@ -1,7 +1,7 @@
 //! Narrows the scope of a task's change from its service to a *sample* of the service's tasks. Pure.
 //!
 //! The entries of a service depend on all of its tasks: an alias lasts while any task has it, and tasks that are
-//! not ready serve if none is ready. A *steady* task, which is ready in both views and has the same template as the
+//! not ready serve if none is ready. A *steady* task, which is ready in both views and has the template of the
 //! changed task, settles all such questions. The topologies of these two tasks then differ as the whole ones do.
 
 use std::collections::{BTreeMap, BTreeSet};

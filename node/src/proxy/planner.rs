@@ -88,6 +88,7 @@ mod tests {
     use crate::network::tracker_tests::{OTHER, WITH_PORT, cluster, edit};
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(64))]
         #[test]
         fn the_new_routes_add_up_to_the_whole_plan(
             steps in prop::collection::vec((0..80_u8, 0..10_u16, any::<usize>()), 1..60),

@@ -70,7 +70,7 @@ impl Rootless {
         false
     }
 
-    /// Updates the sockets, the files and the tasks' variables to match the plan. Returns whether the call has to be
+    /// Updates sockets, files and the tasks' variables to match the plan. Returns whether the call has to be
     /// repeated even if the view stays the same.
     pub(super) async fn apply(&mut self, core: &Arc<Core>) -> bool {
         let plan = &self.planner.plan;
