@@ -819,6 +819,7 @@ export interface components {
             Name?: components["schemas"]["Namespace"];
             Quota?: components["schemas"]["Quota"];
             Sites?: string | null;
+            Trust?: components["schemas"]["TrustRule"][];
         };
         NeighbourSpec: {
             CountsAllNodes?: boolean;
@@ -1722,6 +1723,10 @@ export interface components {
             Volumes: {
                 [key: string]: string;
             };
+        };
+        TrustRule: {
+            Images: string;
+            Key: string;
         };
         Ulimit: {
             Hard?: number | null;
