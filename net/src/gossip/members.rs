@@ -115,6 +115,11 @@ impl Members {
         self.is_forgotten(node) || self.unprobed.contains(&node)
     }
 
+    /// When the liveness of `node` last changed.
+    pub(crate) fn since(&self, node: NodeId) -> Option<Instant> {
+        self.view.get(&node).map(|info| info.since)
+    }
+
     /// The number of peers that take part in gossip, in any state.
     pub(crate) fn probed(&self) -> usize {
         self.view.len().saturating_sub(self.unprobed.len())

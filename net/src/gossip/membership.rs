@@ -73,6 +73,8 @@ enum Due {
     Suspicion(NodeId),
     /// A node that others suspect is probed, unless it has refuted the suspicion.
     Verify(NodeId),
+    /// Another node's verdict takes effect, unless it was refuted.
+    Believe(Claim),
     Announce,
     /// An expected node has had the time that it needs on a LAN.
     Overdue(NodeId),
@@ -191,6 +193,9 @@ impl Swim {
                 Due::EndProbe(node, number) => self.end_probe(now, node, number),
                 Due::Suspicion(node) => self.follow_suspicion(now, node),
                 Due::Verify(node) if self.is(node, Liveness::Suspect) => self.probe(now, node),
+                Due::Believe(verdict) if self.is(verdict.id.node, Liveness::Suspect) => {
+                    self.accept(now, verdict)
+                }
                 Due::Announce => self.announce(now),
                 Due::Overdue(node) => {
                     // Each of the two nodes has to dial the other one.
@@ -199,7 +204,7 @@ impl Swim {
                 }
                 Due::GiveUp(node) => self.members.give_up(node, now),
                 Due::Expire(node) if self.is(node, Liveness::Down) => self.roster.remove(node),
-                Due::Verify(_) | Due::Expire(_) => {}
+                Due::Verify(_) | Due::Believe(_) | Due::Expire(_) => {}
             }
         }
     }

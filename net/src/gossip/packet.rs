@@ -79,7 +79,7 @@ mod tests {
         let status = [1, 4, 1, 1, 0, 9, 0, 1, 0, 1, 0, 1, 1, 1, 6];
         assert_eq!(frame::encode(&Packet::Status { deltas })[..], status);
         assert_eq!(frame::encode(&Packet::Changed { news })[..], [1, 5, 2, 9, 3]);
-        assert_eq!(frame::encode(&Packet::Beat { checksum: [9; 4] })[..], [1, 6, 9, 9, 9, 9]);
+        assert_eq!(frame::encode(&Packet::Beat { checksum: [9; 4] })[..], [13, 6, 1, 9, 9, 9, 9]);
     }
 
     #[test]

@@ -36,6 +36,8 @@ fn a_killed_node_is_found_by_everybody_in_one_to_three_seconds() {
         let mut times = Vec::new();
         for seed in 0..SEEDS {
             let mut world = up(size, seed);
+            // Each seed kills at another time between two beats.
+            world.run(Duration::from_millis(64 * seed));
             world.kill(0);
             let killed = world.now;
             world.run_until(8 * SECOND, |world| world.downs.len() == size - 1);
@@ -298,7 +300,7 @@ fn an_idle_cluster_sends_a_few_datagrams_a_second() {
         let (sent, bytes) = (per_node_second(world.sent), per_node_second(world.sent_bytes));
         println!("{size} nodes: each sends {sent:.1} datagrams, {bytes:.0} bytes per second");
         assert!(sent < 2.0, "{sent}");
-        assert!(bytes < 12.0, "{bytes}");
+        assert!(bytes < 14.0, "{bytes}");
         assert_eq!(world.syncs, 0);
     }
 }

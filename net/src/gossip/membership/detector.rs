@@ -102,14 +102,17 @@ impl Swim {
         self.probes.remove(&node)
     }
 
+    fn helpers(&self, node: NodeId) -> Vec<Claim> {
+        let others = self.rings().neighbours().into_iter().filter_map(|it| self.roster.get(it));
+        let able = others.filter(|it| it.id.node != node && it.liveness == Liveness::Alive);
+        able.take(FANOUT).collect()
+    }
+
     pub(super) fn ask_helpers(&mut self, node: NodeId, number: u8) {
         let Some(mut probe) = self.take_probe(node, number) else { return };
         let target = probe.target.id;
         self.send(target, Message::Ping(number), &[]);
-        let others = self.rings().neighbours().into_iter().filter_map(|it| self.roster.get(it));
-        let able = others.filter(|it| it.id.node != node && it.liveness == Liveness::Alive);
-        let helpers: Vec<Claim> = able.take(FANOUT).collect();
-        for helper in helpers {
+        for helper in self.helpers(node) {
             self.send(helper.id, Message::PingReq { target, probe_number: number }, &[]);
             probe.asked();
         }
@@ -144,7 +147,7 @@ impl Swim {
         }
     }
 
-    /// Notifies a suspect again, or declares it down if its time is up.
+    /// Notifies a suspect again, also through helpers, or declares it down if its time is up.
     pub(super) fn follow_suspicion(&mut self, now: Instant, node: NodeId) {
         let Some(suspicion) = self.suspicions.remove(&node) else { return };
         if self.roster.get(node) != Some(suspicion.claim) {
@@ -155,6 +158,10 @@ impl Swim {
         if now < end {
             self.suspicions.insert(node, suspicion);
             self.timers.push(end.min(now + TELL_SUSPECT), Due::Suspicion(node));
+            let request = Message::PingReq { target: suspicion.claim.id, probe_number: 0 };
+            for helper in self.helpers(node) {
+                self.send(helper.id, request, &[suspicion.claim]);
+            }
         } else {
             self.accept(now, Claim { liveness: Liveness::Down, ..suspicion.claim });
             // A node that hears nobody keeps its verdict to itself.

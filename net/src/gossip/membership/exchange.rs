@@ -78,7 +78,7 @@ impl Swim {
     }
 
     /// Takes a peer's verdict as a suspicion, and probes the node unless it objects.
-    pub(super) fn doubt(&mut self, now: Instant, verdict: Claim) {
+    fn doubt(&mut self, now: Instant, verdict: Claim) {
         self.hear_of(now, Claim { liveness: Liveness::Suspect, ..verdict });
         if !self.is_small() && self.is(verdict.id.node, Liveness::Suspect) {
             self.timers.reset(now + self.news_pause() * 10, Due::Verify(verdict.id.node));

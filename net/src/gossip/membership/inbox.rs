@@ -6,7 +6,7 @@ use std::time::Duration;
 use swarm_model::id::NodeId;
 use tokio::time::Instant;
 
-use super::{Mail, Swim};
+use super::{Due, Mail, Swim};
 use crate::gossip::codec::{self, CLAIMS_PER_PACKET, Header, Message};
 use crate::gossip::health::Sign;
 use crate::gossip::identity::Identity;
@@ -50,15 +50,26 @@ impl Swim {
         self.correct(from);
         if !self.is(from, Liveness::Down) {
             for claim in claims {
-                // A verdict without a suspicion before it may come from the other side of a partition.
-                let known = self.roster.get(claim.id.node).filter(|it| it.id == claim.id);
-                if !claim.is_active() && known.is_some_and(|it| it.liveness == Liveness::Alive) {
-                    self.doubt(now, claim);
+                let was_active = self.roster.get(claim.id.node).is_some_and(|it| it.is_active());
+                if was_active && !claim.is_active() {
+                    self.hear_verdict(now, claim);
                 } else {
                     self.hear_of(now, claim);
                 }
             }
             self.answer(src, message);
+        }
+    }
+
+    /// A verdict may come from the other side of a partition that has just healed. It therefore only counts once
+    /// the node has been suspected on this side for long enough to object.
+    fn hear_verdict(&mut self, now: Instant, verdict: Claim) {
+        let (node, suspicion) = (verdict.id.node, Claim { liveness: Liveness::Suspect, ..verdict });
+        self.accept(now, suspicion);
+        if self.roster.get(node) == Some(suspicion) {
+            let grace = self.config.suspicion / 2 + self.news_pause() * 2;
+            let due = self.members.since(node).unwrap_or(now) + grace;
+            self.timers.reset(due.max(now), Due::Believe(verdict));
         }
     }
 
@@ -68,13 +79,17 @@ impl Swim {
             Message::Ack(number) => self.answered(src.node, number),
             Message::PingReq { target, probe_number } => {
                 self.mail.push((src.node, Mail::Heard { probe: probe_number }));
-                self.forward(target, Message::IndirectPing { origin: src, probe_number });
+                self.forward(
+                    target,
+                    target.node,
+                    Message::IndirectPing { origin: src, probe_number },
+                );
             }
             Message::IndirectPing { origin, probe_number } => {
                 self.send(src, Message::IndirectAck { target: origin, probe_number }, &[]);
             }
             Message::IndirectAck { target, probe_number } => {
-                self.forward(target, Message::ForwardedAck { origin: src, probe_number });
+                self.forward(target, src.node, Message::ForwardedAck { origin: src, probe_number });
             }
             Message::ForwardedAck { origin, probe_number } => {
                 self.answered(origin.node, probe_number);
@@ -90,9 +105,11 @@ impl Swim {
         }
     }
 
-    fn forward(&mut self, to: Identity, message: Message) {
+    /// The claim about the `probed` node takes a suspicion there, and its refutation back.
+    fn forward(&mut self, to: Identity, probed: NodeId, message: Message) {
         if to.node != self.me.node {
-            self.send(to, message, &[]);
+            let claim = self.roster.get(probed);
+            self.send(to, message, claim.as_slice());
         }
     }
 

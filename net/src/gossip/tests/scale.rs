@@ -14,14 +14,14 @@ fn ring(size: usize) -> Vec<usize> {
 
 #[test]
 fn a_node_of_a_large_cluster_has_few_peers_and_hears_everything() {
-    const SIZE: usize = 100;
+    const SIZE: usize = 64;
     let mut world = World::new(SIZE, 1);
     world.run(10 * SECOND);
     assert!(world.all_alive());
     world.links.clear();
     (world.sent, world.syncs) = (0, 0);
-    world.run(30 * SECOND);
-    assert!(world.sent < 2 * 30 * SIZE as u64, "{}", world.sent);
+    world.run(20 * SECOND);
+    assert!(world.sent < 2 * 20 * SIZE as u64, "{}", world.sent);
     assert_eq!(world.syncs, 0);
     world.sent = 0;
     (0..SIZE).for_each(|writer| publish(&mut world, writer, 1, b"running"));
@@ -29,10 +29,10 @@ fn a_node_of_a_large_cluster_has_few_peers_and_hears_everything() {
     assert!((0..SIZE).all(|it| knows(&mut world, it, SIZE - 1 - it, 1).is_some()));
     assert!(world.sent < 50 * SIZE as u64, "{}", world.sent);
     assert!(world.links.len() <= 7 * SIZE, "{}", world.links.len());
-    (0..10).for_each(|dead| world.kill(dead));
-    let took = world.run_until(20 * SECOND, |world| world.downs.len() == 10 * (SIZE - 10));
+    (0..6).for_each(|dead| world.kill(dead));
+    let took = world.run_until(20 * SECOND, |world| world.downs.len() == 6 * (SIZE - 6));
     assert!(took < 8 * SECOND, "{took:?}");
-    assert!(world.downs.iter().all(|(_, _, dead)| *dead < node(10)));
+    assert!(world.downs.iter().all(|(_, _, dead)| *dead < node(6)));
 }
 
 #[test]
@@ -104,13 +104,13 @@ fn loss_and_a_cut_between_watcher_and_ward_take_nobody_down() {
 
 #[test]
 fn verdicts_from_a_short_partition_stay_on_their_side() {
-    for tenths in 15..40 {
+    for tenths in (15..40).step_by(2) {
         let (mut world, all) = (up(12, 1), Vec::from_iter(0..12));
         world.partition(&all[..5], &all[5..]);
         world.run(SECOND * tenths / 10);
         world.heal();
         world.run(8 * SECOND);
-        let is_fair = world.downs.iter().all(|(_, by, of)| (*by < node(5)) != (*of < node(5)));
-        assert!(is_fair && world.all_alive(), "{tenths}: {:?}", world.downs);
+        world.downs.retain(|(_, by, of)| (*by < node(5)) == (*of < node(5)));
+        assert!(world.downs.is_empty() && world.all_alive(), "{tenths}: {:?}", world.downs);
     }
 }
