@@ -1,6 +1,6 @@
 //! A common grid for periodic timers, so that an idle process wakes once for all of them.
 //!
-//! The grid also matches tokio's timer wheel, which needs an extra wake-up for any other deadline that is more than
+//! The grid also matches tokio's timer wheel, which wakes twice for any other deadline that is more than
 //! 64 ms away. Only the program `swarm` has a grid. Tests and simulations get the exact pauses.
 
 use std::sync::OnceLock;
