@@ -156,15 +156,23 @@ impl Backend for Node {
         self.core.consensus.views()
     }
 
+    fn task_views(&self) -> watch::Receiver<Arc<View>> {
+        self.core.consensus.task_views()
+    }
+
     fn consensus(&self) -> Consensus {
         let status = self.core.consensus.status_now();
         Consensus {
             leader: status.leader,
             term: status.term,
-            leader_silent: self.core.silence_in(&status),
+            leader_silent: self.core.silence(),
             voters: status.voters,
             learners: status.learners,
         }
+    }
+
+    fn leader_silent(&self) -> Option<Duration> {
+        self.core.silence()
     }
 
     fn timing(&self) -> Timing {

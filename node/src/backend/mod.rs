@@ -120,8 +120,18 @@ pub trait Backend: Debug + Send + Sync + 'static {
     /// that revision's view is published on this channel.
     fn views(&self) -> watch::Receiver<Arc<View>>;
 
+    /// Like [`Self::views`], but need not report writes of configs that no service or task uses.
+    fn task_views(&self) -> watch::Receiver<Arc<View>> {
+        self.views()
+    }
+
     /// The state of consensus, as far as this node knows.
     fn consensus(&self) -> Consensus;
+
+    /// Only [`Consensus::leader_silent`], which every request needs.
+    fn leader_silent(&self) -> Option<Duration> {
+        self.consensus().leader_silent
+    }
 
     /// This node's step of the timing, which lengthens the time limits of changes and reads.
     fn timing(&self) -> Timing {

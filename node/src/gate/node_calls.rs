@@ -67,6 +67,7 @@ impl Pass {
         draw_id() -> u128;
         advertised_host() -> Option<String>;
         consensus() -> Consensus;
+        leader_silent() -> Option<Duration>;
         timing() -> Timing;
         heard() -> BTreeSet<NodeId>;
         with_own_statuses(view: Arc<View>) -> Arc<View>;

@@ -51,7 +51,7 @@ pub struct OutlineAnswer {
 #[derive(Clone)]
 pub(crate) struct Records {
     raft: Raft,
-    archive: Archive,
+    pub(crate) archive: Archive,
     views: watch::Receiver<Arc<View>>,
     transport: Arc<dyn Transport>,
 }

@@ -27,7 +27,9 @@ use swarm_model::id::NodeId;
 use swarm_net::frame;
 use swarm_net::rpc::Method;
 use swarm_net::transport::Transport;
+use tokio::time::Instant;
 
+use crate::burst::Burst;
 use crate::timing::Tuner;
 use crate::types::{AppendRequest, AppendResult, Id, RpcError, Snapshot, Types, Vote};
 use crate::wire::{Append, AppendAnswer, TransferAnswer, TransferAsk, VoteAnswer, VoteAsk};
@@ -48,19 +50,22 @@ const VOTE_DEADLINE: Duration = Duration::from_secs(8);
 pub(crate) struct Peers {
     transport: Arc<dyn Transport>,
     pub(crate) tuner: Tuner,
+    pub(crate) burst: Burst,
 }
 
 impl Peers {
     pub(crate) fn new(transport: Arc<dyn Transport>, tuner: Tuner) -> Self {
-        Self { transport, tuner }
+        Self { burst: Burst::default(), transport, tuner }
     }
 
     fn client(&self, to: Id, heartbeats: bool) -> Client {
         Client {
             transport: self.transport.clone(),
             tuner: self.tuner.clone(),
+            burst: self.burst.clone(),
             to: to.0,
             heartbeats,
+            answered: None,
         }
     }
 }
@@ -82,10 +87,13 @@ impl RaftNetworkFactory<Types> for Peers {
 pub(crate) struct Client {
     transport: Arc<dyn Transport>,
     tuner: Tuner,
+    burst: Burst,
     to: NodeId,
     /// Whether this client is for heartbeats. They are separate calls, so they never wait behind records, syncs or
     /// snapshots.
     heartbeats: bool,
+    /// When the newest heartbeat was sent that got an answer.
+    answered: Option<Instant>,
 }
 
 impl Client {
@@ -115,9 +123,14 @@ impl RaftNetworkV2<Types> for Client {
         request: AppendRequest,
         _option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RpcError> {
-        let append = Append::from(&request);
+        if self.answered.is_some_and(|at| !self.tuner.needs_heartbeat(self.to, at.elapsed())) {
+            // openraft sends heartbeats to all members or to none, and ignores one that fails.
+            return Err(Unreachable::new(&std::io::Error::other("no heartbeat is due")).into());
+        }
+        let (append, sent) = (Append::from(&request), Instant::now());
         let answer: AppendAnswer =
             self.ask(Method::RaftHeartbeat, &append, self.tuner.timing().answer_time()).await?;
+        self.answered = Some(sent);
         Ok(match AppendResult::from(answer) {
             Ok(_matched) => AppendEntriesResponse::Success,
             Err(StreamAppendError::Conflict(_at)) => AppendEntriesResponse::Conflict,
@@ -145,7 +158,8 @@ impl RaftNetworkV2<Types> for Client {
             let stream =
                 self.transport.open(self.to, Method::RaftAppend, Bytes::new(), OPEN_DEADLINE);
             let stream = stream.await.map_err(|error| unreachable(&error))?;
-            Ok(pipeline::run(stream, first, requests, self.tuner.allowance(self.to)))
+            let link = self.tuner.allowance(self.to);
+            Ok(pipeline::run(stream, first, requests.boxed(), link, self.to, self.burst.clone()))
         })
     }
 

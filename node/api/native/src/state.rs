@@ -130,8 +130,15 @@ impl Api {
 
     /// Proposes `op` on behalf of the API request `write`, unless [`admission::check`] refuses it.
     pub(super) async fn propose(&self, write: &Write, op: Op) -> Result<Applied, ApiError> {
-        admission::check(&self.backend, &op).await?;
-        self.try_propose(write, write.request, op).await.map_err(|error| self.refused(error))
+        let write = self.checked(write, &op).await?;
+        self.try_propose(&write, write.request, op).await.map_err(|error| self.refused(error))
+    }
+
+    /// Calls [`admission::check`]. It may wait for a registry, so the result has a later deadline than `write`.
+    pub(super) async fn checked(&self, write: &Write, op: &Op) -> Result<Write, ApiError> {
+        let began = Instant::now();
+        admission::check(&self.backend, op).await?;
+        Ok(Write { deadline: write.deadline + began.elapsed(), ..write.clone() })
     }
 
     /// Proposes a change with the request id `request`. Unlike `propose`, does not check the change, and does not
@@ -142,7 +149,7 @@ impl Api {
         request: RequestId,
         op: Op,
     ) -> Result<Applied, ProposeError> {
-        let silence = self.backend.consensus().leader_silent.unwrap_or_default();
+        let silence = self.backend.leader_silent().unwrap_or_default();
         let patience = patience(silence, self.backend.timing());
 
         let proposer =
@@ -198,7 +205,7 @@ impl Api {
     /// Waits until the local view contains everything that was committed before the call. The wait is long enough
     /// for a short election.
     pub(super) async fn barrier(&self) -> Result<Revision, ReadError> {
-        let silence = || self.backend.consensus().leader_silent;
+        let silence = || self.backend.leader_silent();
         let stretch = |limit| self.backend.timing().stretch(limit);
         let lost = silence().is_some_and(|silence| silence > stretch(LOST_AFTER));
         let patience = if lost { READ_PATIENCE_LOST } else { stretch(READ_PATIENCE) };
