@@ -44,7 +44,8 @@ use crate::recovery::quarantine::Quarantine;
 use crate::recovery::{divergence, epoch, incarnation, loss, quarantine, readmission, start_count};
 use crate::remote::upgrader::Upgrader;
 use crate::router::Router;
-use crate::session::{self, LeaderProbe, StatusGossip};
+use crate::session::{self, LeaderProbe};
+use crate::status_gossip::StatusGossip;
 use crate::storage_quota;
 use crate::volume_mounts::VolumeMounts;
 use crate::volumes;
@@ -147,7 +148,7 @@ async fn start_parts(mut parts: Parts) -> Result<Node, AssemblyError> {
     let Notes { incarnation, quarantine, fence, loss } = notes(&mut parts).await?;
     let (keeps_tasks, fence) = (fence.is_none(), fence.or(parts.read_only.take()));
     let (me, gossip) = (parts.config.node_id, start_gossip(&parts, incarnation));
-    let Store { log, vote, meta, snapshots, agent_tasks, fault, .. } = parts.store;
+    let Store { log, vote, meta, snapshots, agent_tasks, fault, converter, .. } = parts.store;
     let consensus = Consensus::start(Options {
         node_id: me,
         is_witness: parts.identity.role() == Role::Witness,
@@ -206,6 +207,7 @@ async fn start_parts(mut parts: Parts) -> Result<Node, AssemblyError> {
         dismissed: CancellationToken::new(),
         broken_disk: cancelled_by(&fault),
         disk_fault: fault,
+        converter,
         quarantine: watch::Sender::new(fence.clone().or(quarantine.as_ref().map(reason_of))),
         fence,
         epoch_unclear: watch::Sender::default(),
@@ -400,9 +402,7 @@ async fn start_agent(
     table: AgentTable,
     devices: Devices,
 ) -> Result<(), AssemblyError> {
-    let gossip =
-        StatusGossip { gossip: core.gossip.clone(), node: core.id, views: core.consensus.views() };
-    let board = Arc::new(StatusTable::new(Arc::new(gossip)));
+    let board = Arc::new(StatusTable::new(StatusGossip::start(core)));
     core.board.set(board.clone());
     if core.is_witness() {
         // The session describes the node to the leader. Its assignments are always empty.

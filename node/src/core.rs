@@ -135,6 +135,8 @@ pub struct Core {
     pub broken_disk: CancellationToken,
     /// The disk's error, if a sync has failed.
     pub disk_fault: DiskFault,
+    /// Encrypts and decrypts the tables.
+    pub(crate) converter: swarm_state::store::Converter,
     /// The reason why the replica does not take part in consensus; `None` if it does. See
     /// [`crate::recovery::quarantine`].
     pub quarantine: watch::Sender<Option<String>>,
@@ -201,17 +203,7 @@ impl Core {
 
     /// Time since the last contact with a leader; on the leader itself, since the last contact with a majority.
     pub(crate) fn silence(&self) -> Option<Duration> {
-        self.silence_in(&self.consensus.status_now())
-    }
-
-    /// Like [`Self::silence`], with a status that was just read.
-    pub(crate) fn silence_in(&self, status: &swarm_raft::Status) -> Option<Duration> {
-        match status.is_leader() {
-            // A single voter is a majority by itself, and needs no acknowledgement.
-            true if status.voters.len() == 1 => Some(Duration::ZERO),
-            true => status.quorum_acked,
-            false => self.consensus.leader_silent(),
-        }
+        self.consensus.silence()
     }
 
     /// Lengthens a time limit for an exchange with the leader, if the voters are far away.

@@ -24,6 +24,10 @@ pub fn unreadable<T: Serialize>(
     format: Format,
     value: &T,
 ) -> Option<String> {
+    // Every release reads these formats.
+    if format <= Format::Second {
+        return None;
+    }
     let beyond_it = |node: &Node| {
         let reads = Format::of_program(&node.description.version);
         (node.id != own && reads < format).then(|| beyond(reads, value)).flatten()

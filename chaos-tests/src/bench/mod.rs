@@ -18,12 +18,15 @@ mod lost;
 mod manifests;
 mod metrics;
 mod moves;
+pub mod nodes;
 mod objects;
 mod overlay;
 mod processor_time;
 mod pull;
 mod raw;
+mod reads;
 mod released;
+mod replacement;
 mod report;
 mod rolling;
 mod runc;
@@ -34,6 +37,7 @@ pub mod sites;
 mod size;
 mod start;
 mod view;
+mod watch;
 mod writes;
 
 pub use report::{Report, Row};
@@ -42,7 +46,7 @@ pub use samples::Samples;
 use anyhow::{Result, bail};
 
 /// All benchmarks, in the order in which they run.
-pub const NAMES: [&str; 27] = [
+pub const NAMES: [&str; 32] = [
     "size",
     "view",
     "scheduler",
@@ -57,9 +61,13 @@ pub const NAMES: [&str; 27] = [
     "objects",
     "overlay",
     "endpoints",
+    "replacement",
     "crash",
     "writes",
     "writes-spread",
+    "writes-encrypted",
+    "reads",
+    "watch",
     "failover",
     "lost",
     "addresses",
@@ -68,6 +76,7 @@ pub const NAMES: [&str; 27] = [
     "metrics",
     "idle",
     "edge",
+    "nodes",
     "sites",
     "backups",
 ];
@@ -94,9 +103,13 @@ pub async fn run(name: &str, runs: usize, report: &mut Report) -> Result<()> {
         "objects" => Box::pin(objects::run(report)).await,
         "overlay" => overlay::run(runs, report),
         "endpoints" => Box::pin(endpoints::run(runs, report)).await,
+        "replacement" => Box::pin(replacement::run(report)).await,
         "crash" => Box::pin(crash::run(runs, report)).await,
         "writes" => Box::pin(writes::run(writes::Aim::Leader, runs, report)).await,
         "writes-spread" => Box::pin(writes::run(writes::Aim::Spread, runs, report)).await,
+        "writes-encrypted" => Box::pin(released::encryption(runs, report)).await,
+        "reads" => Box::pin(reads::run(runs, report)).await,
+        "watch" => Box::pin(watch::run(runs, report)).await,
         "failover" => Box::pin(failover::run(runs, report)).await,
         "lost" => Box::pin(lost::run(runs, report)).await,
         "addresses" => Box::pin(addresses::run(report)).await,
@@ -105,6 +118,7 @@ pub async fn run(name: &str, runs: usize, report: &mut Report) -> Result<()> {
         "metrics" => Box::pin(metrics::run(report)).await,
         "edge" => Box::pin(edge::run(report)).await,
         "idle" => Box::pin(idle::run(report)).await,
+        "nodes" => Box::pin(nodes::run(nodes::NODES, runs, report)).await,
         "sites" => Box::pin(sites::run(sites::SITES, report)).await,
         _ => bail!("no benchmark is called {name}: choose one of {}", NAMES.join(", ")),
     }

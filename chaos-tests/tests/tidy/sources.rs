@@ -11,13 +11,12 @@ const COLUMNS_MAX: usize = 115;
 
 /// Technologies with a single owner. Each entry has the words that indicate use of the technology, and the
 /// directories that may use it.
-const OWNED: [(&[&str], &[&str]); 11] = [
+const OWNED: [(&[&str], &[&str]); 10] = [
     (&["openraft::", "openraft_rt_tokio::"], &["raft/"]),
     (
         &["quinn::", "quinn_proto::", "rustls::", "rcgen::", "x509_parser::"],
         &["net/src/", "net/link/src/", "node/images/src/registry/", "chaos-tests/tests/real/"],
     ),
-    (&["foca::"], &["net/src/gossip/"]),
     // sled does not detect corruption, so it must not hold the only copy of any data. A benchmark uses sled for
     // comparison.
     (&["sled::"], &["node/images/src/store/index.rs", "state/examples/"]),

@@ -8,6 +8,7 @@ pub(crate) mod core_files;
 pub(crate) mod daemon_log;
 pub(crate) mod for_site;
 pub(crate) mod launch;
+mod memory;
 pub(crate) mod power;
 pub(crate) mod serving;
 pub(crate) mod signer;

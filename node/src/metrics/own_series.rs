@@ -81,8 +81,7 @@ fn of_daemon(out: &mut Exposition, core: &Core, node: &Labels) {
     let (status, offered) = (core.consensus.status_now(), &core.description.resources);
     // A node that is cut off still remembers its last leader.
     let patience = core.stretch(Duration::from_secs(5));
-    let has_leader =
-        status.leader.is_some() && core.silence_in(&status).is_some_and(|it| it < patience);
+    let has_leader = status.leader.is_some() && core.silence().is_some_and(|it| it < patience);
     let expiry = core.identity.borrow().expires_at();
     for (name, help, value) in [
         ("machine_memory_bytes", "Memory that the node offers.", offered.memory.0),

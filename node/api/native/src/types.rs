@@ -96,7 +96,7 @@ pub struct ErrorBody {
     pub message: String,
     /// A stable code for programs: `invalid`, `not_found`, `ambiguous`, `name_taken`, `version_conflict`,
     /// `revision_conflict`, `in_use`, `conflict`, `forbidden`, `too_large`, `no_quorum`, `unavailable`,
-    /// `unknown_outcome`, `gone`, `internal`.
+    /// `unknown_outcome`, `locked`, `gone`, `internal`.
     pub code: String,
 }
 

@@ -48,7 +48,7 @@ impl Digests {
 
     /// Adds the next record.
     pub(super) fn push(&mut self, at: Position, payload: &[u8]) {
-        debug_assert_eq!(at.index, self.end(), "records are counted in order");
+        assert_eq!(at.index, self.end(), "records are counted in order");
         let last = self.sums.back().copied().unwrap_or(self.before);
         self.sums.push_back(last.wrapping_add(hash(at, payload)));
         if self.terms.back().is_none_or(|newest| newest.term != at.term) {
