@@ -20,8 +20,13 @@ use crate::core::Core;
 /// The first and the longest pause while an image lacks its signature.
 const RETRY: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(3600));
 
-/// Has no timer while all images are trusted.
+/// Runs until the daemon stops.
 pub(super) async fn run(core: Arc<Core>, images: NodeImages) {
+    core.tasks.token().run_until_cancelled(follow(core.clone(), images)).await;
+}
+
+/// Has no timer while all images are trusted.
+async fn follow(core: Arc<Core>, images: NodeImages) {
     let (mut views, mut retry) = (core.consensus.cluster_views(), RETRY.0);
     let mut settled = BTreeMap::<Namespace, TrustRules>::new();
     loop {
