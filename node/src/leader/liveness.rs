@@ -66,7 +66,7 @@ async fn nodes(core: &Core, leadership: &Leadership) {
             if (entry.0, entry.1) != (life, state) {
                 *entry = (life, state, Instant::now());
             }
-            // Gossip and a distant node have to dial each other first. In a large cluster, news takes several hops.
+            // Gossip and a distant node have to dial each other first. News may take several hops.
             let link = 2 * allowance::for_exchange(core.transport.round_trip(node.id))
                 + 20 * swarm_raft::pacing::pause(&view);
             let by_gossip = || verdict(node, &heard, entry.2.elapsed().saturating_sub(link));
