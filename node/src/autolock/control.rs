@@ -23,6 +23,9 @@ use crate::propose;
 /// Time limit for a manager's trial of its TPM.
 const PROBE: Duration = Duration::from_secs(8);
 
+/// Makes the node check its slots, because a trial of this machine's TPM has failed.
+pub(super) static TPM_FAILED: tokio::sync::Notify = tokio::sync::Notify::const_new();
+
 /// A change of autolock.
 #[derive(Clone, Default, Serialize, Deserialize, utoipa::ToSchema)]
 #[serde(rename_all = "PascalCase", default)]
@@ -132,7 +135,8 @@ async fn starters(core: &Core, pcrs: Option<u32>) -> (BTreeSet<NodeId>, String) 
 
 async fn probe(core: &Core, node: NodeId, pcrs: u32) -> Result<(), String> {
     if node == core.id {
-        return core.work.run(move || local::probe_tpm(pcrs)).await;
+        let result = core.work.run(move || local::probe_tpm(pcrs)).await;
+        return result.inspect_err(|_| TPM_FAILED.notify_one());
     }
     let answer = core.transport.call(node, Method::ProbeTpm, frame::encode(&pcrs), PROBE).await;
     let fault = frame::decode::<Option<String>>(&answer.map_err(|it| it.to_string())?);

@@ -147,6 +147,10 @@ impl Lock {
         name: Option<String>,
         attempt: Box<dyn Fn() -> Attempt<'a> + Send + Sync + 'a>,
     ) -> BoxFuture<'a, ()> {
+        if let Some(name) = &name {
+            let mut all = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
+            all.insert(name.clone(), "waiting for its answer".to_owned());
+        }
         Box::pin(async move {
             let (began, method) = (Instant::now(), name.as_deref().unwrap_or("peers"));
             while let Err(error) = attempt().await.and_then(|key| self.open(method, key)) {

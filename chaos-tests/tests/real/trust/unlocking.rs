@@ -97,6 +97,8 @@ async fn a_missing_or_replaced_tpm_is_named_and_loses_nothing() -> Result<()> {
     swarm(cluster, 0, "config create kept -", "text").await?.ok()?;
     tpm.kill().await?;
     fails(&swarm(cluster, 0, "unlock-key --rotate", "").await?, 4, "--attended")?;
+    let is_shown = async || run(cluster, 0, "autolock").await.ok()?.find("needs a person");
+    wait_until("the lost TPM is shown", SOON, is_shown).await?;
     reboot(cluster, 0).await?;
     locked(cluster, 0, "tpm0").await?;
     let _other = swtpm(cluster.scratch(), "second").await?;
