@@ -154,7 +154,8 @@ impl Restore {
         }
         if view.autolock.as_ref().is_some_and(|it| it.methods.is_some()) {
             warning(
-                "autolock is on, with the key from the time of the backup: save what `swarm unlock-key` shows, and check `swarm autolock`",
+                "autolock is on, with the key from the time of the backup: save what `swarm unlock-key` \
+                 shows, and check `swarm autolock`",
             );
         }
         let mut hub = swarm_fleet::Hub::default();

@@ -57,7 +57,8 @@ pub(super) fn unchecking(api: &Api, spec: &NamespaceSpec) -> Option<String> {
     let (hub, reports) = (api.federation.hub(), swarm_federation::hub::reports(&api.federation));
     let summaries = hub.selected(&selector).filter_map(|it| reports.summary(it.0));
     let old = summaries.filter(|it| Release::of(&it.facts.version) < Release(0, 12)).count();
-    (old > 0).then(|| format!("{old} of its sites check no signatures until they run version 0.12.0: see `swarm site ls`"))
+    let lack = "check no signatures until they run version 0.12.0";
+    (old > 0).then(|| format!("{old} of its sites {lack}: see `swarm site ls`"))
 }
 
 /// Checks the selector of new settings, and gives them their mark. `to_hub` hands a tenant over, or takes it back.
