@@ -33,7 +33,10 @@ async fn leader_with_a_closed_port_is_replaced_before_its_lease_ends() {
         let mut cluster = Cluster::of(3, seed).await;
         sleep(Duration::from_millis(37 * seed)).await;
         cluster.write(&[1, 2, 3], 1).await;
-        cluster.kill(1, false).await;
+        cluster.node(1).halt().await;
+        for follower in [2, 3] {
+            cluster.network.cut_lanes(id(follower), id(1), &[Lane::Rpc]);
+        }
         cluster.network.report_closed_port(id(1));
         let (killed, asked) = (Instant::now(), cluster.node(2 + u128::from(seed % 2)));
         tokio::select! {
