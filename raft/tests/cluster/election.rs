@@ -30,7 +30,7 @@ async fn killed_leader_is_replaced_within_a_second() {
 #[tokio::test(start_paused = true)]
 async fn leader_with_a_closed_port_is_replaced_before_its_lease_ends() {
     for seed in 0..10 {
-        let mut cluster = Cluster::of(3, seed).await;
+        let cluster = Cluster::of(3, seed).await;
         sleep(Duration::from_millis(37 * seed)).await;
         cluster.write(&[1, 2, 3], 1).await;
         cluster.node(1).halt().await;
