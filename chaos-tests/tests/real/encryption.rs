@@ -35,7 +35,7 @@ pub(crate) fn revealing(dir: &Path, secrets: &[Vec<u8>]) -> Result<BTreeSet<Path
             continue;
         }
         left.extend(fs::read_dir(&path).into_iter().flatten().flatten().map(|it| it.path()));
-        let bytes = path.is_file().then(|| fs::read(&path).unwrap_or_default()).unwrap_or_default();
+        let bytes = if path.is_file() { fs::read(&path).unwrap_or_default() } else { Vec::new() };
         // Most bytes are reserved space, and searching it takes long without optimisation.
         let used = Vec::from_iter(bytes.chunks(4096).filter(|it| **it != [0; 4096])).concat();
         if secrets.iter().any(|secret| used.windows(secret.len()).any(|it| it == &secret[..])) {

@@ -286,7 +286,11 @@ impl Routes {
         let paths = Vec::from_iter(creating.iter().map(|it| it.path.clone()));
         let unrouted = move |method: Method, uri: Uri| {
             let exists = paths.iter().any(|it| it == uri.path());
-            if exists { wrong_method(method, uri).boxed() } else { unknown(method, uri).boxed() }
+            if exists {
+                wrong_method(method, uri).boxed()
+            } else {
+                std::future::ready(unknown(&method, &uri)).boxed()
+            }
         };
         let router: Router = others
             .into_iter()
@@ -315,7 +319,7 @@ impl std::fmt::Debug for Routes {
     }
 }
 
-async fn unknown(method: Method, uri: Uri) -> ApiError {
+fn unknown(method: &Method, uri: &Uri) -> ApiError {
     let path = uri.path();
     ApiError::no_route(format!("there is no {method} {path}: see /v1/openapi.json"))
 }
