@@ -104,6 +104,21 @@ async fn peers_unlock_members_that_missed_changes_but_no_removed_node() -> Resul
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_manager_that_missed_a_new_ca_unlocks_the_others() -> Result<()> {
+    let cluster = &mut Cluster::start(3, 0).await?;
+    let key = run(cluster, 0, "update --autolock peers --attended").await?;
+    switch_off(cluster, 2)?;
+    wait_until("a new CA", SOON, async || run(cluster, 0, "ca --rotate").await.ok()).await?;
+    switch_off(cluster, 0)?;
+    switch_off(cluster, 1)?;
+    for node in 0..3 {
+        reboot(cluster, node).await?;
+    }
+    swarm(cluster, 2, "unlock", &key).await?.ok()?;
+    all(cluster, FileState::Encrypted, "peers").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_restart_does_not_lock_and_the_key_survives_recovery_and_restore() -> Result<()> {
     let cluster = &mut Cluster::start_with(1, 0, &["--autolock", "--attended"]).await?;
     all(cluster, FileState::Encrypted, "key").await?;

@@ -9,10 +9,12 @@ use std::time::Duration;
 use swarm_file::vault::{self, Key, Keys};
 use swarm_model::actor::Actor;
 use swarm_model::autolock::{AutolockEdit, NodeLock, UnlockMethods};
+use swarm_model::cluster::Cluster;
 use swarm_model::command::Op;
 use swarm_model::config::Data;
 use swarm_model::id::{NodeId, RequestId, SealingKeyId};
-use swarm_model::node::Reachability;
+use swarm_model::node::{Reachability, Role};
+use swarm_model::view::View;
 
 use super::control::{self, AutolockRequest};
 use super::grants::{self, is_manager};
@@ -68,11 +70,25 @@ impl Goal {
             is_starter,
             waits: methods.peers && !is_starter && lags,
             addr: core.addr(),
-            authority: cluster.ca_certificate.clone().into(),
+            authority: oldest_ca(&view, cluster).to_vec().into(),
             managers: nodes.filter(|it| is_manager(&view, *it)).collect(),
             membership: membership.map(|it| it.value.clone()).unwrap_or_default(),
         })
     }
+}
+
+/// The oldest CA from which a manager has its certificate. That manager may be the only one that starts after a power
+/// cut. The bridges lead from this CA to the certificates of the other managers, but not the other way.
+fn oldest_ca<'a>(view: &View, cluster: &'a Cluster) -> &'a [u8] {
+    let managers = view.nodes.values().filter(|it| it.spec.role == Role::Manager);
+    let numbers = managers.map(|it| it.certificate.ca).collect::<Vec<_>>();
+    let mut oldest = cluster.ca_certificate.as_slice();
+    for (number, former) in (0..cluster.authority.number).rev().zip(&cluster.authority.former) {
+        if numbers.contains(&number) {
+            oldest = former.certificate.as_slice();
+        }
+    }
+    oldest
 }
 
 /// Runs until it is dropped. Only a starter has a timer, unless something has failed.
@@ -249,4 +265,34 @@ async fn decrypt(core: &Arc<Core>, is_unset: bool) -> Result<(), String> {
         std::fs::File::open(&dir)?.sync_all().map(|()| local::forget(&dir))
     };
     core.work.run(remove).await.map_err(|error| format!("cannot remove {FILE}: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use swarm_model::authority::{Authority, FormerAuthority};
+    use swarm_model::fuzz::sample;
+
+    use super::*;
+
+    #[test]
+    fn the_key_file_keeps_a_former_ca_until_all_managers_have_renewed() {
+        let former =
+            |it: u8| FormerAuthority { certificate: vec![it], bridge: Vec::new(), trusted: false };
+        let authority = Authority { number: 4, former: vec![former(3), former(2), former(1)] };
+        let cluster = Cluster { ca_certificate: vec![4], authority, ..sample::cluster() };
+        let check = |members: [(Role, u64); 2], expected: u8| {
+            let mut view = View::default();
+            for (id, (role, ca)) in (1..=2).map(NodeId::from_raw).zip(members) {
+                let mut node = sample::node(id, role);
+                node.certificate.ca = ca;
+                view.nodes.insert(id, Arc::new(node));
+            }
+            assert_eq!(oldest_ca(&view, &cluster), [expected], "{members:?}");
+        };
+        check([(Role::Manager, 4), (Role::Worker, 3)], 4);
+        check([(Role::Manager, 4), (Role::Manager, 3)], 3);
+        check([(Role::Manager, 1), (Role::Manager, 3)], 1);
+        // No bridge leads from this CA any more.
+        check([(Role::Manager, 4), (Role::Manager, 0)], 4);
+    }
 }

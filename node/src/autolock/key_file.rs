@@ -56,7 +56,7 @@ pub(crate) struct KeyFile {
     pub(super) by_tpm: Option<Slot>,
     pub(super) by_peers: Option<Slot>,
     pub(super) by_hub: Option<Slot>,
-    /// The certificate of the cluster's CA.
+    /// The certificate of the oldest CA that a manager still uses.
     pub(super) authority: Data,
     pub(super) managers: Vec<NodeId>,
     pub(super) contacts: Contacts,
