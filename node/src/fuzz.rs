@@ -18,7 +18,7 @@ use swarm_runtime::fuzz::{json, json_of};
 
 use crate::autolock::UnlockKey;
 use crate::autolock::key_file::KeyFile;
-use crate::autolock::messages::{LockAsk, UnlockAsk, UnlockSubnet};
+use crate::autolock::messages::{LockAsk, LockGrant, UnlockAsk, UnlockSubnet};
 use crate::backend::TaskLine;
 use crate::config::{NodeConfig, Peers};
 use crate::dispatch::wire::{Hello, StatusBatch};
@@ -50,6 +50,7 @@ pub const TARGETS: &[Target] = &[
         let subnets = vec![UnlockSubnet([10, 0, 0, 2].into(), 24)];
         vec![frame_of(&LockAsk { key: SealingKeyId::from_raw(7), subnets })]
     }),
+    Target::new("node.lock-granted", message::<LockGrant>, || vec![frame_of(&LockGrant::sample())]),
     Target::new(
         "node.unlock-key",
         |bytes| String::from_utf8_lossy(bytes).parse::<UnlockKey>().is_ok(),

@@ -95,8 +95,7 @@ impl KeyFile {
 
     /// An example for the fuzzer.
     pub(crate) fn sample() -> Vec<u8> {
-        let key = SealingKeyId::from_raw(7);
-        let grant = LockGrant { key, by_key: [1; 32], by_peers: [2; 32], ticket: Data::default() };
+        let grant = LockGrant::sample();
         let file = Self::new(&grant, UnlockMethods::default(), &Key::from_bytes([3; 32]));
         serde_json::to_vec(&file).unwrap_or_default()
     }

@@ -38,6 +38,14 @@ pub struct LockGrant {
     pub(super) ticket: Data,
 }
 
+impl LockGrant {
+    /// An example for the fuzzer.
+    pub(crate) fn sample() -> Self {
+        let key = SealingKeyId::from_raw(7);
+        Self { key, by_key: [1; 32], by_peers: [2; 32], ticket: vec![1; 40].into() }
+    }
+}
+
 impl fmt::Debug for LockGrant {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("LockGrant(redacted)")

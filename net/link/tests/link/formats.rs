@@ -11,6 +11,7 @@ use swarm_link::greeting::{Greeting, Notice, Reply};
 use swarm_link::{
     ClusterKey, JoinRequest, SiteToken, decode, encode, lineage, redial_pause, verify,
 };
+use swarm_model::id::NodeId;
 use swarm_model::name::Name;
 use swarm_model::public_key::PublicKey;
 
@@ -54,6 +55,31 @@ fn the_first_greeting_stays_readable() {
     check(&Reply::Leading, b"\x01\x00");
     let rekeyed = Reply::Rekeyed { key: PublicKey::from_bytes([2; 32]), secret: [3; 32] };
     check(&rekeyed, &[&[1, 1][..], &[2; 32], &[3; 32]].concat());
+}
+
+/// Decodes each prefix of the message, and the message with each value in each byte.
+fn mutate<T: Serialize + DeserializeOwned + PartialEq + Debug>(message: &T) {
+    let bytes = encode(message);
+    assert_eq!(decode::<T>(&bytes).ok().as_ref(), Some(message));
+    for at in 0..bytes.len() {
+        assert!(decode::<T>(&bytes[..at]).is_err(), "{at}");
+        for value in 0..=u8::MAX {
+            let mut altered = bytes.clone();
+            altered[at] = value;
+            if let Ok(read) = decode::<T>(&altered) {
+                assert_eq!(decode::<T>(&encode(&read)).ok(), Some(read), "{at} {value}");
+            }
+        }
+    }
+}
+
+#[test]
+fn altered_messages_about_unlocking_cause_no_panic() {
+    let node = NodeId::from_raw(u128::MAX / 3);
+    mutate(&Greeting::Unlock { name: name(), node });
+    mutate(&Greeting::Unlockable { name: name() });
+    mutate(&Notice::Half([7; 32]));
+    mutate(&vec![node, node]);
 }
 
 #[test]
