@@ -4,8 +4,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use swarm_chaos::real::{Client, Cluster, Disk, Stopwatch, spec, wait_until};
+use serde_json::{Value, json};
+use swarm_chaos::real::{Client, Cluster, Disk, Stopwatch, Swarm, spec, wait_until};
 use swarm_native::types::Written;
+use swarm_node::autolock::{self, UnlockKey};
 
 use crate::encryption::{MARKER, OFF, ON, ROTATE, revealing, run, secrets_in};
 use crate::support::SOON;
@@ -35,11 +37,18 @@ async fn power_cuts_during_conversions_lose_nothing() -> Result<()> {
     }
     let mut cluster = Cluster::start_on(1, 0, &[], |at| Disk::ext4(at, 256).map(Some)).await?;
     let (dir, mut names) = (cluster.nodes()[0].dir.clone(), Vec::new());
-    let secrets = secrets_in(&dir)?;
+    let (secrets, mut old_key) = (secrets_in(&dir)?, String::new());
     for (round, line) in (0..CUTS).zip([ON, ROTATE, OFF].into_iter().cycle()) {
         let (client, before, watch) = (cluster.client(0), first_map(&dir), Stopwatch::start());
+        let (mut admin, new_key) = (cluster.client(0), UnlockKey::generate().text());
+        let request = match line == OFF {
+            true => json!({"Methods": "off"}),
+            false => json!({"Methods": "key", "Attended": true, "UnlockKey": new_key}),
+        };
         let work = async {
-            let _any = tokio::join!(run(&dir, line), write(client, round, &mut names));
+            let change = admin.post::<Value>("/v1/autolock/update", &request);
+            let _any = tokio::join!(change, write(client, round, &mut names));
+            std::future::pending::<()>().await;
         };
         // The first map is converted first. The cuts are spread over the time after that.
         let moment = async {
@@ -50,9 +59,15 @@ async fn power_cuts_during_conversions_lose_nothing() -> Result<()> {
         };
         tokio::select! { () = work => {}, () = moment => {} }
         cluster.cut_power(&[0])?;
+        autolock::forget(&dir);
         cluster.power_on(&[0])?;
         cluster.node(0).serving().await.with_context(|| format!("round {round}: {line}"))?;
-        wait_until(line, SOON, async || run(&dir, line).await.ok()).await?;
+        // A locked node accepts one of these keys, and a plain node refuses both.
+        for key in [&new_key, &old_key] {
+            Swarm::at(&dir, &["unlock"]).run_with(key.as_bytes()).await?;
+        }
+        // The command prints the valid key.
+        old_key = wait_until(line, SOON, async || run(&dir, line).await.ok()).await?;
         if round % 10 == 0 {
             let found = revealing(&dir, &secrets)?;
             ensure!(found.is_empty() == (line != OFF), "round {round}: {line}: {found:?}");
