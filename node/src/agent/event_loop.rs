@@ -168,8 +168,9 @@ impl Agent {
                     }
                 }
                 if let Life::Live(desired, record) = &entry.life {
-                    desired.send_replace(entry.record.assignment.desired);
+                    // The record comes first, so that a task whose turn has come sees its new trust rules.
                     record.send_replace(Arc::new(entry.record.clone()));
+                    desired.send_replace(entry.record.assignment.desired);
                 }
                 writes.push(AgentWrite::Put(task, entry.record.encode()));
                 begin.push(task);

@@ -9,6 +9,7 @@ use swarm_model::mount::MountSource;
 use swarm_model::port::Port;
 use swarm_model::task::TaskStatus;
 use swarm_model::task_state::{DesiredState, ObservedState};
+use swarm_model::tenant::TrustRules;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 use swarm_runtime::Launch;
@@ -45,7 +46,8 @@ impl TaskActor {
                 Arc::make_mut(order).replace_images(&images);
             }
             let is_used = pauses > 0 || !matches!(beginning, Beginning::Fresh);
-            let (awaited, why) = match Box::pin(self.attempt(beginning, is_used)).await {
+            let trust = records.borrow().assignment.trust.clone();
+            let (awaited, why) = match Box::pin(self.attempt(beginning, is_used, &trust)).await {
                 Ok(end) => return end,
                 Err(Hindrance::Rejects(error)) => {
                     self.await_end_of_delay(beginning).await;
@@ -54,6 +56,10 @@ impl TaskActor {
                 Err(Hindrance::Waits(awaited, why)) => (awaited, why),
             };
             self.forget_secrets();
+            if self.has_other_trust(&trust) {
+                pauses = pauses.saturating_add(1);
+                continue;
+            }
             if began.elapsed() >= awaited.patience() && self.can_move().await {
                 return End::Moves(self.rejected(why));
             }
@@ -68,6 +74,11 @@ impl TaskActor {
             }
             pauses = pauses.saturating_add(1);
         }
+    }
+
+    /// Whether the task has images, and `trust` is no longer the set of rules for them.
+    fn has_other_trust(&self, trust: &TrustRules) -> bool {
+        self.order.is_some() && self.renewer.records.borrow().assignment.trust != *trust
     }
 
     fn rejected(&self, error: String) -> TaskStatus {
@@ -142,7 +153,13 @@ impl TaskActor {
     }
 
     /// One attempt to start the task. `is_used` says whether an earlier run or attempt may have left files.
-    async fn attempt(&mut self, beginning: &Beginning, is_used: bool) -> Result<End, Hindrance> {
+    /// `trust` has the rules at the beginning of the attempt.
+    async fn attempt(
+        &mut self,
+        beginning: &Beginning,
+        is_used: bool,
+        trust: &TrustRules,
+    ) -> Result<End, Hindrance> {
         if !self.prepare(beginning, is_used).await? {
             return Ok(self.unstarted());
         }
@@ -160,6 +177,13 @@ impl TaskActor {
         }
         if !beginning.has_run() && !self.await_folder_records().await? {
             return Ok(self.unstarted());
+        }
+        // The images were verified before the wait for a restart delay or a predecessor, which can be long.
+        if self.has_other_trust(trust) {
+            return Err(Hindrance::Waits(
+                Awaited::Image,
+                "the trust rules have changed".to_owned(),
+            ));
         }
         let message = if self.launch.has_pre() { PRE_RUNS } else { "starting" };
         self.post(ObservedState::Starting, message);

@@ -65,6 +65,7 @@ struct Machine {
     views: watch::Sender<Arc<View>>,
     epoch_unclear: watch::Sender<bool>,
     link: Arc<Link>,
+    images: Arc<dyn ImageProvider>,
 }
 
 /// One process of the daemon.
@@ -92,6 +93,7 @@ impl Machine {
             views: watch::Sender::default(),
             epoch_unclear: watch::Sender::default(),
             link: Arc::default(),
+            images: Arc::new(container::NoImages),
         }
     }
 
@@ -109,7 +111,7 @@ impl Machine {
             runtimes: Registry::new([Arc::new(self.runtime.clone()) as Arc<dyn TaskRuntime>]),
             proxy: Proxy::default(),
             publisher: Some(swarm_network::Publisher::DataPlane),
-            images: Arc::new(container::NoImages),
+            images: self.images.clone(),
             storage: crate::storage_quota::Ledger::default(),
             volumes: VolumeDisk {
                 mounts: Arc::new(crate::volume_mounts::VolumeMounts::new(Path::new("/none"))),
@@ -216,6 +218,7 @@ mod hooks;
 mod ports;
 mod renewal;
 mod restarts;
+mod trust;
 mod waits;
 
 const PREPARING: Option<ObservedState> = Some(ObservedState::Preparing);
