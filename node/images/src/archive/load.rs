@@ -243,7 +243,9 @@ impl Images {
             .map_err(|error| none(format!("its {OCI_LIST} cannot be read: {error}")))?;
         let (mut loaded, mut signed) = (Vec::new(), None);
         for entry in &index.manifests {
-            if let Some(image) = subject_of(entry, index.manifests[0].digest) {
+            if let Some(image) = subject_of(entry, index.manifests[0].digest)
+                && !self.has_files(entry.digest)
+            {
                 self.adopt_artifact(image, entry.digest)?;
                 signed = Some(Loaded { name: None, digest: image });
                 continue;
@@ -254,6 +256,13 @@ impl Images {
             loaded.push(Loaded { name: of_entry(entry), digest: entry.digest });
         }
         Ok(if loaded.is_empty() { Vec::from_iter(signed) } else { loaded })
+    }
+
+    /// Whether a manifest or an index has a layer with files. The layers of signatures are JSON. The tag does not
+    /// tell them apart, since an image may be tagged `sha256-HEX`, too.
+    fn has_files(&self, digest: Digest) -> bool {
+        let mut layers = self.manifests(digest).into_iter().flat_map(|it| it.1.layers);
+        layers.any(|it| !it.media_type.ends_with("json"))
     }
 }
 

@@ -11,7 +11,7 @@ use swarm_signature::image::{CERTIFICATE_ANNOTATION, sign_bundle};
 use super::set::{Format, Signature, SignatureSet};
 use super::{image_pattern, keys_for};
 use crate::testing::registry::{Registry, Reply};
-use crate::testing::{Layout, images, settings};
+use crate::testing::{Layout, Tar, images, settings};
 use crate::{Digest, Images, Platform, Pull, Push, Reference};
 
 const KEY: &str = include_str!("cosign/cosign.pub");
@@ -160,6 +160,18 @@ async fn an_archive_of_cosign_signs_an_image_that_was_refused_before() {
     layout.list = list["manifests"].as_array().unwrap().clone();
     assert_eq!(images.load(layout.tar().as_slice()).unwrap().len(), 1);
     assert_eq!(stored_verdict(&images, image(), KEY).await, "accepted");
+}
+
+#[test]
+fn an_image_that_is_tagged_like_a_signature_is_loaded() {
+    let ((_first_dir, first), (_second_dir, second)) = (images(), images());
+    let (mut layout, text) = (Layout::default(), format!("app:sha256-{}", image().hex()));
+    let digest = layout.image(&text, &[Tar::new().file("a", "1").bytes()], json!({}));
+    first.load(layout.tar().as_slice()).unwrap();
+    let (name, mut archive) = (text.parse::<Reference>().unwrap(), Vec::new());
+    first.save(std::slice::from_ref(&name), &mut archive).unwrap();
+    second.load(archive.as_slice()).unwrap();
+    assert_eq!(second.find(&name).unwrap(), digest);
 }
 
 fn bundles(image: Digest, contents: Vec<Vec<u8>>) -> Vec<u8> {
