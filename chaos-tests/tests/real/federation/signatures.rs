@@ -37,6 +37,10 @@ async fn signatures_reach_the_nodes_of_a_site_by_link_and_by_stick() -> Result<(
     lab.join(&ship, "kind=ship", "--rights admin").await?;
     lab.file("hub.pub", keys[0].public().to_pem())?;
     lab.file("ship.pub", keys[1].public().to_pem())?;
+    lab.file("both.pub", keys[0].public().to_pem() + &keys[1].public().to_pem())?;
+    for line in ["swarm trust add both.pub --images nav", "swarm trust rm both.pub"] {
+        fails(&hub.output(line).await?, 2, "has several keys")?;
+    }
     hub.run("swarm trust add hub.pub --images nav").await?;
     ship.run("swarm trust add hub.pub --images nav").await?;
     hub.run("swarm namespace create shop --sites all; swarm trust add hub.pub --images 'shop/*' -n shop").await?;

@@ -7,25 +7,20 @@ use swarm_model::tenant::{NamespaceSpec, TrustRule};
 use swarm_native::types::{NamespaceEntry, Written};
 use swarm_signature::PublicKey;
 
+use super::upgrades::read_key;
 use crate::args::Global;
-use crate::commands::text_file;
 use crate::exit::{Exit, Failure};
 use crate::output;
 
 /// How often a change is repeated after another one came first.
 const RETRIES: usize = 16;
 
-fn read(file: &Path) -> Result<PublicKey, Failure> {
-    PublicKey::parse(&text_file::read(file)?)
-        .map_err(|why| Failure::usage(format!("{}: {why}", file.display())))
-}
-
 pub(super) fn fingerprint(rule: &TrustRule) -> String {
     PublicKey::parse(&rule.key).map_or_else(|_| "invalid".to_owned(), |it| it.fingerprint())
 }
 
 pub(super) async fn add(global: &Global, file: &Path, patterns: &[String]) -> Result<(), Failure> {
-    let key = read(file)?;
+    let key = read_key(file)?;
     let add = |spec: &mut NamespaceSpec| {
         spec.trust
             .extend(patterns.iter().map(|it| TrustRule { images: it.clone(), key: key.to_pem() }));
@@ -37,7 +32,7 @@ pub(super) async fn add(global: &Global, file: &Path, patterns: &[String]) -> Re
 
 pub(super) async fn remove(global: &Global, key: &str, patterns: &[String]) -> Result<(), Failure> {
     let is_file = key == "-" || Path::new(key).exists();
-    let key = if is_file { read(Path::new(key))?.fingerprint() } else { key.to_owned() };
+    let key = if is_file { read_key(Path::new(key))?.fingerprint() } else { key.to_owned() };
     let remove = |spec: &mut NamespaceSpec| {
         let own: Vec<_> = spec.trust.iter().filter(|it| fingerprint(it) == key).cloned().collect();
         let absent = patterns.iter().find(|pattern| own.iter().all(|it| it.images != **pattern));
