@@ -108,6 +108,7 @@ mod tests {
     use super::*;
     use crate::gossip::codec::{self, Header, Message};
     use crate::gossip::config::GossipConfig;
+    use crate::gossip::membership::Mail;
     use crate::gossip::status::MAX_NODES;
 
     fn alive(raw: u128) -> Claim {
@@ -126,6 +127,25 @@ mod tests {
         let header = Header { src, refutations: 0, dst, message: Message::Gossip };
         let packet = codec::encode(&header, &others.map(alive).collect::<Vec<_>>());
         swim.handle_packet(Instant::now(), src.node, &packet);
+    }
+
+    #[test]
+    fn a_large_cluster_tells_a_node_of_a_verdict_that_no_suspicion_has_preceded() {
+        let config = GossipConfig::default();
+        let mut swim = Swim::new(config, identity(1), 7, Box::new(|_| None));
+        tell(&mut swim, 2, 3..23);
+        let mut is_told = |now: Instant, raw: u128, liveness: Liveness| {
+            let (src, dst) = (identity(2), identity(1));
+            let header = Header { src, refutations: 0, dst, message: Message::Gossip };
+            let packet = codec::encode(&header, &[Claim { liveness, ..alive(raw) }]);
+            swim.handle_packet(now, src.node, &packet);
+            let notice = (NodeId::from_raw(raw), Mail::Suspected { refutations: 0 });
+            swim.take_mail().contains(&notice)
+        };
+        let now = Instant::now();
+        assert!(is_told(now, 9, Liveness::Down));
+        assert!(!is_told(now, 10, Liveness::Suspect));
+        assert!(!is_told(now + config.suspicion, 10, Liveness::Down), "nobody dials a dead node");
     }
 
     #[test]

@@ -70,6 +70,10 @@ impl Swim {
             let grace = self.config.suspicion / 2 + self.news_pause() * 2;
             let due = self.members.since(node).unwrap_or(now) + grace;
             self.timers.reset(due.max(now), Due::Believe(verdict));
+            // Over several hops, the suspicion and its refutation would take longer than the grace.
+            if due > now && !self.is_small() {
+                self.correct(node);
+            }
         }
     }
 
