@@ -1,6 +1,7 @@
 //! The assignments of one node in a view, and their changes since the previous view. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use swarm_model::address::Holder;
 use swarm_model::assignment::{Assignment, AssignmentMessage, Generation, SecretContent};
@@ -23,7 +24,7 @@ pub struct AssignmentSet {
     node: NodeId,
     sent: BTreeMap<TaskId, Assignment>,
     /// The view that `sent` reflects.
-    seen: Option<Box<View>>,
+    seen: Option<Arc<View>>,
     generation: Generation,
 }
 
@@ -90,8 +91,13 @@ impl AssignmentSet {
                 None => removed.extend(self.sent.remove(&id).map(|_| id)),
             }
         }
-        self.seen = Some(Box::new(view.clone()));
+        self.seen = Some(Arc::new(view.clone()));
         self.messages(changed, removed)
+    }
+
+    /// Moves on to a `view` with the same assignments, so that the previous view can be freed.
+    pub(super) fn skip_to(&mut self, view: Arc<View>) {
+        self.seen = Some(view);
     }
 
     fn messages(

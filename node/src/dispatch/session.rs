@@ -204,7 +204,7 @@ async fn assign(
         for message in set.difference(&view) {
             down.send(frame::encode(&message)).await?;
         }
-        let changed = next_concern(&mut views, view.clone(), node);
+        let changed = next_concern(&mut views, view, node, &mut set);
         // Secrets that could not be decrypted are tried again.
         let patience = if is_whole { Duration::MAX } else { OPEN_AGAIN };
         view = match timeout(patience, changed).await {
@@ -232,6 +232,7 @@ async fn next_concern(
     views: &mut watch::Receiver<Arc<View>>,
     mut old: Arc<View>,
     node: NodeId,
+    set: &mut AssignmentSet,
 ) -> Option<Arc<View>> {
     let interest = Interest::of(&old, node);
     loop {
@@ -239,6 +240,7 @@ async fn next_concern(
         if interest.is_touched(&old, &new) {
             return Some(new);
         }
+        set.skip_to(new.clone());
         old = new;
         views.changed().await.ok()?;
     }
@@ -343,6 +345,26 @@ mod tests {
             sent = sending => panic!("ended: {sent:?}"),
             () = reading => {}
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_session_of_an_idle_node_keeps_no_old_view() {
+        let (leadership, _reported) = leadership();
+        let (views, mut view) = (watch::Sender::<Arc<View>>::default(), View::default());
+        let mut task = crate::dispatch::assignments::testing::task(1, "a");
+        task.node = Some(NodeId::from_raw(99));
+        view.put_task(task);
+        let kept = Arc::downgrade(view.tasks.get(&TaskId::from_raw(1)).expect("it was put"));
+        views.send_replace(Arc::new(view.clone()));
+        let (leader, _agent) = MessageStream::pair(4);
+        let (down, _up) = leader.split();
+        let never = |_, _| futures::future::pending().boxed();
+        let mut sending = Box::pin(assign(views.subscribe(), NODE, &leadership, down, &never));
+        assert!(timeout(Duration::from_secs(1), sending.as_mut()).await.is_err());
+        view.remove_task(TaskId::from_raw(1));
+        views.send_replace(Arc::new(view));
+        assert!(timeout(Duration::from_secs(1), sending.as_mut()).await.is_err());
+        assert!(kept.upgrade().is_none());
     }
 
     #[test]
