@@ -52,6 +52,7 @@ use logins::Logins;
 use mirrors::Endpoint;
 pub use mirrors::Mirrors;
 pub use proxy::Proxies;
+pub(crate) use referrers::next_query;
 pub use route::Stream as WebStream;
 pub(crate) use session::{Retries, Session};
 pub use web::{Web, WebAnswer};

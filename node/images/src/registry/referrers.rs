@@ -1,6 +1,6 @@
 //! Asks a registry for documents that belong to an image, and that may not exist.
 
-use http::header::{ACCEPT, HeaderMap, LINK};
+use http::header::{ACCEPT, LINK};
 use http::{Method, StatusCode};
 
 use super::fetch::manifest_kinds;
@@ -13,8 +13,7 @@ use crate::{Digest, Error};
 const PAGES_MAX: usize = 8;
 
 /// The query of the next page. The rest of the link is ignored, so it cannot lead to another server.
-fn next_query(headers: &HeaderMap) -> Option<String> {
-    let link = headers.get(LINK)?.to_str().ok()?;
+pub(crate) fn next_query(link: &str) -> Option<String> {
     Some(format!("?{}", link.split_once('>')?.0.split_once('?')?.1))
 }
 
@@ -38,7 +37,7 @@ impl Session {
             if answer.status() != StatusCode::OK {
                 return Err(refusal::of(self, answer).await);
             }
-            next = next_query(answer.headers());
+            next = answer.headers().get(LINK).and_then(|it| next_query(it.to_str().ok()?));
             let page = answer.into_body().whole(DOCUMENT_MAX).await;
             pages.push(page.map_err(|why| self.odd(format!("it sent an incomplete list: {why}")))?);
         }

@@ -4,12 +4,13 @@ use serde_json::json;
 use swarm_model::fuzz::Target;
 use swarm_signature::image::{BUNDLE_TYPE, PAYLOAD_TYPE};
 
-use super::artifact::Artifact;
+use super::artifact::{Artifact, signed_by_tag, tag_for};
 use super::rules::image_pattern;
-use super::set::SignatureSet;
+use super::set::{Format, SignatureSet};
 use crate::Digest;
+use crate::registry::next_query;
 
-/// The decoders for lists of signatures, and for the patterns of rules.
+/// The decoders for lists of signatures, for their tags and pages, and for the patterns of rules.
 pub const FUZZ_TARGETS: &[Target] = &[
     Target::new("images.signature-list", list, || vec![sample("layers"), sample("manifests")]),
     Target::new("images.signature-set", set, || {
@@ -18,6 +19,10 @@ pub const FUZZ_TARGETS: &[Target] = &[
             SignatureSet::of(Digest::of(b""), listed.into_iter().map(|it| it.1).collect()).encode(),
         ]
     }),
+    Target::new("images.signature-tag", tag, || {
+        [Format::Payload, Format::Bundle].map(|it| tag_for(Digest::of(b""), it).into()).to_vec()
+    }),
+    Target::new("images.referrers-link", link, || vec![b"</v2/a?n=1&last=b>; rel=next".to_vec()]),
     Target::new("images.pattern", pattern, || {
         ["*", "app", "shop/web-*", "registry.example:5000/shop/*"].map(Vec::from).to_vec()
     }),
@@ -42,6 +47,15 @@ fn set(bytes: &[u8]) -> bool {
     let stored = SignatureSet::of(image, signatures);
     assert_eq!(SignatureSet::decode(&stored.encode()), Some(stored));
     true
+}
+
+fn tag(bytes: &[u8]) -> bool {
+    let tag = String::from_utf8_lossy(bytes);
+    signed_by_tag(&tag).map(|it| assert!(tag.starts_with(&tag_for(it, Format::Bundle)))).is_some()
+}
+
+fn link(bytes: &[u8]) -> bool {
+    next_query(&String::from_utf8_lossy(bytes)).map(|it| assert!(it.starts_with('?'))).is_some()
 }
 
 fn pattern(bytes: &[u8]) -> bool {
