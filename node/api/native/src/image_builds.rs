@@ -50,6 +50,8 @@ pub(super) async fn build(
     let cancel = api.ending.child_token();
     // The response owns this guard, so the build is cancelled when the client disconnects.
     let guard = cancel.clone().drop_guard();
+    // Nothing else checks the bases, and the rules may just have been changed through another node.
+    api.barrier().await.ok();
     let rules = api.backend.trust(&api.backend.selection().namespace().unwrap_or_default());
     let supply = Box::new(Bases(images.clone(), rules));
     let caller = Caller { supply, sandbox: None, events, cancel, handle: Handle::current() };
