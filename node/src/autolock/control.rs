@@ -13,8 +13,8 @@ use swarm_net::frame;
 use swarm_net::rpc::{Method, Refusal};
 
 use super::grants::{is_manager, malformed};
-use super::local;
 use super::unlock_key::UnlockKey;
+use super::{local, status};
 use crate::backend::ProposeError;
 use crate::core::Core;
 use crate::membership::sealing;
@@ -102,6 +102,14 @@ pub(crate) async fn plan(
         return conflict(&format!(
             "after a power cut of all nodes, no manager would start until a person runs `swarm unlock`{reasons}. \
              Use a manager's tpm or the hub, or accept this with --attended"
+        ));
+    }
+    let stranded = status::stranded_by(&view, wanted);
+    if !stranded.is_empty() && !request.attended {
+        return conflict(&format!(
+            "these nodes have only a method that the change removes, so a power cut would leave them locked: {}. \
+             Add the new method beside the old one first, or accept this with --attended",
+            stranded.join(", ")
         ));
     }
     let new =

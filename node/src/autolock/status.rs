@@ -1,6 +1,7 @@
 //! What users see of autolock: the state of each node, and which nodes return from a power cut. Pure.
 
 use serde::{Deserialize, Serialize};
+use swarm_model::autolock::{Autolock, UnlockMethods};
 use swarm_model::id::NodeId;
 use swarm_model::node::{Reachability, Role};
 use swarm_model::view::View;
@@ -55,7 +56,19 @@ pub struct AutolockNode {
 }
 
 pub(crate) fn of(view: &View) -> AutolockStatus {
-    let state = view.autolock.clone().unwrap_or_default();
+    under(view, &view.autolock.clone().unwrap_or_default())
+}
+
+/// The nodes that return by themselves now, but not between a change to `methods` and their own conversion. Managers
+/// and hubs refuse a removed method at once, also to a node that is down or cannot set up another one.
+pub(super) fn stranded_by(view: &View, methods: UnlockMethods) -> Vec<String> {
+    let state = view.autolock.as_deref().cloned().unwrap_or_default();
+    let after = under(view, &Autolock { methods: Some(methods), ..state });
+    let both = of(view).nodes.into_iter().zip(after.nodes);
+    both.filter(|(old, new)| old.unattended && !new.unattended).map(|it| it.0.hostname).collect()
+}
+
+fn under(view: &View, state: &Autolock) -> AutolockStatus {
     let report = |id: NodeId| state.nodes.get(&id).cloned().unwrap_or_default();
     let starts_alone = |id: NodeId| {
         let it = report(id);
@@ -87,4 +100,41 @@ pub(crate) fn of(view: &View) -> AutolockStatus {
     let mut nodes: Vec<_> = nodes.collect();
     nodes.sort_by(|a, b| a.hostname.cmp(&b.hostname));
     AutolockStatus { methods: state.methods.map(|it| it.to_string()), nodes }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use swarm_model::autolock::NodeLock;
+    use swarm_model::fuzz::sample;
+    use swarm_model::id::SealingKeyId;
+
+    use super::*;
+
+    /// `has` lists what a manager and a worker have set up.
+    fn check(now: &str, has: [&str; 2], wanted: &str, expected: &[&str]) {
+        let mut view = View::default();
+        let mut state = Autolock { methods: now.parse().ok(), ..Autolock::default() };
+        for (at, (role, name)) in [(Role::Manager, "m"), (Role::Worker, "w")].iter().enumerate() {
+            let mut node = sample::node(NodeId::from_raw(at as u128), *role);
+            node.description.hostname = (*name).to_owned();
+            let key = has[at].parse::<UnlockMethods>().ok().map(|_| SealingKeyId::from_raw(1));
+            let methods = has[at].parse().unwrap_or_default();
+            state.nodes.insert(node.id, NodeLock { key, methods, ..NodeLock::default() });
+            view.nodes.insert(node.id, Arc::new(node));
+        }
+        view.autolock = Some(Arc::new(state));
+        assert_eq!(stranded_by(&view, wanted.parse().unwrap()), expected, "{now} to {wanted}");
+    }
+
+    #[test]
+    fn a_removed_method_strands_the_nodes_that_have_no_other_yet() {
+        check("tpm,peers", ["tpm,peers", "peers"], "hub", &["w"]);
+        check("hub,peers", ["hub,peers", "peers"], "tpm,peers", &["m", "w"]);
+        check("tpm,peers", ["tpm,peers", "peers"], "tpm,peers,hub", &[]);
+        check("tpm,peers,hub", ["tpm,peers,hub", "peers,hub"], "hub", &[]);
+        check("peers", ["peers", "peers"], "key", &[]);
+        check("off", ["plain", "plain"], "tpm", &[]);
+    }
 }
