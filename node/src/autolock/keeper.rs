@@ -29,8 +29,8 @@ use crate::{encryption, propose};
 
 /// The first and the longest pause after a failure.
 const RETRY: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(300));
-/// How often a starter checks that its TPM still opens its slot.
-const TPM_CHECK: Duration = Duration::from_secs(3600);
+/// How often a node checks that a starter's TPM, or the hub, still opens its slot. A restored hub may have lost its secret.
+const SLOT_CHECK: Duration = Duration::from_secs(3600);
 const NO_KEYRING: &str =
     "a restart of the daemon locks the node, because the kernel's keyring is unusable";
 
@@ -91,7 +91,7 @@ fn oldest_ca<'a>(view: &View, cluster: &'a Cluster) -> &'a [u8] {
     oldest
 }
 
-/// Runs until it is dropped. Only a starter has a timer, unless something has failed.
+/// Runs until it is dropped. Unless something has failed, only starters and nodes with a hub have a timer.
 pub(crate) async fn run(core: Arc<Core>, ask_hub: AskHub) {
     let (mut views, mut pause) = (core.consensus.cluster_views(), RETRY.0);
     loop {
@@ -111,12 +111,13 @@ pub(crate) async fn run(core: Arc<Core>, ask_hub: AskHub) {
             }
             Some(RETRY.0)
         };
-        let is_starter = goal.as_ref().is_some_and(|it| it.is_starter);
+        let is_checked =
+            goal.as_ref().is_some_and(|it| it.is_starter || it.lock.is_some_and(|it| it.0.hub));
         let next = match is_settled {
             true => tokio::select! {
                 next = changed => next,
                 () = control::TPM_FAILED.notified() => Some(RETRY.0),
-                () = tokio::time::sleep(TPM_CHECK), if is_starter => Some(RETRY.0),
+                () = tokio::time::sleep(SLOT_CHECK), if is_checked => Some(RETRY.0),
             },
             false => tokio::time::timeout(pause, changed).await.unwrap_or(Some(pause * 2)),
         };
