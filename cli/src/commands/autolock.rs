@@ -225,6 +225,12 @@ pub(crate) async fn settle(client: &Client, is_on: bool, is_quiet: bool) -> Resu
         "these nodes are down, and keep their former state and key until they return",
         &|it| it.files == FileState::Pending,
     );
+    if status.methods.as_ref().is_some_and(|it| it.contains("tpm:")) {
+        warning(
+            "PCRs do not cover the data directory: they protect a stolen machine only if its boot \
+             also authenticates that file system",
+        );
+    }
     if !is_quiet {
         let is_locked = |it: &AutolockNode| it.files == FileState::Encrypted;
         tell(note, "Not encrypted", &|it| it.files == FileState::Plain);

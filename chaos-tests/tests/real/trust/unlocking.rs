@@ -93,7 +93,9 @@ async fn a_missing_or_replaced_tpm_is_named_and_loses_nothing() -> Result<()> {
     connect(cluster).await?;
     fails(&swarm(cluster, 0, "update --autolock tpm:7", "").await?, 4, "tpm0")?;
     let mut tpm = swtpm(cluster.scratch(), "first").await?;
-    let key = run(cluster, 0, "update --autolock tpm:7").await?;
+    let said = swarm(cluster, 0, "update --autolock tpm:7", "").await?;
+    ensure!(said.stderr.contains("PCRs do not cover the data directory"), "{}", said.stderr);
+    let key = said.ok()?;
     swarm(cluster, 0, "config create kept -", "text").await?.ok()?;
     tpm.kill().await?;
     fails(&swarm(cluster, 0, "unlock-key --rotate", "").await?, 4, "--attended")?;
