@@ -57,8 +57,12 @@ impl Images {
     ) -> Result<(), Error> {
         let _turn = self.names().signatures_turn();
         let stored = self.stored_signatures(image);
-        let all = verified.into_iter().chain(stored.iter().cloned()).chain(others);
+        let all = verified.into_iter().chain(stored.iter().chain(&others).cloned());
         let set = SignatureSet::of(image, all.collect());
+        let dropped = others.iter().filter(|it| !set.signatures.contains(it)).count();
+        if dropped > 0 {
+            tracing::warn!(%image, dropped, "the image has too many signatures to store more");
+        }
         if set.signatures == stored {
             return Ok(());
         }
