@@ -162,7 +162,24 @@ async fn the_builds_and_pulls_of_a_tenant_are_confined() -> Result<()> {
     let Some(mut it) = Office::start().await? else { return skip(NEEDS) };
     nodes_are_out_of_reach(&mut it).await?;
     builds_are_apart(&it).await?;
-    quotas_hold(&it).await
+    quotas_hold(&it).await?;
+    trust_rules_bind_the_editor(&it).await
+}
+
+async fn trust_rules_bind_the_editor(it: &Office) -> Result<()> {
+    it.write("cosign.pub", include_str!("../../../node/signature/cosign/cosign.pub"))?;
+    it.run("root trust add cosign.pub --images '*' -n blog").await?;
+    it.fails("blog swarm trust rm cosign.pub -n blog", "may not").await?;
+    it.fails("blog swarm trust add cosign.pub --images other -n blog", "may not").await?;
+    for line in [
+        "blog swarm service create --name unsigned base:1 app",
+        "blog docker run --rm base:1 hostname",
+        "blog kubectl run unsigned --image base:1 --command -- app",
+        "build 'blog swarm' 'RUN hostname'",
+    ] {
+        it.fails(line, "it is unsigned").await?;
+    }
+    Ok(())
 }
 
 async fn tags_are_apart(it: &Office) -> Result<()> {
