@@ -4,6 +4,7 @@ use anyhow::{Context as _, Result, ensure};
 use swarm_chaos::real::{Cluster, Output, Swarm, wait_until};
 use swarm_model::node::Role;
 use swarm_node::autolock::{self, AutolockStatus, FileState, UnlockKey};
+use swarm_runtime::process::is_memory;
 
 use crate::support::{SOON, fails, skip};
 
@@ -63,7 +64,11 @@ pub(crate) async fn all(cluster: &Cluster, files: FileState, methods: &str) -> R
 async fn peers_unlock_members_that_missed_changes_but_no_removed_node() -> Result<()> {
     let cluster = &mut Cluster::start(1, 0).await?;
     fails(&swarm(cluster, 0, "update --autolock peers", "").await?, 4, "--attended")?;
-    let first = run(cluster, 0, "update --autolock peers --attended").await?;
+    let said = swarm(cluster, 0, "update --autolock peers --attended", "").await?;
+    let in_memory = ["/run", "/run/swarm"].iter().any(|it| is_memory(it.as_ref()));
+    let is_exposed = rustix::process::geteuid().is_root() && !in_memory;
+    ensure!(said.stderr.contains("mount a tmpfs") == is_exposed, "{}", said.stderr);
+    let first = said.ok()?;
     cluster.join(Role::Worker).await?;
     all(cluster, FileState::Encrypted, "peers").await?;
     fails(&swarm(cluster, 1, "unlock-key", "").await?, 1, "on a manager")?;

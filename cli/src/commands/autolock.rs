@@ -9,6 +9,7 @@ use swarm_native::UnlockBody;
 use swarm_node::autolock::{
     self, AutolockNode, AutolockRequest, AutolockStatus, FileState, UnlockKey,
 };
+use swarm_runtime::process::is_memory;
 use tokio::time::{Instant, sleep};
 
 use crate::client::Client;
@@ -225,6 +226,13 @@ pub(crate) async fn settle(client: &Client, is_on: bool, is_quiet: bool) -> Resu
         "these nodes are down, and keep their former state and key until they return",
         &|it| it.files == FileState::Pending,
     );
+    let in_memory = ["/run", "/run/swarm"].iter().any(|it| is_memory(it.as_ref()));
+    if is_on && rustix::process::geteuid().is_root() && !in_memory {
+        warning(
+            "/run of this machine is on a disk, so the configs of processes and the tokens of pods \
+             are not encrypted: mount a tmpfs there",
+        );
+    }
     if status.methods.as_ref().is_some_and(|it| it.contains("tpm:")) {
         warning(
             "PCRs do not cover the data directory: they protect a stolen machine only if its boot \

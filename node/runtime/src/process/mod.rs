@@ -99,6 +99,7 @@ pub use descriptors::close_inherited;
 pub use disk_use::TaskFiles;
 pub use role::run_if_asked;
 pub use socket_queue::has_unread_output;
+pub use volatile::is_memory;
 
 /// Runs tasks as processes.
 #[derive(Debug)]

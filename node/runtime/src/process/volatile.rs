@@ -32,6 +32,11 @@ pub(super) fn resolve(path: &Path) -> PathBuf {
     fs::read_link(path).unwrap_or_else(|_no_link| path.to_owned())
 }
 
+/// Whether `dir` is on a tmpfs.
+pub fn is_memory(dir: &Path) -> bool {
+    statfs(dir).is_ok_and(|it| it.f_type == TMPFS_MAGIC)
+}
+
 /// The paths of one task.
 pub(super) struct Volatile<'a> {
     config: &'a ProcessConfig,
@@ -56,14 +61,14 @@ impl<'a> Volatile<'a> {
     /// Creates the directory in memory.
     fn create(&self) -> io::Result<PathBuf> {
         search_permission::make(&self.config.secrets)?;
-        let is_memory = |it: &&Path| statfs(*it).is_ok_and(|it| it.f_type == TMPFS_MAGIC);
-        if !is_memory(&self.config.secrets.as_path()) {
+        if !is_memory(&self.config.secrets) {
             static TOLD: Once = Once::new();
             let files = "the tokens of pods and the configs of processes";
             TOLD.call_once(|| tracing::warn!(files, "/run is no tmpfs, and is not encrypted"));
         }
-        let parent =
-            [self.config.secrets.as_path(), Path::new("/dev/shm")].into_iter().find(is_memory);
+        let parent = [self.config.secrets.as_path(), Path::new("/dev/shm")]
+            .into_iter()
+            .find(|it| is_memory(it));
         let missing = || io::Error::other("an encrypted node needs a tmpfs: mount one at /run");
         let memory = parent.ok_or_else(missing)?.join(&self.name);
         // Other users can create names in `/dev/shm`.
