@@ -38,7 +38,8 @@ pub(crate) struct Autolock {
     show: ShowOptions,
 }
 
-const COLUMNS: [Column; 7] = [
+const COLUMNS: [Column; 8] = [
+    ("ID", "ID", Cut::Id),
     ("Hostname", "HOSTNAME", Cut::No),
     ("Status", "STATUS", Cut::No),
     ("Files", "FILES", Cut::No),
@@ -176,7 +177,7 @@ pub(crate) async fn change(
 
 fn names(status: &AutolockStatus, which: &dyn Fn(&AutolockNode) -> bool) -> String {
     let nodes = status.nodes.iter().filter(|it| which(it));
-    nodes.map(|it| it.hostname.as_str()).collect::<Vec<_>>().join(", ")
+    nodes.map(|it| status.name_of(it)).collect::<Vec<_>>().join(", ")
 }
 
 fn is_busy(node: &AutolockNode) -> bool {
@@ -205,7 +206,7 @@ async fn wait(client: &Client, is_on: bool, progress: Progress) -> Result<Autolo
 pub(crate) async fn settle(client: &Client, is_on: bool, is_quiet: bool) -> Result<(), Failure> {
     let status = interrupt::watch(wait(client, is_on, Progress::new(is_quiet)), REST).await??;
     for node in status.nodes.iter().filter(|it| !it.error.is_empty()) {
-        warning(&format!("{}: {}", node.hostname, node.error));
+        warning(&format!("{}: {}", status.name_of(node), node.error));
     }
     if status.methods.is_some() != is_on {
         return Err(Failure::new(

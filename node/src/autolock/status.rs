@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use swarm_model::autolock::{Autolock, UnlockMethods};
 use swarm_model::id::NodeId;
 use swarm_model::node::{Reachability, Role};
+use swarm_model::node_name::NodeName;
 use swarm_model::view::View;
 use utoipa::ToSchema;
 
@@ -15,6 +16,15 @@ pub struct AutolockStatus {
     pub methods: Option<String>,
     /// The members, by name.
     pub nodes: Vec<AutolockNode>,
+}
+
+impl AutolockStatus {
+    /// The host name of `node`, with its id if other nodes have the same.
+    pub fn name_of(&self, node: &AutolockNode) -> String {
+        let hostname_shared =
+            self.nodes.iter().any(|it| it.hostname == node.hostname && it.id != node.id);
+        NodeName { id: node.id, hostname: node.hostname.clone(), hostname_shared }.to_string()
+    }
 }
 
 /// The state of a node's files.
@@ -64,8 +74,9 @@ pub(crate) fn of(view: &View) -> AutolockStatus {
 pub(super) fn stranded_by(view: &View, methods: UnlockMethods) -> Vec<String> {
     let state = view.autolock.as_deref().cloned().unwrap_or_default();
     let after = under(view, &Autolock { methods: Some(methods), ..state });
-    let both = of(view).nodes.into_iter().zip(after.nodes);
-    both.filter(|(old, new)| old.unattended && !new.unattended).map(|it| it.0.hostname).collect()
+    let both = of(view).nodes.into_iter().zip(&after.nodes);
+    let stranded = both.filter(|(old, new)| old.unattended && !new.unattended);
+    stranded.map(|(_, new)| after.name_of(new)).collect()
 }
 
 fn under(view: &View, state: &Autolock) -> AutolockStatus {
