@@ -251,6 +251,9 @@ pub(crate) async fn settle(client: &Client, is_on: bool, is_quiet: bool) -> Resu
             "these nodes wait for `swarm unlock` after a power cut of all nodes",
             &|it| is_locked(it) && !it.unattended,
         );
+        if !status.keeps_quorum() && status.nodes.iter().any(|it| it.unattended) {
+            warning("the nodes that return have no quorum: add peers to the methods");
+        }
     }
     Ok(())
 }

@@ -106,6 +106,7 @@ fn of_risk(risk: &Risk) -> Finding {
         RiskKind::LostImage | RiskKind::SingleImage => "images",
         RiskKind::ClosedFirewall => "firewalls",
         RiskKind::SingleVoter => "managers",
+        RiskKind::StaysLocked => "autolock",
     };
     Finding { check: check.to_owned(), verdict, found: found.to_owned(), fix: fix.to_owned() }
 }

@@ -25,6 +25,12 @@ impl AutolockStatus {
             self.nodes.iter().any(|it| it.hostname == node.hostname && it.id != node.id);
         NodeName { id: node.id, hostname: node.hostname.clone(), hostname_shared }.to_string()
     }
+
+    /// Whether most managers and witnesses start without a person after a power cut of all nodes.
+    pub fn keeps_quorum(&self) -> bool {
+        let voters = || self.nodes.iter().filter(|it| it.role != Role::Worker);
+        2 * voters().filter(|it| it.unattended).count() > voters().count()
+    }
 }
 
 /// The state of a node's files.

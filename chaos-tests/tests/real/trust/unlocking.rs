@@ -50,7 +50,12 @@ async fn one_tpm_brings_back_all_nodes_and_tasks() -> Result<()> {
         "service create --name web --mode global --monitor 0s --runtime process sleep 1000",
     )
     .await?;
+    let alone = swarm(cluster, 1, "update --autolock tpm", "").await?.stderr;
+    ensure!(alone.contains("have no quorum"), "{alone}");
+    ensure!(run(cluster, 1, "status").await?.contains("a person has to unlock"));
     run(cluster, 1, "update --autolock tpm,peers").await?;
+    ensure!(!run(cluster, 1, "status").await?.contains("a person has to unlock"));
+    fails(&swarm(cluster, 1, "update --autolock tpm", "").await?, 4, "leave them locked")?;
     ensure!(run(cluster, 3, "autolock").await?.matches("returns").count() == 4);
     // The power fails at rest, and then in a rotation, as soon as one node has replaced its key file.
     for first in [None, Some(0), Some(1), Some(3)] {

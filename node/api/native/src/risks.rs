@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_control::node_names::NodeNames;
 use swarm_control::{loss_remedy, task_name};
+use swarm_model::autolock::UnlockMethods;
 use swarm_model::companion;
 use swarm_model::image_copies::loaded_images;
 use swarm_model::node::{Reachability, Role};
@@ -14,6 +15,7 @@ use swarm_model::view::View;
 use super::state::Api;
 use super::types::{Risk, RiskKind};
 use super::warnings::data::at_risk;
+use swarm_node::autolock::AutolockStatus;
 use swarm_node::images::familiar;
 use swarm_node::lost_data;
 
@@ -28,6 +30,9 @@ pub(super) async fn all(api: &Api, view: &View) -> Vec<Risk> {
         });
     }
     risks.extend(single_voter(view));
+    if view.autolock.is_some() {
+        risks.extend(stays_locked(&api.backend.autolock()));
+    }
     risks.sort_by_key(|risk| !risk.kind.is_loss());
     risks
 }
@@ -40,6 +45,21 @@ fn single_voter(view: &View) -> Option<Risk> {
         kind: RiskKind::SingleVoter,
         subject: "managers".to_owned(),
         message: message.to_owned(),
+    })
+}
+
+fn stays_locked(status: &AutolockStatus) -> Option<Risk> {
+    let methods: UnlockMethods = status.methods.as_ref()?.parse().ok()?;
+    let locked = status.nodes.iter().filter(|it| !it.unattended);
+    let names: Vec<_> = locked.map(|it| status.name_of(it)).collect();
+    let quorum = if status.keeps_quorum() { "" } else { ", and the cluster has no quorum" };
+    (!names.is_empty() && (methods.tpm.is_some() || methods.hub)).then(|| Risk {
+        kind: RiskKind::StaysLocked,
+        subject: "autolock".to_owned(),
+        message: format!(
+            "after a power cut of all nodes, a person has to unlock {}{quorum}: see `swarm autolock`",
+            names.join(", ")
+        ),
     })
 }
 

@@ -1194,7 +1194,7 @@ export interface components {
             Message: string;
             Subject: string;
         };
-        RiskKind: "LostData" | "LostImage" | "SingleImage" | "UnkeptData" | "ClosedFirewall" | "SingleVoter";
+        RiskKind: "LostData" | "LostImage" | "SingleImage" | "UnkeptData" | "ClosedFirewall" | "SingleVoter" | "StaysLocked";
         Role: "worker" | "manager" | "witness";
         RoleEntry: {
             BuiltIn: boolean;

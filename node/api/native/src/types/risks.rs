@@ -30,6 +30,8 @@ pub enum RiskKind {
     ClosedFirewall,
     /// Of two managers, only one votes.
     SingleVoter,
+    /// A node needs a person after a power cut, although autolock has a TPM or a hub among its methods.
+    StaysLocked,
 }
 
 impl RiskKind {
