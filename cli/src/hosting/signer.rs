@@ -10,8 +10,10 @@ use swarm_signature::{PrivateKey, bundle};
 /// Signs with an unencrypted key in PEM: PKCS #8, or SEC 1 as `openssl ecparam -genkey` writes it.
 pub(crate) fn with_key(pem: &str, payload: &str) -> Result<String, String> {
     if pem.contains("ENCRYPTED") {
-        return Err("the key is encrypted: use --signer, as docs/fleet-files.md shows for cosign"
-            .to_owned());
+        return Err(
+            "the key is encrypted: use --signer, as docs/signed-upgrades.md shows for cosign"
+                .to_owned(),
+        );
     }
     PrivateKey::parse(pem).map(|key| key.sign(payload.as_bytes())).map_err(|it| it.to_string())
 }

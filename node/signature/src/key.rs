@@ -31,6 +31,9 @@ impl PublicKey {
         let der = der(pem, "-----BEGIN PUBLIC KEY-----").unwrap_or_default();
         match der.strip_prefix(KEY_START) {
             Some(point) if point.len() == POINT_BYTES => Ok(Self(point.to_vec())),
+            _ if pem.contains("PRIVATE KEY-----") => {
+                Err(Error::Key("this is a private key, not a public key: keep it off the nodes"))
+            }
             _ => {
                 Err(Error::Key("this is not a public key for ECDSA P-256 in PEM, like cosign.pub"))
             }

@@ -27,7 +27,7 @@ pub(super) fn check(inputs: &Inputs) -> Option<Finding> {
         Ok(finding) => Some(finding),
         Err(error) if is_denied(&*error) => None,
         Err(_) if crate::autolock::is_locked(&inputs.data_dir) => {
-            Some(Finding::bad(CHECK, "is locked", "start its daemon, and run `swarm unlock`"))
+            Some(Finding::bad(CHECK, "is locked", "run `swarm unlock` while its daemon runs"))
         }
         Err(error) => Some(Finding::bad(CHECK, "its daemon cannot start", with_sources(&*error))),
     }

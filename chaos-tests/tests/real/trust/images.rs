@@ -109,7 +109,8 @@ async fn a_first_rule_stops_nothing(it: &Shop) -> Result<()> {
     )
     .await?;
     it.run("docker create --network none --name stopped $R/app:unsigned cat /version").await?;
-    it.fails("swarm trust add cosign.key --images $R/app", "not a public key").await?;
+    it.fails("swarm trust add cosign.key --images $R/app", "is a private key, not a public key")
+        .await?;
     let warning = "service early keeps running, but cannot start again";
     it.expect("swarm trust add cosign.pub --images \"$R/*\"", true, warning).await?;
     it.run("swarm exec early cat /version").await?;

@@ -51,7 +51,9 @@ impl Parts {
                 "the program was altered after it was signed".to_owned()
             }
             Some(Err(error)) => error.to_string(),
-            None => "the program is not signed (see `swarm trust sign`)".to_owned(),
+            None => {
+                "the program is not signed (see `swarm trust sign`), or is incomplete".to_owned()
+            }
         };
         let keys = keys.iter().map(PublicKey::fingerprint).collect::<Vec<_>>().join(" or ");
         Err(Failure::failed(format!(

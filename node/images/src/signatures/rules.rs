@@ -86,7 +86,7 @@ pub fn image_pattern(text: &str) -> Result<String, String> {
     }
     // `registry.example*` would also match registry.example.net.
     if whole.contains('*') || start.is_some_and(|it| !it.contains('/')) {
-        return Err(invalid("* can only end the path after a /"));
+        return Err(invalid("* can only be last, and only in a pattern with a /"));
     }
     let full = match whole.parse::<Reference>() {
         Ok(name) => repository(&name),
