@@ -130,6 +130,8 @@ pub(super) fn majority_went_back(run: &mut Run) -> BoxFuture<'_, anyhow::Result<
 /// then restarted or reconnected, and must report the records as lost. The caller must not run other writes during
 /// this function.
 pub(in crate::sim) async fn majority_goes_back(run: &mut Run) -> anyhow::Result<()> {
+    // A new cluster may still be adding voters, and a majority of the first ones is none of all.
+    until_well(run).await?;
     write(run, "before").await?;
     until_settled(run, 30).await?;
     let leading = leader_of(run)?;
