@@ -29,7 +29,7 @@ use crate::{encryption, propose};
 
 /// The first and the longest pause after a failure.
 const RETRY: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(300));
-/// How often a node checks that a starter's TPM, or the hub, still opens its slot. A restored hub may have lost its secret.
+/// How often a node checks its slot for a starter's TPM, or for a hub, which may have lost its secret.
 const SLOT_CHECK: Duration = Duration::from_secs(3600);
 const NO_KEYRING: &str =
     "a restart of the daemon locks the node, because the kernel's keyring is unusable";
@@ -77,8 +77,8 @@ impl Goal {
     }
 }
 
-/// The oldest CA from which a manager has its certificate. That manager may be the only one that starts after a power
-/// cut. The bridges lead from this CA to the certificates of the other managers, but not the other way.
+/// The oldest CA from which a manager has its certificate. That manager may be the only one that starts after
+/// a power cut. The bridges lead from this CA to the certificates of the other managers, but not the other way.
 fn oldest_ca<'a>(view: &View, cluster: &'a Cluster) -> &'a [u8] {
     let managers = view.nodes.values().filter(|it| it.spec.role == Role::Manager);
     let numbers = managers.map(|it| it.certificate.ca).collect::<Vec<_>>();

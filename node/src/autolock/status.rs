@@ -75,8 +75,8 @@ pub(crate) fn of(view: &View) -> AutolockStatus {
     under(view, &view.autolock.clone().unwrap_or_default())
 }
 
-/// The nodes that return by themselves now, but not between a change to `methods` and their own conversion. Managers
-/// and hubs refuse a removed method at once, also to a node that is down or cannot set up another one.
+/// The nodes that return by themselves now, but not between a change to `methods` and their own conversion.
+/// Managers and hubs refuse a removed method at once, also to a node that is down or cannot set up another one.
 pub(super) fn stranded_by(view: &View, methods: UnlockMethods) -> Vec<String> {
     let state = view.autolock.as_deref().cloned().unwrap_or_default();
     let after = under(view, &Autolock { methods: Some(methods), ..state });
