@@ -28,6 +28,10 @@ impl AddressBook {
         self.0.read().unwrap_or_else(PoisonError::into_inner).get(&node).copied()
     }
 
+    pub(crate) fn count(&self) -> usize {
+        self.0.read().unwrap_or_else(PoisonError::into_inner).len()
+    }
+
     pub(crate) fn all(&self) -> Vec<(NodeId, NodeAddresses)> {
         let all = self.0.read().unwrap_or_else(PoisonError::into_inner);
         all.iter().map(|(node, known)| (*node, *known)).collect()

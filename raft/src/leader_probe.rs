@@ -12,7 +12,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use swarm_model::id::NodeId;
 use swarm_net::rpc::Method;
 use swarm_net::transport::{CallError, Transport};
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::contact::Contact;
@@ -84,8 +84,9 @@ impl LeaderProbe {
         let fresh = Instant::now() + LATE;
         // Any answer will do. The call uses the connection of the agent's session.
         let call = self.transport.call(leader, Method::Clock, Bytes::new(), patience);
+        let call = timeout(patience + self.tuner.allowance(leader), call);
         let (answer, ()) = futures::join!(call, sleep(patience));
-        matches!(answer, Ok(_) | Err(CallError::Refused(_))) || self.contact.led() > Some(fresh)
+        matches!(answer, Ok(Ok(_) | Err(CallError::Refused(_)))) || self.contact.led() > Some(fresh)
     }
 
     /// Waits until the leader is late, while its lease still holds.

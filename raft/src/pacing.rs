@@ -5,16 +5,14 @@
 use std::time::Duration;
 
 use swarm_model::view::View;
+use swarm_net::allowance;
 
 /// A cluster of up to this many nodes needs no pauses.
 const SMALL: usize = 16;
-const PER_NODE: Duration = Duration::from_millis(1);
-const LONGEST: Duration = Duration::from_millis(500);
 
 /// The least time between two rounds.
 pub fn pause(view: &View) -> Duration {
-    let beyond = u32::try_from(view.nodes.len().saturating_sub(SMALL)).unwrap_or(u32::MAX);
-    (PER_NODE * beyond).min(LONGEST)
+    allowance::between_rounds(view.nodes.len().saturating_sub(SMALL))
 }
 
 /// Sleeps for `pause`. Unlike tokio's sleep, a pause of zero takes no time.

@@ -164,8 +164,13 @@ impl Swim {
     /// The least time between two rounds of news. It grows with the cluster, so that a wave of changes fills
     /// packets instead of multiplying them.
     pub(crate) fn news_pause(&self) -> Duration {
-        let by_size = Duration::from_millis(self.members.probed().min(500) as u64);
+        let by_size = allowance::between_rounds(self.members.probed());
         self.health.stretch(self.config.batch.max(by_size)).min(self.config.suspicion)
+    }
+
+    /// See [`allowance::for_crowd`].
+    fn crowd(&self) -> Duration {
+        allowance::for_crowd(self.members.probed())
     }
 
     fn own_claim(&self) -> Claim {

@@ -78,6 +78,12 @@ impl Rings {
         ring.first().is_none_or(|it| place < *it) || ring.last().is_none_or(|it| place > *it)
     }
 
+    /// How far `node` is from this node on the first ring, in either direction.
+    pub(super) fn distance(&self, node: NodeId) -> u64 {
+        let (ahead, _) = self.place(0, node);
+        ahead.min(ahead.wrapping_neg())
+    }
+
     /// The peers to which this node passes news: the next one on each ring.
     pub(super) fn listeners(&self) -> BTreeSet<NodeId> {
         if self.count() <= FEW {

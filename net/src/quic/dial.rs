@@ -26,12 +26,12 @@ use crate::{frame, tick};
 
 /// Measures a long round trip again. The handshake of a busy machine looks like a slow link, and an idle
 /// connection has too few packets to correct that. The peer acknowledges the datagrams, and ignores them.
-async fn verify_round_trip(connection: &Connection) {
+async fn verify_round_trip(shared: &Shared, connection: &Connection) {
     for _ in 0..limits::MEASUREMENTS {
         if connection.rtt() <= limits::NEAR || connection.send_datagram(Bytes::new()).is_err() {
             return;
         }
-        sleep(limits::NEAR).await;
+        sleep(limits::NEAR + shared.crowd()).await;
     }
 }
 
@@ -207,12 +207,13 @@ impl Link {
             let has_moved = shared.inbound.sources(self.node).iter().any(|source| *source != addr);
             let received = connection.stats().udp_rx.bytes;
             let is_back = self.unanswered().received_at_visit.take() == Some(received);
-            let has_detour = || {
-                !shared.directory.hosts(self.node, Some(addr)).is_empty()
-                    || self.lane != Lane::Relay && relay::try_find(shared, self.node).is_some()
-            };
-            if !has_moved && !is_back && !has_detour() {
-                continue;
+            if !has_moved && !is_back && shared.directory.hosts(self.node, Some(addr)).is_empty() {
+                relay::hesitate(shared, self.node).await;
+                let needs_relay =
+                    self.lane != Lane::Relay && connection.stats().udp_rx.bytes == received;
+                if !needs_relay || relay::try_find(shared, self.node).is_none() {
+                    continue;
+                }
             }
             tracing::debug!(peer = %self.node, %addr, "connection silent: dialing again");
             if let Ok(successor) = self.dial(shared, Way::Relay).await {
@@ -239,7 +240,7 @@ impl Link {
                     }
                 }
                 Lane::Rpc | Lane::Raft | Lane::Gossip if !shared.is_metered(self.node) => {
-                    verify_round_trip(connection).await;
+                    verify_round_trip(shared, connection).await;
                     self.disuse(shared, connection).await;
                 }
                 _ => pending().await,

@@ -226,7 +226,7 @@ impl Transport for Mesh {
                 Call::new(to, method, body, deadline).unary(shared).boxed().await
             });
         }
-        let deadline = deadline + self.shared.allowance(to);
+        let deadline = deadline + self.shared.call_allowance(to, method.rule().lane);
         Call::new(to, method, body, deadline).unary(self.shared.clone()).boxed()
     }
 
@@ -236,7 +236,7 @@ impl Transport for Mesh {
         method: Method,
         deadline: Duration,
     ) -> BoxFuture<'static, Result<(), CallError>> {
-        let deadline = deadline + self.shared.allowance(to);
+        let deadline = deadline + self.shared.call_allowance(to, method.rule().lane);
         Call::new(to, method, Bytes::new(), deadline).connect(self.shared.clone()).boxed()
     }
 
@@ -247,7 +247,7 @@ impl Transport for Mesh {
         hello: Bytes,
         deadline: Duration,
     ) -> BoxFuture<'static, Result<MessageStream, CallError>> {
-        let deadline = deadline + self.shared.allowance(to);
+        let deadline = deadline + self.shared.call_allowance(to, method.rule().lane);
         Call::new(to, method, hello, deadline).stream(self.shared.clone()).boxed()
     }
 

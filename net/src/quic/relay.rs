@@ -18,7 +18,7 @@ use super::envelope::{self, Label, PING, PONG};
 use super::route::{LIKELY, LIKELY_FOR_METERED, Pace, Route, SEARCH_PAUSE};
 use super::shared::Shared;
 use crate::rpc::Lane;
-use crate::transport::Membership;
+use crate::transport::{Membership, Path};
 use crate::tunnel::queue::FairQueue;
 use crate::tunnel::switch::Way;
 
@@ -180,6 +180,18 @@ pub(super) fn try_find(shared: &Arc<Shared>, peer: NodeId) -> Option<SocketAddr>
     route.choice().lose();
     search(shared, &route, false);
     None
+}
+
+/// Waits before a search, which costs up to nine handshakes. In a crowd, a silent peer is more likely busy than
+/// hidden, unless one of the two is known to be behind NAT, or a relay already connects them.
+pub(super) async fn hesitate(shared: &Shared, peer: NodeId) {
+    let is_likely = shared.is_behind_nat.load(Ordering::Relaxed)
+        || shared.addresses.of(peer).is_some_and(|it| it.other.is_some())
+        || matches!(shared.path(peer), Some(Path::Relay(_)));
+    let crowd = shared.crowd();
+    if !is_likely && !crowd.is_zero() {
+        sleep(crowd).await;
+    }
 }
 
 /// Searches until a relay reaches `peer`, and returns its virtual address.

@@ -130,7 +130,7 @@ impl Shared {
             // A running dial hears of the relay by itself, and would lose time by starting over.
             Way::Relay => return self.pool.seen(node, Duration::MAX),
         };
-        let stale = limits::STALE_DIAL + self.allowance(node);
+        let stale = limits::STALE_DIAL + self.allowance(node) + self.crowd();
         self.pool.seen(node, if is_new { Duration::ZERO } else { stale });
     }
 
@@ -142,6 +142,17 @@ impl Shared {
         let stats = dialed.chain(self.inbound.of_raft(node)).map(|it| it.stats());
         let best = stats.max_by_key(|it| it.frame_rx.acks).map(|it| it.path.rtt);
         best.or_else(|| self.inbound.round_trip(node))
+    }
+
+    /// See [`allowance::for_crowd`].
+    pub(crate) fn crowd(&self) -> Duration {
+        allowance::for_crowd(self.addresses.count())
+    }
+
+    /// The time that the link to `node` adds to a call on `lane`, with the wait for a handshake if it needs one.
+    pub(crate) fn call_allowance(&self, node: NodeId, lane: Lane) -> Duration {
+        let is_live = self.pool.known(node, lane).is_some_and(|link| link.live().is_some());
+        self.allowance(node) + if is_live { Duration::ZERO } else { self.crowd() }
     }
 
     /// The time that the link to `node` adds to a dial or a call.

@@ -33,7 +33,7 @@ impl Link {
         shared: &Arc<Shared>,
         worst: Way,
     ) -> Result<Connection, CallError> {
-        let deadline = limits::DIAL_DEADLINE + shared.allowance(self.node);
+        let deadline = limits::DIAL_DEADLINE + shared.allowance(self.node) + shared.crowd();
         let mut reason = "no answer to the handshake".to_owned();
         let raced = timeout(deadline, self.race(shared, worst, &mut reason).boxed()).await;
         raced.unwrap_or_else(|_elapsed| Err(self.unreachable(&reason)))
@@ -66,8 +66,10 @@ impl Link {
             steps.push(dial(*addr, limits::HEAD_START * places));
         }
         let mut may_relay = worst == Way::Relay && self.lane != Lane::Relay;
-        let mut relayed =
-            sleep(limits::RELAY_HEAD_START).then(|()| relay::find(shared, self.node)).boxed();
+        let mut relayed = sleep(limits::RELAY_HEAD_START)
+            .then(|()| relay::hesitate(shared, self.node))
+            .then(|()| relay::find(shared, self.node))
+            .boxed();
         let mut fault = CallError::UnknownAddress { node: self.node };
         loop {
             let (progress, relay) = tokio::select! {

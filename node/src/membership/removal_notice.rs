@@ -11,6 +11,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use swarm_model::id::NodeId;
 use swarm_model::node::Role;
+use swarm_net::allowance;
 use swarm_net::rpc::{Method, Refusal};
 use swarm_net::transport::CallError;
 
@@ -28,7 +29,9 @@ const DEADLINE: Duration = Duration::from_secs(3);
 pub(crate) async fn watch(core: &Core) {
     loop {
         core.consensus.pause(PAUSE).await;
-        if core.silence().is_none_or(|silence| silence >= SILENCE) {
+        // The managers of a large cluster may only be busy, and each question would cost them a handshake.
+        let patience = SILENCE + allowance::for_crowd(core.consensus.view().nodes.len()) * 5;
+        if core.silence().is_none_or(|silence| silence >= patience) {
             join_all(managers(core).into_iter().map(|node| ask(core, node))).await;
         }
     }

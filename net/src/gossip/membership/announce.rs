@@ -18,6 +18,10 @@ use super::{Due, FANOUT, Identity, Swim};
 use crate::gossip::members::MemberInfo;
 
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
+/// In a crowd, a new member has this long to open its port and to announce itself, before its neighbours dial it.
+const NEWCOMER: Duration = Duration::from_secs(1);
+/// In a crowd, the first rounds choose among this many peers, the nearest on the ring.
+const NEAREST: usize = 4;
 /// The time that an expected peer has for its first packet, on a LAN.
 const FIRST_WORD: Duration = Duration::from_millis(2500);
 /// In a large cluster, the news of that packet has this many rounds to reach this node.
@@ -49,6 +53,15 @@ impl Announcer {
         self.pause = FIRST_PAUSE;
     }
 
+    /// Among how many of the nearest peers the next round chooses. The number grows with the pause.
+    fn reach(&self) -> usize {
+        if self.pause >= self.longest {
+            return usize::MAX;
+        }
+        let steps = usize::try_from(self.pause.as_millis() / FIRST_PAUSE.as_millis());
+        steps.map_or(usize::MAX, |it| (it * it / 4).max(NEAREST))
+    }
+
     pub(super) fn remove(&mut self, node: NodeId) {
         self.seeds.remove(&node);
     }
@@ -67,7 +80,10 @@ impl Swim {
         for node in &new {
             self.timers.push(overdue, Due::Overdue(*node));
         }
-        if !new.is_empty() {
+        if !new.is_empty() && !self.crowd().is_zero() && self.rings().count() > 0 {
+            self.announcer.pause = NEWCOMER;
+            self.arm_announcer(now);
+        } else if !new.is_empty() {
             self.announcer.restart();
             self.timers.cancel(&Due::Announce);
             self.announcer.armed = false;
@@ -112,6 +128,11 @@ impl Swim {
             return;
         }
         absent.retain(|node| self.is_small() || self.rings().is_adjacent(*node));
+        // A new node needs connections to the nearest peers anyway.
+        if !self.crowd().is_zero() {
+            absent.sort_by_cached_key(|node| self.rings().distance(*node));
+            absent.truncate(self.announcer.reach());
+        }
         for node in absent.into_iter().sample(&mut self.announcer.rng, FANOUT) {
             self.introduce(node);
         }

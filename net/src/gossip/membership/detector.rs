@@ -21,6 +21,8 @@ const VISIT: usize = 6;
 const TELL_SUSPECT: Duration = Duration::from_millis(200);
 /// Maximum number of concurrent probes. Each may need a handshake.
 const PROBES: usize = 64;
+/// A peer that was heard within this time still has its connections.
+const CONNECTED: Duration = Duration::from_secs(60);
 
 impl Swim {
     fn round_trip(&self, node: NodeId) -> Duration {
@@ -92,7 +94,9 @@ impl Swim {
         self.probes.insert(node, Probe::new(target, number));
         self.send(target.id, Message::Ping(number), &[]);
         let (near, far) = (self.config.probe_timeout, self.round_trip(node));
-        let (direct, whole) = (near.max(far * 3), (near * 2).max(far * 7));
+        let is_connected = self.heard.get(&node).is_some_and(|at| now < *at + CONNECTED);
+        let queued = self.crowd() / if is_connected { 4 } else { 2 };
+        let (direct, whole) = (near.max(far * 3) + queued, (near * 2).max(far * 7) + queued * 2);
         self.timers.push(now + self.health.stretch(direct), Due::AskHelpers(node, number));
         self.timers.push(now + self.health.stretch(whole), Due::EndProbe(node, number));
     }
@@ -173,9 +177,11 @@ impl Swim {
     }
 
     /// How long a suspected node has to refute the suspicion, provided that this node is healthy. More nodes have
-    /// more mishaps, so the time grows by a quarter with each doubling from 32 nodes on.
+    /// more mishaps, so the time grows by a quarter with each doubling from 32 nodes on. In a crowd, the suspicion
+    /// also needs time to get ahead of the verdict, or all nodes would dial the suspect (`hear_verdict`).
     fn objection_time(&self, node: NodeId) -> Duration {
         let usual = self.config.suspicion * (self.rings().count() + 1).ilog2().max(4) / 4;
+        let usual = usual + self.crowd() / 2;
         match (self.round_trips)(node) {
             Some(round_trip) => usual.max(round_trip * 6),
             None if self.heard.contains_key(&node) => usual,

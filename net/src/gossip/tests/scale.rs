@@ -1,6 +1,6 @@
 //! Tests that the work of a node does not grow with the cluster, and the weak spots of fixed neighbours.
 
-use super::world::{World, node};
+use super::world::{World, addr, node};
 use super::{SECOND, knows, publish, up};
 use crate::gossip::members::Liveness;
 use crate::gossip::rings::Rings;
@@ -33,6 +33,38 @@ fn a_node_of_a_large_cluster_has_few_peers_and_hears_everything() {
     let took = world.run_until(20 * SECOND, |world| world.downs.len() == 6 * (SIZE - 6));
     assert!(took < 8 * SECOND, "{took:?}");
     assert!(world.downs.iter().all(|(_, _, dead)| *dead < node(6)));
+}
+
+#[test]
+fn a_new_member_of_a_crowd_is_not_dialed_before_it_runs_and_dials_only_neighbours() {
+    const OLD: usize = 48;
+    let mut world = World::new(OLD, 1);
+    world.run(10 * SECOND);
+    world.links.clear();
+    let peers: Vec<_> = (0..=OLD).map(|it| (node(it), addr(it))).collect();
+    (0..OLD).for_each(|it| world.step(node(it), |core, now| core.seed_peers(now, peers.clone())));
+    world.run(SECOND / 2);
+    assert!(world.links.iter().all(|(_, to)| *to != node(OLD)));
+
+    // A busy machine answers late, so the new member announces itself in several rounds.
+    world.delay = SECOND / 4;
+    world.start_alone(OLD);
+    world.step(node(OLD), |core, now| core.seed_peers(now, peers));
+    world.run(SECOND * 45 / 100);
+    let dialed = world.links.iter().filter(|(from, _)| *from == node(OLD)).count();
+    assert!((3..=4).contains(&dialed), "{dialed}");
+    assert!(world.run_until(10 * SECOND, World::all_alive) < 10 * SECOND);
+}
+
+#[test]
+fn a_late_answer_in_a_crowd_is_no_reason_for_a_suspicion() {
+    let mut world = World::new(64, 1);
+    world.run(10 * SECOND);
+    (world.delay, world.drops_beats) = (SECOND / 4, true);
+    for _ in 0..30 {
+        world.run(SECOND / 10);
+        assert!(world.all_alive());
+    }
 }
 
 #[test]

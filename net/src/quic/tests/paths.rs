@@ -8,12 +8,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use swarm_model::id::NodeId;
 use swarm_model::node::Role;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{Node, any_port, identity, node, root};
+use crate::allowance::for_crowd;
 use crate::conformance::LONG;
 use crate::port::{Connector, Duplex};
 use crate::quic::envelope::{Label, seal};
@@ -73,6 +75,17 @@ async fn a_stream_outlives_its_relays_and_calls_return_to_udp() {
     until("direct", async || a.mesh.path(b.id) == Some(Path::Direct(b.addr))).await;
     spare.tasks.shutdown(Duration::ZERO).await;
     echoes(&mut stream, 5000).await;
+}
+
+#[tokio::test]
+async fn in_a_crowd_a_relay_is_sought_later_and_still_found() {
+    let ([relay, a, b], hole) = nodes(1);
+    (100..200).for_each(|it| a.mesh.set_address(NodeId::from_raw(it), hole.local_addr().unwrap()));
+    let began = Instant::now();
+    let mut stream = open(&a, &b).await;
+    assert!(began.elapsed() > for_crowd(100), "{:?}", began.elapsed());
+    echoes(&mut stream, 5000).await;
+    assert_eq!(a.mesh.path(b.id), Some(Path::Relay(relay.id)));
 }
 
 #[tokio::test]
