@@ -15,7 +15,7 @@ use swarm_model::id::NodeId;
 use swarm_model::image_copies::{ImageCopies, LoadedImage, key, keys_of, loaded_images, split_key};
 use swarm_model::service::Service;
 use swarm_model::view::View;
-use swarm_raft::News;
+use swarm_raft::{News, pacing};
 use swarm_state::readers::{SETTLED, all_read};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -62,6 +62,8 @@ async fn keep(core: &Core, images: &NodeImages) {
                 Some(due)
             }
         };
+        // In a rollout, each node's report is a reason for a round on all nodes.
+        pacing::rest(pacing::pause(&core.consensus.view()) * 4).await;
         loop {
             let heard = tokio::select! {
                 biased;
@@ -88,7 +90,11 @@ impl Keeper {
             if matches!(subject, Subject::Cluster) {
                 return images.has_retired(&view);
             }
-            let Subject::Service(id) = subject else { return matches!(subject, Subject::Node(_)) };
+            if matches!(subject, Subject::Node(_)) {
+                // The nodes decide who may report, and who makes the next copy.
+                return self.may_report.is_none() || !view.image_copies.is_empty();
+            }
+            let Subject::Service(id) = subject else { return false };
             view.services.get(&id).is_some_and(|service| self.has_new_image(&view, service))
         };
         !Arc::ptr_eq(&view.image_copies, &self.copies)

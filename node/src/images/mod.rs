@@ -47,6 +47,7 @@ use swarm_images::{
 };
 use swarm_model::feature::{Feature, base_name};
 use swarm_model::id::NodeId;
+use swarm_model::image_copies;
 use swarm_model::meta::Version;
 use swarm_model::node::Role;
 use swarm_model::runtime::RuntimeSpec;
@@ -239,9 +240,15 @@ impl NodeImages {
     pub fn pull_as(&self, image: &Reference, login: Login) -> Pull {
         let Some(cluster) = self.cluster() else { return Pull { login, ..Pull::default() } };
         let view = cluster.view();
+        let key = image.digest().map(|it| image_copies::key(self.tenant(), &it.to_string()));
+        let holders = key.and_then(|key| view.image_copies.get(&key));
         let source = |node: NodeId| -> Arc<dyn Source> {
-            let is_pulling = is_starting(&view, node, self.tenant(), image);
-            Arc::new(peer::Peer::new(cluster.transport().clone(), node, self.tenant(), is_pulling))
+            let known = peer::Known {
+                is_pulling: is_starting(&view, node, self.tenant(), image),
+                is_holder: holders.is_some_and(|all| all.contains(&node)),
+                nodes: view.nodes.len(),
+            };
+            Arc::new(peer::Peer::new(cluster.transport().clone(), node, self.tenant(), known))
         };
         let is_it = |it: &Hold| it.tenant == self.tenant() && image.digest() == Some(it.digest);
         let is_from_hub = self.holds(&view).iter().any(|it| it.is_from_hub && is_it(it));
@@ -293,7 +300,7 @@ impl NodeImages {
     /// Stores the signatures of an image that may be passed on to a cluster with other rules.
     pub async fn gather_signatures(&self, name: &Reference, digest: Digest, how: &Pull) {
         const WITHIN: Duration = Duration::from_secs(8);
-        let key = swarm_model::image_copies::key(self.tenant(), &digest.to_string());
+        let key = image_copies::key(self.tenant(), &digest.to_string());
         let is_loaded = self.here().is_loaded(name, digest)
             || self.cluster().is_some_and(|it| it.view().image_copies.contains_key(&key))
             // Only Docker Hub's official images, which cosign does not sign, and local ones have such names.

@@ -28,7 +28,16 @@ pub(super) struct Peer {
     node: NodeId,
     tenant: Option<Tenant>,
     name: String,
-    is_pulling: bool,
+    known: Known,
+}
+
+/// What the replicated state says about a node and an image.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Known {
+    pub(super) is_pulling: bool,
+    pub(super) is_holder: bool,
+    /// The number of nodes in the cluster.
+    pub(super) nodes: usize,
 }
 
 impl Peer {
@@ -36,9 +45,9 @@ impl Peer {
         transport: Arc<dyn Transport>,
         node: NodeId,
         tenant: Option<Tenant>,
-        is_pulling: bool,
+        known: Known,
     ) -> Self {
-        Self { transport, node, tenant, name: node.to_string(), is_pulling }
+        Self { transport, node, tenant, name: node.to_string(), known }
     }
 }
 
@@ -78,7 +87,11 @@ impl Source for Peer {
     }
 
     fn is_pulling(&self) -> bool {
-        self.is_pulling
+        self.known.is_pulling
+    }
+
+    fn is_holder(&self) -> bool {
+        self.known.is_holder
     }
 
     fn has(&self, digest: Digest) -> BoxFuture<'_, Option<Held>> {
@@ -105,7 +118,9 @@ impl Source for Peer {
     fn link_time(&self, bytes: usize) -> Duration {
         let round_trip = self.transport.round_trip(self.node);
         let is_far = round_trip.is_some_and(|time| time > NEAR);
-        allowance::for_exchange(round_trip) + allowance::for_bytes(if is_far { bytes } else { 0 })
+        allowance::for_exchange(round_trip)
+            + allowance::for_bytes(if is_far { bytes } else { 0 })
+            + allowance::for_crowd(self.known.nodes)
     }
 
     fn read(&self, digest: Digest, offset: u64) -> BoxFuture<'_, io::Result<Chunks>> {

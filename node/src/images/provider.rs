@@ -6,11 +6,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures::FutureExt;
-use futures::future::{BoxFuture, join_all};
+use futures::future::BoxFuture;
 use swarm_file::blocking::Blocking;
-use swarm_images::{
-    Credentials, Digest, Error, Held, Images, Login, Pull, Reference, Root, Source,
-};
+use swarm_images::{Credentials, Digest, Error, Images, Login, Pull, Reference, Root, is_offered};
 use swarm_model::inputs::PullPolicy;
 use swarm_model::lifecycle::PULLS;
 use swarm_model::tenant::{Tenant, TrustRules};
@@ -111,7 +109,9 @@ impl NodeImages {
         if matches!(pulled, Err(Error::Unreachable { .. })) {
             // The attempts to reach the registry take a while. A node with the image may be back by now.
             how.sources = self.pull(&name).await.sources;
-            if is_offered(&how.sources, &name).await {
+            if let Some(digest) = name.digest()
+                && is_offered(&how.sources, &how.own_name, digest).boxed().await
+            {
                 pulled = self.here().pull(&name, &how).await;
             }
         }
@@ -246,16 +246,6 @@ impl ImageProvider for OfNamespace {
             images.suspect(layers);
         }
     }
-}
-
-/// Whether one of `sources` has the image to which `name` is pinned.
-async fn is_offered(sources: &[Arc<dyn Source>], name: &Reference) -> bool {
-    let Some(digest) = name.digest() else { return false };
-    let mut asked = Vec::new();
-    for source in sources {
-        asked.push(source.has(digest));
-    }
-    join_all(asked).await.contains(&Some(Held::Whole))
 }
 
 /// Whether a task waits after `error`, or is rejected. `why` is the text for users.

@@ -32,7 +32,7 @@ pub(crate) use in_flight::Arrivals;
 use in_flight::Unfinished;
 pub use relay::BlobSizes;
 pub(crate) use source::likely_holders;
-pub use source::{Chunks, Held, Source, Upstream};
+pub use source::{Chunks, Held, Source, Upstream, is_offered};
 
 use crate::capabilities::capable_in_history;
 use crate::manifest::{Descriptor, Document};

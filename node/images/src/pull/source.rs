@@ -22,7 +22,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 /// Interval for polling sources that may soon start downloading a blob.
 const TURN: Duration = Duration::from_millis(250);
 /// Up to this many sources are asked at once. Each question may need a handshake, so more sources are asked in
-/// growing groups, beginning with those that download the blob for all.
+/// growing groups, beginning with those that download the blob for all, and then the recorded holders.
 const FEW: usize = 12;
 
 /// The parts of a blob in order.
@@ -46,6 +46,11 @@ pub trait Source: Debug + Send + Sync {
 
     /// Whether the source is about to pull the same image, as happens when a service starts on many nodes.
     fn is_pulling(&self) -> bool;
+
+    /// Whether the cluster has recorded that the source holds the image.
+    fn is_holder(&self) -> bool {
+        false
+    }
 
     /// How much of a blob the source has. `None` if the source does not answer; no pull waits for such a source.
     fn has(&self, digest: Digest) -> BoxFuture<'_, Option<Held>>;
@@ -98,13 +103,15 @@ pub(super) async fn choose(
     if count > FEW {
         order.sort_by_key(|(rank, source)| !(*rank < own && source.is_pulling()));
         count = 2;
+        order[count..].sort_by_key(|(_rank, source)| !source.is_holder());
     }
-    let mut waited = Duration::ZERO;
+    let (mut waited, mut may_be_busy) = (Duration::ZERO, order.len() > FEW);
     loop {
         let asked = order.iter().take(count).map(|(_rank, source)| {
             timeout(ANSWER_WITHIN + source.link_time(0), source.has(digest))
         });
         let (mut whole, mut parts, mut is_next) = (Vec::new(), Vec::new(), true);
+        let mut is_missed = false;
         for ((rank, source), held) in order.iter().zip(join_all(asked).await) {
             let is_before = *rank < own;
             match held.ok().flatten() {
@@ -113,19 +120,34 @@ pub(super) async fn choose(
                 // other and wait forever.
                 Some(Held::Part) if is_before => parts.push(Arc::clone(source)),
                 Some(Held::Nothing) if is_before && source.is_pulling() => is_next = false,
+                None if is_before && source.is_pulling() => is_missed = true,
                 Some(Held::Part | Held::Nothing) | None => {}
             }
         }
         whole.extend(parts);
         if whole.is_empty() && !is_next && waited < patience {
-            tokio::time::sleep(TURN).await;
-            waited += TURN;
+            let turn = TURN + order.first().map_or(Duration::ZERO, |it| it.1.link_time(0) / 4);
+            tokio::time::sleep(turn).await;
+            waited += turn;
+        } else if whole.is_empty() && is_missed && may_be_busy {
+            // All nodes ask the same sources at once. If these are only late, all would go on to ask all.
+            may_be_busy = false;
         } else if whole.is_empty() && count < order.len() {
             count *= 4;
         } else {
             return whole;
         }
     }
+}
+
+/// Whether one of `sources` has the document of `image`. `own` is the name of this node.
+pub async fn is_offered(sources: &[Arc<dyn Source>], own: &str, image: Digest) -> bool {
+    let few = likely_holders(sources, own, image).await;
+    let mut asked = Vec::new();
+    for source in &few {
+        asked.push(source.has(image));
+    }
+    join_all(asked).await.contains(&Some(Held::Whole))
 }
 
 /// A few sources that may have `image`, so that a large cluster needs no connection between each pair of nodes.
@@ -147,9 +169,9 @@ mod tests {
 
     use super::*;
 
-    /// A name, what the node has, and the count of questions to all nodes.
+    /// A name, what the node has, the count of questions to all nodes, and whether it is a recorded holder.
     #[derive(Debug)]
-    struct Node(String, Held, Arc<AtomicUsize>);
+    struct Node(String, Held, Arc<AtomicUsize>, bool);
 
     impl Source for Node {
         fn name(&self) -> &str {
@@ -160,9 +182,14 @@ mod tests {
             self.1 == Held::Part
         }
 
+        fn is_holder(&self) -> bool {
+            self.3
+        }
+
         fn has(&self, _: Digest) -> BoxFuture<'_, Option<Held>> {
-            self.2.fetch_add(1, Ordering::Relaxed);
-            Box::pin(async { Some(self.1) })
+            let earlier = self.2.fetch_add(1, Ordering::Relaxed);
+            // A node that downloads for all misses the first questions.
+            Box::pin(async move { Some(self.1).filter(|it| *it != Held::Part || earlier >= 2) })
         }
 
         fn read(&self, _: Digest, _: u64) -> BoxFuture<'_, io::Result<Chunks>> {
@@ -175,11 +202,15 @@ mod tests {
         let digest = Digest::of(b"layer");
         let mut names: Vec<String> = (0..=100).map(|number| format!("n{number}")).collect();
         names.sort_by_key(|name| rank(digest, name));
-        for (held, questions) in [(Held::Part, 2), (Held::Whole, 2 + 8 + 32 + 100)] {
+        for (held, is_recorded, questions) in [
+            (Held::Part, false, 2 + 2),
+            (Held::Whole, true, 2 + 8),
+            (Held::Whole, false, 2 + 8 + 32 + 100),
+        ] {
             let asked = Arc::new(AtomicUsize::new(0));
             let node = |at: usize| -> Arc<dyn Source> {
                 let held = if at == 99 { held } else { Held::Nothing };
-                Arc::new(Node(names[at].clone(), held, asked.clone()))
+                Arc::new(Node(names[at].clone(), held, asked.clone(), is_recorded && at == 99))
             };
             let sources: Vec<_> = (0..100).map(node).collect();
             assert_eq!(choose(&sources, &names[100], digest, TURN).await[0].name(), names[99]);
