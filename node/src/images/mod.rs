@@ -51,6 +51,7 @@ use swarm_model::image_copies;
 use swarm_model::meta::Version;
 use swarm_model::node::Role;
 use swarm_model::runtime::RuntimeSpec;
+use swarm_model::task_state::ObservedState;
 use swarm_model::tenant::Tenant;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
@@ -243,9 +244,13 @@ impl NodeImages {
         let key = image.digest().map(|it| image_copies::key(self.tenant(), &it.to_string()));
         let holders = key.and_then(|key| view.image_copies.get(&key));
         let source = |node: NodeId| -> Arc<dyn Source> {
+            let states: Vec<_> = tasks_with(&view, node, self.tenant(), image).collect();
             let known = peer::Known {
-                is_pulling: is_starting(&view, node, self.tenant(), image),
-                is_holder: holders.is_some_and(|all| all.contains(&node)),
+                is_pulling: states.iter().any(|it| *it < ObservedState::Ready),
+                // Users load images on managers.
+                is_holder: holders.is_some_and(|all| all.contains(&node))
+                    || states.contains(&ObservedState::Running)
+                    || view.nodes.get(&node).is_some_and(|it| it.spec.role == Role::Manager),
                 nodes: view.nodes.len(),
             };
             Arc::new(peer::Peer::new(cluster.transport().clone(), node, self.tenant(), known))
@@ -381,15 +386,20 @@ fn tenant_of(view: &View, task: &swarm_model::task::Task) -> Option<Tenant> {
     view.namespaces.tenant(&view.services.get(&task.service)?.spec.namespace)
 }
 
-/// Whether a node is about to pull the image for a task.
-fn is_starting(view: &View, node: NodeId, tenant: Option<Tenant>, image: &Reference) -> bool {
-    view.tasks_on(node).any(|task| {
-        let mut names = task.images();
-        let is_same = names.any(|name| name.parse::<Reference>().is_ok_and(|name| name == *image));
-        is_same
-            && tenant_of(view, task) == tenant
-            && task.status.state < swarm_model::task_state::ObservedState::Ready
-    })
+/// The states of the tasks of `tenant` on `node` that name `image`, with its digest or only with its tag.
+fn tasks_with<'a>(
+    view: &'a View,
+    node: NodeId,
+    tenant: Option<Tenant>,
+    image: &'a Reference,
+) -> impl Iterator<Item = ObservedState> + 'a {
+    let tagged = image.tagged();
+    let is_same = move |name: &str| {
+        name.parse::<Reference>().is_ok_and(|it| it == *image || Some(&it) == tagged.as_ref())
+    };
+    view.tasks_on(node)
+        .filter(move |task| task.images().any(|it| is_same(it)) && tenant_of(view, task) == tenant)
+        .map(|task| task.status.state)
 }
 
 #[cfg(test)]

@@ -12,15 +12,18 @@ use swarm_images::{Credentials, Digest, Error, Images, Login, Pull, Reference, R
 use swarm_model::inputs::PullPolicy;
 use swarm_model::lifecycle::PULLS;
 use swarm_model::tenant::{Tenant, TrustRules};
+use swarm_raft::pacing;
 use tokio::time::Instant;
 
-use super::{NodeImages, Running, SIGNATURE_PATIENCE, not_provided, nowhere};
+use super::{NodeImages, Running, SIGNATURE_PATIENCE, not_provided, nowhere, tasks_with};
 use crate::agent::container::{Image, ImageProvider, Progress, Trust};
 use crate::agent::hindrance::{Awaited, Hindrance};
 use swarm_runtime::Access;
 
 /// Minimum time between two progress messages of a download.
 const PROGRESS_PAUSE: Duration = Duration::from_millis(500);
+/// A replica lags by at most this many [pauses](pacing::pause), unless its node is overloaded.
+const LAG_PAUSES: usize = 8;
 
 impl NodeImages {
     async fn pull_by(&self, name: &Reference, policy: PullPolicy, logins: &[String]) -> Pull {
@@ -83,6 +86,20 @@ impl NodeImages {
         Ok(name.pinned(digest))
     }
 
+    /// In a large cluster, waits until the nodes before this one have begun to pull `name`.
+    async fn wait_for_turn(&self, name: &Reference) {
+        let Some(cluster) = self.cluster() else { return };
+        // The replica learns of a rollout later than the agent, and of the other tasks with this node's own.
+        let pause = pacing::pause(&cluster.view());
+        for _ in 0..LAG_PAUSES {
+            pacing::rest(pause).await;
+            if tasks_with(&cluster.view(), cluster.id(), self.tenant(), name).next().is_some() {
+                break;
+            }
+        }
+        pacing::rest(self.pull_as(name, Login::Nobody).turn(name)).await;
+    }
+
     async fn get(
         &self,
         name: Reference,
@@ -97,9 +114,7 @@ impl NodeImages {
             return Ok(image);
         }
         progress(format!("{PULLS}{}", short(&name)));
-        // In a large cluster, the replica learns later than the agent which other nodes pull the image.
-        let lag = self.cluster().map(|it| swarm_raft::pacing::pause(&it.view()) * 2);
-        swarm_raft::pacing::rest(lag.unwrap_or_default()).await;
+        self.wait_for_turn(&name).await;
         let _permit = self.transfer_permit().await;
         let mut how = self.pull_by(&name, policy, logins).await;
         how.is_for_task = true;

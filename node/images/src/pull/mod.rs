@@ -6,6 +6,7 @@ mod borrowed;
 mod documents;
 mod follow;
 mod in_flight;
+mod order;
 mod partial_file;
 mod places;
 mod relay;
@@ -59,6 +60,13 @@ pub struct Pull {
     pub is_for_task: bool,
     /// Replaces the registry for all manifests and blobs. Mirrors are still asked for layers.
     pub upstream: Option<Arc<dyn Upstream>>,
+}
+
+impl Pull {
+    /// How long to wait before a task pulls `name`, so that many nodes begin one after the other.
+    pub fn turn(&self, name: &Reference) -> std::time::Duration {
+        order::turn(&self.sources, &self.own_name, name)
+    }
 }
 
 impl fmt::Debug for Pull {
@@ -323,6 +331,7 @@ impl Job<'_> {
     /// Other nodes from which a blob can be read.
     async fn others(&self, digest: Digest) -> Vec<Arc<dyn Source>> {
         let wait = self.images.settings().registries.patience / 4;
-        source::choose(&self.how.sources, &self.how.own_name, digest, wait).await
+        source::choose(&self.how.sources, &self.how.own_name, (order::key(self.name), digest), wait)
+            .await
     }
 }

@@ -1,10 +1,9 @@
 //! Other nodes of the cluster as sources of blobs. A pull asks these nodes before it asks a registry.
 //!
-//! For each blob, all nodes compute the same ranking of nodes. The first node in the ranking downloads the blob,
-//! and the other nodes read the blob from the first node while it arrives. As a result, one download serves many
-//! nodes, without any coordination.
+//! All nodes compute the same ranking of nodes (`order`). The first node in the ranking downloads a blob, and the
+//! other nodes read the blob while it arrives. As a result, one download serves many nodes, without any
+//! coordination.
 
-use std::cmp::Reverse;
 use std::fmt::Debug;
 use std::io;
 use std::sync::Arc;
@@ -15,15 +14,13 @@ use futures::future::{BoxFuture, join_all};
 use futures::stream::BoxStream;
 use tokio::time::timeout;
 
+use super::order::{self, FEW, GROUPS};
 use crate::Digest;
 
 /// Time limit for a source to report what it has, without the time for its link.
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 /// Interval for polling sources that may soon start downloading a blob.
 const TURN: Duration = Duration::from_millis(250);
-/// Up to this many sources are asked at once. Each question may need a handshake, so more sources are asked in
-/// growing groups, beginning with those that download the blob for all, and then the recorded holders.
-const FEW: usize = 12;
 
 /// The parts of a blob in order.
 pub type Chunks = BoxStream<'static, io::Result<Bytes>>;
@@ -47,7 +44,7 @@ pub trait Source: Debug + Send + Sync {
     /// Whether the source is about to pull the same image, as happens when a service starts on many nodes.
     fn is_pulling(&self) -> bool;
 
-    /// Whether the cluster has recorded that the source holds the image.
+    /// Whether the source is likely to hold the image.
     fn is_holder(&self) -> bool {
         false
     }
@@ -80,40 +77,26 @@ pub trait Upstream: Debug + Send + Sync {
     }
 }
 
-/// The rank of a source for a blob, as a sort key that puts the highest-ranked source first. The order differs
-/// from blob to blob, so the nodes share the downloads.
-fn rank(digest: Digest, name: &str) -> Reverse<Digest> {
-    Reverse(Digest::of(&[digest.as_bytes(), name.as_bytes()].concat()))
-}
-
-/// The sources for a blob, the best source first. `own` is the name of this node. An empty result means that this
-/// node should ask the registry. If no source has the blob yet, but a higher-ranked node responds and is about to
-/// pull the image, waits up to `patience` for that node to start its download.
+/// The sources for a blob, the best source first. `own` is the name of this node, and `image` is the image's
+/// [`order::key`]. An empty result means that this node should ask the registry. If no source has the blob yet,
+/// but a higher-ranked node responds and is about to pull the image, waits up to `patience` for that node to start
+/// its download.
 pub(super) async fn choose(
     sources: &[Arc<dyn Source>],
     own: &str,
-    digest: Digest,
+    (image, digest): (Digest, Digest),
     patience: Duration,
 ) -> Vec<Arc<dyn Source>> {
-    let mut order: Vec<_> =
-        sources.iter().map(|source| (rank(digest, source.name()), source)).collect();
-    order.sort_by_key(|(rank, _source)| *rank);
-    let own = rank(digest, own);
-    let mut count = order.len();
-    if count > FEW {
-        order.sort_by_key(|(rank, source)| !(*rank < own && source.is_pulling()));
-        count = 2;
-        order[count..].sort_by_key(|(_rank, source)| !source.is_holder());
-    }
-    let (mut waited, mut may_be_busy) = (Duration::ZERO, order.len() > FEW);
+    let order = order::of(sources, own, (image, digest));
+    let (mut waited, mut may_be_busy) = (Duration::ZERO, sources.len() > FEW);
+    let mut count = if may_be_busy { GROUPS[0] } else { FEW };
     loop {
-        let asked = order.iter().take(count).map(|(_rank, source)| {
+        let asked = order.iter().take(count).map(|(source, _is_before)| {
             timeout(ANSWER_WITHIN + source.link_time(0), source.has(digest))
         });
         let (mut whole, mut parts, mut is_next) = (Vec::new(), Vec::new(), true);
         let mut is_missed = false;
-        for ((rank, source), held) in order.iter().zip(join_all(asked).await) {
-            let is_before = *rank < own;
+        for (&(source, is_before), held) in order.iter().zip(join_all(asked).await) {
             match held.ok().flatten() {
                 Some(Held::Whole) => whole.push(Arc::clone(source)),
                 // Read a partial blob only from a higher-ranked node. Otherwise, two nodes could read from each
@@ -126,11 +109,11 @@ pub(super) async fn choose(
         }
         whole.extend(parts);
         if whole.is_empty() && !is_next && waited < patience {
-            let turn = TURN + order.first().map_or(Duration::ZERO, |it| it.1.link_time(0) / 4);
+            let turn = TURN + order.first().map_or(Duration::ZERO, |it| it.0.link_time(0) / 4);
             tokio::time::sleep(turn).await;
             waited += turn;
         } else if whole.is_empty() && is_missed && may_be_busy {
-            // All nodes ask the same sources at once. If these are only late, all would go on to ask all.
+            // A question to further nodes would add to the load that has made this answer late.
             may_be_busy = false;
         } else if whole.is_empty() && count < order.len() {
             count *= 4;
@@ -157,7 +140,7 @@ pub(crate) async fn likely_holders(
     image: Digest,
 ) -> Vec<Arc<dyn Source>> {
     if sources.len() > FEW {
-        choose(sources, own, image, Duration::ZERO).await
+        choose(sources, own, (image, image), Duration::ZERO).await
     } else {
         sources.to_vec()
     }
@@ -165,56 +148,25 @@ pub(crate) async fn likely_holders(
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicUsize, Ordering};
+    use std::sync::atomic::Ordering;
 
+    use super::super::order::tests::{nodes, sources};
     use super::*;
-
-    /// A name, what the node has, the count of questions to all nodes, and whether it is a recorded holder.
-    #[derive(Debug)]
-    struct Node(String, Held, Arc<AtomicUsize>, bool);
-
-    impl Source for Node {
-        fn name(&self) -> &str {
-            &self.0
-        }
-
-        fn is_pulling(&self) -> bool {
-            self.1 == Held::Part
-        }
-
-        fn is_holder(&self) -> bool {
-            self.3
-        }
-
-        fn has(&self, _: Digest) -> BoxFuture<'_, Option<Held>> {
-            let earlier = self.2.fetch_add(1, Ordering::Relaxed);
-            // A node that downloads for all misses the first questions.
-            Box::pin(async move { Some(self.1).filter(|it| *it != Held::Part || earlier >= 2) })
-        }
-
-        fn read(&self, _: Digest, _: u64) -> BoxFuture<'_, io::Result<Chunks>> {
-            Box::pin(std::future::pending())
-        }
-    }
 
     #[tokio::test]
     async fn many_sources_are_only_asked_until_one_has_the_blob() {
         let digest = Digest::of(b"layer");
-        let mut names: Vec<String> = (0..=100).map(|number| format!("n{number}")).collect();
-        names.sort_by_key(|name| rank(digest, name));
-        for (held, is_recorded, questions) in [
+        for (held, is_holder, questions) in [
             (Held::Part, false, 2 + 2),
-            (Held::Whole, true, 2 + 8),
+            (Held::Whole, true, 2),
             (Held::Whole, false, 2 + 8 + 32 + 100),
         ] {
-            let asked = Arc::new(AtomicUsize::new(0));
-            let node = |at: usize| -> Arc<dyn Source> {
-                let held = if at == 99 { held } else { Held::Nothing };
-                Arc::new(Node(names[at].clone(), held, asked.clone(), is_recorded && at == 99))
-            };
-            let sources: Vec<_> = (0..100).map(node).collect();
-            assert_eq!(choose(&sources, &names[100], digest, TURN).await[0].name(), names[99]);
-            assert_eq!(asked.load(Ordering::Relaxed), questions);
+            let mut all = nodes(101, digest, Held::Nothing);
+            (all[99].held, all[99].is_holder) = (held, is_holder);
+            let chosen =
+                choose(&sources(&all[..100]), &all[100].name, (digest, digest), TURN).await;
+            assert_eq!(chosen[0].name(), all[99].name);
+            assert_eq!(all[0].asked.load(Ordering::Relaxed), questions);
         }
     }
 }
