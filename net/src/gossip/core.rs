@@ -97,7 +97,9 @@ impl Core {
     /// Detects that this process did not run for a while. Call this before any other method that takes the current
     /// time.
     pub(crate) fn wake(&mut self, now: Instant) {
-        if self.swim.wake(now).is_some_and(|stall| stall >= SUSPENSION) {
+        // In a crowd, the handshakes of one starved node would starve it again.
+        let limit = SUSPENSION + self.swim.crowd() * 5;
+        if self.swim.wake(now).is_some_and(|stall| stall >= limit) {
             self.outputs.push(Output::Suspended);
         }
     }

@@ -169,7 +169,7 @@ impl Swim {
     }
 
     /// See [`allowance::for_crowd`].
-    fn crowd(&self) -> Duration {
+    pub(crate) fn crowd(&self) -> Duration {
         allowance::for_crowd(self.members.probed())
     }
 
