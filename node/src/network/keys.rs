@@ -31,10 +31,16 @@ const RETRY_MAX: Duration = Duration::from_secs(60);
 const DEADLINE: Duration = Duration::from_secs(3);
 /// The number of nodes that are asked at the same time.
 const CALLS: usize = 16;
-/// With many peers, the pause between two keys that no packet needs yet.
+/// With many peers, the least pause between two keys that no packet needs yet.
 const SPARE_PAUSE: Duration = Duration::from_secs(5);
+/// The least pause between two such keys in the whole cluster. Each costs a handshake.
+const CLUSTER_PAUSE: Duration = Duration::from_millis(200);
 /// After a restart with running tasks, all keys are due for this long, because open connections need them.
 const EAGER: Duration = Duration::from_secs(30);
+
+fn spare_pause(peers: usize) -> Duration {
+    SPARE_PAUSE.max(CLUSTER_PAUSE.saturating_mul(u32::try_from(peers).unwrap_or(u32::MAX)))
+}
 
 /// Spreads the agreements with many peers over time.
 struct Pace {
@@ -63,7 +69,7 @@ impl Pace {
             self.eager_until = now + EAGER;
         }
         let turn = (now >= self.next_spare).then(|| {
-            self.next_spare = now + SPARE_PAUSE;
+            self.next_spare = now + spare_pause(peers.len());
             core.draw()
         });
         now >= self.eager_until && postpone(peers, heard, turn)
@@ -76,7 +82,9 @@ pub(super) async fn run(core: &Core, mut told: watch::Receiver<u64>) {
     let mut members = core.gossip.members();
     let mut retry = RETRY;
     let (mut agreed, now) = (BTreeSet::new(), Instant::now());
-    let mut pace = Pace { keys: usize::MAX, next_spare: now + SPARE_PAUSE, eager_until: now };
+    // All nodes start their data planes when the first network is created.
+    let next_spare = now + spare_pause(core.consensus.view().nodes.len());
+    let mut pace = Pace { keys: usize::MAX, next_spare, eager_until: now };
     loop {
         told.borrow_and_update();
         members.borrow_and_update();
@@ -113,7 +121,8 @@ async fn renew(
     pace: &mut Pace,
 ) -> Option<Duration> {
     let mut peers = status(core).await.unwrap_or_default().peers;
-    let again = pace.limit(core, &mut peers, heard).then_some(SPARE_PAUSE);
+    let pause = spare_pause(peers.len());
+    let again = pace.limit(core, &mut peers, heard).then_some(pause);
     let left = |age: Option<u64>| KEY_LIFETIME.checked_sub(Duration::from_secs(age?));
     // A metered path gets a key only when the data plane asks for one.
     let peers = peers.into_iter().filter(|(_, peer)| !peer.is_metered || peer.wants_key);
