@@ -54,9 +54,7 @@ pub use history::HistoryStep;
 pub use images::{Images, Root, Settings, Unpacked};
 pub use manage::{Details, Removed, Summary};
 pub use platform::{Platform, machines_without};
-pub use pull::{
-    BlobSizes, Chunks, Held, Progress, Pull, Pulled, Resolved, Source, Upstream, is_offered,
-};
+pub use pull::{BlobSizes, Chunks, Held, Progress, Pull, Pulled, Resolved, Source, Upstream};
 pub use push::{Push, Pushed, Report};
 pub use reference::Reference;
 pub use registry::{Credentials, Fence, Login, Mirrors, Proxies, RegistrySettings, host_addresses};

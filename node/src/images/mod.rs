@@ -243,14 +243,17 @@ impl NodeImages {
         let view = cluster.view();
         let key = image.digest().map(|it| image_copies::key(self.tenant(), &it.to_string()));
         let holders = key.and_then(|key| view.image_copies.get(&key));
+        let arch = |node: NodeId| view.nodes.get(&node).map(|it| &it.description.arch);
+        // Users load images on managers, which may not have reported it yet.
+        let is_manager =
+            |node| view.nodes.get(&node).is_some_and(|it| it.spec.role == Role::Manager);
         let source = |node: NodeId| -> Arc<dyn Source> {
             let states: Vec<_> = tasks_with(&view, node, self.tenant(), image).collect();
             let known = peer::Known {
-                is_pulling: states.iter().any(|it| *it < ObservedState::Ready),
-                // Users load images on managers.
-                is_holder: holders.is_some_and(|all| all.contains(&node))
-                    || states.contains(&ObservedState::Running)
-                    || view.nodes.get(&node).is_some_and(|it| it.spec.role == Role::Manager),
+                is_pulling: states.iter().any(|it| *it < ObservedState::Ready)
+                    && arch(node) == arch(cluster.id()),
+                is_holder: states.contains(&ObservedState::Running)
+                    || holders.map_or_else(|| is_manager(node), |all| all.contains(&node)),
                 nodes: view.nodes.len(),
             };
             Arc::new(peer::Peer::new(cluster.transport().clone(), node, self.tenant(), known))

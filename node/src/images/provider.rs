@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use swarm_file::blocking::Blocking;
-use swarm_images::{Credentials, Digest, Error, Images, Login, Pull, Reference, Root, is_offered};
+use swarm_images::{Credentials, Digest, Error, Images, Login, Pull, Reference, Root};
 use swarm_model::inputs::PullPolicy;
 use swarm_model::lifecycle::PULLS;
 use swarm_model::tenant::{Tenant, TrustRules};
@@ -97,7 +97,7 @@ impl NodeImages {
                 break;
             }
         }
-        pacing::rest(self.pull_as(name, Login::Nobody).turn(name)).await;
+        pacing::rest(self.pull_as(name, Login::Nobody).turn()).await;
     }
 
     async fn get(
@@ -121,11 +121,15 @@ impl NodeImages {
         let said = Downloads::new(&name, progress);
         how.progress = Some(Arc::new(move |it| said.note(it)));
         let mut pulled = self.here().pull(&name, &how).await;
-        if matches!(pulled, Err(Error::Unreachable { .. })) {
-            // The attempts to reach the registry take a while. A node with the image may be back by now.
+        // The attempts to reach the registry take a while. A node with the image may be back by now.
+        let may_have_missed = |error: &Error| {
+            matches!(error, Error::Unreachable { .. })
+                || how.has_many_sources() && !error.is_unwritable()
+        };
+        if pulled.as_ref().is_err_and(may_have_missed) {
             how.sources = self.pull(&name).await.sources;
             if let Some(digest) = name.digest()
-                && is_offered(&how.sources, &how.own_name, digest).boxed().await
+                && how.find_holders(digest).boxed().await
             {
                 pulled = self.here().pull(&name, &how).await;
             }

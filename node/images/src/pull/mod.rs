@@ -33,7 +33,7 @@ pub(crate) use in_flight::Arrivals;
 use in_flight::Unfinished;
 pub use relay::BlobSizes;
 pub(crate) use source::likely_holders;
-pub use source::{Chunks, Held, Source, Upstream, is_offered};
+pub use source::{Chunks, Held, Source, Upstream};
 
 use crate::capabilities::capable_in_history;
 use crate::manifest::{Descriptor, Document};
@@ -63,9 +63,24 @@ pub struct Pull {
 }
 
 impl Pull {
-    /// How long to wait before a task pulls `name`, so that many nodes begin one after the other.
-    pub fn turn(&self, name: &Reference) -> std::time::Duration {
-        order::turn(&self.sources, &self.own_name, name)
+    /// How long to wait before a task pulls the image, so that many nodes begin one after the other.
+    pub fn turn(&self) -> std::time::Duration {
+        order::turn(&self.sources, &self.own_name)
+    }
+
+    /// Whether there are so many sources that a pull may not ask all of them.
+    pub fn has_many_sources(&self) -> bool {
+        self.sources.len() > order::FEW
+    }
+
+    /// Searches all sources for `image`, and returns whether one has it. Of many sources, only those are kept.
+    pub async fn find_holders(&mut self, image: Digest) -> bool {
+        let found = source::offering(&self.sources, &self.own_name, image).await;
+        let is_offered = !found.is_empty();
+        if self.has_many_sources() {
+            self.sources = found;
+        }
+        is_offered
     }
 }
 
@@ -331,7 +346,7 @@ impl Job<'_> {
     /// Other nodes from which a blob can be read.
     async fn others(&self, digest: Digest) -> Vec<Arc<dyn Source>> {
         let wait = self.images.settings().registries.patience / 4;
-        source::choose(&self.how.sources, &self.how.own_name, (order::key(self.name), digest), wait)
+        source::choose(&self.how.sources, &self.how.own_name, (digest, order::Search::Usual), wait)
             .await
     }
 }

@@ -1,15 +1,16 @@
 //! The order in which a node asks other nodes for a blob, and its turn among those that pull the same image. Pure.
 //!
 //! All nodes compute the same ranking. A few nodes rank each other for each blob, and so share the downloads. Many
-//! nodes rank each other once for the image and form a tree, because each question to another node may cost a
-//! handshake, and no node can serve all others.
+//! nodes have one ranking for all blobs and form a tree, because each question to another node may cost a
+//! handshake, and no node can serve all others. Images share layers, so a ranking for each image would let two
+//! nodes wait for each other.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::source::Source;
-use crate::{Digest, Reference};
+use crate::Digest;
 
 /// Up to this many sources are asked at once, and this many nodes begin a pull at once.
 pub(super) const FEW: usize = 12;
@@ -26,14 +27,18 @@ const LATEST: Duration = Duration::from_secs(30);
 /// A source, and whether it precedes this node in the ranking.
 pub(super) type Ranked<'a> = (&'a Arc<dyn Source>, bool);
 
-/// What many nodes rank each other by when they pull `name`.
-pub(super) fn key(name: &Reference) -> Digest {
-    name.digest().unwrap_or_else(|| Digest::of(name.to_string().as_bytes()))
+/// How many of many sources a node asks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Search {
+    /// Only the first groups, unless the node is at the top of the tree.
+    Usual,
+    /// All of them, if the first groups lack the blob.
+    Thorough,
 }
 
 /// All sources, the highest-ranked first.
-fn ranking<'a>(sources: &'a [Arc<dyn Source>], own: &str, key: Digest) -> Vec<Ranked<'a>> {
-    let rank = |name: &str| Reverse(Digest::of(&[key.as_bytes(), name.as_bytes()].concat()));
+fn ranking<'a>(sources: &'a [Arc<dyn Source>], own: &str, key: &[u8]) -> Vec<Ranked<'a>> {
+    let rank = |name: &str| Reverse(Digest::of(&[key, name.as_bytes()].concat()));
     let mut all: Vec<_> = sources.iter().map(|source| (rank(source.name()), source)).collect();
     all.sort_by_key(|(rank, _source)| *rank);
     let own = rank(own);
@@ -44,35 +49,37 @@ fn pulls_before((source, is_before): &Ranked<'_>) -> bool {
     *is_before && source.is_pulling()
 }
 
-/// The sources that this node may ask for `blob` of the image with the [`key`] `image`, in that order. Of many
-/// sources, this node's parent in the tree and the node before it come first, and then the likely holders.
+/// The sources that this node may ask for `blob`, in that order. Of many sources, this node's parent in the tree
+/// and the node before it come first, then the top of the tree, and then the likely holders.
 pub(super) fn of<'a>(
     sources: &'a [Arc<dyn Source>],
     own: &str,
-    (image, blob): (Digest, Digest),
+    blob: Digest,
+    search: Search,
 ) -> Vec<Ranked<'a>> {
     if sources.len() <= FEW {
-        return ranking(sources, own, blob);
+        return ranking(sources, own, blob.as_bytes());
     }
     let (mut earlier, mut rest): (Vec<_>, Vec<_>) =
-        ranking(sources, own, image).into_iter().partition(pulls_before);
+        ranking(sources, own, &[]).into_iter().partition(pulls_before);
     let position = earlier.len();
     let parent = position.saturating_sub(1) / CHILDREN;
     let parents = parent.saturating_sub(1)..position.min(parent + 1);
     let mut order: Vec<_> = earlier.drain(parents).rev().collect();
     // The seekers find an image that an unlikely node holds.
-    let seekers: Vec<_> = earlier.drain(..earlier.len().min(2)).collect();
+    order.extend(earlier.drain(..earlier.len().min(2)));
+    rest.extend(earlier);
     rest.sort_by_key(|(source, _)| !source.is_holder());
-    order.extend(seekers.into_iter().chain(rest).chain(earlier));
-    if position >= SEEKERS {
+    order.extend(rest);
+    if position >= SEEKERS && search == Search::Usual {
         order.truncate(GROUPS[1]);
     }
     order
 }
 
-/// How long this node waits before it pulls `name` for a task, so that many nodes begin one after the other.
-pub(super) fn turn(sources: &[Arc<dyn Source>], own: &str, name: &Reference) -> Duration {
-    let position = ranking(sources, own, key(name)).into_iter().filter(pulls_before).count();
+/// How long this node waits before it pulls the image for a task, so that many nodes begin one after the other.
+pub(super) fn turn(sources: &[Arc<dyn Source>], own: &str) -> Duration {
+    let position = ranking(sources, own, &[]).into_iter().filter(pulls_before).count();
     let steps = u32::try_from(position.saturating_sub(FEW)).unwrap_or(u32::MAX);
     STEP.saturating_mul(steps).min(LATEST)
 }
@@ -125,32 +132,32 @@ pub(super) mod tests {
         nodes.iter().map(|it| Arc::new(it.clone()) as Arc<dyn Source>).collect()
     }
 
-    /// Nodes that all have `held`, in the order of their ranks for `key`.
-    pub(in crate::pull) fn nodes(count: usize, key: Digest, held: Held) -> Vec<Node> {
+    /// Nodes that all have `held`, in the order of their ranks among many.
+    pub(in crate::pull) fn nodes(count: usize, held: Held) -> Vec<Node> {
         let asked = Arc::<AtomicUsize>::default();
         let node = |name| Node { name, held, is_holder: false, asked: asked.clone() };
         let all = sources(&Vec::from_iter((0..count).map(|it| node(format!("n{it}")))));
-        ranking(&all, "", key).into_iter().map(|it| node(it.0.name().to_owned())).collect()
+        ranking(&all, "", &[]).into_iter().map(|it| node(it.0.name().to_owned())).collect()
     }
 
     #[test]
     fn many_nodes_pull_in_turn_along_one_tree_and_few_of_them_ask_all() {
-        let name: Reference = "app:1".parse().unwrap();
-        let (all, mut served) = (nodes(200, key(&name), Held::Part), BTreeMap::new());
+        let (all, mut served) = (nodes(200, Held::Part), BTreeMap::new());
         for (position, own) in all.iter().enumerate() {
             let mut others = sources(&all);
             others.remove(position);
             let names = |blob: &[u8]| {
-                let order = of(&others, &own.name, (key(&name), Digest::of(blob)));
+                let order = of(&others, &own.name, Digest::of(blob), Search::Usual);
                 assert_eq!(order[0].1, position > 0);
                 Vec::from_iter(order.iter().map(|it| it.0.name().to_owned()))
             };
             let order = names(b"layer");
             assert_eq!(order, names(b"another layer"));
             assert_eq!(order.len(), if position < 4 { 199 } else { 8 });
+            assert_eq!(of(&others, &own.name, Digest::of(b""), Search::Thorough).len(), 199);
             *served.entry(order[0].clone()).or_insert(0) += 1;
             let steps = u32::try_from(position.saturating_sub(12)).unwrap();
-            assert_eq!(turn(&others, &own.name, &name), STEP * steps);
+            assert_eq!(turn(&others, &own.name), STEP * steps);
         }
         assert!(served.values().all(|count| *count <= 5), "{served:?}");
     }

@@ -14,7 +14,7 @@ use futures::future::{BoxFuture, join_all};
 use futures::stream::BoxStream;
 use tokio::time::timeout;
 
-use super::order::{self, FEW, GROUPS};
+use super::order::{self, FEW, GROUPS, Search};
 use crate::Digest;
 
 /// Time limit for a source to report what it has, without the time for its link.
@@ -77,17 +77,16 @@ pub trait Upstream: Debug + Send + Sync {
     }
 }
 
-/// The sources for a blob, the best source first. `own` is the name of this node, and `image` is the image's
-/// [`order::key`]. An empty result means that this node should ask the registry. If no source has the blob yet,
-/// but a higher-ranked node responds and is about to pull the image, waits up to `patience` for that node to start
-/// its download.
+/// The sources for a blob, the best source first. `own` is the name of this node. An empty result means that this
+/// node should ask the registry. If no source has the blob yet, but a higher-ranked node responds and is about to
+/// pull the image, waits up to `patience` for that node to start its download.
 pub(super) async fn choose(
     sources: &[Arc<dyn Source>],
     own: &str,
-    (image, digest): (Digest, Digest),
+    (digest, search): (Digest, Search),
     patience: Duration,
 ) -> Vec<Arc<dyn Source>> {
-    let order = order::of(sources, own, (image, digest));
+    let order = order::of(sources, own, digest, search);
     let (mut waited, mut may_be_busy) = (Duration::ZERO, sources.len() > FEW);
     let mut count = if may_be_busy { GROUPS[0] } else { FEW };
     loop {
@@ -123,14 +122,13 @@ pub(super) async fn choose(
     }
 }
 
-/// Whether one of `sources` has the document of `image`. `own` is the name of this node.
-pub async fn is_offered(sources: &[Arc<dyn Source>], own: &str, image: Digest) -> bool {
-    let few = likely_holders(sources, own, image).await;
-    let mut asked = Vec::new();
-    for source in &few {
-        asked.push(source.has(image));
-    }
-    join_all(asked).await.contains(&Some(Held::Whole))
+/// The sources that have the document of `image`. Of many sources, only the first ones that are found.
+pub(super) async fn offering(
+    sources: &[Arc<dyn Source>],
+    own: &str,
+    image: Digest,
+) -> Vec<Arc<dyn Source>> {
+    choose(sources, own, (image, Search::Thorough), Duration::ZERO).await
 }
 
 /// A few sources that may have `image`, so that a large cluster needs no connection between each pair of nodes.
@@ -140,7 +138,7 @@ pub(crate) async fn likely_holders(
     image: Digest,
 ) -> Vec<Arc<dyn Source>> {
     if sources.len() > FEW {
-        choose(sources, own, (image, image), Duration::ZERO).await
+        choose(sources, own, (image, Search::Usual), Duration::ZERO).await
     } else {
         sources.to_vec()
     }
@@ -161,10 +159,10 @@ mod tests {
             (Held::Whole, true, 2),
             (Held::Whole, false, 2 + 8 + 32 + 100),
         ] {
-            let mut all = nodes(101, digest, Held::Nothing);
+            let mut all = nodes(101, Held::Nothing);
             (all[99].held, all[99].is_holder) = (held, is_holder);
             let chosen =
-                choose(&sources(&all[..100]), &all[100].name, (digest, digest), TURN).await;
+                choose(&sources(&all[..100]), &all[100].name, (digest, Search::Usual), TURN).await;
             assert_eq!(chosen[0].name(), all[99].name);
             assert_eq!(all[0].asked.load(Ordering::Relaxed), questions);
         }
