@@ -71,11 +71,12 @@ pub struct Watched {
 impl Watch {
     /// Starts to poll the nodes of the cluster.
     pub fn start(cluster: &Cluster) -> Self {
+        let forward = StatesGoForward::among(cluster.len());
         let mut watch = Self {
             looking: JoinSet::new(),
             stop: CancellationToken::new(),
             clock: Stopwatch::start(),
-            seen: Arc::default(),
+            seen: Arc::new(Mutex::new(Seen { forward, ..Seen::default() })),
         };
         for (number, node) in cluster.nodes().iter().enumerate() {
             let client = node.client().with_patience(PATIENCE);

@@ -19,9 +19,15 @@ struct Seen {
 #[derive(Debug, Default)]
 pub struct StatesGoForward {
     tasks: BTreeMap<TaskId, Seen>,
+    has_peers: bool,
 }
 
 impl StatesGoForward {
+    /// The check for a cluster of `nodes`.
+    pub fn among(nodes: usize) -> Self {
+        Self { tasks: BTreeMap::new(), has_peers: nodes > 1 }
+    }
+
     /// Compares the tasks that a node reports with earlier observations.
     ///
     /// # Errors
@@ -29,6 +35,10 @@ impl StatesGoForward {
     pub fn see(&mut self, look: &Look) -> Result<(), String> {
         for entry in &look.tasks {
             let task = &entry.task;
+            // A node without a leader shows its own tasks ahead of its replica, so its peers judge those.
+            if self.has_peers && task.node == Some(look.info.node_id) {
+                continue;
+            }
             let now = Seen { revision: look.revision, state: task.status.state, node: task.node };
             let known = *self.tasks.entry(task.id).or_insert(now);
             // Replicas can lag, so the revisions decide which of the two observations is newer.

@@ -63,14 +63,11 @@ impl Observer {
 }
 
 async fn watch(mut clients: Vec<Client>, stop: CancellationToken) -> Result<usize> {
-    let (mut leaders, mut forward) = (OneLeaderATerm::default(), StatesGoForward::default());
-    let (mut looks, has_peers) = (0, clients.len() > 1);
+    let (mut leaders, mut looks) = (OneLeaderATerm::default(), 0);
+    let mut forward = StatesGoForward::among(clients.len());
     while !stop.is_cancelled() {
         for (number, client) in clients.iter_mut().enumerate() {
-            let Ok(mut look) = look(client).await else { continue };
-            // A node without a leader shows its own tasks ahead of its replica, so its peers judge those.
-            let own = Some(look.info.node_id);
-            look.tasks.retain(|it| !has_peers || it.task.node != own);
+            let Ok(look) = look(client).await else { continue };
             looks += 1;
             let seen = leaders.see(&look).and_then(|()| forward.see(&look));
             seen.map_err(|wrong| anyhow::anyhow!("node {number}: {wrong}"))?;
