@@ -226,7 +226,7 @@ async fn promote_demote(ask: Ask) -> Result<Sheet> {
     let mut stage = Stage::start(&ask, 3, WORKERS).await?;
     let (a, b) = (stage.id(3).await?, stage.id(4).await?);
     let from = stage.load.journal().now_us();
-    for _ in 0..ask.rounds(50, 5) {
+    for _ in 0..ask.rounds(50, 30) {
         // Two workers at a time are promoted and demoted, so three voters become five and then three again.
         for role in [Role::Manager, Role::Worker] {
             set_role(&stage, a, role).await?;
