@@ -47,12 +47,13 @@ fn a_new_member_of_a_crowd_is_not_dialed_before_it_runs_and_dials_only_neighbour
     assert!(world.links.iter().all(|(_, to)| *to != node(OLD)));
 
     // A busy machine answers late, so the new member announces itself in several rounds.
-    world.delay = SECOND / 4;
+    (world.delay, world.sync_fails) = (SECOND / 4, true);
     world.start_alone(OLD);
     world.step(node(OLD), |core, now| core.seed_peers(now, peers));
     world.run(SECOND * 45 / 100);
     let dialed = world.links.iter().filter(|(from, _)| *from == node(OLD)).count();
     assert!((3..=4).contains(&dialed), "{dialed}");
+    world.sync_fails = false;
     assert!(world.run_until(10 * SECOND, World::all_alive) < 10 * SECOND);
 }
 
