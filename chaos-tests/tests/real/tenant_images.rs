@@ -186,7 +186,9 @@ async fn tags_are_apart(it: &Office) -> Result<()> {
     it.run("shop swarm image import mine.tar app:1; blog docker import theirs.tar app:1").await?;
     it.run("blog docker tag app:1 hidden:1; id 'blog swarm' app:1 >id").await?;
     it.run("root image import theirs.tar hidden:1; DOCKER_HOST=$(root docker-env | grep -o 'unix:[^\"'\\'']*') docker tag hidden:1 hidden:2").await?;
-    for list in ["swarm image ls", "docker images", "docker events --since 1h --until 0s"] {
+    // Docker's client rounds `--until 0s` down to a whole second.
+    let events = "docker events --since 1h --until $(date +%s.%N)";
+    for list in ["swarm image ls", "docker images", events] {
         it.says(&format!("blog {list}"), "hidden").await?;
         it.run(&format!("shop {list} >seen; ! grep hidden seen")).await?;
     }
