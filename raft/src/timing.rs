@@ -82,6 +82,19 @@ struct Replica {
     views: watch::Receiver<Arc<View>>,
 }
 
+impl Replica {
+    /// The round trip that a voter assumes at least. It serves all nodes, so its heartbeats wait behind their
+    /// requests, and each of them has to dial a new leader. From about 90 nodes on, this selects the step of a WAN.
+    fn queueing(&self) -> Duration {
+        let votes = {
+            let server = self.server.borrow_watched();
+            server.membership_config.voter_ids().any(|id| id == server.id)
+        };
+        let nodes = if votes { self.views.borrow().nodes.len() } else { 0 };
+        allowance::for_crowd(nodes) / 8
+    }
+}
+
 impl Tuner {
     pub(crate) fn new(transport: Arc<dyn Transport>) -> Self {
         Self {
@@ -111,7 +124,7 @@ impl Tuner {
             return step;
         }
         // An answer needs two round trips, but only one save.
-        let longest = self.longest() + self.save_time.recent() / 2;
+        let longest = (self.longest() + self.save_time.recent() / 2).max(replica.queueing());
         let pinned = replica.views.borrow().cluster.as_ref().and_then(|it| it.spec.timing);
         steps().choose(now, longest, pinned)
     }

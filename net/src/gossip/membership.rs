@@ -276,7 +276,9 @@ impl Swim {
     }
 
     fn pass_on(&mut self, node: NodeId) {
-        let times = if self.rings().count() <= FEW { REPEATS } else { 1 };
+        // A verdict is sent while the rings change, and only a probe of its own repairs a node's loss of it.
+        let is_verdict = !self.crowd().is_zero() && self.is(node, Liveness::Down);
+        let times = if self.rings().count() <= FEW || is_verdict { REPEATS } else { 1 };
         self.news.insert(node, times);
     }
 

@@ -46,6 +46,13 @@ impl<T: PartialEq> Timers<T> {
         }
     }
 
+    /// Sets `timer`, unless it is set.
+    pub(crate) fn ensure(&mut self, due: Instant, timer: T) {
+        if self.queue.values().all(|it| *it != timer) {
+            self.push(due, timer);
+        }
+    }
+
     /// Sets `timer`, or moves it.
     pub(crate) fn reset(&mut self, due: Instant, timer: T) {
         self.cancel(&timer);

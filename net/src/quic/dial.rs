@@ -207,13 +207,15 @@ impl Link {
             let has_moved = shared.inbound.sources(self.node).iter().any(|source| *source != addr);
             let received = connection.stats().udp_rx.bytes;
             let is_back = self.unanswered().received_at_visit.take() == Some(received);
-            if !has_moved && !is_back && shared.directory.hosts(self.node, Some(addr)).is_empty() {
-                relay::hesitate(shared, self.node).await;
-                let needs_relay =
-                    self.lane != Lane::Relay && connection.stats().udp_rx.bytes == received;
-                if !needs_relay || relay::try_find(shared, self.node).is_none() {
-                    continue;
-                }
+            let has_detour = || {
+                let silence = self.unanswered().silence(Instant::now());
+                !shared.directory.hosts(self.node, Some(addr)).is_empty()
+                    || self.lane != Lane::Relay
+                        && silence >= relay::patience(shared, self.node, self.lane)
+                        && relay::try_find(shared, self.node).is_some()
+            };
+            if !has_moved && !is_back && !has_detour() {
+                continue;
             }
             tracing::debug!(peer = %self.node, %addr, "connection silent: dialing again");
             if let Ok(successor) = self.dial(shared, Way::Relay).await {

@@ -12,6 +12,7 @@ use std::time::Duration;
 use quinn::{AsyncUdpSocket, Endpoint, EndpointConfig, Runtime, TokioRuntime};
 use quinn_proto::HashedConnectionIdGenerator;
 use ring::hmac;
+use rustix::net::sockopt::{set_socket_recv_buffer_size, set_socket_recv_buffer_size_force};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
@@ -22,6 +23,8 @@ use crate::Error;
 use crate::ca::NodeKey;
 use crate::tunnel::Switch;
 
+/// Holds a packet of each member of a large cluster. The kernel's default holds about a hundred.
+const RECEIVE_BUFFER: usize = 1 << 20;
 /// Interval between checks of whether the port is free.
 const LOOK: Duration = Duration::from_millis(1);
 
@@ -56,6 +59,10 @@ pub(crate) fn bind(
         ErrorKind::AddrNotAvailable => Error::AddressUnavailable { addr },
         _ => Error::Bind { addr, source },
     })?;
+    // A smaller buffer works, too.
+    set_socket_recv_buffer_size_force(&socket, RECEIVE_BUFFER)
+        .or_else(|_not_root| set_socket_recv_buffer_size(&socket, RECEIVE_BUFFER))
+        .ok();
     let mut config =
         EndpointConfig::new(Arc::new(hmac::Key::new(hmac::HMAC_SHA256, &key.derive("reset"))));
     let [c0, c1, c2, c3, c4, c5, c6, c7, ..] = key.derive("connection ids");

@@ -182,15 +182,17 @@ pub(super) fn try_find(shared: &Arc<Shared>, peer: NodeId) -> Option<SocketAddr>
     None
 }
 
-/// Waits before a search, which costs up to nine handshakes. In a crowd, a silent peer is more likely busy than
-/// hidden, unless one of the two is known to be behind NAT, or a relay already connects them.
-pub(super) async fn hesitate(shared: &Shared, peer: NodeId) {
+/// The additional silence of `peer` before a search, which costs up to nine handshakes, many of them with managers.
+/// In a crowd, a silent peer is more likely busy or dead than hidden, unless one of the two is known to be behind
+/// NAT, or a relay already connects them. Gossip has other ways, and waits until a dead peer is declared down.
+pub(super) fn patience(shared: &Shared, peer: NodeId, lane: Lane) -> Duration {
     let is_likely = shared.is_behind_nat.load(Ordering::Relaxed)
         || shared.addresses.of(peer).is_some_and(|it| it.other.is_some())
         || matches!(shared.path(peer), Some(Path::Relay(_)));
-    let crowd = shared.crowd();
-    if !is_likely && !crowd.is_zero() {
-        sleep(crowd).await;
+    match lane {
+        _ if is_likely => Duration::ZERO,
+        Lane::Gossip => shared.crowd() * 5,
+        _ => shared.crowd(),
     }
 }
 

@@ -19,6 +19,11 @@ pub(super) struct Unanswered {
 }
 
 impl Unanswered {
+    /// The age of the oldest datagram.
+    pub(super) fn silence(&self, now: Instant) -> Duration {
+        self.oldest.map_or(Duration::ZERO, |(since, _)| now.duration_since(since))
+    }
+
     /// Records that a datagram is sent at `now`, on a connection that has `received` bytes in total. Returns true
     /// if the acknowledgement of an earlier datagram is overdue.
     pub(super) fn sent(&mut self, now: Instant, received: u64, round_trip: Duration) -> bool {

@@ -66,8 +66,9 @@ impl Link {
             steps.push(dial(*addr, limits::HEAD_START * places));
         }
         let mut may_relay = worst == Way::Relay && self.lane != Lane::Relay;
-        let mut relayed = sleep(limits::RELAY_HEAD_START)
-            .then(|()| relay::hesitate(shared, self.node))
+        let waited = limits::DIAL_DEADLINE.saturating_mul(self.state.borrow().failures);
+        let patience = relay::patience(shared, self.node, self.lane).saturating_sub(waited);
+        let mut relayed = sleep(limits::RELAY_HEAD_START + patience)
             .then(|()| relay::find(shared, self.node))
             .boxed();
         let mut fault = CallError::UnknownAddress { node: self.node };

@@ -81,7 +81,7 @@ impl Swim {
     fn doubt(&mut self, now: Instant, verdict: Claim) {
         self.hear_of(now, Claim { liveness: Liveness::Suspect, ..verdict });
         if !self.is_small() && self.is(verdict.id.node, Liveness::Suspect) {
-            self.timers.reset(now + self.news_pause() * 10, Due::Verify(verdict.id.node));
+            self.timers.ensure(now + self.news_pause() * 10, Due::Verify(verdict.id.node));
         }
     }
 

@@ -69,6 +69,22 @@ fn a_late_answer_in_a_crowd_is_no_reason_for_a_suspicion() {
 }
 
 #[test]
+fn a_node_of_a_crowd_that_misses_the_first_news_of_a_death_still_learns_of_it() {
+    const SIZE: usize = 48;
+    let mut world = World::new(SIZE, 1);
+    world.run(10 * SECOND);
+    let deaf = ring(SIZE)[SIZE / 2];
+    world.kill(0);
+    world.run_until(10 * SECOND, |world| !world.downs.is_empty());
+    (1..SIZE).for_each(|from| world.cut(from, deaf));
+    world.run_until(SECOND, |world| world.downs.len() == SIZE - 2);
+    assert_ne!(world.liveness(deaf, 0), Some(Liveness::Down));
+    world.heal();
+    world.run(SECOND);
+    assert_eq!(world.liveness(deaf, 0), Some(Liveness::Down));
+}
+
+#[test]
 fn a_row_of_dead_neighbours_is_found() {
     let mut world = up(30, 1);
     ring(30).into_iter().take(15).for_each(|dead| world.kill(dead));
