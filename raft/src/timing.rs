@@ -84,7 +84,7 @@ struct Replica {
 
 impl Replica {
     /// The round trip that a voter assumes at least. It serves all nodes, so its heartbeats wait behind their
-    /// requests, and each of them has to dial a new leader. From about 90 nodes on, this selects the step of a WAN.
+    /// requests, and each of them has to dial a new leader. Beyond 92 nodes, this selects the step of a WAN.
     fn queueing(&self) -> Duration {
         let votes = {
             let server = self.server.borrow_watched();

@@ -182,7 +182,7 @@ pub(super) fn try_find(shared: &Arc<Shared>, peer: NodeId) -> Option<SocketAddr>
     None
 }
 
-/// The additional silence of `peer` before a search, which costs up to nine handshakes, many of them with managers.
+/// The additional silence of `peer` before a search, which costs up to nine handshakes, many with managers.
 /// In a crowd, a silent peer is more likely busy or dead than hidden, unless one of the two is known to be behind
 /// NAT, or a relay already connects them. Gossip has other ways, and waits until a dead peer is declared down.
 pub(super) fn patience(shared: &Shared, peer: NodeId, lane: Lane) -> Duration {
