@@ -34,7 +34,8 @@ pub(crate) use exchange::Record;
 /// The number of helpers, which are the nodes that are asked to probe a peer that did not answer. This is also the
 /// number of receivers in each round of announcements.
 const FANOUT: usize = 3;
-/// How often a small cluster sends each claim. In a large cluster, each node gets it from three peers instead.
+/// How often a small cluster sends each claim, and a crowd each verdict. Otherwise, each node gets a claim from
+/// three peers instead.
 const REPEATS: u8 = 3;
 /// Maximum number of claims in one round of news.
 const CLAIMS_PER_ROUND: usize = 8 * CLAIMS_PER_PACKET;

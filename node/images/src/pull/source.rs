@@ -49,7 +49,7 @@ pub trait Source: Debug + Send + Sync {
         false
     }
 
-    /// How much of a blob the source has. `None` if the source does not answer; no pull waits for such a source.
+    /// How much of a blob the source has. `None` if the source does not answer.
     fn has(&self, digest: Digest) -> BoxFuture<'_, Option<Held>>;
 
     /// The time that the link to the source adds to an exchange of `bytes`.
