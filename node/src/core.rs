@@ -17,7 +17,7 @@ use swarm_net::ca::Identity;
 use swarm_net::gossip::{Gossip, Liveness};
 use swarm_net::late::Late;
 use swarm_net::task::TaskGroup;
-use swarm_net::transport::{MessageReceiver, Transport};
+use swarm_net::transport::{Foreign, MessageReceiver, Transport};
 use swarm_raft::Consensus;
 use swarm_state::store::DiskFault;
 use swarm_volumes::Volumes;
@@ -148,9 +148,9 @@ pub struct Core {
     /// Whether this node has met a node of another epoch, and does not know yet whether it still belongs to the
     /// cluster. See [`crate::recovery::epoch`].
     pub(crate) epoch_unclear: watch::Sender<bool>,
-    /// A message about a rival cluster, with the time of this node's last contact with that cluster. A rival
-    /// cluster has split off from this cluster through a competing recovery.
-    pub(crate) rival: watch::Sender<Option<(Timestamp, String)>>,
+    /// This node's last contact with a rival cluster, and its time. A rival cluster has split off from this
+    /// cluster through a competing recovery.
+    pub(crate) rival: watch::Sender<Option<(Timestamp, Foreign)>>,
     /// A message that reports that the replicas have diverged. It is set while no majority of the replicas has the
     /// same history. See [`crate::recovery::divergence`].
     pub(crate) difference: watch::Sender<Option<String>>,

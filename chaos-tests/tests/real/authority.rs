@@ -59,13 +59,26 @@ async fn join(cluster: &Cluster, number: usize, token: &str, manager: usize) -> 
     Swarm::at(&own.dir, &line).run().await
 }
 
-/// Stops and removes a manager, and checks that the command advises a new CA.
+/// Stops and removes a manager, checks that the command advises a new CA, and waits until all nodes know.
 async fn remove_manager(cluster: &mut Cluster, number: usize, id: NodeId) -> Result<()> {
     cluster.node(number).stop().await?;
     let dir = &cluster.nodes()[0].dir;
     let removal = Swarm::at(dir, &["node", "rm", "--force", &id.to_string()]).run().await?;
     ensure!(removal.stderr.contains("run `swarm ca --rotate`"), "no advice: {removal:?}");
-    removal.ok().map(drop)
+    removal.ok()?;
+    caught_up(cluster, number).await
+}
+
+/// Waits until all nodes except `stopped` have the revision of node 0.
+async fn caught_up(cluster: &Cluster, stopped: usize) -> Result<()> {
+    let revision = cluster.nodes()[0].info().await?.revision;
+    for other in (0..cluster.len()).filter(|it| *it != stopped) {
+        wait_until("the node has caught up", SOON, async || {
+            (cluster.nodes()[other].info().await.ok()?.revision >= revision).then_some(())
+        })
+        .await?;
+    }
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -143,4 +156,34 @@ async fn the_ca_is_replaced_under_a_running_service_and_its_old_key_is_refused()
     }
     ensure!(tasks(&cluster).await? == before, "tasks were replaced");
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_learns_of_the_new_ca_no_longer_reports_a_rival_with_the_old_one() -> Result<()>
+{
+    let mut cluster = Cluster::start(2, 1).await?;
+    let (manager, demoted, worker) = (0, 1, 2);
+    let (id, dir) = (cluster.ids().await[demoted], cluster.nodes()[manager].dir.clone());
+    cluster.node(demoted).stop().await?;
+    Swarm::at(&dir, &["node", "demote", &id.to_string()]).run().await?.ok()?;
+    caught_up(&cluster, demoted).await?;
+    let revision = cluster.nodes()[manager].info().await?.revision;
+    cluster.node(worker).stop().await?;
+    Swarm::at(&dir, &["ca", "--rotate", "--timeout", "60s"]).run().await?.ok()?;
+    cluster.node(manager).stop().await?;
+
+    cluster.node(worker).restart()?;
+    cluster.node(worker).serving().await?;
+    cluster.node(demoted).spawn(&["init", "--force-new-cluster", "--foreground"])?;
+    wait_until("the worker reports the rival", LONG, async || {
+        cluster.nodes()[worker].info().await.ok()?.rival
+    })
+    .await?;
+
+    cluster.node(manager).restart()?;
+    wait_until("the worker reports no rival", LONG, async || {
+        let info = cluster.nodes()[worker].info().await.ok()?;
+        (info.rival.is_none() && info.epoch == 1 && info.revision > revision).then_some(())
+    })
+    .await
 }

@@ -171,11 +171,11 @@ async fn heed(core: &Core) {
             match verdict(core, &met) {
                 Verdict::Ignore => {}
                 Verdict::Rival => {
-                    let usurper = usurper(&core.consensus.view(), &met);
-                    let (rival, now) = (describe(core, &met, usurper), core.clock.now());
-                    if core.rival.send_replace(Some((now, rival.clone()))).is_none() {
+                    if rival(core).is_none() {
+                        let rival = describe(core, &met);
                         tracing::error!(peer = %met.node, epoch = %met.epoch, rival);
                     }
+                    core.rival.send_replace(Some((core.clock.now(), met)));
                 }
                 Verdict::Adopt => return adopt(core, met).await,
                 Verdict::Fence => return shut_out(core, met).await,
@@ -281,20 +281,19 @@ fn judge(ours: Option<Epoch>, quarantined: bool, met: &Foreign, usurped: bool) -
 }
 
 /// The message about the rival cluster, if that cluster still exists. The leaders of both clusters call each other
-/// regularly, so a long silence means that the rival is gone.
+/// regularly, so a long silence means that the rival is gone. A replica that was outdated at the contact may have
+/// learned since that the rival's CA was replaced.
 pub(crate) fn rival(core: &Core) -> Option<String> {
-    let met = core.rival.borrow();
-    let (at, rival) = met.as_ref()?;
-    (core.clock.now().since(*at) < RIVAL_GONE).then(|| rival.clone())
+    let (at, met) = core.rival.borrow().clone()?;
+    let is_recent = core.clock.now().since(at) < RIVAL_GONE;
+    (is_recent && !has_retired_ca(&core.consensus.view(), &met)).then(|| describe(core, &met))
 }
 
 /// Describes the other cluster for users.
-fn describe(core: &Core, met: &Foreign, usurper: Option<NodeId>) -> String {
+fn describe(core: &Core, met: &Foreign) -> String {
+    let view = core.consensus.view();
     let addr = core.transport.address(met.node);
-    let addr = addr.or_else(|| {
-        let view = core.consensus.view();
-        view.cluster.as_ref()?.left_out.get(&met.node)?.parse().ok()
-    });
+    let addr = addr.or_else(|| view.cluster.as_ref()?.left_out.get(&met.node)?.parse().ok());
     let addr = addr.map_or_else(String::new, |addr| format!(" at {addr}"));
     let ours = core.members.epoch().unwrap_or_default();
     format!(
@@ -303,7 +302,7 @@ fn describe(core: &Core, met: &Foreign, usurper: Option<NodeId>) -> String {
          volumes, then join again{}",
         met.node,
         met.epoch,
-        why_apart(ours.meet(met.epoch), usurper),
+        why_apart(ours.meet(met.epoch), usurper(&view, met)),
         other_way_out(ours.meet(met.epoch))
     )
 }
