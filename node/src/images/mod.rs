@@ -249,9 +249,10 @@ impl NodeImages {
             |node| view.nodes.get(&node).is_some_and(|it| it.spec.role == Role::Manager);
         let source = |node: NodeId| -> Arc<dyn Source> {
             let states: Vec<_> = tasks_with(&view, node, self.tenant(), image).collect();
+            let is_user = !states.is_empty() && arch(node) == arch(cluster.id());
             let known = peer::Known {
-                is_pulling: states.iter().any(|it| *it < ObservedState::Ready)
-                    && arch(node) == arch(cluster.id()),
+                is_user,
+                is_pulling: is_user && states.iter().any(|it| *it < ObservedState::Ready),
                 is_holder: states.contains(&ObservedState::Running)
                     || holders.map_or_else(|| is_manager(node), |all| all.contains(&node)),
                 nodes: view.nodes.len(),

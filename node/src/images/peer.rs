@@ -35,6 +35,7 @@ pub(super) struct Peer {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Known {
     pub(super) is_pulling: bool,
+    pub(super) is_user: bool,
     pub(super) is_holder: bool,
     /// The number of nodes in the cluster.
     pub(super) nodes: usize,
@@ -88,6 +89,10 @@ impl Source for Peer {
 
     fn is_pulling(&self) -> bool {
         self.known.is_pulling
+    }
+
+    fn is_user(&self) -> bool {
+        self.known.is_user
     }
 
     fn is_holder(&self) -> bool {

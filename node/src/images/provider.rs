@@ -79,7 +79,7 @@ impl NodeImages {
                 resolved.map_err(|it| hindrance(&it, not_provided(&name, &it)))?.0
             }
         };
-        let how = self.pull_by(&name, policy, logins).boxed();
+        let how = self.wait_for_turn(&name).then(|()| self.pull_by(&name, policy, logins)).boxed();
         let verdict = self.here().verify(rules, (&name, digest), how, SIGNATURE_PATIENCE).await;
         // The task starts once the image is signed, or its key is trusted.
         verdict.map_err(|why| Hindrance::Waits(Awaited::Image, why.to_string()))?;

@@ -32,8 +32,8 @@ pub(crate) use follow::Follow;
 pub(crate) use in_flight::Arrivals;
 use in_flight::Unfinished;
 pub use relay::BlobSizes;
-pub(crate) use source::likely_holders;
 pub use source::{Chunks, Held, Source, Upstream};
+pub(crate) use source::{likely_holders, within_reach};
 
 use crate::capabilities::capable_in_history;
 use crate::manifest::{Descriptor, Document};
@@ -73,7 +73,7 @@ impl Pull {
         self.sources.len() > order::FEW
     }
 
-    /// Searches all sources for `image`, and returns whether one has it. Of many sources, only those are kept.
+    /// Searches the sources for `image`, and returns whether one has it. Of many sources, only those are kept.
     pub async fn find_holders(&mut self, image: Digest) -> bool {
         let found = source::offering(&self.sources, &self.own_name, image).await;
         let is_offered = !found.is_empty();
@@ -346,7 +346,6 @@ impl Job<'_> {
     /// Other nodes from which a blob can be read.
     async fn others(&self, digest: Digest) -> Vec<Arc<dyn Source>> {
         let wait = self.images.settings().registries.patience / 4;
-        source::choose(&self.how.sources, &self.how.own_name, (digest, order::Search::Usual), wait)
-            .await
+        source::choose(&self.how.sources, &self.how.own_name, digest, wait).await
     }
 }

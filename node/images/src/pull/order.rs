@@ -18,7 +18,7 @@ pub(super) const FEW: usize = 12;
 const CHILDREN: usize = 4;
 /// The sizes of the first two groups of many sources. Each further group is four times as large.
 pub(super) const GROUPS: [usize; 2] = [2, 8];
-/// This many nodes at the top of the tree ask all sources before they ask the registry.
+/// Of the nodes that use an image, only this many with the highest ranks ask all sources.
 const SEEKERS: usize = 4;
 /// The time between the starts of two further nodes, and the latest start.
 const STEP: Duration = Duration::from_millis(100);
@@ -26,15 +26,6 @@ const LATEST: Duration = Duration::from_secs(30);
 
 /// A source, and whether it precedes this node in the ranking.
 pub(super) type Ranked<'a> = (&'a Arc<dyn Source>, bool);
-
-/// How many of many sources a node asks.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Search {
-    /// Only the first groups, unless the node is at the top of the tree.
-    Usual,
-    /// All of them, if the first groups lack the blob.
-    Thorough,
-}
 
 /// All sources, the highest-ranked first.
 fn ranking<'a>(sources: &'a [Arc<dyn Source>], own: &str, key: &[u8]) -> Vec<Ranked<'a>> {
@@ -51,17 +42,14 @@ fn pulls_before((source, is_before): &Ranked<'_>) -> bool {
 
 /// The sources that this node may ask for `blob`, in that order. Of many sources, this node's parent in the tree
 /// and the node before it come first, then the top of the tree, and then the likely holders.
-pub(super) fn of<'a>(
-    sources: &'a [Arc<dyn Source>],
-    own: &str,
-    blob: Digest,
-    search: Search,
-) -> Vec<Ranked<'a>> {
+pub(super) fn of<'a>(sources: &'a [Arc<dyn Source>], own: &str, blob: Digest) -> Vec<Ranked<'a>> {
     if sources.len() <= FEW {
         return ranking(sources, own, blob.as_bytes());
     }
-    let (mut earlier, mut rest): (Vec<_>, Vec<_>) =
-        ranking(sources, own, &[]).into_iter().partition(pulls_before);
+    let all = ranking(sources, own, &[]);
+    let is_seeker =
+        all.iter().filter(|(it, is_before)| *is_before && it.is_user()).count() < SEEKERS;
+    let (mut earlier, mut rest): (Vec<_>, Vec<_>) = all.into_iter().partition(pulls_before);
     let position = earlier.len();
     let parent = position.saturating_sub(1) / CHILDREN;
     let parents = parent.saturating_sub(1)..position.min(parent + 1);
@@ -71,7 +59,7 @@ pub(super) fn of<'a>(
     rest.extend(earlier);
     rest.sort_by_key(|(source, _)| !source.is_holder());
     order.extend(rest);
-    if position >= SEEKERS && search == Search::Usual {
+    if !is_seeker {
         order.truncate(GROUPS[1]);
     }
     order
@@ -99,6 +87,8 @@ pub(super) mod tests {
     pub(in crate::pull) struct Node {
         pub(in crate::pull) name: String,
         pub(in crate::pull) held: Held,
+        pub(in crate::pull) is_pulling: bool,
+        pub(in crate::pull) is_user: bool,
         pub(in crate::pull) is_holder: bool,
         /// The count of questions to all nodes.
         pub(in crate::pull) asked: Arc<AtomicUsize>,
@@ -110,7 +100,11 @@ pub(super) mod tests {
         }
 
         fn is_pulling(&self) -> bool {
-            self.held == Held::Part
+            self.is_pulling || self.held == Held::Part
+        }
+
+        fn is_user(&self) -> bool {
+            self.is_user || self.is_pulling()
         }
 
         fn is_holder(&self) -> bool {
@@ -135,7 +129,14 @@ pub(super) mod tests {
     /// Nodes that all have `held`, in the order of their ranks among many.
     pub(in crate::pull) fn nodes(count: usize, held: Held) -> Vec<Node> {
         let asked = Arc::<AtomicUsize>::default();
-        let node = |name| Node { name, held, is_holder: false, asked: asked.clone() };
+        let node = |name| Node {
+            name,
+            held,
+            is_pulling: false,
+            is_user: false,
+            is_holder: false,
+            asked: asked.clone(),
+        };
         let all = sources(&Vec::from_iter((0..count).map(|it| node(format!("n{it}")))));
         ranking(&all, "", &[]).into_iter().map(|it| node(it.0.name().to_owned())).collect()
     }
@@ -147,14 +148,13 @@ pub(super) mod tests {
             let mut others = sources(&all);
             others.remove(position);
             let names = |blob: &[u8]| {
-                let order = of(&others, &own.name, Digest::of(blob), Search::Usual);
+                let order = of(&others, &own.name, Digest::of(blob));
                 assert_eq!(order[0].1, position > 0);
                 Vec::from_iter(order.iter().map(|it| it.0.name().to_owned()))
             };
             let order = names(b"layer");
             assert_eq!(order, names(b"another layer"));
             assert_eq!(order.len(), if position < 4 { 199 } else { 8 });
-            assert_eq!(of(&others, &own.name, Digest::of(b""), Search::Thorough).len(), 199);
             *served.entry(order[0].clone()).or_insert(0) += 1;
             let steps = u32::try_from(position.saturating_sub(12)).unwrap();
             assert_eq!(turn(&others, &own.name), STEP * steps);

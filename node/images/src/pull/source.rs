@@ -14,7 +14,7 @@ use futures::future::{BoxFuture, join_all};
 use futures::stream::BoxStream;
 use tokio::time::timeout;
 
-use super::order::{self, FEW, GROUPS, Search};
+use super::order::{self, FEW, GROUPS};
 use crate::Digest;
 
 /// Time limit for a source to report what it has, without the time for its link.
@@ -43,6 +43,11 @@ pub trait Source: Debug + Send + Sync {
 
     /// Whether the source is about to pull the same image, as happens when a service starts on many nodes.
     fn is_pulling(&self) -> bool;
+
+    /// Whether a task of the source names the image. Such a source has the image, or searches for it.
+    fn is_user(&self) -> bool {
+        self.is_pulling()
+    }
 
     /// Whether the source is likely to hold the image.
     fn is_holder(&self) -> bool {
@@ -83,10 +88,10 @@ pub trait Upstream: Debug + Send + Sync {
 pub(super) async fn choose(
     sources: &[Arc<dyn Source>],
     own: &str,
-    (digest, search): (Digest, Search),
+    digest: Digest,
     patience: Duration,
 ) -> Vec<Arc<dyn Source>> {
-    let order = order::of(sources, own, digest, search);
+    let order = order::of(sources, own, digest);
     let (mut waited, mut may_be_busy) = (Duration::ZERO, sources.len() > FEW);
     let mut count = if may_be_busy { GROUPS[0] } else { FEW };
     loop {
@@ -128,7 +133,19 @@ pub(super) async fn offering(
     own: &str,
     image: Digest,
 ) -> Vec<Arc<dyn Source>> {
-    choose(sources, own, (image, Search::Thorough), Duration::ZERO).await
+    choose(sources, own, image, Duration::ZERO).await
+}
+
+/// All sources that this node may ask about `image`.
+pub(crate) fn within_reach(
+    sources: &[Arc<dyn Source>],
+    own: &str,
+    image: Digest,
+) -> Vec<Arc<dyn Source>> {
+    order::of(sources, own, image)
+        .into_iter()
+        .map(|(source, _is_before)| Arc::clone(source))
+        .collect()
 }
 
 /// A few sources that may have `image`, so that a large cluster needs no connection between each pair of nodes.
@@ -137,11 +154,7 @@ pub(crate) async fn likely_holders(
     own: &str,
     image: Digest,
 ) -> Vec<Arc<dyn Source>> {
-    if sources.len() > FEW {
-        choose(sources, own, (image, Search::Usual), Duration::ZERO).await
-    } else {
-        sources.to_vec()
-    }
+    if sources.len() > FEW { offering(sources, own, image).await } else { sources.to_vec() }
 }
 
 #[cfg(test)]
@@ -161,10 +174,27 @@ mod tests {
         ] {
             let mut all = nodes(101, Held::Nothing);
             (all[99].held, all[99].is_holder) = (held, is_holder);
-            let chosen =
-                choose(&sources(&all[..100]), &all[100].name, (digest, Search::Usual), TURN).await;
+            let chosen = choose(&sources(&all[..100]), &all[100].name, digest, TURN).await;
             assert_eq!(chosen[0].name(), all[99].name);
             assert_eq!(all[0].asked.load(Ordering::Relaxed), questions);
+        }
+    }
+
+    #[tokio::test]
+    async fn the_search_of_all_nodes_for_a_missing_image_does_not_grow_with_the_square() {
+        // A pod runs while it pulls the next image of a container.
+        for (count, is_pulling) in [(50, true), (200, true), (200, false)] {
+            let mut all = nodes(count, Held::Nothing);
+            all.iter_mut().for_each(|it| (it.is_user, it.is_pulling) = (true, is_pulling));
+            for (position, own) in all.iter().enumerate() {
+                let mut others = sources(&all);
+                others.remove(position);
+                let image = Digest::of(b"image");
+                assert!(offering(&others, &own.name, image).await.is_empty());
+                assert_eq!(within_reach(&others, &own.name, image).len() > 8, position < 4);
+            }
+            let asked = all[0].asked.load(Ordering::Relaxed);
+            assert!(asked < 20 * count, "{asked} questions of {count} nodes");
         }
     }
 }

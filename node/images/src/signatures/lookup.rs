@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use super::registry::{Found, LISTINGS, download};
 use super::rules::{Distrust, Findings, keys_for};
 use super::set::{Signature, SignatureSet};
-use crate::pull::{Pull, Source, blocking, likely_holders};
+use crate::pull::{Pull, Source, blocking, likely_holders, within_reach};
 use crate::registry::Retries;
 use crate::{Digest, Images, Reference};
 
@@ -117,9 +117,9 @@ impl<'a> Search<'a> {
 
     async fn elsewhere(&mut self, name: &Reference, how: &Pull, patience: Duration) -> bool {
         let few = likely_holders(&how.sources, &how.own_name, self.image).boxed().await;
+        let more = within_reach(&how.sources, &how.own_name, self.image);
         if self.among(ask_peers(self.image, &few)).await
-            || few.len() < how.sources.len()
-                && self.among(ask_peers(self.image, &how.sources)).await
+            || few.len() < more.len() && self.among(ask_peers(self.image, &more)).await
         {
             return true;
         }
