@@ -184,10 +184,12 @@ pub(super) fn try_find(shared: &Arc<Shared>, peer: NodeId) -> Option<SocketAddr>
 
 /// The additional silence of `peer` before a search, which costs up to nine handshakes, many with managers.
 /// In a crowd, a silent peer is more likely busy or dead than hidden, unless one of the two is known to be behind
-/// NAT, or a relay already connects them. Gossip has other ways, and waits until a dead peer is declared down.
+/// NAT, or a relay already reaches it. Gossip has other ways, and waits until a dead peer is declared down.
 pub(super) fn patience(shared: &Shared, peer: NodeId, lane: Lane) -> Duration {
+    let route = shared.routes.lock().get(&peer).cloned();
     let is_likely = shared.is_behind_nat.load(Ordering::Relaxed)
         || shared.addresses.of(peer).is_some_and(|it| it.other.is_some())
+        || route.is_some_and(|it| it.choice().is_fresh(Instant::now()))
         || matches!(shared.path(peer), Some(Path::Relay(_)));
     match lane {
         _ if is_likely => Duration::ZERO,

@@ -15,11 +15,10 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{Node, any_port, identity, node, root};
-use crate::allowance::for_crowd;
 use crate::conformance::LONG;
 use crate::port::{Connector, Duplex};
 use crate::quic::envelope::{Label, seal};
-use crate::quic::relay::receive;
+use crate::quic::relay::{find, patience, receive};
 use crate::quic::{Contact, Contacts, Reach};
 use crate::rpc::{Lane, Method};
 use crate::transport::{Membership, MessageStream, Path, Transport};
@@ -83,9 +82,18 @@ async fn in_a_crowd_a_relay_is_sought_later_and_still_found() {
     (100..200).for_each(|it| a.mesh.set_address(NodeId::from_raw(it), hole.local_addr().unwrap()));
     let began = Instant::now();
     let mut stream = open(&a, &b).await;
-    assert!(began.elapsed() > for_crowd(100), "{:?}", began.elapsed());
+    assert!(began.elapsed() > Duration::from_millis(1300), "{:?}", began.elapsed());
     echoes(&mut stream, 5000).await;
     assert_eq!(a.mesh.path(b.id), Some(Path::Relay(relay.id)));
+}
+
+#[tokio::test]
+async fn in_a_crowd_a_dial_does_not_wait_for_a_relay_that_was_just_found() {
+    let ([_relay, a, b], hole) = nodes(1);
+    (100..200).for_each(|it| a.mesh.set_address(NodeId::from_raw(it), hole.local_addr().unwrap()));
+    assert!(patience(&a.mesh.shared, b.id, Lane::Gossip) > Duration::from_secs(5));
+    timeout(LONG * 3, find(&a.mesh.shared, b.id)).await.unwrap().unwrap();
+    assert_eq!(patience(&a.mesh.shared, b.id, Lane::Gossip), Duration::ZERO);
 }
 
 #[tokio::test]
