@@ -82,16 +82,19 @@ struct Replica {
     views: watch::Receiver<Arc<View>>,
 }
 
+/// The round trip that a voter assumes at least. It serves all `nodes`, so its heartbeats wait behind their
+/// requests, and each of them has to dial a new leader.
+fn queueing(nodes: usize) -> Duration {
+    allowance::for_crowd(nodes) / 8
+}
+
 impl Replica {
-    /// The round trip that a voter assumes at least. It serves all nodes, so its heartbeats wait behind their
-    /// requests, and each of them has to dial a new leader. Beyond 92 nodes, this selects the step of a WAN.
     fn queueing(&self) -> Duration {
         let votes = {
             let server = self.server.borrow_watched();
             server.membership_config.voter_ids().any(|id| id == server.id)
         };
-        let nodes = if votes { self.views.borrow().nodes.len() } else { 0 };
-        allowance::for_crowd(nodes) / 8
+        queueing(if votes { self.views.borrow().nodes.len() } else { 0 })
     }
 }
 
@@ -237,6 +240,17 @@ mod tests {
     fn a_short_delay_raises_the_step_only_while_it_lasts() {
         check(None, &[(0, 150, Lan), (1, 600, Satellite), (9, 200, Wan), (10, 1, Lan)]);
         check(None, &[(0, 200, Wan), (10, 900, Satellite), (11, 1, Wan)]);
+    }
+
+    #[test]
+    fn voters_of_more_than_92_nodes_use_the_step_of_a_wan() {
+        for (nodes, step) in [(3, Lan), (92, Lan), (93, Wan), (5000, Wan)] {
+            assert_eq!(
+                Steps::default().choose(Instant::now(), queueing(nodes), None),
+                step,
+                "{nodes}"
+            );
+        }
     }
 
     #[test]

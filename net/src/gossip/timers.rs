@@ -97,6 +97,19 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn a_timer_that_is_ensured_again_and_again_is_not_postponed() {
+        let start = Instant::now();
+        let at = |ms| start + Duration::from_millis(ms);
+        let mut timers = Timers::new();
+        for (due, name) in [(10, 'a'), (20, 'a'), (30, 'b'), (40, 'a')] {
+            timers.ensure(at(due), name);
+        }
+        assert_eq!(timers.pop(at(10)), Some('a'));
+        assert_eq!(timers.pop(at(40)), Some('b'));
+        assert_eq!(timers.next(), None);
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn a_stall_postpones_everything_by_its_length() {
         let start = Instant::now();
         let mut timers = Timers::new();

@@ -211,4 +211,12 @@ mod tests {
         assert_eq!(due(200, None, Some(7)), (true, vec![3, 7]));
         assert_eq!(due(200, Some(9999), Some(7)), (false, vec![3]));
     }
+
+    #[test]
+    fn all_nodes_together_agree_on_at_most_five_spare_keys_a_second() {
+        for nodes in [17, 25, 60, 200, 1000] {
+            let each_minute = nodes as u128 * 60_000 / spare_pause(nodes).as_millis();
+            assert!((200..=300).contains(&each_minute), "{each_minute} with {nodes} nodes");
+        }
+    }
 }

@@ -51,8 +51,11 @@ fn a_new_member_of_a_crowd_is_not_dialed_before_it_runs_and_dials_only_neighbour
     world.start_alone(OLD);
     world.step(node(OLD), |core, now| core.seed_peers(now, peers));
     world.run(SECOND * 45 / 100);
-    let dialed = world.links.iter().filter(|(from, _)| *from == node(OLD)).count();
-    assert!((3..=4).contains(&dialed), "{dialed}");
+    let dialed = Vec::from_iter(world.links.iter().filter(|(from, _)| *from == node(OLD)));
+    let (rings, mut nearest) = (Rings::new(node(OLD)), Vec::from_iter((0..OLD).map(node)));
+    nearest.sort_by_key(|it| rings.distance(*it));
+    assert!(dialed.len() >= 3, "{dialed:?}");
+    assert!(dialed.iter().all(|(_, to)| nearest[..4].contains(to)), "{dialed:?}");
     world.sync_fails = false;
     assert!(world.run_until(10 * SECOND, World::all_alive) < 10 * SECOND);
 }
@@ -82,6 +85,18 @@ fn a_node_of_a_crowd_that_misses_the_first_news_of_a_death_still_learns_of_it() 
     world.heal();
     world.run(SECOND);
     assert_eq!(world.liveness(deaf, 0), Some(Liveness::Down));
+}
+
+#[test]
+fn a_starved_node_of_a_crowd_keeps_its_connections_for_longer() {
+    for (size, seconds, suspensions) in [(8, 5, 1), (64, 5, 0), (64, 9, 1)] {
+        let mut world = World::new(size, 1);
+        world.run(10 * SECOND);
+        world.freeze(0);
+        world.run(seconds * SECOND);
+        world.thaw(0);
+        assert_eq!(world.suspensions, suspensions, "{size} nodes, {seconds} s");
+    }
 }
 
 #[test]
