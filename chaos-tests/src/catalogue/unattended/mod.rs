@@ -148,7 +148,11 @@ async fn alone(store: &mut Store, sheet: &mut Sheet, speed: Speed) -> Result<()>
             Ok(())
         });
         again.await?;
-        store.serves().await?;
+        let written = store.until("the database takes a row", async |it| match speed {
+            Speed::Full => it.tills[it.home].write_impatiently(),
+            Speed::Slow => it.tills[it.home].write(),
+        });
+        written.await?;
         let what = format!("{service} killed without a leader → serves again");
         // The database first recovers from its log, which is its own time.
         if speed == Speed::Full && service != "db" {

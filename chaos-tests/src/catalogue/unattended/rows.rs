@@ -8,7 +8,7 @@ use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, bail};
 
 use crate::traffic::Namespace;
 
@@ -67,6 +67,21 @@ impl Till {
         self.ask(&number.to_string())?;
         self.rows.acknowledged.lock().unwrap_or_else(PoisonError::into_inner).insert(number);
         Ok(())
+    }
+
+    /// Starts a request every quarter of a second, until one has written its row. A request that arrives while
+    /// no task runs waits for TCP's retransmission, although later ones would be served.
+    pub(super) fn write_impatiently(&self) -> Result<()> {
+        const REQUESTS: usize = 8;
+        let (tell, written) = sync_channel(REQUESTS);
+        for _ in 0..REQUESTS {
+            let (till, tell) = (self.clone(), tell.clone());
+            std::thread::spawn(move || till.write().is_ok_and(|()| tell.send(()).is_ok()));
+            if written.recv_timeout(Duration::from_millis(250)).is_ok() {
+                return Ok(());
+            }
+        }
+        bail!("none of {REQUESTS} requests has written its row")
     }
 
     /// Keeps writing rows until the result is dropped.
