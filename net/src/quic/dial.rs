@@ -24,17 +24,6 @@ use crate::transport::{CallError, Membership};
 use crate::tunnel::switch::Way;
 use crate::{frame, tick};
 
-/// Measures a long round trip again. The handshake of a busy machine looks like a slow link, and an idle
-/// connection has too few packets to correct that. The peer acknowledges the datagrams, and ignores them.
-async fn verify_round_trip(shared: &Shared, connection: &Connection) {
-    for _ in 0..limits::MEASUREMENTS {
-        if connection.rtt() <= limits::NEAR || connection.send_datagram(Bytes::new()).is_err() {
-            return;
-        }
-        sleep(limits::NEAR + shared.crowd()).await;
-    }
-}
-
 fn stream_frames(connection: &Connection) -> u64 {
     let stats = connection.stats();
     stats.frame_tx.stream + stats.frame_rx.stream
@@ -105,9 +94,7 @@ impl Link {
         if self.removed(shared) {
             return Err(CallError::PeerRemoved { node: self.node });
         }
-        if shared.addresses.of(self.node).is_none()
-            && shared.inbound.round_trip(self.node).is_none()
-        {
+        if shared.addresses.of(self.node).is_none() && shared.inbound.nearest(self.node).is_none() {
             return Err(CallError::UnknownAddress { node: self.node });
         }
         let started = self.state.send_if_modified(|state| {
@@ -242,7 +229,6 @@ impl Link {
                     }
                 }
                 Lane::Rpc | Lane::Raft | Lane::Gossip if !shared.is_metered(self.node) => {
-                    verify_round_trip(shared, connection).await;
                     self.disuse(shared, connection).await;
                 }
                 _ => pending().await,

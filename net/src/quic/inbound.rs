@@ -7,7 +7,6 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
 
 use quinn::Connection;
 use swarm_model::id::NodeId;
@@ -72,9 +71,9 @@ impl Inbound {
             .collect()
     }
 
-    /// The shortest round trip of the node's connections.
-    pub(crate) fn round_trip(&self, node: NodeId) -> Option<Duration> {
-        self.lock().get(&node)?.connections.iter().map(Connection::rtt).min()
+    /// The node's connection with the shortest round trip.
+    pub(crate) fn nearest(&self, node: NodeId) -> Option<Connection> {
+        self.lock().get(&node)?.connections.iter().min_by_key(|it| it.rtt()).cloned()
     }
 
     /// The node's connection on the raft lane.

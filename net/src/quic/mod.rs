@@ -27,6 +27,7 @@ mod link;
 mod manager_check;
 mod pool;
 mod relay;
+mod round_trip;
 mod route;
 mod serve;
 mod server;
@@ -125,6 +126,7 @@ impl Mesh {
             switch,
             directory: Default::default(),
             routes: Default::default(),
+            far_peers: Default::default(),
             metered: Default::default(),
             is_behind_nat: Default::default(),
         });

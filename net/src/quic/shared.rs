@@ -18,6 +18,7 @@ use super::contacts::Directory;
 use super::endpoint::Port;
 use super::inbound::Inbound;
 use super::pool::Pool;
+use super::round_trip::FarPeers;
 use super::route::Routes;
 use super::tls::{Credentials, WallClock};
 use super::{codes, limits};
@@ -51,6 +52,7 @@ pub(crate) struct Shared {
     pub(crate) switch: Arc<Switch>,
     pub(crate) directory: Directory,
     pub(crate) routes: Routes,
+    pub(crate) far_peers: FarPeers,
     pub(crate) metered: RwLock<BTreeSet<NodeId>>,
     pub(crate) is_behind_nat: AtomicBool,
 }
@@ -132,16 +134,6 @@ impl Shared {
         };
         let stale = limits::STALE_DIAL + self.allowance(node) + self.crowd();
         self.pool.seen(node, if is_new { Duration::ZERO } else { stale });
-    }
-
-    /// The round trip to `node`, from the connection with the most measurements, in either direction. Lanes for
-    /// bulk data are the last resort, because their packets wait in queues.
-    pub(crate) fn round_trip(&self, node: NodeId) -> Option<Duration> {
-        let lanes = [Lane::Raft, Lane::Gossip, Lane::Rpc].into_iter();
-        let dialed = lanes.filter_map(|lane| self.pool.known(node, lane)?.live());
-        let stats = dialed.chain(self.inbound.of_raft(node)).map(|it| it.stats());
-        let best = stats.max_by_key(|it| it.frame_rx.acks).map(|it| it.path.rtt);
-        best.or_else(|| self.inbound.round_trip(node))
     }
 
     /// See [`allowance::for_crowd`].

@@ -220,6 +220,25 @@ async fn round_trips_are_measured_again_after_a_suspension() {
 }
 
 #[tokio::test]
+async fn an_idle_connection_does_not_keep_an_outage_as_its_round_trip() {
+    let (left, right) = two();
+    let call = || left.mesh.call(right.id, Method::RaftVote, BODY, LONG);
+    call().await.expect("answered");
+    let (answer, ()) = tokio::join!(call(), stand_still(Duration::from_secs(8)));
+    answer.expect("answered");
+    let longest = || left.mesh.round_trip(right.id).max(right.mesh.round_trip(left.id));
+    assert!(longest() > Some(Duration::from_millis(500)));
+    let corrected = async {
+        while longest() > Some(Duration::from_millis(150)) {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    // After this time, Raft would keep the timing of a slow link for minutes.
+    timeout(Duration::from_secs(10), corrected).await.expect("measured again");
+    assert!(left.mesh.round_trip(right.id).is_some(), "the connection is still open");
+}
+
+#[tokio::test]
 async fn concurrent_calls_share_one_dial() {
     let (left, right) = two();
     let calls = (0..50).map(|_| left.mesh.call(right.id, Method::Propose, BODY, LONG));
