@@ -440,14 +440,8 @@ fn return_to_disk(dir: &Path, runtime: Fallback, tasks: &TaskGroup) {
 
 /// Uses a renewed certificate for new connections.
 async fn follow_identity(mesh: Mesh, core: Arc<crate::core::Core>) {
-    let mut identity = core.identity.subscribe();
-    let cancel = core.tasks.token();
-    while let Some(Ok(())) = cancel.run_until_cancelled(identity.changed()).await {
-        let renewed = identity.borrow_and_update().clone();
-        if let Err(error) = mesh.set_identity(&renewed) {
-            tracing::error!(%error, "the renewed certificate is not usable");
-        }
-    }
+    let follows = certificate::follow(core.identity.subscribe(), |it| mesh.set_identity(it));
+    core.tasks.token().run_until_cancelled(follows).await;
 }
 
 /// Stops all tasks, because a node that has left its cluster or was excluded from it must not run any tasks.

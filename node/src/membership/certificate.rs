@@ -18,6 +18,7 @@ use swarm_net::ca::{CLOCK_SKEW, Identity, holder, requested_key};
 use swarm_net::frame;
 use swarm_net::rpc::{Method, Refusal, RefusalCode};
 use swarm_net::transport::{Members as _, Membership, Peer};
+use tokio::sync::watch;
 
 use crate::core::Core;
 use crate::membership::authority;
@@ -278,6 +279,21 @@ async fn store(core: &Core, renewed: Identity) -> Result<(), String> {
     saved.map_err(|error| error.to_string())
 }
 
+/// Passes the node's identity to `apply`, now and after each change. A node that was off may have renewed its
+/// certificate, or learned of a new CA, before its start is complete.
+pub(crate) async fn follow(
+    mut identities: watch::Receiver<Identity>,
+    apply: impl Fn(&Identity) -> Result<(), swarm_net::Error>,
+) {
+    identities.mark_changed();
+    while identities.changed().await.is_ok() {
+        let identity = identities.borrow_and_update().clone();
+        if let Err(error) = apply(&identity) {
+            tracing::error!(%error, "the renewed certificate is not usable");
+        }
+    }
+}
+
 /// Asks the managers to replace a certificate that has expired or comes from a former CA. `first` is asked first.
 async fn ask_managers(
     core: &Core,
@@ -441,6 +457,20 @@ mod tests {
         let identity =
             Identity::new(key, certificate, root.cert_der().to_vec()).expect("a valid identity");
         (root, identity)
+    }
+
+    #[tokio::test]
+    async fn a_certificate_that_was_renewed_during_the_start_is_used() {
+        let (identities, (_, renewed)) = (watch::Sender::new(manager().1), manager());
+        identities.send_replace(renewed.clone());
+        let (changes, used) = (identities.subscribe(), std::cell::RefCell::new(Vec::new()));
+        drop(identities);
+        let apply = |it: &Identity| {
+            used.borrow_mut().push(it.cert_der().to_vec());
+            Ok(())
+        };
+        follow(changes, apply).await;
+        assert_eq!(used.into_inner(), [renewed.cert_der().to_vec()]);
     }
 
     #[test]
