@@ -8,6 +8,7 @@ use std::io;
 
 use super::expression::Expression;
 use super::family::Family;
+use super::jumps::Jumps;
 use super::key::{KeyField, key_length};
 use super::netlink::Netlink;
 use super::transaction::{DELETE_ELEMENT, NEW_ELEMENT, Transaction};
@@ -109,6 +110,7 @@ pub(crate) struct Table {
     capacities: Vec<usize>,
     /// The number of chains at which [`Table::patch`] fails, so that the unused ones get deleted.
     chains_max: usize,
+    jumps: Jumps,
 }
 
 impl Table {
@@ -119,7 +121,8 @@ impl Table {
 
     pub(crate) fn of(family: Family, name: String) -> io::Result<Self> {
         let netlink = Netlink::firewall()?;
-        Ok(Self { netlink, family, name, content: None, capacities: Vec::new(), chains_max: 0 })
+        let (capacities, jumps) = (Vec::new(), Jumps::default());
+        Ok(Self { netlink, family, name, content: None, capacities, chains_max: 0, jumps })
     }
 
     /// Sets the content of the table. After an error the content is unknown, so the next call replaces the whole
@@ -146,13 +149,14 @@ impl Table {
         }
         all.commit(&mut self.netlink)?;
         self.chains_max = new.chains.len() + 64;
+        self.jumps = Jumps::of(&new);
         self.content = Some(new);
         Ok(())
     }
 
     /// Replaces the elements in `before` with the elements in `after`. Each argument is a subset of the table's
-    /// content, and must list all of the table's maps. Chains that are no longer used remain until the next
-    /// [`Table::set`]. Fails if a map is full, or if many chains have been added.
+    /// content, and must list all of the table's maps. Chains that are no longer used may
+    /// [remain for a while](Jumps::follow). Fails if a map is full, or if many chains have been added.
     pub(crate) fn patch(&mut self, before: &Firewall, after: &Firewall) -> io::Result<()> {
         if self.content.as_ref().is_some_and(|it| it.chains.len() > self.chains_max) {
             return Err(io::ErrorKind::QuotaExceeded.into());
@@ -160,8 +164,11 @@ impl Table {
         let mut content = self.content.take().ok_or(io::ErrorKind::NotFound)?;
         let mut all = Transaction::new(self.family, &self.name);
         content.exchange(before, after, &mut all);
+        let unused = self.jumps.follow(before, after);
+        unused.iter().for_each(|name| all.delete_chain(name));
         all.commit(&mut self.netlink)?;
         content.follow(before, after);
+        content.chains.retain(|chain| !unused.contains(&chain.name));
         self.content = Some(content);
         Ok(())
     }

@@ -12,6 +12,7 @@ mod firewall;
 mod fragments;
 mod host_addresses;
 mod ipv6;
+mod jumps;
 mod key;
 mod legacy_filter;
 mod link;
