@@ -149,7 +149,7 @@ impl Table {
         }
         all.commit(&mut self.netlink)?;
         self.chains_max = new.chains.len() + 64;
-        self.jumps = Jumps::of(&new);
+        self.jumps = Jumps::of(&new.targets());
         self.content = Some(new);
         Ok(())
     }
@@ -164,7 +164,8 @@ impl Table {
         let mut content = self.content.take().ok_or(io::ErrorKind::NotFound)?;
         let mut all = Transaction::new(self.family, &self.name);
         content.exchange(before, after, &mut all);
-        let unused = self.jumps.follow(before, after);
+        let mut unused = self.jumps.follow(&before.targets(), &after.targets());
+        unused.retain(|name| after.chains.iter().all(|chain| chain.name != *name));
         unused.iter().for_each(|name| all.delete_chain(name));
         all.commit(&mut self.netlink)?;
         content.follow(before, after);
@@ -224,6 +225,16 @@ impl Firewall {
         let has_hook = |chain: &&Chain| chain.hook.is_some();
         self.maps.iter().map(shape).eq(other.maps.iter().map(shape))
             && self.chains.iter().filter(has_hook).eq(other.chains.iter().filter(has_hook))
+    }
+
+    /// The name of a chain for each element that jumps to it.
+    fn targets(&self) -> Vec<&str> {
+        let maps = self.maps.values().filter(|map| map.value == Some(0));
+        let names = maps.flat_map(|map| map.elements.values()).filter_map(|value| match value {
+            Value::Chain(name) => Some(name.as_str()),
+            Value::None | Value::Data(_) => None,
+        });
+        names.collect()
     }
 
     fn has(&self, chain: &Chain) -> bool {
