@@ -20,10 +20,12 @@ fn is_silent(view: &View, task: &Task) -> bool {
     node.is_some_and(|node| node.status.reachability == Reachability::Down)
 }
 
-/// Whether another task in the slot of `task` has started, and was still wanted or changed after `before`.
+/// Whether another task in the slot of `task` has started, and was still wanted or changed after `before`. It
+/// may have failed while the leader's plan was under way.
 fn is_replaced(before: &View, after: &View, task: &Task) -> bool {
     after.tasks_in(task.service, task.slot).any(|other| {
-        let is_recent = other.is_active() || other.meta.version > before.revision.into();
+        let is_wanted = other.desired <= DesiredState::Running;
+        let is_recent = is_wanted || other.meta.version > before.revision.into();
         other.id != task.id && is_recent && other.status.state >= ObservedState::Starting
     })
 }
