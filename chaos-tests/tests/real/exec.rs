@@ -17,7 +17,10 @@ use swarm_chaos::real::{Cluster, Output, Swarm, processes, spec, wait_until};
 use swarm_model::task::Task;
 use swarm_model::task_state::ObservedState;
 use swarm_native::types::Written;
-use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::io::{
+    AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader, copy_bidirectional,
+};
+use tokio::net::{UnixListener, UnixStream};
 use tokio::process::Child;
 
 use crate::support::{LONG, SOON, fails};
@@ -293,6 +296,30 @@ async fn a_terminal_gets_the_users_size_and_is_restored_afterwards() -> Result<(
         assert_eq!(before.local_modes, after.local_modes);
         assert_eq!(before.input_modes, after.input_modes);
     }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_terminal_that_is_resized_while_the_session_opens_gets_the_new_size() -> Result<()> {
+    let (cluster, _dirs) = running(1, 0).await?;
+    let (master, slave) = terminal()?;
+    resize(&master, 33, 101)?;
+    let path = cluster.scratch().join("slow.sock");
+    let slow = UnixListener::bind(&path)?;
+    let script = r#"until [ "$(stty size)" = "40 120" ]; do sleep 0.05; done"#;
+    let mut command = tokio::process::Command::new(swarm_chaos::real::swarm()?);
+    command.arg(format!("--host=unix://{}", path.display()));
+    command.args(["exec", "-t", "web.1", "sh", "-c", script]);
+    let mut child = command.stdin(slave).kill_on_drop(true).spawn()?;
+    let pid = i32::try_from(child.id().context("the client has ended")?)?;
+    let (mut client, _) = tokio::time::timeout(SOON, slow.accept()).await??;
+    resize(&master, 40, 120)?;
+    processes::signal(pid, rustix::process::Signal::WINCH)?;
+    let mut node = UnixStream::connect(cluster.nodes()[0].socket()).await?;
+    let session =
+        async { tokio::join!(child.wait(), copy_bidirectional(&mut client, &mut node)).0 };
+    let status = tokio::time::timeout(SOON, session).await.context("the size stays")??;
+    ensure!(status.success(), "the client ended with {status}");
     Ok(())
 }
 

@@ -68,6 +68,8 @@ impl Exec {
             let hint = "leave out -t, or run the command on a terminal";
             return Err(Failure::usage(format!("-t with -i: stdin is not a terminal; {hint}")));
         }
+        // Listen before the size is read, so that no later change is missed.
+        let resized = self.tty.then(|| signal(SignalKind::window_change()).ok()).flatten();
         let session = only_task::open_session(client, &self.task, "exec", &self.spec()?).await?;
         let failed =
             |error: io::Error| Failure::failed(format!("cannot set up the terminal: {error}"));
@@ -78,7 +80,7 @@ impl Exec {
             false => None,
         };
         let ended = tokio::select! {
-            ended = transfer(session, self.interactive, self.tty) => ended,
+            ended = transfer(session, self.interactive, resized) => ended,
             signal = quit.asked() => Err(Failure::new(Exit::Program(128 + signal), "")),
         };
         drop(raw);
@@ -111,9 +113,13 @@ impl Exec {
 }
 
 /// Transfers input and output until the program exits.
-async fn transfer(session: Session, input: bool, tty: bool) -> Result<Ended, Failure> {
+async fn transfer(
+    session: Session,
+    input: bool,
+    resized: Option<Signal>,
+) -> Result<Ended, Failure> {
     let Session { mut reader, writer } = session;
-    let sending = send_input(writer, input, tty);
+    let sending = send_input(writer, input, resized);
     let result = async {
         loop {
             match reader.next().await {
@@ -141,10 +147,9 @@ async fn transfer(session: Session, input: bool, tty: bool) -> Result<Ended, Fai
 async fn send_input<W: AsyncWrite + Unpin>(
     mut to: ChunkWriter<W>,
     input: bool,
-    tty: bool,
+    mut resized: Option<Signal>,
 ) -> std::convert::Infallible {
     let mut stdin = tokio::io::stdin();
-    let mut resized = signal(SignalKind::window_change()).ok().filter(|_signal| tty);
     let mut open = input;
     let mut part = vec![0; DATA_MAX];
     loop {
