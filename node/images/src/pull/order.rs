@@ -57,7 +57,8 @@ pub(super) fn of<'a>(sources: &'a [Arc<dyn Source>], own: &str, blob: Digest) ->
     // The seekers find an image that an unlikely node holds.
     order.extend(earlier.drain(..earlier.len().min(2)));
     rest.extend(earlier);
-    rest.sort_by_key(|(source, _)| !source.is_holder());
+    // A holder that is no user may have another architecture, and thus other layers.
+    rest.sort_by_key(|(source, _)| (!source.is_holder(), !source.is_user()));
     order.extend(rest);
     if !is_seeker {
         order.truncate(GROUPS[1]);
@@ -139,6 +140,17 @@ pub(super) mod tests {
         };
         let all = sources(&Vec::from_iter((0..count).map(|it| node(format!("n{it}")))));
         ranking(&all, "", &[]).into_iter().map(|it| node(it.0.name().to_owned())).collect()
+    }
+
+    #[test]
+    fn holders_with_the_same_architecture_come_before_the_others() {
+        let mut all = nodes(60, Held::Whole);
+        let own = all.pop().unwrap();
+        all.iter_mut().for_each(|it| it.is_holder = true);
+        all[50..55].iter_mut().for_each(|it| it.is_user = true);
+        let others = sources(&all);
+        let order = of(&others, &own.name, Digest::of(b"layer"));
+        assert_eq!(order.iter().take_while(|it| it.0.is_user()).count(), 5);
     }
 
     #[test]
