@@ -108,8 +108,6 @@ pub(crate) struct Table {
     content: Option<Firewall>,
     /// The capacity of each map. If a map needs more elements, the table has to be replaced.
     capacities: Vec<usize>,
-    /// The number of chains at which [`Table::patch`] fails, so that the unused ones get deleted.
-    chains_max: usize,
     jumps: Jumps,
 }
 
@@ -122,7 +120,7 @@ impl Table {
     pub(crate) fn of(family: Family, name: String) -> io::Result<Self> {
         let netlink = Netlink::firewall()?;
         let (capacities, jumps) = (Vec::new(), Jumps::default());
-        Ok(Self { netlink, family, name, content: None, capacities, chains_max: 0, jumps })
+        Ok(Self { netlink, family, name, content: None, capacities, jumps })
     }
 
     /// Sets the content of the table. After an error the content is unknown, so the next call replaces the whole
@@ -148,7 +146,6 @@ impl Table {
             }
         }
         all.commit(&mut self.netlink)?;
-        self.chains_max = new.chains.len() + 64;
         self.jumps = Jumps::of(&new.targets());
         self.content = Some(new);
         Ok(())
@@ -156,11 +153,8 @@ impl Table {
 
     /// Replaces the elements in `before` with the elements in `after`. Each argument is a subset of the table's
     /// content, and must list all of the table's maps. Chains that are no longer used may
-    /// [remain for a while](Jumps::follow). Fails if a map is full, or if many chains have been added.
+    /// [remain for a while](Jumps::follow). Fails if a map is full.
     pub(crate) fn patch(&mut self, before: &Firewall, after: &Firewall) -> io::Result<()> {
-        if self.content.as_ref().is_some_and(|it| it.chains.len() > self.chains_max) {
-            return Err(io::ErrorKind::QuotaExceeded.into());
-        }
         let mut content = self.content.take().ok_or(io::ErrorKind::NotFound)?;
         let mut all = Transaction::new(self.family, &self.name);
         content.exchange(before, after, &mut all);
