@@ -1,7 +1,7 @@
 //! Encodes and restores the whole state.
 
 use core::net::Ipv4Addr;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -62,7 +62,7 @@ struct Stored {
     nodes: Vec<Arc<Node>>,
     removed_nodes: Vec<NodeId>,
     services: Vec<Arc<Service>>,
-    configs: Vec<Config>,
+    configs: Vec<StoredConfig>,
     templates: Vec<((ServiceId, Version), Arc<TaskTemplate>)>,
     tasks: Vec<StoredTask>,
     requests: Vec<requests::Entry>,
@@ -111,10 +111,23 @@ struct Stored {
     autolock: Option<Arc<swarm_model::autolock::Autolock>>,
 }
 
-/// Converts `object` to a config; `None` for other kinds of objects.
-fn config(object: &Object) -> Option<Config> {
-    let spec = ConfigSpec::of(&object.spec)?.clone();
-    Some(Config { id: object.id, meta: object.meta, spec })
+/// An object that is stored as a [`Config`]. It is converted only while it is written, so a snapshot never holds
+/// copies of all configs.
+struct StoredConfig(Arc<Object>);
+
+impl Serialize for StoredConfig {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        let Object { id, meta, spec } = &*self.0;
+        let spec = ConfigSpec::of(spec).expect("only configs are wrapped").clone();
+        Config { id: *id, meta: *meta, spec }.serialize(to)
+    }
+}
+
+impl<'de> Deserialize<'de> for StoredConfig {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        let Config { id, meta, spec } = Config::deserialize(from)?;
+        Ok(Self(Arc::new(Object { id, meta, spec: spec.into() })))
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -196,21 +209,22 @@ impl Machine {
             .collect();
         let mut requests = self.requests.entries();
         plant(Mistake::ForgetRequests, &mut requests, Vec::new());
-        let others = view.objects.values().filter(|object| object.spec.kind() != Kind::Config);
+        let (configs, objects): (Vec<_>, Vec<_>) =
+            view.objects.values().cloned().partition(|it| it.spec.kind() == Kind::Config);
         let stored = Stored {
             revision: view.revision,
             cluster: view.cluster.as_deref().cloned(),
             nodes: view.nodes.values().cloned().collect(),
             removed_nodes: view.removed_nodes.iter().copied().collect(),
             services: view.services.values().cloned().collect(),
-            configs: view.objects.values().filter_map(|object| config(object)).collect(),
+            configs: configs.into_iter().map(StoredConfig).collect(),
             templates: templates.into_iter().collect(),
             tasks: view.tasks.values().map(|task| StoredTask::from(&**task)).collect(),
             requests,
             histories: view.histories.iter().map(|(id, kept)| (*id, kept.clone())).collect(),
             intent: view.intent,
             runs: view.runs.values().cloned().collect(),
-            objects: others.cloned().collect(),
+            objects,
             former_objects: view.former_objects.iter().map(|(k, v)| (*k, v.clone())).collect(),
             volume_data: view.volume_data.iter().map(|(k, v)| (*k, v.clone())).collect(),
             transfers: view.transfers.values().cloned().collect(),
@@ -303,8 +317,8 @@ impl Machine {
                 .and_modify(|template| *template = service.template.clone());
             view.put_service(Arc::unwrap_or_clone(service));
         }
-        for Config { id, meta, spec } in stored.configs {
-            view.put_object(Object { id, meta, spec: spec.into() });
+        for StoredConfig(object) in stored.configs {
+            view.put_object(Arc::unwrap_or_clone(object));
         }
         stored.resources.into_iter().for_each(|it| view.resources.put(it));
         for object in stored.objects {
