@@ -45,8 +45,19 @@ impl Text {
 }
 
 impl Ord for Name {
+    #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
-        self.0.bytes().cmp(other.0.bytes())
+        let (Text::Short(_, one), Text::Short(_, another)) = (&self.0, &other.0) else {
+            return self.0.bytes().cmp(other.0.bytes());
+        };
+        // No name contains a zero, so the padded bytes have the same order. Two overlapping numbers cover them.
+        let numbers = |it: &[u8; SHORT]| {
+            (
+                it.first_chunk().copied().map(u128::from_be_bytes),
+                it.last_chunk().copied().map(u64::from_be_bytes),
+            )
+        };
+        numbers(one).cmp(&numbers(another))
     }
 }
 
@@ -131,6 +142,16 @@ mod tests {
         let names = texts.each_ref().map(|it: &String| it.parse::<Name>().expect("valid"));
         assert_eq!(names.each_ref().map(Name::to_string), texts);
         assert!(names.is_sorted_by(|one, next| one < next));
+    }
+
+    #[test]
+    fn each_position_of_a_name_counts_for_its_order() {
+        let texts =
+            (0..SHORT + 2).flat_map(|at| ["0z", "a", "b", "b0"].map(|end| "a".repeat(at) + end));
+        let names = Vec::from_iter(texts.map(|it| it.parse::<Name>().expect("valid")));
+        for (one, other) in names.iter().flat_map(|one| names.iter().map(move |it| (one, it))) {
+            assert_eq!(one.cmp(other), one.as_str().cmp(other.as_str()), "{one} {other}");
+        }
     }
 
     #[test]
