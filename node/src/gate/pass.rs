@@ -27,7 +27,7 @@ struct Beat(OnceLock<Instant>);
 pub struct Pass {
     pub(super) gate: Gate,
     caller: Caller,
-    rights: Rights,
+    rights: Arc<Rights>,
     selection: Selection,
     lens: Lens,
     /// Whether the request was admitted for the objects that it names. The routes that its handler calls then
@@ -40,7 +40,7 @@ impl Pass {
     /// A pass that shows what `caller` may read; nothing if the credential is not valid. Without a `selection`,
     /// the caller's default applies.
     pub fn new(gate: Gate, caller: Caller, selection: Option<Selection>) -> Self {
-        let rights = gate.rights(&caller).unwrap_or_default();
+        let rights = Arc::new(gate.rights(&caller).unwrap_or_default());
         let home = || rights.home().cloned().map_or(Selection::Global, Selection::One);
         let selection = match selection.unwrap_or_else(home) {
             Selection::One(name) => Selection::One(rights.meant(&name)),
@@ -59,7 +59,7 @@ impl Pass {
         )
     }
 
-    fn with(&self, rights: Rights, lens: Lens, is_named: bool) -> Self {
+    fn with(&self, rights: Arc<Rights>, lens: Lens, is_named: bool) -> Self {
         let (gate, caller) = (self.gate.clone(), self.caller.clone());
         let selection = if is_named { Selection::All } else { self.selection.clone() };
         Self { gate, caller, rights, selection, lens, is_named, window: OnceLock::new() }
@@ -100,12 +100,12 @@ impl Pass {
     ///
     /// # Errors
     /// When the credential is no longer valid.
-    pub fn current_rights(&self) -> Result<Rights, Denial> {
+    pub fn current_rights(&self) -> Result<Arc<Rights>, Denial> {
         // The rights of root depend on no grant.
         if matches!(self.caller, Caller::Owner { .. }) && self.gate.session.is_none() {
             return Ok(self.rights.clone());
         }
-        self.gate.rights(&self.caller)
+        self.gate.rights(&self.caller).map(Arc::new)
     }
 
     /// The gate that has issued this pass.
@@ -203,7 +203,7 @@ impl Pass {
             // All streams check at the same moments, so that hundreds of them wake the node only once.
             let origin = *gate.windows.shared.of_type::<Beat>().0.get_or_init(Instant::now);
             while let Some(now) = gate.rights(&caller).ok().filter(|it| it.include(&earlier)) {
-                earlier = now;
+                earlier = Arc::new(now);
                 let past = origin.elapsed().as_nanos() % RECHECK.as_nanos();
                 sleep(RECHECK - Duration::from_nanos(past.try_into().unwrap_or_default())).await;
             }

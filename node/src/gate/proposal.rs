@@ -90,7 +90,7 @@ impl Pass {
     pub fn judge(&self, op: &Op) -> Result<(), Denial> {
         let view = self.gate.backend.view();
         let op = values::restore(&view, op).unwrap_or(Cow::Borrowed(op));
-        swarm_access::judge(&view, &self.current_rights()?, &op)
+        swarm_access::judge(&view, &*self.current_rights()?, &op)
     }
 
     /// The request id for a client's idempotency key. Equal keys of different callers yield different ids, so that

@@ -53,7 +53,7 @@ const CATCH_UP: Duration = Duration::from_secs(2);
 /// Maximum number of concurrent sessions with tasks, such as `exec`, through one node's API.
 const SESSIONS_MAX: usize = 512;
 
-/// The state that all handlers share. Cheap to clone.
+/// The state of a request, and the [`Shared`] state. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(super) struct Api {
     /// The node, as the request may see and use it.
@@ -62,6 +62,14 @@ pub(super) struct Api {
     pub(super) action: Arc<OnceLock<Action>>,
     /// Counts the request as open while its response or its session lasts.
     pub(super) seat: Option<Arc<Seat>>,
+    /// The admission of manifests, if the node serves the Kubernetes API.
+    pub(super) reviewer: Option<Arc<dyn super::manifest_review::Reviewer>>,
+    pub(super) shared: Arc<Shared>,
+}
+
+/// The state that all requests share.
+#[derive(Debug)]
+pub(super) struct Shared {
     /// Cancelled when the daemon ends, which also ends streams.
     pub(super) ending: CancellationToken,
     /// The amount of data that this daemon writes.
@@ -80,8 +88,14 @@ pub(super) struct Api {
     pub(super) reading: Planning,
     /// A counter for selecting the tasks of a service round-robin.
     pub(super) turn: Arc<AtomicUsize>,
-    /// The admission of manifests, if the node serves the Kubernetes API.
-    pub(super) reviewer: Option<Arc<dyn super::manifest_review::Reviewer>>,
+}
+
+impl std::ops::Deref for Api {
+    type Target = Shared;
+
+    fn deref(&self) -> &Shared {
+        &self.shared
+    }
 }
 
 impl Api {
@@ -89,12 +103,8 @@ impl Api {
         let sessions = Arc::new(Semaphore::new(SESSIONS_MAX));
         let commits = Arc::new(Semaphore::new(1));
         let (disk_writes, planning, turn) = Default::default();
-        Self {
+        let shared = Arc::new(Shared {
             federation: Federation::new(backend.gate().host(), tasks.clone()),
-            backend,
-            action: Arc::default(),
-            seat: None,
-            reviewer: None,
             reading: Planning::default(),
             ending,
             disk_writes,
@@ -103,7 +113,8 @@ impl Api {
             commits,
             planning,
             turn,
-        }
+        });
+        Self { backend, action: Arc::default(), seat: None, reviewer: None, shared }
     }
 
     /// The same request with another pass.

@@ -78,14 +78,18 @@ pub trait Translator: Debug + Send + Sync + 'static {
 pub struct Native {
     router: Arc<routes::Routes>,
     replica: Replica,
-    closing: Shutdown,
+    closing: Arc<Shutdown>,
 }
 
 impl Native {
     /// The API of a node, with the rights of the daemon's user.
     pub fn new(gate: Gate, closing: Shutdown, tasks: TaskGroup) -> Self {
         let api = Api::new(Arc::new(Pass::of_daemon(gate)), tasks, closing.begun().clone());
-        Self { router: Arc::new(routes::Routes::new()), replica: Replica::new(api), closing }
+        Self {
+            router: Arc::new(routes::Routes::new()),
+            replica: Replica::new(api),
+            closing: Arc::new(closing),
+        }
     }
 
     pub(super) fn start(&mut self, translator: &dyn Translator) {

@@ -140,7 +140,11 @@ async fn pass(
 /// Completes when `user` has lost its credential or a grant on the site. A change of the site's labels counts too.
 async fn revoked(native: Native, site: Name, user: HubUser, _seat: Option<Seat>) {
     let now = || {
-        commands::user_on(&native.api().federation, &native.backend().current_rights().ok()?, &site)
+        commands::user_on(
+            &native.api().federation,
+            &*native.backend().current_rights().ok()?,
+            &site,
+        )
     };
     while now().is_some_and(|now| user.grants.iter().all(|it| now.grants.contains(it))) {
         sleep(RECHECK).await;
