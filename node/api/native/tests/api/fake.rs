@@ -2,8 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
-use std::sync::{Arc, Mutex, OnceLock, mpsc};
-use std::thread;
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use futures::future::{BoxFuture, FutureExt};
@@ -71,8 +70,6 @@ pub(crate) struct Fake {
     log_lines: watch::Sender<LogLines>,
     nodes: BTreeSet<NodeId>,
     quorum: AtomicBool,
-    /// Whether each read of the view checks for a held lock, which costs a thread.
-    pub(crate) checks_locks: AtomicBool,
     /// Number of reads that found no quorum.
     barred: watch::Sender<u32>,
     /// The node that is still reported as the leader while there is no quorum.
@@ -110,7 +107,6 @@ impl Fake {
             log_lines: watch::Sender::default(),
             nodes: (1..=nodes).map(node_id).collect(),
             quorum: AtomicBool::new(true),
-            checks_locks: AtomicBool::new(true),
             barred: watch::Sender::default(),
             lost_leader: Mutex::default(),
             silent_ms: AtomicU64::new(4321),
@@ -389,18 +385,9 @@ impl Backend for Fake {
     }
 
     fn view(&self) -> Arc<View> {
-        if !self.checks_locks.load(SeqCst) {
-            return self.views.borrow().clone();
-        }
-        // Asserts that the caller holds no lock on the view, by taking the write lock in another thread. If the
-        // caller held a read lock, the second read lock below could deadlock with a waiting writer.
-        let (views, (done, is_done)) = (self.views.clone(), mpsc::channel());
-        thread::spawn(move || {
-            views.send_if_modified(|_view| false);
-            done.send(())
-        });
-        let unlocked = is_done.recv_timeout(Duration::from_secs(10));
-        assert!(unlocked.is_ok(), "the caller must not hold a lock on the view");
+        // If the caller held a read lock, the second one below could deadlock with a waiting writer.
+        let write = || self.views.send_if_modified(|_view| false);
+        crate::watchdog::must_return("the caller must not hold a lock on the view", write);
         self.views.borrow().clone()
     }
 

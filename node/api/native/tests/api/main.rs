@@ -25,6 +25,7 @@ mod runs;
 mod services;
 mod shutdown;
 mod updates;
+mod watchdog;
 mod writes;
 
 use std::path::PathBuf;

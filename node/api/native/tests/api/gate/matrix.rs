@@ -1,8 +1,6 @@
 //! Calls every route of all three APIs as every kind of caller. The routes come from the routers and from
 //! discovery. `routes.txt` has the weakest caller that each route admits; `SWARM_WRITE_DOCS=1` writes it.
 
-use std::sync::atomic::Ordering::SeqCst;
-
 use serde_json::{Value, json};
 use swarm_access::{Caller, Need};
 use swarm_model::slot::Slot;
@@ -99,8 +97,6 @@ pub(super) fn about(route: &str, name: &str) -> String {
 
 /// Sends one request as one caller, checks the answer, and returns whether the caller was admitted.
 async fn is_admitted(name: &str, user: &User, route: &str, need: Option<Need>) -> bool {
-    // One caller with the whole view and one with a filtered view take all paths of a handler.
-    user.fake.checks_locks.store(matches!(name, "root" | "owner shop"), SeqCst);
     let (before, in_shop, line) =
         (user.fake.view().revision, user.within("shop"), about(route, "it"));
     let (status, text) = in_shop.send(&line, &Value::Null).await;
