@@ -470,6 +470,8 @@ impl Cluster {
     }
 
     pub(crate) fn running_on(&self, service: ServiceId, node: NodeId) -> usize {
-        self.running(service).iter().filter(|task| task.node == Some(node)).count()
+        let active =
+            self.view().tasks_on(node).filter(|it| it.service == service && it.is_active());
+        active.filter(|task| task.status.state == ObservedState::Running).count()
     }
 }

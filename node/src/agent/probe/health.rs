@@ -304,7 +304,8 @@ mod tests {
         ) {
             let probe = probe(interval, retries, start_period);
             let mut answers = if well_first { vec![Answer::Passed] } else { vec![] };
-            answers.extend(vec![failed(); 5000]);
+            // The longest start period has 600 of the shortest intervals.
+            answers.extend(vec![failed(); 700]);
             let seen = run(&probe, Duration::ZERO, instantly(answers));
             let found = seen.iter().find(|(_, _, health)| health.state == ProbeState::Failing);
             let (at, ..) = found.expect("the task becomes unhealthy");
