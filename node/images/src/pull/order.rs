@@ -58,7 +58,7 @@ pub(super) fn of<'a>(sources: &'a [Arc<dyn Source>], own: &str, blob: Digest) ->
     order.extend(earlier.drain(..earlier.len().min(2)));
     rest.extend(earlier);
     // A holder that is no user may have another architecture, and thus other layers.
-    rest.sort_by_key(|(source, _)| (!source.is_holder(), !source.is_user()));
+    rest.sort_by_key(|(it, _)| Reverse(it.is_holder().then(|| it.is_user())));
     order.extend(rest);
     if !is_seeker {
         order.truncate(GROUPS[1]);
