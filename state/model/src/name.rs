@@ -51,6 +51,7 @@ impl Ord for Name {
             return self.0.bytes().cmp(other.0.bytes());
         };
         // No name contains a zero, so the padded bytes have the same order. Two overlapping numbers cover them.
+        const { assert!(16 <= SHORT && SHORT <= 24) };
         let numbers = |it: &[u8; SHORT]| {
             (
                 it.first_chunk().copied().map(u128::from_be_bytes),
