@@ -85,7 +85,13 @@ impl Cache {
     fn take(&self, class: Class) -> Option<*mut u8> {
         let block = Some(self.free[class.0].get()).filter(|it| !it.is_null())?;
         // SAFETY: the list owns the block, and `put` has written an address to its start.
-        self.free[class.0].set(unsafe { block.cast::<*mut u8>().read() });
+        let next = unsafe { block.cast::<*mut u8>().read() };
+        self.free[class.0].set(next);
+        // SAFETY: a prefetch accepts any address. It keeps the next call from waiting for memory.
+        #[cfg(target_arch = "x86_64")]
+        unsafe {
+            std::arch::x86_64::_mm_prefetch(next.cast(), std::arch::x86_64::_MM_HINT_T0);
+        }
         self.bytes.set(self.bytes.get() - class.layout().size());
         Some(block)
     }
