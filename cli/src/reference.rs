@@ -1,4 +1,4 @@
-//! The command reference in docs/cli.md, generated from the text of `--help`.
+//! The command reference in docs/reference/cli.md, generated from the text of `--help`.
 
 use std::fmt::Write as _;
 use std::{env, fs};
@@ -12,7 +12,7 @@ const HOW: &str = "SWARM_WRITE_DOCS=1 cargo test -p swarm reference";
 /// Start of the line in the page after which the reference begins.
 const MARK: &str = "<!-- What follows is made from --help by a test";
 /// Path of the page.
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/cli.md");
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/cli.md");
 
 /// `text` on one line, escaped for a table cell.
 fn cell(text: &str) -> String {
@@ -113,5 +113,5 @@ fn the_reference_matches_the_help_texts() {
         return;
     }
     let differs = made.lines().zip(reference.lines()).find(|(made, there)| made != there);
-    assert!(made == reference, "docs/cli.md differs from --help: run {HOW}\n{differs:?}");
+    assert!(made == reference, "docs/reference/cli.md differs from --help: run {HOW}\n{differs:?}");
 }

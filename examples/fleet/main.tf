@@ -1,4 +1,4 @@
-# Labels a site and deploys a fleet. KUBE_CONFIG_PATH names the hub's kubeconfig. See docs/fleet-kinds.md.
+# Labels a site and deploys a fleet. KUBE_CONFIG_PATH names the hub's kubeconfig. See docs/reference/fleet-kinds.md.
 terraform {
   required_providers {
     kubernetes = { source = "hashicorp/kubernetes" }

@@ -1,4 +1,4 @@
-# Labels a site and deploys a fleet. KUBECONFIG names the hub's kubeconfig. See docs/fleet-kinds.md.
+# Labels a site and deploys a fleet. KUBECONFIG names the hub's kubeconfig. See docs/reference/fleet-kinds.md.
 - name: Run the till in every store
   hosts: localhost
   gather_facts: false

@@ -1,5 +1,5 @@
 //! The end of every chaos run: stops the load, waits until the cluster has recovered, and checks the invariants.
-//! Each invariant has a letter, as listed in docs/reliability.md. A register is a config that holds a number,
+//! Each invariant has a letter, as listed in docs/design/reliability.md. A register is a config that holds a number,
 //! which the load reads and writes.
 
 use std::collections::BTreeMap;

@@ -1,5 +1,5 @@
 //! The catalogue of faults on real clusters. Each scenario injects a fault into a cluster under load, runs checks,
-//! and compares a measured figure with a target. Scenarios treat the binary as a black box. `docs/reliability.md`
+//! and compares a measured figure with a target. Scenarios treat the binary as a black box. `docs/design/reliability.md`
 //! explains how to run them.
 
 mod abuse;

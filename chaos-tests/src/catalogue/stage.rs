@@ -144,7 +144,7 @@ impl Stage {
     /// Waits until the cluster has recovered. Returns the time that this took.
     ///
     /// # Errors
-    /// When the cluster does not recover in time, which violates invariant C of docs/reliability.md.
+    /// When the cluster does not recover in time, which violates invariant C of docs/design/reliability.md.
     pub async fn heals(&self) -> Result<Duration> {
         let watch = Stopwatch::start();
         self.cluster.settled().await.context("C: not recovered after the heal")?;

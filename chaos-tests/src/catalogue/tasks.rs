@@ -1,6 +1,6 @@
 //! Scenarios that check what happens to tasks and changes when daemons are killed, restarted or cut off.
 //!
-//! A single letter in an error message, such as `R`, names an invariant. docs/reliability.md explains the letters.
+//! A single letter in an error message, such as `R`, names an invariant. docs/design/reliability.md explains the letters.
 
 use std::collections::BTreeSet;
 use std::fs;

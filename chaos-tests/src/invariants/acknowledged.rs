@@ -1,4 +1,4 @@
-//! Checks invariant D of docs/reliability.md: no acknowledged write is lost, and no register holds a value that
+//! Checks invariant D of docs/design/reliability.md: no acknowledged write is lost, and no register holds a value that
 //! was never written. A register is a config in which a test client stores increasing numbers.
 
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Invariant E of docs/reliability.md: there is at most one leader per term.
+//! Invariant E of docs/design/reliability.md: there is at most one leader per term.
 
 use std::collections::BTreeMap;
 

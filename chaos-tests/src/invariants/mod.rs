@@ -1,4 +1,4 @@
-//! Invariants of a cluster, one per file. Each invariant is named by a letter, which docs/reliability.md explains.
+//! Invariants of a cluster, one per file. Each invariant is named by a letter, which docs/design/reliability.md explains.
 
 mod acknowledged;
 mod forward;

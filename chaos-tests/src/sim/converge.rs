@@ -1,5 +1,5 @@
 //! The requirements that a cluster must meet after all faults have ended, and the time limit of each requirement.
-//! The requirements are invariants, which are named by letters as in `docs/reliability.md` and
+//! The requirements are invariants, which are named by letters as in `docs/design/reliability.md` and
 //! `docs/design/simulation.md`.
 
 use std::collections::{BTreeMap, BTreeSet};

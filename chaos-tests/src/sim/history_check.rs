@@ -1,4 +1,4 @@
-//! Checks two invariants of docs/reliability.md at the end of a run: the API is linearizable (L), and acknowledged
+//! Checks two invariants of docs/design/reliability.md at the end of a run: the API is linearizable (L), and acknowledged
 //! writes are not lost (D).
 //!
 //! The *history* lists the clients' reads and writes of *registers*, which are named values. The history is

@@ -186,7 +186,7 @@ async fn bad_input_is_refused(cluster: &Cluster, url: &str) -> Result<()> {
 }
 
 async fn the_page_works(cluster: &Cluster, receiver: &Receiver) -> Result<()> {
-    let page = page("docs/alerts.md")?.replace("https://ntfy.example", &receiver.url);
+    let page = page("docs/operate/alerts.md")?.replace("https://ntfy.example", &receiver.url);
     for lines in
         [commands(&page, "First steps")?, commands(&page, "Rules")?, commands(&page, "Silences")?]
     {

@@ -255,7 +255,8 @@ async fn bad_credentials_are_refused_with_their_reason() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_page_runs_and_its_user_outlives_a_restore() -> Result<()> {
     let Some(mut it) = Office::start(1).await? else { return skip(NEEDS) };
-    let (page, image) = (page("docs/access.md")?, busybox(it.cluster.scratch(), "app", IDLE)?);
+    let (page, image) =
+        (page("docs/secure/access.md")?, busybox(it.cluster.scratch(), "app", IDLE)?);
     it.run(&format!("root image import {} app:1; mkdir -p .kube", image.display())).await?;
     it.run("swarm context rm prod; root user rm alice; root update --api-listen off").await?;
     let on_node = |lines: Vec<String>| {

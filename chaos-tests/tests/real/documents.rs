@@ -43,7 +43,7 @@ async fn the_page_on_placement_shows_what_happens() -> Result<()> {
         "made room for vital.1, which has a higher priority",
         "; it was preempted by vital.1",
     ];
-    page_says("placement", &expected).await
+    page_says("run/placement", &expected).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -67,7 +67,7 @@ async fn the_page_on_updates_shows_what_happens() -> Result<()> {
         "exit 3: the history has no such version",
         "I am task 1 of member\n",
     ];
-    page_says("updates", &expected).await
+    page_says("run/updates", &expected).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -79,7 +79,7 @@ async fn the_page_on_health_shows_what_happens() -> Result<()> {
         "the task does not listen on port 1",
         "unhealthy: exit code 1 (3 times in a row)",
     ];
-    page_says("health", &expected).await
+    page_says("run/health", &expected).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -92,18 +92,18 @@ async fn the_page_on_hooks_shows_what_happens() -> Result<()> {
         "[swarm] sidecar bad ended with exit code 7; it is started again in 200ms",
         "/bin/sleep 33000",
     ];
-    page_says("hooks", &expected).await
+    page_says("run/hooks", &expected).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_page_on_log_shipping_shows_what_happens() -> Result<()> {
-    page_says("log-shipping", &["Connection refused", ":3101\"", "\"LostLines\": 0"]).await
+    page_says("operate/log-shipping", &["Connection refused", ":3101\"", "\"LostLines\": 0"]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_page_on_secrets_shows_what_happens() -> Result<()> {
     let expected = ["it has 9 bytes\n", "it has 8 bytes\n", "exit 4: a service uses it"];
-    page_says("secrets", &expected).await
+    page_says("run/secrets", &expected).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -114,7 +114,7 @@ async fn the_page_on_scaling_shows_what_happens() -> Result<()> {
         "no more than 1 needed in 3 s",
         "exit 2: the bounds are still there",
     ];
-    page_says("scaling", &expected).await
+    page_says("run/scaling", &expected).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -132,7 +132,7 @@ async fn the_page_on_services_shows_what_happens() -> Result<()> {
         "never start: db → front → db",
         ": neither could start",
     ];
-    page_says("services", &expected).await
+    page_says("run/services", &expected).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -153,7 +153,7 @@ async fn the_page_on_tasks_shows_what_happens() -> Result<()> {
         "site/link was left out: it is a link to /etc/passwd",
         "etc/passwd: no such file",
     ];
-    page_says("tasks", &expected).await
+    page_says("run/tasks", &expected).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -170,7 +170,7 @@ async fn the_page_on_plans_shows_what_happens() -> Result<()> {
         "4 of its tasks on the old node, 0 on the new one",
         "moving 2 tasks: see",
     ];
-    page_says("plan", &expected).await
+    page_says("run/plan", &expected).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -192,7 +192,7 @@ async fn the_page_on_files_shows_what_happens() -> Result<()> {
         "secret door updated\nservice door updated\n8 bytes\n",
         " mine   replicated   ",
     ];
-    page_says("apply", &expected).await
+    page_says("run/apply", &expected).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -214,7 +214,7 @@ async fn the_page_on_compose_files_shows_what_happens() -> Result<()> {
         "service shop_web removed",
         "shop_data",
     ];
-    page_says("compose", &expected).await
+    page_says("run/compose", &expected).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -223,7 +223,7 @@ async fn the_page_on_networks_without_root_shows_what_happens() -> Result<()> {
     if lacks_tun || !Path::new(swarm_chaos::real::BUSYBOX).exists() {
         return skip("the page needs /bin/busybox, and as root /dev/net/tun");
     }
-    page_says("rootless", &["hello from the shop\n"]).await
+    page_says("operate/rootless", &["hello from the shop\n"]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -248,7 +248,7 @@ async fn the_page_on_jobs_shows_what_happens() -> Result<()> {
         "no time zone \"Europe/Berln\"; similar names: Europe/Berlin",
         ": no such zone",
     ];
-    page_says("jobs", &expected).await
+    page_says("run/jobs", &expected).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -264,7 +264,7 @@ async fn the_page_on_images_shows_what_happens() -> Result<()> {
         "Loaded image: team/app:1\n",
         "Total reclaimed space: ",
     ];
-    page_says("images", &expected).await
+    page_says("run/images", &expected).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -281,7 +281,7 @@ async fn the_page_on_builds_shows_what_happens() -> Result<()> {
         "HELLO FROM THE BUILD 3\n",
         "service shop_web unchanged",
     ];
-    page_says("build", &expected).await
+    page_says("run/build", &expected).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -296,7 +296,7 @@ async fn the_page_on_containers_shows_what_happens() -> Result<()> {
         "uid=1000",
         "\nlo\n",
     ];
-    page_says("containers", &expected).await
+    page_says("run/containers", &expected).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -306,7 +306,7 @@ async fn the_page_on_networks_shows_what_happens() -> Result<()> {
             "networks of containers need root, /dev/net/tun, and their image /bin/busybox",
         );
     }
-    page_says("networks", &["hello from the shop\n", "exit 4", "shop"]).await
+    page_says("run/networks", &["hello from the shop\n", "exit 4", "shop"]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -322,7 +322,7 @@ async fn the_page_on_volumes_shows_what_happens() -> Result<()> {
         "exit 4: a task uses it",
         "exit 4: it is in use",
     ];
-    page_says("volumes", &expected).await
+    page_says("run/volumes", &expected).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -330,7 +330,8 @@ async fn the_page_on_the_api_shows_what_happens() -> Result<()> {
     if !Path::new("/usr/bin/curl").exists() {
         return skip("the page uses curl");
     }
-    page_says("api", &[r#""Name":"motd""#, r#""Revision":"#, r#""Action":"create""#]).await
+    page_says("reference/api", &[r#""Name":"motd""#, r#""Revision":"#, r#""Action":"create""#])
+        .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -363,7 +364,8 @@ async fn run_page(name: &str) -> Result<String> {
     let page = fs::read_to_string(&page).with_context(|| page.display().to_string())?;
     let block = Block::take();
     let mut script = commands(&page);
-    script = script.replace(&format!("/tmp/{name}"), &scratch.path().to_string_lossy());
+    let topic = name.rsplit('/').next().unwrap_or(name);
+    script = script.replace(&format!("/tmp/{topic}"), &scratch.path().to_string_lossy());
     for number in 0..3 {
         let own = block.ip(number)?.to_string();
         script = script.replace(&format!("127.0.0.{}", number + 1), &own);

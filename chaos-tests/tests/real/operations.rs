@@ -11,7 +11,7 @@ use crate::support::SOON;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_commands_on_the_page_about_operations_work() -> Result<()> {
-    let (page, security) = (page("docs/operations.md")?, page("docs/security.md")?);
+    let (page, security) = (page("docs/operate/operations.md")?, page("docs/secure/security.md")?);
     let mut cluster = Cluster::start(3, 1).await?;
     let dirs: Vec<_> = cluster.nodes().iter().map(|node| node.dir.clone()).collect();
     let ids = cluster.ids().await;

@@ -1,4 +1,4 @@
-//! Runs the terminal session that is shown in `docs/updates.md`. The output has to match the page, except for
+//! Runs the terminal session that is shown in `docs/run/updates.md`. The output has to match the page, except for
 //! names, times and numbers.
 
 use std::fs;
@@ -17,7 +17,7 @@ const NODE: &str = "pi1";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_session_with_a_bad_update_matches_the_page() -> Result<()> {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/updates.md");
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/run/updates.md");
     let page = fs::read_to_string(page)?;
     let (_, after) = page.split_once("\n```\n$ ").context("no session")?;
     let shown = format!("$ {}", after.split("```").next().unwrap_or_default());

@@ -35,7 +35,7 @@ async fn refuses(machine: &Machine, prepare: &str, reason: &str) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_signed_programs_run_and_only_the_key_or_root_changes_the_rules() -> Result<()> {
-    let (it, page) = (&Machine::start().await?, page("docs/signed-upgrades.md")?);
+    let (it, page) = (&Machine::start().await?, page("docs/secure/signed-upgrades.md")?);
     fs::write(it.program.with_file_name("witness"), WITNESS)?;
     let (make, require) =
         (commands(&page, "Sign a release")?, commands(&page, "Require signatures")?);
@@ -76,7 +76,8 @@ mod trust {
     async fn cosign_signs_a_program() -> Result<()> {
         let Some(tools) = std::env::var_os("SWARM_TRUST") else { return Ok(()) };
         let (it, tools) = (&Machine::start().await?, Path::new(&tools).canonicalize()?);
-        let sign = commands(&page("docs/signed-upgrades.md")?, "Sign with cosign")?.join("\n");
+        let sign =
+            commands(&page("docs/secure/signed-upgrades.md")?, "Sign with cosign")?.join("\n");
         let setup = format!("export COSIGN_PASSWORD=x PATH=$PATH:{}/bin", tools.display());
         run(it, &format!("{setup}; cp swarm swarm-new; {sign}")).await?;
         run(it, "swarm trust add cosign.pub --upgrades; swarm upgrade swarm-new").await?;

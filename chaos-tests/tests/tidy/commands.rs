@@ -71,7 +71,7 @@ fn runs(runner: &Text, page: &str, block: &Block<'_>) -> bool {
 fn is_manual(path: &str) -> bool {
     let name = path.strip_prefix("docs/");
     ["README.md", "examples/README.md"].contains(&path)
-        || name.is_some_and(|name| name != "cli.md" && !name.contains('/'))
+        || name.is_some_and(|name| name != "reference/cli.md" && !name.starts_with("design/"))
 }
 
 #[test]

@@ -11,7 +11,7 @@ use swarm_signature::{PrivateKey, bundle};
 pub(crate) fn with_key(pem: &str, payload: &str) -> Result<String, String> {
     if pem.contains("ENCRYPTED") {
         return Err(
-            "the key is encrypted: use --signer, as docs/signed-upgrades.md shows for cosign"
+            "the key is encrypted: use --signer, as docs/secure/signed-upgrades.md shows for cosign"
                 .to_owned(),
         );
     }

@@ -15,7 +15,7 @@ pub(super) fn check(impersonated: &[NodeId]) -> Option<Finding> {
         "impostors",
         format!("refused forged certificates of {} within the last day", names.join(", ")),
         "somebody has the key of the cluster's CA, perhaps from the disk of a removed manager: see \
-         docs/security.md",
+         docs/secure/security.md",
     ))
 }
 

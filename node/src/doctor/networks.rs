@@ -66,7 +66,7 @@ fn status(data_dir: &Path) -> Option<Status> {
 fn without_root() -> Finding {
     let found = "without root, host programs join networks through a proxy: every user of this machine \
                  can reach its networks, and there is no UDP, no DNS and usually no port below 1024";
-    let fix = "run both the daemon and `swarm doctor` as root; or see docs/rootless.md";
+    let fix = "run both the daemon and `swarm doctor` as root; or see docs/operate/rootless.md";
     Finding::warn("networks", found, fix)
 }
 
@@ -80,7 +80,7 @@ fn local_users(passwd: &str) -> Option<Finding> {
     let found = format!(
         "{count} users can log in here, and reach the pods and Services outside of tenants"
     );
-    let fix = "run pods that need no password in a tenant: see docs/tenants.md";
+    let fix = "run pods that need no password in a tenant: see docs/secure/tenants.md";
     (count > 1).then(|| Finding::warn("local users", found, fix))
 }
 

@@ -87,7 +87,7 @@ async fn metrics_are_filtered_for_the_caller_and_outlive_tasks_and_daemons() -> 
     for bad in ["range=1", "range=99999999999", "points=0", "by=slot", "by=%0A", "other=1"] {
         it.fails(&get("all", &format!("/v1/history?{bad}")), "invalid").await?;
     }
-    it.as_root(commands(&page("docs/metrics.md")?, "Current use")?).await?;
+    it.as_root(commands(&page("docs/operate/metrics.md")?, "Current use")?).await?;
     it.says("root top --tasks", "hidden.1").await?;
 
     it.soon_says(&get("tenant", "/v1/history?points=360"), &web).await?;

@@ -79,7 +79,7 @@ impl Office {
 #[tokio::test(flavor = "multi_thread")]
 async fn prometheus_scrapes_every_node_also_after_a_manager_has_died() -> Result<()> {
     let Ok(tools) = std::env::var("SWARM_PROMETHEUS") else { return Ok(()) };
-    let (mut it, page) = (Office::with_worker(3).await?, page("docs/metrics.md")?);
+    let (mut it, page) = (Office::with_worker(3).await?, page("docs/operate/metrics.md")?);
     it.run(&format!("cp {tools}/etc/prometheus/prometheus.yml .; {SERVICES}")).await?;
     it.as_root(commands(&page, "Connecting Prometheus")?).await?;
     it.run(r#"sed -i 's/# - "first_rules.yml"/- swarm-rules.yml/' prometheus.yml"#).await?;

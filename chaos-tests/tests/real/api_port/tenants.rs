@@ -100,7 +100,7 @@ const COMPOSE: &str = "services:\n  web:\n    image: app:1\n    command: app\n  
 #[tokio::test(flavor = "multi_thread")]
 async fn a_tenant_deploys_project_files_and_is_removed_under_its_user() -> Result<()> {
     let Some(it) = Office::with_tenant(1, "").await? else { return skip(NEEDS) };
-    let page = page("docs/tenants.md")?;
+    let page = page("docs/secure/tenants.md")?;
     it.run("root update --api-listen off").await?;
     let create = commands(&page, "Creating a tenant")?.join("\n");
     it.run(&format!(
@@ -193,7 +193,7 @@ async fn objects_of_kubernetes_set_the_level_and_the_quota_of_a_namespace() -> R
 #[tokio::test(flavor = "multi_thread")]
 async fn the_socket_of_an_account_replaces_the_mount_of_the_nodes_socket() -> Result<()> {
     let Some(it) = Office::with_tenant(1, "--allow port=8000").await? else { return skip(NEEDS) };
-    let manual = page("docs/service-accounts.md")?;
+    let manual = page("docs/secure/service-accounts.md")?;
     let lines = commands(&manual, "A Docker socket with limited rights")?.join("\n");
     let stand_in = "-d -v /var/run/docker.sock:/var/run/docker.sock app:1 app";
     it.run("root grant add owner --to alice -n shop").await?;

@@ -20,7 +20,7 @@ async fn refuses(shop: &Storefront, line: &str, reason: &str) -> Result<()> {
 
 async fn with_addresses(nodes: usize) -> Result<Storefront> {
     let shop = Storefront::start(nodes).await?;
-    let manual = page("docs/addresses.md")?.replace("192.168.1.", "10.66.0.");
+    let manual = page("docs/operate/addresses.md")?.replace("192.168.1.", "10.66.0.");
     let lines = commands(&manual, "Create an address")?;
     for line in lines.iter().filter_map(|it| it.strip_prefix("swarm ")) {
         shop.run(0, line).await?;

@@ -178,7 +178,7 @@ impl Drop for Internet {
 
 /// The arguments of `swarm` in a line of the manual's example.
 pub(super) fn from_manual(line: usize) -> Result<String> {
-    let manual = page("docs/links.md")?.replace("hub.example.org", "hub.test");
+    let manual = page("docs/operate/links.md")?.replace("hub.example.org", "hub.test");
     let lines = commands(&manual, "Join from anywhere")?;
     Ok(lines[line].split_once("swarm ").context("no command")?.1.to_owned())
 }

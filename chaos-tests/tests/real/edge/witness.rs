@@ -37,7 +37,7 @@ async fn refuses(dir: &Path, words: &str, text: &str) -> Result<()> {
 async fn two_managers_and_a_witness_survive_their_leader() -> Result<()> {
     let mut cluster = Cluster::start(2, 0).await?;
     shows(&cluster.nodes()[0].dir, "status", "swarm join-token witness").await?;
-    let manual = commands(&page("docs/witness.md")?, "Add a witness")?;
+    let manual = commands(&page("docs/operate/witness.md")?, "Add a witness")?;
     shows(&cluster.nodes()[0].dir, &arguments(&manual[0], &[]), "To add a witness").await?;
     let (token, first) = (cluster.token(Role::Witness).await?, cluster.nodes()[0].addr.to_string());
     let witness = cluster.add_place()?;
@@ -95,7 +95,7 @@ async fn a_metered_worker_keeps_its_task_with_exec_logs_and_networks() -> Result
     let (token, dir) = (cluster.token(Role::Worker).await?, cluster.nodes()[0].dir.clone());
     let worker = cluster.add_place()?;
     worker.wrap(vec!["nsenter".to_owned(), format!("--net=/run/netns/{}", site.network("1"))]);
-    let manual = commands(&page("docs/metered-links.md")?, "Set the link")?;
+    let manual = commands(&page("docs/operate/metered-links.md")?, "Set the link")?;
     let join = arguments(&manual[1], &[("TOKEN", token.as_str()), ("10.0.0.1", "10.66.0.1")]);
     worker.spawn(&Vec::from_iter(join.split(' ').chain(["--foreground"])))?;
     worker.serving().await?;

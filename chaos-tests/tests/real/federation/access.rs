@@ -66,7 +66,8 @@ async fn a_hub_acts_on_a_site_within_the_rights_that_both_give() -> Result<()> {
 }
 
 async fn commands_reach_the_site(hub: &Place, site: &Place) -> Result<()> {
-    let shown = hub.run(&commands(&page("docs/site-access.md")?, "Commands")?.join("\n")).await?;
+    let shown =
+        hub.run(&commands(&page("docs/sites/site-access.md")?, "Commands")?.join("\n")).await?;
     ensure!(shown.contains("pos_pos") && shown.contains("berlin-7 | "), "{shown}");
     hub.run(&format!(
         "head -c 3000000 /dev/urandom >big; {SITE} cp big pos_pos:/tmp/big
@@ -101,7 +102,7 @@ async fn commands_reach_the_site(hub: &Place, site: &Place) -> Result<()> {
 
 async fn tenants_stay_apart_from_local_ones(hub: &Place, site: &Place) -> Result<()> {
     site.run("swarm namespace create shop --allow device=gpu; echo x | swarm -n shop config create own -").await?;
-    hub.run(&commands(&page("docs/site-access.md")?, "Tenants on sites")?.join("\n")).await?;
+    hub.run(&commands(&page("docs/sites/site-access.md")?, "Tenants on sites")?.join("\n")).await?;
     hub.shows("swarm site inspect berlin-7", "another namespace shop").await?;
     fails(&hub.output(&format!("{SITE} -n shop config ls")).await?, 1, "--rights tenants")?;
     ensure!(!hub.run(&format!("{SITE} namespace ls")).await?.contains("shop"));
@@ -134,7 +135,7 @@ async fn grants_select_sites_and_their_removal_ends_streams(
     for mut stream in [logs, exec] {
         ensure!(!timeout(LONG, stream.wait()).await??.success());
     }
-    hub.run(&commands(&page("docs/site-access.md")?, "Grants")?.join("\n")).await?;
+    hub.run(&commands(&page("docs/sites/site-access.md")?, "Grants")?.join("\n")).await?;
     hub.run(&format!("{TECH} {SITE} service scale -d pos_pos=1")).await?;
     fails(&hub.output(&format!("{TECH} {SITE} config rm note")).await?, 1, "no grant on the hub")?;
     ensure!(!hub.run(&format!("{TECH} {SITE} config inspect note")).await?.contains("dGV4dAo="));
@@ -143,7 +144,8 @@ async fn grants_select_sites_and_their_removal_ends_streams(
 
 async fn keys_work_offline_until_they_are_revoked(hub: &Place, site: &Place) -> Result<()> {
     site.run("swarm update --api-listen on").await?;
-    let lines = commands(&page("docs/site-access.md")?, "Working without the hub")?.join("\n");
+    let lines =
+        commands(&page("docs/sites/site-access.md")?, "Working without the hub")?.join("\n");
     let (add, list) = lines.split_once('\n').context("two commands")?;
     let list = format!("{TECH} {list}");
     hub.run(&format!("{TECH} {add}")).await?;
@@ -266,7 +268,7 @@ async fn docker_and_kubectl_reach_a_site_through_the_hub() -> Result<()> {
         return skip(NEEDS);
     }
     let (lab, _site) = start().await?;
-    let setup = commands(&page("docs/site-access.md")?, "Docker and kubectl")?.join("\n");
+    let setup = commands(&page("docs/sites/site-access.md")?, "Docker and kubectl")?.join("\n");
     lab.hub
         .run("swarm grant add editor --to tech1 --sites all; head -c 3000000 /dev/urandom >big")
         .await?;

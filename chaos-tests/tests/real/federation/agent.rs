@@ -105,8 +105,9 @@ async fn sites_check_apply_and_undo_releases() -> Result<()> {
         only_signed_releases_run_and_go(&lab).boxed_local(),
     ])
     .await?;
-    let said =
-        store.run(&commands(&page("docs/fleet-files.md")?, "Local work")?.join("\n")).await?;
+    let said = store
+        .run(&commands(&page("docs/reference/fleet-files.md")?, "Local work")?.join("\n"))
+        .await?;
     ensure!(said.contains("Hold:") && said.contains("continue"), "{said}");
     plant.run("swarm hub leave").await?;
     fails(&plant.output("swarm hub status").await?, 3, "has no hub")?;
@@ -118,7 +119,7 @@ async fn the_example_runs_and_follows_labels(lab: &Lab, site: &Place) -> Result<
     lab.file("de.yaml", "services: {web: {environment: {WORD: '${site.labels.word:-hallo}'}}}")?;
     let said = lab
         .hub
-        .run(&commands(&page("docs/fleet-files.md")?, "Overrides and values")?.join("\n"))
+        .run(&commands(&page("docs/reference/fleet-files.md")?, "Overrides and values")?.join("\n"))
         .await?;
     ensure!(said.contains("says hallo"), "{said}");
     lab.hub.run("swarm site update berlin-7 --label-add word=moin").await?;
@@ -201,7 +202,7 @@ async fn local_objects_and_small_sites_refuse(lab: &Lab, site: &Place) -> Result
 async fn only_signed_releases_run_and_go(lab: &Lab) -> Result<()> {
     let (site, lines) = (
         lab.cluster("bank", 1, 0).await?,
-        commands(&page("docs/fleet-files.md")?, "Signed releases")?,
+        commands(&page("docs/reference/fleet-files.md")?, "Signed releases")?,
     );
     lab.hub.run(&lines[..2].join("\n")).await?;
     lab.hub.run("openssl ecparam -genkey -name prime256v1 -out other.key").await?;

@@ -24,7 +24,7 @@ async fn a_stick_carries_releases_and_a_bad_one_changes_nothing() -> Result<()> 
     release(&lab, hub, "nav:1", 0).await?;
     fails(&ship.output("swarm bundle apply usb").await?, 2, "mount the medium")?;
     fails(&ship.output("mkdir usb; swarm bundle apply usb").await?, 4, "has no hub")?;
-    let (page, mut said) = (page("docs/bundles.md")?, String::new());
+    let (page, mut said) = (page("docs/sites/bundles.md")?, String::new());
     for line in [commands(&page, "Join by files")?, commands(&page, "Carry a release")?].concat() {
         let place = if line.contains("hub join") || line.contains("apply") { &ship } else { hub };
         said = place.run(&line.replace("/media/", "")).await?;

@@ -96,7 +96,7 @@ async fn exported_services_are_reached_by_name_and_only_by_their_callers() -> Re
         "swarm namespace create team --sites all; swarm -n team image import ../app-1.tar app:1
         swarm -n team fleet deploy guest -f pos.yaml --sites kind==store &
         swarm fleet deploy pos -f pos.yaml --sites kind==store; wait $!";
-    let export = commands(&page("docs/site-services.md")?, "Export a service")?;
+    let export = commands(&page("docs/sites/site-services.md")?, "Export a service")?;
     tokio::try_join!(lab.hub.run(clients), lab.hub.run(&export[0]))?;
     for site in ["east", "west"] {
         shop.shows(&get(TILL, &format!("api.{site}.sites.internal")), &format!("I am {site}"))

@@ -1,4 +1,4 @@
-//! Fleets as users steer them: the commands of docs/fleets.md, bad requests, and a restored hub.
+//! Fleets as users steer them: the commands of docs/sites/fleets.md, bad requests, and a restored hub.
 
 use anyhow::{Context as _, Result, ensure};
 use swarm_chaos::real::swarm;
@@ -24,7 +24,7 @@ async fn start() -> Result<Lab> {
 
 async fn section(hub: &Place, heading: &str) -> Result<String> {
     let mut said = String::new();
-    for line in commands(&page("docs/fleets.md")?, heading)? {
+    for line in commands(&page("docs/sites/fleets.md")?, heading)? {
         let line = line
             .replace("10m", "1s")
             .replace("5m", "3s")
@@ -172,7 +172,7 @@ async fn a_job_deploys_from_git() -> Result<()> {
     }
     let lab = start().await?;
     let (hub, site) = (&lab.hub, lab.site("berlin-7", "kind=store").await?);
-    let lines = commands(&page("docs/fleets.md")?, "Deploy from Git")?;
+    let lines = commands(&page("docs/sites/fleets.md")?, "Deploy from Git")?;
     let (script, setup) =
         lines.split_at(lines.iter().position(|it| it.contains("grant")).context("no grant")?);
     lab.file("sync.sh", script.join("\n"))?;

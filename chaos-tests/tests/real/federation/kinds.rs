@@ -5,7 +5,7 @@ use anyhow::{Context as _, Result, ensure};
 use super::lab::{Lab, NEEDS, Place};
 use crate::support::skip;
 
-const PAGE: &str = include_str!("../../../../docs/fleet-kinds.md");
+const PAGE: &str = include_str!("../../../../docs/reference/fleet-kinds.md");
 const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/fleet");
 const FLEET: &str = "kubectl get fleet pos -o jsonpath='{.status.release} {.spec.soak}'";
 const DRIFT: &str = "swarm fleet deploy pos -f compose.yaml --sites kind==store --soak 1s";

@@ -32,7 +32,7 @@ async fn a_cluster_joins_is_cloned_and_leaves() -> Result<()> {
     }
     let lab = Lab::start(1, 0).await?;
     let (mut site, mut copy) = tokio::try_join!(lab.cluster("a", 1, 0), lab.cluster("b", 1, 0))?;
-    let manual = page("docs/sites.md")?;
+    let manual = page("docs/sites/sites.md")?;
     let follow = async |site: &Place, heading: &str| {
         for line in commands(&manual, heading)? {
             if line.starts_with("swarm hub") { site } else { &lab.hub }.run(&line).await?;

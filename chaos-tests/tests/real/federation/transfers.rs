@@ -42,7 +42,9 @@ async fn a_site_downloads_each_missing_layer_once_within_its_limits() -> Result<
     has_downloaded(&lab, first).await?;
     ensure!(site.bytes()?.0 < first * 3 / 2, "two nodes have downloaded");
 
-    lab.hub.run(&commands(&page("docs/site-transfers.md")?, "Limit downloads")?.join("\n")).await?;
+    lab.hub
+        .run(&commands(&page("docs/sites/site-transfers.md")?, "Limit downloads")?.join("\n"))
+        .await?;
     lab.hub
         .run(&format!(
             "{UPDATE} --transfer-window $(date -d 3hours +%H:%M)-$(date -d 4hours +%H:%M)"
@@ -164,7 +166,7 @@ async fn sites_upgrade_node_by_node_and_only_within_their_rights() -> Result<()>
     hub.run("for n in 0 1 2; do cmp berlin-7-$n/swarm $(which swarm); done").await?;
 
     hub.run("cp $(which swarm) swarm-new; echo new >>swarm-new").await?;
-    let lines = commands(&page("docs/site-transfers.md")?, "Upgrade sites")?;
+    let lines = commands(&page("docs/sites/site-transfers.md")?, "Upgrade sites")?;
     hub.run(&format!("{} --detach", lines[0])).await?;
     for count in 1..=3 {
         let upgraded = "for n in 0 1 2; do ! cmp -s berlin-7-$n/swarm swarm-new || printf +; done";

@@ -101,7 +101,7 @@ fn example<'a>(page: &'a str, heading: &str) -> Result<&'a str> {
 #[test]
 fn the_page_on_kubernetes_shows_what_happens() -> Result<()> {
     with_node(&[], |node| {
-        let page = page("docs/kubernetes.md")? + &page("docs/kubectl.md")?;
+        let page = page("docs/run/kubernetes.md")? + &page("docs/run/kubectl.md")?;
         node.stand_in("nginx:1.27")?;
         let print = "kubectl create deployment --image nginx:1.27 --dry-run=client -o yaml";
         node.run(&format!(

@@ -61,7 +61,7 @@ fn users_log_in_through_a_provider_and_get_the_grants_of_their_groups() -> Resul
     let first = sh.run("swarm login --print")?;
     sh.refuses(&first, "has no identity provider")?;
     sh.refuses("swarm update --oidc-issuer http://10.66.0.1:9443 --oidc-client swarm", "https://")?;
-    let manual = page("docs/login.md")?.replace("login.example.com", "10.66.0.1:9443");
+    let manual = page("docs/secure/login.md")?.replace("login.example.com", "10.66.0.1:9443");
     sh.says(&commands(&manual, "Setting it up")?.join("\n"), &first)?;
     let steps = commands(&manual, "Logging in")?;
     let digest = first.split("sha256:").nth(1).context("no digest")?.trim();

@@ -89,7 +89,7 @@ impl Shop {
 async fn only_images_that_cosign_has_signed_run() -> Result<()> {
     let Some(tools) = super::tools() else { return Ok(()) };
     let mut it = Shop::start(&tools).await?;
-    let page = page("docs/signatures.md")?;
+    let page = page("docs/secure/signatures.md")?;
     for block in [commands(&page, "Require signatures")?, commands(&page, "Replace a key")?] {
         it.run(&block.join("\n").replace("registry.example", REGISTRY)).await?;
     }

@@ -120,7 +120,7 @@ async fn a_missing_or_replaced_tpm_is_named_and_loses_nothing() -> Result<()> {
     all(cluster, FileState::Encrypted, "tpm:7").await?;
     ensure!(run(cluster, 0, "config ls").await?.contains("kept"));
 
-    for line in commands(&page("docs/autolock.md")?, "Commands")? {
+    for line in commands(&page("docs/secure/autolock.md")?, "Commands")? {
         run(cluster, 0, line.trim_start_matches("swarm ")).await?;
     }
     ensure!(!autolock::is_on(&cluster.node(0).dir));

@@ -278,7 +278,7 @@ fn each_form_in_the_table_is_known() {
 #[test]
 fn the_manual_has_the_support_matrix() {
     const START: &str = "<!-- The rest is made from the table of fields. -->\n";
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/kubernetes-reference.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/reference/kubernetes.md");
     let page = std::fs::read_to_string(path).expect("exists");
     let (text, tables) = page.split_once(START).expect("the page has the start marker");
     if std::env::var_os("SWARM_WRITE_DOCS").is_some() {

@@ -14,7 +14,7 @@ use swarm_runtime::archive::Transfer;
 
 /// Copies files out of or into a task, as a tar stream.
 ///
-/// Needs `Connection: Upgrade` and `Upgrade: swarm-chunks`; docs/api.md describes the data that follows the
+/// Needs `Connection: Upgrade` and `Upgrade: swarm-chunks`; docs/reference/api.md describes the data that follows the
 /// response.
 #[utoipa::path(post, path = "/v1/tasks/{ref}/files", tag = "tasks", request_body = Transfer,
     params(("ref" = String, Path,

@@ -45,7 +45,7 @@ fn port(params: &Params) -> Result<u16, ApiError> {
 
 /// Connects to a port of a ready task of a service, choosing the tasks in turn.
 ///
-/// Needs `Connection: Upgrade` and `Upgrade: swarm-chunks`; docs/api.md describes the data that follows the
+/// Needs `Connection: Upgrade` and `Upgrade: swarm-chunks`; docs/reference/api.md describes the data that follows the
 /// response.
 #[utoipa::path(post, path = "/v1/services/{ref}/forward", tag = "services",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
@@ -117,7 +117,7 @@ async fn first<T, E>(
 
 /// Connects to a port of a running task.
 ///
-/// Needs `Connection: Upgrade` and `Upgrade: swarm-chunks`; docs/api.md describes the data that follows the
+/// Needs `Connection: Upgrade` and `Upgrade: swarm-chunks`; docs/reference/api.md describes the data that follows the
 /// response.
 #[utoipa::path(post, path = "/v1/tasks/{ref}/forward", tag = "tasks",
     params(("ref" = String, Path,

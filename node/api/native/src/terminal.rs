@@ -21,7 +21,7 @@ const REFUSED: u8 = 125;
 
 /// Runs a program with a terminal in a task.
 ///
-/// The request opens a WebSocket with the protocols `swarm-chunks` and `bearer.TOKEN`: see docs/api.md.
+/// The request opens a WebSocket with the protocols `swarm-chunks` and `bearer.TOKEN`: see docs/reference/api.md.
 #[utoipa::path(get, path = "/v1/tasks/{ref}/terminal", tag = "tasks",
     params(("ref" = String, Path, description = "id, unique prefix of the id, or name like web.1"),
         ("namespace" = Option<String>, Query, description = "in place of the header Swarm-Namespace"),

@@ -8,7 +8,7 @@ import { until } from "../harness/wait";
 import { ERROR_LINE } from "../site/site";
 import { enter, openShell } from "./terminal";
 
-const MANUAL = page("docs/dashboard.md");
+const MANUAL = page("docs/operate/dashboard.md");
 
 export const sessions: Scenario[] = [
   {

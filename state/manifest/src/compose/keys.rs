@@ -1,11 +1,11 @@
-//! The keys of Compose files and their effect. A test compares these lists with the tables of docs/compose.md.
+//! The keys of Compose files and their effect. A test compares these lists with the tables of docs/reference/compose.md.
 
 /// The effect of a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Effect {
     /// The same effect as in Docker. No code reads the keys that only document something, like `expose`.
     Same,
-    /// Another effect than in Docker, which docs/compose.md describes.
+    /// Another effect than in Docker, which docs/reference/compose.md describes.
     Differs,
     /// No effect, for this reason. The file works without the key.
     None(&'static str),
@@ -354,7 +354,7 @@ mod tests {
         ("configs.*.", OBJECT),
         ("secrets.*.", OBJECT),
     ];
-    const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/compose.md");
+    const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/compose.md");
 
     /// The title of the page's table for keys with this effect.
     fn title(effect: Effect) -> Option<&'static str> {
@@ -384,7 +384,10 @@ mod tests {
             listed.extend(keys.map(|key| (table, key.to_owned())));
         }
         let wrong: Vec<_> = known.symmetric_difference(&listed).collect();
-        assert!(wrong.is_empty(), "docs/compose.md and the program disagree about {wrong:?}");
+        assert!(
+            wrong.is_empty(),
+            "docs/reference/compose.md and the program disagree about {wrong:?}"
+        );
     }
 
     #[test]

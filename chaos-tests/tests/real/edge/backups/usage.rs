@@ -120,7 +120,7 @@ async fn tasks_are_stopped_or_left_alone_and_backups_outlive_their_volume() -> R
 async fn the_page_works() -> Result<()> {
     let Some(rig) = Rig::long(1).await? else { return Ok(()) };
     rig.serve("-v uploads:/uploads").await?;
-    let page = page("docs/backups.md")?
+    let page = page("docs/operate/backups.md")?
         .replace("pgdata", "data")
         .replace("box2", "self")
         .replace("14:00", "0s");

@@ -126,7 +126,7 @@ async fn one_command_brings_a_site_back_from_a_bucket() -> Result<()> {
     site.service("agent", "--mode global").await?;
     site.service("unsaved", "--mode global").await?;
     let (endpoint, key) = (&weed.endpoint, weed.credentials.display());
-    let page = page("docs/site-recovery.md")?.replace("./password", "~/password");
+    let page = page("docs/operate/site-recovery.md")?.replace("./password", "~/password");
     let block = commands(&page, "First steps")?;
     let lines = block.iter().filter_map(|it| it.strip_prefix("swarm "));
     let manual = Vec::from_iter(

@@ -1,4 +1,4 @@
-//! The support matrix of docs/kubernetes-reference.md.
+//! The support matrix of docs/reference/kubernetes.md.
 
 use super::{Effect, TYPES};
 use crate::kinds::KINDS;

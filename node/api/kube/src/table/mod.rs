@@ -1,7 +1,7 @@
 //! The table of the fields of Kubernetes objects. It gives each field's type, and says whether the field is
 //! honoured, ignored with a warning, or refused.
 //!
-//! `fields.txt` has the rows. Validation, the OpenAPI schemas and docs/kubernetes-reference.md are
+//! `fields.txt` has the rows. Validation, the OpenAPI schemas and docs/reference/kubernetes.md are
 //! derived from that file.
 
 mod matrix;

@@ -11,7 +11,7 @@ use crate::kinds::KINDS;
 use crate::names::hash;
 
 const STATUS: &str = "Set by the cluster, and through the subresource `status`.";
-const OWN: &str = "See docs/fleet-kinds.md.";
+const OWN: &str = "See docs/reference/fleet-kinds.md.";
 
 /// The source of the descriptions for the fields of a message.
 #[derive(Clone, Copy)]
