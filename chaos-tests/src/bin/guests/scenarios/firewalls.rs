@@ -1,4 +1,4 @@
-//! Two nodes behind ufw or firewalld. The administrator opens what the README names, and then follows the advice.
+//! Two nodes behind ufw or firewalld. The administrator opens the cluster port, and then follows the advice.
 
 use super::{PAGE_OF_TASK, await_page, reaches_the_outside};
 use crate::command::{Output, Result, ensure};

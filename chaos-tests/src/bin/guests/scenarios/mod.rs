@@ -22,7 +22,7 @@ pub(crate) struct Scenario {
 }
 
 pub(crate) static ALL: [Scenario; 9] = [
-    Scenario { name: "readme", about: "the README's steps on three machines", run: readme::run },
+    Scenario { name: "readme", about: "the installation on three machines", run: readme::run },
     Scenario { name: "limits", about: "cgroup v2, seccomp and AppArmor", run: limits::run },
     Scenario { name: "power", about: "shutdowns, reboots and a power cut", run: power::run },
     Scenario { name: "docker", about: "a node beside Docker", run: docker::run },

@@ -1,4 +1,4 @@
-//! Follows README.md from "Install" to "Remove a node" on three guests, as a user with `sudo`.
+//! Follows docs/install.md from "Install" to "Remove a node" on three guests, as a user with `sudo`.
 //!
 //! The commands come from the file. Only the architecture, the token and the address are replaced.
 
@@ -9,7 +9,7 @@ use crate::lan::GATEWAY;
 use crate::trial::Trial;
 use crate::wait;
 
-const README: &str = include_str!("../../../../../README.md");
+const PAGE: &str = include_str!("../../../../../docs/install.md");
 
 /// Creates the two release files, under the names that `packaging/build` gives them.
 const UNPACK: &str = r#"version=$(dpkg-deb --field download Version)
@@ -83,8 +83,8 @@ fn run_a_service(trial: &Trial<'_>, guests: &[Guest<'_>; 3]) -> Result {
 
 /// The lines of all code blocks in a section, without comments.
 fn commands<const N: usize>(heading: &str) -> Result<[&'static str; N]> {
-    let section = README.split("\n## ").find(|it| it.lines().next() == Some(heading));
-    let blocks = section.ok_or(format!("README.md has no section {heading}"))?.split("```");
+    let section = PAGE.split("\n## ").find(|it| it.lines().next() == Some(heading));
+    let blocks = section.ok_or(format!("docs/install.md has no section {heading}"))?.split("```");
     let lines = blocks.skip(1).step_by(2).flat_map(|block| block.trim().lines());
     let lines: Vec<&str> =
         lines.map(|it| it.split_once(" #").map_or(it, |it| it.0).trim()).collect();
