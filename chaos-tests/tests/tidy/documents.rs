@@ -120,7 +120,7 @@ fn every_document_is_in_the_index() {
 }
 
 #[test]
-fn messages_on_the_troubleshooting_page_exist() {
+fn messages_in_the_reference_exist() {
     let is_break = |line: &str| line.ends_with('\\');
     let mut messages = String::new();
     for file in files(&[".rs"]) {
@@ -131,8 +131,8 @@ fn messages_on_the_troubleshooting_page_exist() {
             messages.push_str(rest);
         }
     }
-    let page =
-        std::fs::read_to_string(root().join("docs/troubleshooting.md")).expect("the page exists");
+    let page = std::fs::read_to_string(root().join("docs/reference/messages.md"))
+        .expect("the page exists");
     let shown = page.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next());
     let parts = shown.flat_map(|message| message.split(['…', '(', ')'])).map(str::trim);
     let unknown: Vec<_> =
