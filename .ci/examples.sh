@@ -25,7 +25,7 @@ stand_in() {
     chmod 755 "$files"
     mkdir "$files/bin"
     cp /bin/busybox "$files/bin/"
-    for name in sh cat httpd sleep wget; do ln -s busybox "$files/bin/$name"; done
+    for name in sh cat date echo false httpd sleep wget; do ln -s busybox "$files/bin/$name"; done
     echo "I am $1" >"$files/index.html"
     printf '#!/bin/sh\nexec wget -qO- "$@"\n' >"$files/bin/curl"
     printf '#!/bin/sh\necho "flyway $*"\n' >"$files/bin/flyway"
