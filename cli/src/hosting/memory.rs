@@ -12,6 +12,5 @@ const START: Duration = Duration::from_secs(45);
 pub(super) async fn release_after_start() -> Infallible {
     tokio::time::sleep(START).await;
     Allocator::trim();
-    Allocator::release_code();
     std::future::pending().await
 }

@@ -148,25 +148,6 @@ impl Allocator {
         }
     }
 
-    /// Unmaps the pages of the program's code. They stay in the page cache, where the kernel reclaims them before
-    /// mapped pages. Those that are still in use return with a minor fault.
-    pub fn release_code() {
-        let own = (Self::release_code as *const ()).addr();
-        let maps = std::fs::read_to_string("/proc/self/maps").unwrap_or_default();
-        let code = maps.lines().find_map(|line| {
-            let (range, rest) = line.split_once(" r-xp ")?;
-            let (start, end) = range.split_once('-')?;
-            let range =
-                usize::from_str_radix(start, 16).ok()?..usize::from_str_radix(end, 16).ok()?;
-            (range.contains(&own) && rest.contains(" /")).then_some(range)
-        });
-        if let Some(code) = code {
-            let start = ptr::without_provenance_mut(code.start);
-            // SAFETY: the mapping is a file's and was never written, so the kernel restores the same content.
-            unsafe { libc::madvise(start, code.len(), libc::MADV_DONTNEED) };
-        }
-    }
-
     /// Frees the cache of the calling thread, if it has one.
     pub fn close_cache() {
         with_cache(|cache| {
