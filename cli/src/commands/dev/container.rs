@@ -41,10 +41,9 @@ pub(super) async fn hello(end: impl Future<Output = ()>) -> Result<(), Failure> 
     }
 }
 
-/// Whether the example includes this container. Containers need root, and a development build is too large to
-/// copy.
+/// Whether the example includes this container. Containers need root.
 pub(super) fn is_shown() -> bool {
-    !cfg!(debug_assertions) && rustix::process::geteuid().is_root()
+    rustix::process::geteuid().is_root()
 }
 
 /// Imports the image into the cluster and returns a service that runs it. `scratch` is for temporary files.

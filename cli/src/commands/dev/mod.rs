@@ -152,6 +152,9 @@ async fn live(
             Ok(service) => declared.services.push(service),
             Err(failure) => output::warning(&failure.to_string()),
         }
+    } else if is_example {
+        let command = format!("sudo {} dev", quote(&program()));
+        output::note(&format!("The example's container needs root: `{command}` includes it."));
     }
     let answer: ApplyAnswer = client.post("/v1/apply", &[], &declared).await?;
     let mut wait = WaitOptions::at_most(RUN_WITHIN);
