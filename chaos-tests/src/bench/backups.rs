@@ -1,4 +1,4 @@
-//! Backups of 1 GB to a directory, against restic from `$SWARM_EDGE/bin` with its defaults.
+//! Backups of 1 GB to a directory, against restic with its defaults.
 //!
 //! Half of the data are random, and half are rows of text. Both times include the derivation of the key. The copy
 //! that the daemon makes of a volume first is not measured.
@@ -6,7 +6,6 @@
 use std::fs::{self, File};
 use std::io::Write as _;
 use std::os::unix::fs::FileExt as _;
-use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 
@@ -44,15 +43,14 @@ fn content(random: &mut SmallRng, file: u64, length: usize) -> Result<Vec<u8>> {
 }
 
 pub(super) fn run(report: &mut Report) -> Result<()> {
-    let Some(tools) = std::env::var_os("SWARM_EDGE") else {
-        report.note("backups: set SWARM_EDGE to a directory with bin/restic");
+    if Command::new("restic").arg("version").output().is_err() {
+        report.note("backups: skipped, it needs restic");
         return Ok(());
-    };
+    }
     let (home, mut random) = (tempfile::tempdir()?, SmallRng::seed_from_u64(1));
-    let (source, program) =
-        (home.path().join("source"), Path::new(&tools).canonicalize()?.join("bin/restic"));
+    let source = home.path().join("source");
     let restic = |words: &str| {
-        let mut restic = Command::new(&program);
+        let mut restic = Command::new("restic");
         restic
             .args(["--cache-dir", "cache"])
             .args(words.split(' '))

@@ -1,4 +1,4 @@
-//! The time from killing the leader's daemon until a write is accepted again.
+//! The time from the loss of the leader's daemon or machine until a write is accepted again.
 
 use std::time::Duration;
 
@@ -16,24 +16,46 @@ const P99_TARGET: Duration = Duration::from_millis(1500);
 /// Long enough that no writer gives up during a measurement.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Kills the leader repeatedly, and adds the median and the 99th percentile of the outages to `report`.
+/// What the cluster loses.
+#[derive(Clone, Copy)]
+enum Loss {
+    /// The kernel tells the peers that the port is closed.
+    Daemon,
+    /// Nothing answers. A frozen daemon is as silent.
+    Machine,
+}
+
+/// Adds the median and the 99th percentile of the outages to `report`.
 pub(super) async fn run(runs: usize, report: &mut Report) -> Result<()> {
+    measure(Loss::Daemon, runs, report).await?;
+    measure(Loss::Machine, runs, report).await
+}
+
+async fn measure(loss: Loss, runs: usize, report: &mut Report) -> Result<()> {
     let mut cluster = Cluster::start(3, 0).await?;
     let (mut healthy, mut outages) = (Samples::new(), Samples::new());
     for kill in 0..runs.max(KILLS) {
         let leader = cluster.leader().await?;
         healthy.push(first_write(&cluster, leader, &format!("before-{kill}")).await?);
-        cluster.node(leader).kill()?;
+        match loss {
+            Loss::Daemon => cluster.node(leader).kill()?,
+            Loss::Machine => cluster.node(leader).freeze()?,
+        }
         let outage = first_write(&cluster, leader, &format!("after-{kill}")).await?;
         report.note(&format!("kill {kill}: {} ms", outage.as_millis()));
         outages.push(outage);
+        cluster.node(leader).kill()?;
         cluster.node(leader).restart()?;
         cluster.node(leader).serving().await?;
         cluster.settled().await?;
     }
     let limit = ("healthy write", healthy.median());
-    let what = format!("leader killed → next accepted write, {} kills", outages.len());
-    report.add(Row::span(&format!("{what}: median"), outages.median(), limit, MEDIAN_TARGET));
+    let (what, median) = match loss {
+        Loss::Daemon => ("daemon killed", MEDIAN_TARGET),
+        Loss::Machine => ("machine lost", P99_TARGET),
+    };
+    let what = format!("leader's {what} → next accepted write, {} times", outages.len());
+    report.add(Row::span(&format!("{what}: median"), outages.median(), limit, median));
     report.add(Row::span(&format!("{what}: p99"), outages.percentile(99), limit, P99_TARGET));
     Ok(())
 }

@@ -37,7 +37,7 @@ pub(super) async fn run(runs: usize, report: &mut Report) -> Result<()> {
         report.note(&format!("run {run}: worst so far {} ms, {} ms", w.as_millis(), l.as_millis()));
     }
     for (what, samples, target) in [
-        ("worker killed with its containers → they run elsewhere", workers, WORKER_TARGET),
+        ("worker's machine lost → its containers run elsewhere", workers, WORKER_TARGET),
         ("leader's machine lost → its containers run elsewhere", leaders, LEADER_TARGET),
     ] {
         let mut row = Row::span(what, samples.median(), ("", Duration::ZERO), target);
@@ -58,13 +58,15 @@ async fn once(cluster: &mut Cluster, victim: usize, name: &str) -> Result<Durati
     ensure!(held > 0, "the lost node had none of the tasks");
 
     let watch = Stopwatch::start();
-    cluster.node(victim).lose_machine()?;
+    // A lost machine is silent. For a killed daemon, the kernel would tell the peers that the port is closed.
+    cluster.node(victim).freeze()?;
     while tasks_on(cluster, witness, name, |node| node != lost).await? < REPLICAS as usize {
         ensure!(watch.elapsed() < PATIENCE, "{name} did not recover");
         sleep(Duration::from_millis(5)).await;
     }
     let elapsed = watch.elapsed();
 
+    cluster.node(victim).lose_machine()?;
     cluster.node(victim).restart()?;
     cluster.node(victim).serving().await?;
     cluster.settled().await?;

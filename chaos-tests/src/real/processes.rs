@@ -37,6 +37,8 @@ impl Process {
 pub struct Usage {
     /// Current resident memory in bytes.
     pub rss: u64,
+    /// The part of it that belongs to no file, so that the kernel cannot drop it.
+    pub own: u64,
     /// User and system time, in clock ticks of 10 ms.
     pub ticks: u64,
     /// Bytes written to the disk.
@@ -159,6 +161,7 @@ pub fn usage(pid: i32) -> Result<Usage> {
     let ticks = |index: usize| fields.get(index).and_then(|text| text.parse::<u64>().ok());
     Ok(Usage {
         rss: field(&read("status")?, "VmRSS:")? * 1024,
+        own: field(&read("status")?, "RssAnon:")? * 1024,
         // utime and stime, the 14th and 15th fields in proc(5).
         ticks: ticks(11).zip(ticks(12)).map(|(user, system)| user + system).context("stat")?,
         written: field(&read("io")?, "write_bytes:")?,
