@@ -122,7 +122,7 @@ fn refuse_if_in_use(path: &Path) -> Result<(), BindError> {
 mod tests {
     use super::*;
 
-    #[tokio::test]
+    #[test(one_thread)]
     async fn a_dead_daemons_socket_is_replaced_a_live_ones_is_not() {
         let home = tempfile::tempdir().expect("a directory");
         let path = home.path().join(SOCKET_NAME);
@@ -134,7 +134,7 @@ mod tests {
         bind(&path).expect("the daemon that owned the socket has ended");
     }
 
-    #[tokio::test]
+    #[test(one_thread)]
     async fn other_files_are_never_replaced() {
         let home = tempfile::tempdir().expect("a directory");
         let path = home.path().join(SOCKET_NAME);
@@ -143,13 +143,13 @@ mod tests {
         assert_eq!(fs::read(&path).expect("still there"), b"precious");
     }
 
-    #[tokio::test]
+    #[test(one_thread)]
     async fn a_path_that_is_too_long_is_named() {
         let path = Path::new("/tmp").join("x".repeat(120)).join(SOCKET_NAME);
         assert!(matches!(bind(&path), Err(BindError::PathTooLong { .. })));
     }
 
-    #[tokio::test]
+    #[test(one_thread)]
     async fn nobody_connects_before_the_socket_has_its_mode() {
         let home = tempfile::tempdir().expect("a directory");
         let path = home.path().join(SOCKET_NAME);

@@ -1,5 +1,11 @@
 //! One running node: leader loop, dispatch, agent and runtimes.
 
+#[cfg(test)]
+#[macro_use]
+extern crate swarm_testing;
+#[cfg(test)]
+use swarm_testing::main;
+
 mod admission;
 pub mod agent;
 pub mod alerts;

@@ -224,7 +224,7 @@ mod tests {
     use swarm_model::fuzz::sample;
     use swarm_model::node::{Node, Role};
 
-    #[tokio::test]
+    #[test(one_thread)]
     async fn only_a_member_is_served_and_only_while_it_is_one() {
         let id = NodeId::from_raw(7);
         let with = |node: Option<Node>| {

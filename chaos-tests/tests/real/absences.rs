@@ -2,14 +2,14 @@
 
 use std::fs;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use swarm_chaos::invariants::programs;
 use swarm_chaos::real::{ClockLeftovers, Cluster, Swarm, spec, wait_until, wrong_clock};
 use swarm_model::node::Reachability;
 use swarm_native::types::{NodeEntry, Written};
 
 use crate::reboots::booted;
-use crate::support::{LONG, SOON, create, skip};
+use crate::support::{LONG, SOON, create};
 
 /// Starts the daemons of some nodes with a clock that is off by the offset `by`.
 fn start(
@@ -40,11 +40,8 @@ async fn works(cluster: &Cluster, number: usize, ready: usize, change: &str) -> 
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(FAKETIME))]
 async fn nodes_that_were_off_for_100_days_come_back_except_a_removed_one() -> Result<()> {
-    if wrong_clock("+0").is_none() {
-        return skip("libfaketime is needed");
-    }
     let mut leftovers = ClockLeftovers::default();
     let mut cluster = Cluster::start(2, 2).await?;
     let removed = cluster.nodes()[3].info().await?.node_id;
@@ -70,9 +67,9 @@ async fn nodes_that_were_off_for_100_days_come_back_except_a_removed_one() -> Re
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(FAKETIME))]
 async fn a_worker_that_was_off_for_100_days_follows_a_restored_backup() -> Result<()> {
-    let Some(later) = wrong_clock("+100d") else { return skip("libfaketime is needed") };
+    let later = wrong_clock("+100d").context("no libfaketime")?;
     let mut leftovers = ClockLeftovers::default();
     let mut cluster = Cluster::start(1, 1).await?;
     works(&cluster, 0, 2, "before").await?;
@@ -106,11 +103,8 @@ async fn a_worker_that_was_off_for_100_days_follows_a_restored_backup() -> Resul
     works(&cluster, 2, 2, "restored").await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(FAKETIME))]
 async fn a_single_node_that_was_off_for_100_days_comes_back() -> Result<()> {
-    if wrong_clock("+0").is_none() {
-        return skip("libfaketime is needed");
-    }
     let mut leftovers = ClockLeftovers::default();
     let mut cluster = Cluster::start(1, 0).await?;
     cluster.node(0).kill()?;
@@ -118,11 +112,8 @@ async fn a_single_node_that_was_off_for_100_days_comes_back() -> Result<()> {
     works(&cluster, 0, 1, "alone").await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(FAKETIME))]
 async fn nodes_with_clocks_behind_the_newest_certificate_keep_running() -> Result<()> {
-    if wrong_clock("+0").is_none() {
-        return skip("libfaketime is needed");
-    }
     let mut leftovers = ClockLeftovers::default();
     let mut cluster = Cluster::start(2, 1).await?;
     // All clocks start out behind, as on boards without a battery-backed clock. Then one clock is corrected.
@@ -138,12 +129,9 @@ async fn nodes_with_clocks_behind_the_newest_certificate_keep_running() -> Resul
     works(&cluster, 2, 3, "set").await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(ROOT, FAKETIME))]
 async fn a_worker_that_boots_alone_starts_its_tasks_with_an_expired_certificate_or_in_1970()
 -> Result<()> {
-    if wrong_clock("+0").is_none() || !rustix::process::geteuid().is_root() {
-        return skip("root and libfaketime are needed");
-    }
     let mut leftovers = ClockLeftovers::default();
     let mut cluster = Cluster::start(1, 1).await?;
     create(&cluster, &spec::service("web", 4, &spec::STAYS)?).await?;

@@ -1,19 +1,16 @@
 //! Another machine reaches only the ports that a user has published.
 
-use std::path::Path;
 use std::process::Stdio;
 
 use anyhow::{Result, ensure};
-use swarm_chaos::real::site::{Site, can_build, ip};
+use swarm_chaos::real::site::{Site, ip};
 use swarm_chaos::real::{BUSYBOX, Cluster, busybox, wait_until};
 use tokio::process::Command;
 
 use crate::docker::Docker;
-use crate::images::can_run;
 use crate::networks::run;
-use crate::support::{SOON, skip};
+use crate::support::SOON;
 
-const NEEDS: &str = "ports of containers need root, ip, /dev/net/tun, docker, and /bin/busybox";
 const NODE: &str = "10.66.0.1";
 const NODE_IPV6: &str = "fd00:66::1";
 /// Succeeds in a container whose server listens.
@@ -27,16 +24,13 @@ struct Lab {
 }
 
 impl Lab {
-    async fn start() -> Result<Option<Self>> {
-        if !can_run() || !can_build() || !Docker::exists() || !Path::new("/dev/net/tun").exists() {
-            return Ok(None);
-        }
+    async fn start() -> Result<Self> {
         let (site, mut cluster) = (Site::build(2)?, Cluster::empty()?);
         site.start(&mut cluster, None).await?;
         let docker = Docker::of(&cluster.nodes()[0].dir, cluster.scratch()).await?;
         let image = busybox(cluster.scratch(), "app", "exec busybox httpd -f -p 8080 -h /")?;
         docker.run(&format!("import {} app:1", image.display())).await?;
-        Ok(Some(Self { cluster, docker, site }))
+        Ok(Self { cluster, docker, site })
     }
 
     /// A busybox command on a machine.
@@ -69,9 +63,9 @@ impl Lab {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(SITE, DOCKER))]
 async fn services_without_published_ports_are_closed_and_reach_the_outside() -> Result<()> {
-    let Some(lab) = Lab::start().await? else { return skip(NEEDS) };
+    let lab = Lab::start().await?;
     let _outside = lab.on("1", &["httpd", "-f", "-p", "81", "-h", "/proc/self"]).spawn()?;
     let create = "service create --detach --stop-grace-period 0s --name";
     lab.docker.run(&format!("{create} plain app:1 /bin/app")).await?;
@@ -87,9 +81,9 @@ async fn services_without_published_ports_are_closed_and_reach_the_outside() -> 
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(SITE, DOCKER))]
 async fn ports_of_containers_follow_their_networks_and_addresses() -> Result<()> {
-    let Some(lab) = Lab::start().await? else { return skip(NEEDS) };
+    let lab = Lab::start().await?;
     for (machine, address) in [("0", NODE_IPV6), ("1", "fd00:66::2")] {
         ip(&format!("-n {} addr add {address}/64 dev lan nodad", lab.site.network(machine)))?;
     }
@@ -115,9 +109,9 @@ async fn ports_of_containers_follow_their_networks_and_addresses() -> Result<()>
     lab.opens(NODE, "5432").await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(SITE, DOCKER))]
 async fn the_firewall_of_another_node_is_named_until_its_remedy_is_applied() -> Result<()> {
-    let Some(mut lab) = Lab::start().await? else { return skip(NEEDS) };
+    let mut lab = Lab::start().await?;
     lab.site.start(&mut lab.cluster, Some(swarm_model::node::Role::Worker)).await?;
     let inside = format!("netns exec {}", lab.site.network("1"));
     ip(&format!("{inside} nft add table inet own"))?;

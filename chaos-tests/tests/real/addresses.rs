@@ -3,12 +3,12 @@
 
 use anyhow::{Result, ensure};
 use swarm_chaos::invariants::programs;
-use swarm_chaos::real::site::{Site, can_build};
+use swarm_chaos::real::site::Site;
 use swarm_chaos::real::{ClockLeftovers, Cluster, Swarm, spec, wait_until, wrong_clock};
 use swarm_model::node::{Reachability, Role};
 use swarm_native::types::{NodeEntry, Written};
 
-use crate::support::{LONG, SOON, skip};
+use crate::support::{LONG, SOON};
 
 /// Waits until node 0 sees exactly `number` ready nodes whose addresses start with `net`.
 async fn found(cluster: &Cluster, number: usize, net: &str) -> Result<()> {
@@ -25,11 +25,8 @@ async fn found(cluster: &Cluster, number: usize, net: &str) -> Result<()> {
     found.await.map_err(|error| error.context(format!("{last:?}")))
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(MACHINES))]
 async fn nodes_that_all_move_find_each_other_even_after_a_recovery() -> Result<()> {
-    if !can_build() {
-        return skip("root and ip are needed");
-    }
     let site = Site::build(4)?;
     let mut cluster = Cluster::empty()?;
     for role in [None, Some(Role::Manager), Some(Role::Manager), Some(Role::Worker)] {
@@ -68,11 +65,8 @@ async fn nodes_that_all_move_find_each_other_even_after_a_recovery() -> Result<(
     found(&cluster, 2, "10.68.0.").await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(MACHINES, FAKETIME))]
 async fn nodes_with_expired_certificates_find_managers_that_have_moved() -> Result<()> {
-    if !can_build() || wrong_clock("+0").is_none() {
-        return skip("root, ip and libfaketime are needed");
-    }
     let mut leftovers = ClockLeftovers::default();
     let site = Site::build(4)?;
     let mut cluster = Cluster::empty()?;

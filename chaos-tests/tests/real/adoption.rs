@@ -7,7 +7,7 @@ use swarm_native::types::Written;
 
 use crate::support::SOON;
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn killed_daemon_finds_its_tasks_again_with_the_same_processes() -> Result<()> {
     let mut cluster = Cluster::start(1, 0).await?;
     let web = spec::service("web", 4, &spec::STAYS)?;
@@ -32,7 +32,7 @@ async fn killed_daemon_finds_its_tasks_again_with_the_same_processes() -> Result
     removed_services_are_gone(&cluster, "web").await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn stopped_daemon_leaves_its_tasks_running() -> Result<()> {
     let mut cluster = Cluster::start(1, 0).await?;
     let web = spec::service("web", 2, &spec::STAYS)?;

@@ -1,7 +1,7 @@
 //! Alerts of real nodes, with shortened times. `node/alerts/tests` has the default times on a virtual clock.
 
 mod originals;
-mod receiver;
+pub(crate) mod receiver;
 
 use anyhow::{Result, ensure};
 use swarm_chaos::real::{Cluster, spec, wait_until};
@@ -22,7 +22,7 @@ async fn drained(cluster: &Cluster, node: usize, name: &str) -> Result<()> {
     .await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_dead_node_gives_one_message_that_outlives_the_leader() -> Result<()> {
     let mut cluster = Cluster::start(3, 1).await?;
     let (receiver, worker) = (Receiver::start(&cluster).await?, cluster.ids().await[3]);
@@ -64,7 +64,7 @@ async fn a_dead_node_gives_one_message_that_outlives_the_leader() -> Result<()> 
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_flapping_service_gives_two_messages_on_each_channel() -> Result<()> {
     let cluster = Cluster::start(1, 1).await?;
     let receiver = Receiver::start(&cluster).await?;

@@ -1,8 +1,7 @@
 //! Runs the playbooks of `examples/ansible`: create, update, drift and destroy. Another playbook covers the other
 //! modules of `community.docker`.
 //!
-//! `.ci/run ansible` installs Ansible, Docker's client and Compose, and names their directory in `SWARM_ANSIBLE`.
-//! Without the variable, the tests do nothing.
+//! `.ci/run ansible` installs the outside programs, and runs the tests that need them.
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
@@ -12,6 +11,7 @@ use anyhow::{Result, ensure};
 use serde_json::json;
 use swarm_chaos::real::site::Site;
 use swarm_chaos::real::{BUSYBOX, Cluster, busybox, swarm, wait_until};
+use swarm_testing::needs::ANSIBLE;
 
 use crate::networks::{prints, run};
 use crate::on_machine::{command, output};
@@ -38,11 +38,9 @@ struct Machines {
 
 impl Machines {
     /// Writes an inventory with one machine for each item of `groups`. Instead of a connection, each machine has a
-    /// Python that enters its namespace. `None` without `SWARM_ANSIBLE`.
-    fn new(groups: &[&str]) -> Result<Option<Self>> {
-        let Some(tools) = std::env::var_os("SWARM_ANSIBLE").map(PathBuf::from) else {
-            return Ok(None);
-        };
+    /// Python that enters its namespace.
+    fn new(groups: &[&str]) -> Result<Self> {
+        let tools = ANSIBLE.path();
         let (site, mut cluster) = (Site::build(groups.len())?, Cluster::empty()?);
         let mut inventory = json!({ "managers": { "hosts": {} }, "workers": { "hosts": {} } });
         for (number, group) in groups.iter().enumerate() {
@@ -62,7 +60,7 @@ impl Machines {
         let plugins = cluster.scratch().join(".docker/cli-plugins");
         fs::create_dir_all(&plugins)?;
         symlink(tools.join("docker-compose"), plugins.join("docker-compose"))?;
-        Ok(Some(Self { cluster, site, tools }))
+        Ok(Self { cluster, site, tools })
     }
 
     fn node(&self, number: usize) -> &Path {
@@ -124,11 +122,9 @@ impl Machines {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(SITE, ANSIBLE))]
 async fn the_example_is_created_updated_repaired_and_destroyed() -> Result<()> {
-    let Some(machines) = Machines::new(&["managers", "managers", "workers"])? else {
-        return Ok(());
-    };
+    let machines = Machines::new(&["managers", "managers", "workers"])?;
     let node = machines.node(0);
     machines.converges(CLUSTER, "", 6).await?;
     machines.are_members().await?;
@@ -159,9 +155,9 @@ async fn the_example_is_created_updated_repaired_and_destroyed() -> Result<()> {
     machines.converges(DISSOLVE, "", 3).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(SITE, ANSIBLE))]
 async fn the_second_run_of_each_module_changes_nothing() -> Result<()> {
-    let Some(machines) = Machines::new(&["managers"])? else { return Ok(()) };
+    let machines = Machines::new(&["managers"])?;
     machines.plays(CLUSTER, "", 2).await?;
     machines.build_image().await?;
     machines.converges(MODULES, "", 15).await?;

@@ -10,18 +10,16 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use swarm_chaos::real::site::{Site, can_build};
+use swarm_chaos::real::site::Site;
 use swarm_chaos::real::{Cluster, busybox, swarm, wait_until};
 use swarm_model::node::Role;
 use tokio::io::AsyncReadExt as _;
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
-use crate::images::can_run;
 use crate::pages::{commands, page};
-use crate::support::{IDLE, SOON, skip};
+use crate::support::{IDLE, SOON};
 
-const NEEDS: &str = "a remote user needs root, namespaces, containers, docker, kubectl and curl";
 /// `swarm` is the remote user's command, and `root` uses the socket of the first node.
 const PRELUDE: &str = r#"
 swarm() { "$PROGRAM" "$@"; }
@@ -41,14 +39,7 @@ struct Office {
 }
 
 impl Office {
-    async fn start(managers: usize) -> Result<Option<Self>> {
-        let clients = Command::new("sh")
-            .args(["-c", "command -v docker && command -v kubectl && command -v curl"])
-            .output()
-            .await?;
-        if !can_build() || !can_run() || !clients.status.success() {
-            return Ok(None);
-        }
+    async fn start(managers: usize) -> Result<Self> {
         let mut it = Self { cluster: Cluster::empty()?, site: Site::build(managers + 1)? };
         for number in 0..managers {
             it.site.start(&mut it.cluster, (number > 0).then_some(Role::Manager)).await?;
@@ -60,7 +51,7 @@ impl Office {
         it.run("root user invite alice >code; root grant add editor --to alice -n shop").await?;
         it.says("swarm context add prod - <code", "logged in as user:alice").await?;
         it.run(CLIENTS).await?;
-        Ok(Some(it))
+        Ok(it)
     }
 
     fn shell(&self, line: &str) -> Result<Command> {
@@ -117,9 +108,9 @@ impl Office {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(SITE, KUBECTL, DOCKER, CURL))]
 async fn three_clients_work_through_the_port_until_their_user_is_removed() -> Result<()> {
-    let Some(it) = Office::start(3).await? else { return skip(NEEDS) };
+    let it = Office::start(3).await?;
     let image = busybox(
         it.cluster.scratch(),
         "app",
@@ -181,9 +172,9 @@ async fn three_clients_work_through_the_port_until_their_user_is_removed() -> Re
     it.fails("cat n?/audit/* | grep -e swordfish -e swmi_", "").await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(SITE, KUBECTL, DOCKER, CURL))]
 async fn a_context_outlives_a_manager_and_a_ca() -> Result<()> {
-    let Some(mut it) = Office::start(3).await? else { return skip(NEEDS) };
+    let mut it = Office::start(3).await?;
     it.run("root access-token create --for alice --code >code; root ca --rotate").await?;
     it.soon_says("swarm whoami; cat .config/swarm/contexts/prod/context.json", r#""Number": 1"#)
         .await?;
@@ -205,9 +196,9 @@ async fn a_context_outlives_a_manager_and_a_ca() -> Result<()> {
     it.soon_says("! swarm whoami", "cannot reach a manager of the context prod").await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(SITE, KUBECTL, DOCKER, CURL))]
 async fn bad_credentials_are_refused_with_their_reason() -> Result<()> {
-    let Some(it) = Office::start(1).await? else { return skip(NEEDS) };
+    let it = Office::start(1).await?;
     it.fails("swarm context add again - <code", "invitation").await?;
     it.fails("head -c 90 code | swarm context add again -", "mistyped").await?;
     it.fails("kubectl --token swmt_wrong get pods", "unknown").await?;
@@ -252,9 +243,9 @@ async fn bad_credentials_are_refused_with_their_reason() -> Result<()> {
     it.fails("kubectl --insecure-skip-tls-verify get pods", "run `swarm kubeconfig`").await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(SITE, KUBECTL, DOCKER, CURL))]
 async fn the_page_runs_and_its_user_outlives_a_restore() -> Result<()> {
-    let Some(mut it) = Office::start(1).await? else { return skip(NEEDS) };
+    let mut it = Office::start(1).await?;
     let (page, image) =
         (page("docs/secure/access.md")?, busybox(it.cluster.scratch(), "app", IDLE)?);
     it.run(&format!("root image import {} app:1; mkdir -p .kube", image.display())).await?;

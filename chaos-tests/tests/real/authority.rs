@@ -81,7 +81,7 @@ async fn caught_up(cluster: &Cluster, stopped: usize) -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn the_ca_is_replaced_under_a_running_service_and_its_old_key_is_refused() -> Result<()> {
     let mut cluster = Cluster::start(4, 1).await?;
     let ids = cluster.ids().await;
@@ -158,7 +158,7 @@ async fn the_ca_is_replaced_under_a_running_service_and_its_old_key_is_refused()
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_node_that_learns_of_the_new_ca_no_longer_reports_a_rival_with_the_old_one() -> Result<()>
 {
     let mut cluster = Cluster::start(2, 1).await?;

@@ -6,7 +6,7 @@ use swarm_model::node::Role;
 use swarm_node::autolock::{self, AutolockStatus, FileState, UnlockKey};
 use swarm_runtime::process::is_memory;
 
-use crate::support::{SOON, fails, skip};
+use crate::support::{SOON, fails};
 
 pub(crate) async fn swarm(
     cluster: &Cluster,
@@ -60,7 +60,7 @@ pub(crate) async fn all(cluster: &Cluster, files: FileState, methods: &str) -> R
     done.await.context(last)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn peers_unlock_members_that_missed_changes_but_no_removed_node() -> Result<()> {
     let cluster = &mut Cluster::start(1, 0).await?;
     fails(&swarm(cluster, 0, "update --autolock peers", "").await?, 4, "--attended")?;
@@ -108,7 +108,7 @@ async fn peers_unlock_members_that_missed_changes_but_no_removed_node() -> Resul
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_manager_that_missed_a_new_ca_unlocks_the_others() -> Result<()> {
     let cluster = &mut Cluster::start(3, 0).await?;
     let key = run(cluster, 0, "update --autolock peers --attended").await?;
@@ -123,7 +123,7 @@ async fn a_manager_that_missed_a_new_ca_unlocks_the_others() -> Result<()> {
     all(cluster, FileState::Encrypted, "peers").await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_restart_does_not_lock_and_the_key_survives_recovery_and_restore() -> Result<()> {
     let cluster = &mut Cluster::start_with(1, 0, &["--autolock", "--attended"]).await?;
     all(cluster, FileState::Encrypted, "key").await?;
@@ -157,7 +157,7 @@ async fn a_restart_does_not_lock_and_the_key_survives_recovery_and_restore() -> 
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_hub_unlocks_until_the_node_or_the_site_is_removed() -> Result<()> {
     let (hub, site) = (&Cluster::start(1, 0).await?, &mut Cluster::start(1, 1).await?);
     fails(&swarm(site, 0, "update --autolock hub", "").await?, 4, "swarm hub join")?;
@@ -191,12 +191,9 @@ async fn docker(cluster: &Cluster, line: &str) -> Result<String> {
     Ok(String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).trim().to_owned())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(DOCKER))]
 async fn dockers_client_locks_unlocks_and_rotates() -> Result<()> {
     let cluster = &mut Cluster::start(1, 0).await?;
-    if docker(cluster, "command -v docker").await?.is_empty() {
-        return skip("docker is not installed");
-    }
     let first = docker(cluster, "docker swarm init --autolock").await?;
     let key = docker(cluster, "docker swarm unlock-key -q --rotate").await?;
     ensure!(

@@ -9,9 +9,8 @@ use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::Child;
 use tokio::time::timeout;
 
-use crate::builds::{NEEDS, Site, is_empty};
-use crate::images::can_run;
-use crate::support::{LONG, fails, skip};
+use crate::builds::{Site, is_empty};
+use crate::support::{LONG, fails};
 
 /// Waits until no process and no temporary file of a build exists.
 async fn nothing_is_left(site: &Site) -> Result<()> {
@@ -36,11 +35,8 @@ async fn endless(site: &Site) -> Result<Child> {
     Ok(child)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS))]
 async fn an_interrupted_build_leaves_nothing() -> Result<()> {
-    if !can_run() {
-        return skip(NEEDS);
-    }
     let mut cluster = Cluster::start(1, 0).await?;
     let site = Site::of(&cluster).await?;
     endless(&site).await?.kill().await?;
@@ -59,17 +55,12 @@ async fn an_interrupted_build_leaves_nothing() -> Result<()> {
     site.progress("FROM base:1\nRUN >/works", &[]).await.map(drop)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS))]
 async fn a_build_stops_before_the_disk_is_full() -> Result<()> {
-    if !can_run() {
-        return skip(NEEDS);
-    }
     let cluster = Cluster::start(1, 0).await?;
     let site = Site::of(&cluster).await?;
     // Builds have to leave 256 MiB of the disk free, so a build can use at most 14 MiB of this disk.
-    let Ok(_disk) = Disk::small(&site.dir.join("builds"), 270) else {
-        return skip("this machine does not allow mounts");
-    };
+    let _disk = Disk::small(&site.dir.join("builds"), 270)?;
     let fills = "FROM base:1\nRUN busybox head -c 20000000 /dev/zero >/large; sleep 86400";
     fails(&site.build(fills, &[]).await?, 1, "Dockerfile:2: RUN busybox head")?;
     nothing_is_left(&site).await?;
@@ -100,11 +91,8 @@ WORKDIR /out/work
 RUN [ \"$(cat OUT/private)\" = file ] && [ -e /unpackedOUT/added ]
 ";
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS))]
 async fn no_link_leads_out_of_a_context_or_a_stage() -> Result<()> {
-    if !can_run() {
-        return skip(NEEDS);
-    }
     let cluster = Cluster::start(1, 0).await?;
     let (site, out) = (Site::of(&cluster).await?, cluster.scratch().join("out"));
     fs::create_dir_all(out.join("empty"))?;

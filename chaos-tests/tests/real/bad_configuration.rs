@@ -8,7 +8,7 @@ use swarm_native::types::Written;
 
 use crate::support::{alive, fails};
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_port_in_use_is_reported_and_no_files_are_left() -> Result<()> {
     let mut cluster = Cluster::empty()?;
     let place = cluster.add_place()?;
@@ -22,7 +22,7 @@ async fn a_port_in_use_is_reported_and_no_files_are_left() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_restart_fails_while_the_port_is_in_use() -> Result<()> {
     let mut cluster = Cluster::start(1, 0).await?;
     cluster.client(0).post::<Written>("/v1/configs/create", &spec::config("c", b"1")?).await?;
@@ -39,7 +39,7 @@ async fn a_restart_fails_while_the_port_is_in_use() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_second_daemon_in_a_directory_does_not_start() -> Result<()> {
     let cluster = Cluster::start(1, 0).await?;
     let dir = cluster.nodes()[0].dir.clone();

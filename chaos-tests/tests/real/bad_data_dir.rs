@@ -46,7 +46,7 @@ fn log_files(dir: &Path) -> Result<Vec<PathBuf>> {
     Ok(found)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_flipped_byte_in_the_log_is_found_and_its_file_named() -> Result<()> {
     let cluster = stopped().await?;
     let dir = &cluster.nodes()[0].dir;
@@ -62,7 +62,7 @@ async fn a_flipped_byte_in_the_log_is_found_and_its_file_named() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn lost_log_is_not_taken_for_a_new_node() -> Result<()> {
     let cluster = stopped().await?;
     let dir = &cluster.nodes()[0].dir;
@@ -74,7 +74,7 @@ async fn lost_log_is_not_taken_for_a_new_node() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn damaged_settings_and_missing_directories_are_named() -> Result<()> {
     let cluster = stopped().await?;
     let dir = &cluster.nodes()[0].dir;
@@ -85,7 +85,7 @@ async fn damaged_settings_and_missing_directories_are_named() -> Result<()> {
     fails(&output, 1, "nowhere")
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn tables_or_identity_of_another_cluster_are_refused() -> Result<()> {
     let (one, other) = tokio::try_join!(stopped(), stopped())?;
     let (dir, strange) = (&one.nodes()[0].dir, &other.nodes()[0].dir);

@@ -8,14 +8,13 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 use swarm_chaos::invariants::programs;
-use swarm_chaos::real::site::{Site, can_build};
+use swarm_chaos::real::site::Site;
 use swarm_chaos::real::{ClientError, Cluster, Swarm, busybox, processes, spec, wait_until};
 use swarm_native::types::{ServiceEntry, Written};
 
-use crate::images;
 use crate::networks::run;
 use crate::reboots::booted;
-use crate::support::{SOON, create, fails, skip};
+use crate::support::{SOON, create, fails};
 
 /// A small file system. Dropping it unmounts it.
 struct Small<'a>(&'a Path);
@@ -65,11 +64,8 @@ fn fill(dir: &Path) -> Result<PathBuf> {
     Ok(filler)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(ROOT))]
 async fn machine_that_boots_with_a_full_disk_runs_its_tasks_and_refuses_changes() -> Result<()> {
-    if !rustix::process::geteuid().is_root() {
-        return skip("needs root");
-    }
     let mut cluster = Cluster::empty()?;
     let dir = cluster.scratch().join("n0");
     let _small = Small::mount(&dir, "64m")?;
@@ -98,11 +94,8 @@ async fn machine_that_boots_with_a_full_disk_runs_its_tasks_and_refuses_changes(
     cluster.node(0).lose_machine()
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(ROOT))]
 async fn full_disk_refuses_writes_keeps_reads_and_recovers() -> Result<()> {
-    if !rustix::process::geteuid().is_root() {
-        return skip("needs root");
-    }
     let mut cluster = Cluster::empty()?;
     let dir = cluster.scratch().join("n0");
     let _small = Small::mount(&dir, "48m")?;
@@ -149,12 +142,9 @@ async fn full_disk_refuses_writes_keeps_reads_and_recovers() -> Result<()> {
     cluster.node(0).kill()
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS))]
 async fn containers_start_on_a_read_only_disk_and_the_node_recovers_when_it_is_writable()
 -> Result<()> {
-    if !images::can_run() {
-        return skip("containers need root, and their image /bin/busybox");
-    }
     let mut cluster = Cluster::empty()?;
     let dir = cluster.scratch().join("n0");
     let disk = Small::mount(&dir, "600m")?;
@@ -205,11 +195,8 @@ fn free_mib(dir: &Path) -> Result<u64> {
     Ok((disk.f_bavail * disk.f_frsize) >> 20)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS))]
 async fn the_only_manager_frees_a_disk_that_a_task_keeps_full() -> Result<()> {
-    if !images::can_run() {
-        return skip("containers need root, and their image /bin/busybox");
-    }
     let mut cluster = Cluster::empty()?;
     let dir = cluster.scratch().join("n0");
     let _small = Small::mount(&dir, "340m")?;
@@ -264,11 +251,8 @@ async fn the_only_manager_frees_a_disk_that_a_task_keeps_full() -> Result<()> {
     cluster.node(0).lose_machine()
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(SITE))]
 async fn container_in_a_network_is_restarted_on_a_disk_that_a_task_keeps_full() -> Result<()> {
-    if !images::can_run() || !can_build() || !Path::new("/dev/net/tun").exists() {
-        return skip("networks of containers need root, ip, /dev/net/tun, and /bin/busybox");
-    }
     let (site, mut cluster) = (Site::build(1)?, Cluster::empty()?);
     let dir = cluster.scratch().join("n0");
     let _small = Small::mount(&dir, "340m")?;

@@ -7,19 +7,15 @@ use std::net::TcpListener;
 use anyhow::{Context as _, Result, ensure};
 use swarm_chaos::real::{Cluster, Outage, Registry, Swarm, architecture, busybox, wait_until};
 
-use crate::images::can_run;
-use crate::support::{IDLE, LONG, SOON, fails, skip};
+use crate::support::{IDLE, LONG, SOON, fails};
 
 /// A digest that no image has.
 const NOTHING: &str = "sha256:aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa";
 /// More layers than the kernel can stack.
 const TOO_MANY: usize = 501;
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS))]
 async fn service_ps_shows_each_problem_with_an_image() -> Result<()> {
-    if !can_run() {
-        return skip("containers need root, and their image needs /bin/busybox");
-    }
     let mut cluster = Cluster::start(1, 0).await?;
     let dir = cluster.nodes()[0].dir.clone();
     let run = async |words: &[&str]| Swarm::at(&dir, words).run().await?.ok();
@@ -79,11 +75,8 @@ async fn service_ps_shows_each_problem_with_an_image() -> Result<()> {
     node.kill()
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS))]
 async fn images_that_cannot_be_used_are_refused_before_a_task_exists() -> Result<()> {
-    if !can_run() {
-        return skip("containers need root, and their image needs /bin/busybox");
-    }
     let cluster = Cluster::start(1, 0).await?;
     let dir = cluster.nodes()[0].dir.clone();
     let run = async |line: &str| Swarm::at(&dir, &line.split(' ').collect::<Vec<_>>()).run().await;

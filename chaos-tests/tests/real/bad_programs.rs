@@ -35,12 +35,12 @@ async fn fate(program: &[&str], state: ObservedState, word: &str) -> Result<()> 
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn program_that_does_not_exist_is_named() -> Result<()> {
     fate(&["/no/such/program"], ObservedState::Rejected, "/no/such/program").await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn program_that_fails_at_once_shows_its_exit_code() -> Result<()> {
     fate(&["/bin/sh", "-c", "exit 3"], ObservedState::Failed, "3").await
 }
@@ -52,7 +52,7 @@ async fn create(cluster: &Cluster, options: &str, program: &str) -> Result<Outpu
     Swarm::at(&cluster.nodes()[0].dir, &words).run().await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_wait_reports_a_program_that_keeps_exiting_successfully() -> Result<()> {
     let cluster = Cluster::start(1, 0).await?;
     let output = create(&cluster, "--timeout 5s", "/bin/true").await?;
@@ -62,7 +62,7 @@ async fn a_wait_reports_a_program_that_keeps_exiting_successfully() -> Result<()
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_wait_ends_when_all_restarts_are_used() -> Result<()> {
     let cluster = Cluster::start(1, 0).await?;
     let output = create(&cluster, "--restart-max-attempts 1", "/bin/false").await?;
@@ -73,7 +73,7 @@ async fn a_wait_ends_when_all_restarts_are_used() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_wait_ends_when_no_node_can_start_the_program() -> Result<()> {
     let cluster = Cluster::start(1, 1).await?;
     let output = create(&cluster, "--timeout 20s", "/no/such/program").await?;
@@ -84,7 +84,7 @@ async fn a_wait_ends_when_no_node_can_start_the_program() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn an_update_that_is_rolled_back_shows_the_last_line_of_the_failed_program() -> Result<()> {
     let cluster = Cluster::start(1, 0).await?;
     let dir = cluster.nodes()[0].dir.clone();
@@ -96,7 +96,7 @@ async fn an_update_that_is_rolled_back_shows_the_last_line_of_the_failed_program
     fails(&output, 1, "exit code 3: no-config (its output: `swarm service logs web.1`)")
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_binary_for_another_machine_and_a_script_from_windows_are_rejected() -> Result<()> {
     let cluster = Cluster::start(1, 0).await?;
     let dir = cluster.nodes()[0].dir.clone();

@@ -11,7 +11,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::support::{SOON, alive, fails, refused};
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn wrong_names_and_rules_are_refused_and_change_nothing() -> Result<()> {
     let cluster = Cluster::start(1, 0).await?;
     let mut client = cluster.client(0);
@@ -47,7 +47,7 @@ async fn wrong_names_and_rules_are_refused_and_change_nothing() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn commands_with_wrong_names_fail_with_their_exit_code() -> Result<()> {
     let cluster = Cluster::start(1, 0).await?;
     let dir = cluster.nodes()[0].dir.clone();
@@ -75,7 +75,7 @@ async fn commands_with_wrong_names_fail_with_their_exit_code() -> Result<()> {
     fails(&run(&constrained).await?, 2, "color=red")
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn an_update_whose_only_node_is_drained_is_rolled_back_and_fails() -> Result<()> {
     let cluster = Cluster::start(1, 1).await?;
     let worker = cluster.nodes()[1].info().await?.node_id.to_string();
@@ -91,7 +91,7 @@ async fn an_update_whose_only_node_is_drained_is_rolled_back_and_fails() -> Resu
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn tasks_that_fit_on_no_node_show_the_reason() -> Result<()> {
     let cluster = Cluster::start(1, 0).await?;
     let mut client = cluster.client(0);
@@ -117,7 +117,7 @@ async fn tasks_that_fit_on_no_node_show_the_reason() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_body_of_100_mebibytes_is_refused_and_the_node_continues() -> Result<()> {
     const SIZE: usize = 100 << 20;
     let cluster = Cluster::start(1, 0).await?;

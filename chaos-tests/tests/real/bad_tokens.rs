@@ -15,7 +15,7 @@ fn spoiled(token: &str, part: usize) -> String {
     parts.join("-")
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn invalid_tokens_are_refused_and_no_files_are_left() -> Result<()> {
     let mut cluster = Cluster::start(1, 0).await?;
     let token = cluster.token(Role::Worker).await?;

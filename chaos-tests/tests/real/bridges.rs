@@ -5,12 +5,12 @@ use anyhow::{Context as _, Result, ensure};
 use swarm_model::node::Role;
 
 use crate::docker::Docker;
-use crate::docker_run::{NEEDS, node};
-use crate::support::{fails, skip};
+use crate::docker_run::node;
+use crate::support::fails;
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS, NETWORKS, DOCKER))]
 async fn published_ports_answer_at_the_gateway() -> Result<()> {
-    let Some((_cluster, docker)) = node().await? else { return skip(NEEDS) };
+    let (_cluster, docker) = node().await?;
     docker.run("network create other").await?;
     docker.run("run -d --name web -p 80 app:1 busybox httpd -f -p 80 -h /").await?;
     let port = docker.run("port web 80").await?;
@@ -26,9 +26,9 @@ async fn published_ports_answer_at_the_gateway() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS, NETWORKS, DOCKER))]
 async fn a_recreated_container_gets_the_old_address() -> Result<()> {
-    let Some((_cluster, docker)) = node().await? else { return skip(NEEDS) };
+    let (_cluster, docker) = node().await?;
     docker.run("network create --subnet 172.30.36.0/24 shop").await?;
     let create = |name: &str| format!("create --name {name} --network shop app:1 /bin/app");
     let names = ["c2", "c3", "c4", "c5", "c6", "c7"];
@@ -54,9 +54,9 @@ async fn a_recreated_container_gets_the_old_address() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS, NETWORKS, DOCKER))]
 async fn a_bridge_network_is_a_lan() -> Result<()> {
-    let Some((_cluster, docker)) = node().await? else { return skip(NEEDS) };
+    let (_cluster, docker) = node().await?;
     docker.run("network create --subnet 172.30.37.0/24 lan").await?;
     let run = "run -d --cap-add NET_ADMIN";
     let answers = "--sysctl net.ipv4.icmp_echo_ignore_broadcasts=0";
@@ -75,9 +75,9 @@ async fn a_bridge_network_is_a_lan() -> Result<()> {
     docker.shows("exec client sh -c busybox ip address | busybox grep -c 172.30.37", &["0"]).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS, NETWORKS, DOCKER))]
 async fn each_node_has_its_own_containers_and_networks_of_one_name() -> Result<()> {
-    let Some((mut cluster, one)) = node().await? else { return skip(NEEDS) };
+    let (mut cluster, one) = node().await?;
     let at = cluster.join(Role::Manager).await?;
     let two = Docker::of(&cluster.nodes()[at].dir, cluster.scratch()).await?;
     let up = async |docker: &Docker| {

@@ -11,10 +11,7 @@ use swarm_net::task::TaskGroup;
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use crate::images::can_run;
-use crate::support::{LONG, fails, skip};
-
-pub(crate) const NEEDS: &str = "builds need root, and the test image needs /bin/busybox";
+use crate::support::{LONG, fails};
 
 /// The data directory of a cluster's first node, and a build context. The node has the image `base:1`.
 pub(crate) struct Site {
@@ -67,11 +64,8 @@ RUN --mount=type=secret,id=key cat /run/secrets/key >/dev/null; busybox rm /vers
 CMD [\"/bin/app\"]
 ";
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS))]
 async fn a_build_repeats_only_what_has_changed_and_its_image_runs_on_other_nodes() -> Result<()> {
-    if !can_run() {
-        return skip(NEEDS);
-    }
     let cluster = Cluster::start(1, 1).await?;
     let site = Site::of(&cluster).await?;
     let secret = format!("id=key,src={}", site.context.join("Dockerfile").display());
@@ -108,11 +102,8 @@ pub(crate) fn is_empty(dir: &Path) -> bool {
     fs::read_dir(dir).into_iter().flatten().next().is_none()
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS))]
 async fn a_base_image_is_pulled_once_and_has_to_fit_the_platform() -> Result<()> {
-    if !can_run() {
-        return skip(NEEDS);
-    }
     let (cluster, registry) = (Cluster::start(1, 0).await?, Registry::start()?);
     let site = Site::of(&cluster).await?;
     let name = registry.image(vec![fs::read(busybox(cluster.scratch(), "far", "")?)?]);
@@ -129,12 +120,8 @@ async fn a_base_image_is_pulled_once_and_has_to_fit_the_platform() -> Result<()>
     fails(&site.build(&wrong, &[]).await?, 1, "the download")
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS, DOCKER))]
 async fn dockers_client_builds_images() -> Result<()> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    if !can_run() || !std::env::split_paths(&path).any(|dir| dir.join("docker").is_file()) {
-        return skip("this needs root, /bin/busybox and Docker's client");
-    }
     let cluster = Cluster::start(1, 0).await?;
     let site = Site::of(&cluster).await?;
     let docker = async |text: &str, options: &str| {

@@ -90,12 +90,12 @@ async fn is_restored(has: Keys) -> Result<()> {
     cluster.converged(2, "web", LONG).await.context("the tasks do not run")
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_restored_cluster_ends_the_replacement_that_had_begun() -> Result<()> {
     is_restored(Keys::Both).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_restored_cluster_without_the_new_key_replaces_its_ca_again() -> Result<()> {
     is_restored(Keys::Former).await
 }

@@ -51,7 +51,7 @@ async fn info(dir: &Path) -> Result<Info> {
     serde_json::from_str(&shown).with_context(|| format!("swarm info said {shown}"))
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_user_starts_a_cluster_that_survives_the_loss_of_its_leader() -> Result<()> {
     let nodes = Nodes { scratch: tempfile::Builder::new().prefix("swarm-").tempdir()? };
     let [a, b, c] = ["A", "B", "C"].map(|name| nodes.dir(name));
@@ -116,7 +116,7 @@ async fn a_user_starts_a_cluster_that_survives_the_loss_of_its_leader() -> Resul
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn managers_join_with_their_zones_and_the_requested_number_votes() -> Result<()> {
     let nodes = Nodes { scratch: tempfile::Builder::new().prefix("swarm-").tempdir()? };
     let [a, b, c, d] = ["A", "B", "C", "D"].map(|name| nodes.dir(name));
@@ -160,7 +160,7 @@ async fn stop(dir: &Path) -> Result<()> {
     wait_until("the daemon exits", SOON, ended).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_named_node_is_drained_started_again_and_removed_while_it_is_stopped() -> Result<()> {
     let nodes = Nodes { scratch: tempfile::Builder::new().prefix("swarm-").tempdir()? };
     let [a, b] = ["A", "B"].map(|name| nodes.dir(name));

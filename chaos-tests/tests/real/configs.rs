@@ -12,7 +12,7 @@ use crate::support::{SOON, fails};
 const PICKY: &str = "read it <$SWARM_CONFIGS_DIR/m; echo read $it
     [ $it = good ] && exec sleep 86400; exit 7";
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_rollback_brings_the_config_back_and_a_restart_keeps_it() -> Result<()> {
     let cluster = Cluster::start(1, 0).await?;
     let run = async |line: &str, input: &str| -> Result<Output> {
@@ -57,7 +57,7 @@ async fn a_rollback_brings_the_config_back_and_a_restart_keeps_it() -> Result<()
     cluster.converged(0, "web", SOON).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_service_that_went_back_to_a_removed_config_can_be_updated() -> Result<()> {
     let cluster = Cluster::start(1, 0).await?;
     let run = async |line: &str, input: &str| -> Result<String> {

@@ -5,8 +5,7 @@ use std::fs;
 use anyhow::{Result, ensure};
 use swarm_chaos::real::{Cluster, Output, Registry, Swarm, busybox, wait_until};
 
-use crate::images::can_run;
-use crate::support::{SOON, skip};
+use crate::support::SOON;
 
 /// The command that creates a service, without a monitoring period or a stop grace period.
 const CREATE: &str = "service create --monitor 0s --stop-grace-period 0s";
@@ -62,11 +61,8 @@ async fn import(cluster: &Cluster, name: &str, script: &str) -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS))]
 async fn the_options_of_a_service_reach_its_containers() -> Result<()> {
-    if !can_run() {
-        return skip("containers need root, and their image needs /bin/busybox");
-    }
     let cluster = Cluster::start(1, 0).await?;
     import(&cluster, "main", "echo \"entered with $1\"; exec sleep 86400").await?;
     import(&cluster, "side", "echo image $(cat /version); exec sleep 86401").await?;
@@ -97,11 +93,8 @@ async fn the_options_of_a_service_reach_its_containers() -> Result<()> {
     shows(&cluster, "service logs --raw job", &["1!\n", "2!\n"]).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS))]
 async fn the_first_create_warns_about_a_volume_of_an_image_that_no_node_has() -> Result<()> {
-    if !can_run() {
-        return skip("containers need root, and their image needs /bin/busybox");
-    }
     let cluster = Cluster::start(1, 0).await?;
     let registry = Registry::start()?;
     let (mut attempt, mut last) = (0, String::new());
@@ -122,12 +115,9 @@ async fn the_first_create_warns_about_a_volume_of_an_image_that_no_node_has() ->
 
 /// On a machine with hybrid cgroups, removing the `unified` mount leaves only cgroup v1. On other machines, the
 /// test uses whichever cgroup version is available.
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS))]
 async fn a_container_is_limited_and_stopped_without_the_unified_mount() -> Result<()> {
     const UNIFIED: &str = "/sys/fs/cgroup/unified";
-    if !can_run() {
-        return skip("containers need root, and their image needs /bin/busybox");
-    }
     let mut cluster = Cluster::empty()?;
     let node = cluster.add_place()?;
     let unmount = format!("! mountpoint -q {UNIFIED} || umount {UNIFIED} && exec \"$@\"");

@@ -5,13 +5,12 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
-use rustix::process::geteuid;
 use swarm_chaos::real::{Cluster, Disk, Swarm, spec, wait_until};
 use swarm_model::task::Task;
 use swarm_native::types::Written;
 use tokio::io::AsyncWriteExt as _;
 
-use crate::support::{SOON, fails, skip};
+use crate::support::{SOON, fails};
 
 /// More data than all buffers between both ends can hold.
 const MUCH: usize = 24 << 20;
@@ -39,7 +38,7 @@ fn cp(asked: &Path, from: impl AsRef<Path>, to: impl AsRef<Path>) -> Swarm {
     Swarm::at(asked, &["cp", &from, &to])
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_directory_is_copied_into_a_task_on_any_node_and_back() -> Result<()> {
     let (cluster, asked, homes) = running().await?;
     let here = cluster.scratch().join("here");
@@ -76,7 +75,7 @@ async fn a_directory_is_copied_into_a_task_on_any_node_and_back() -> Result<()> 
     fails(&neither, 2, "TASK:PATH")
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn paths_out_of_the_working_directory_are_refused() -> Result<()> {
     let (cluster, asked, homes) = running().await?;
     let here = cluster.scratch().join("here");
@@ -117,7 +116,7 @@ fn names(dir: &Path) -> Result<Vec<String>> {
     Ok(all)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_killed_copy_leaves_no_partial_file() -> Result<()> {
     let (cluster, asked, homes) = running().await?;
     let here = cluster.scratch().join("here");
@@ -149,11 +148,8 @@ async fn a_killed_copy_leaves_no_partial_file() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(ROOT))]
 async fn a_copy_to_a_full_disk_fails_and_keeps_the_old_file() -> Result<()> {
-    if !geteuid().is_root() {
-        return skip("needs root");
-    }
     let (cluster, asked, homes) = running().await?;
     let here = cluster.scratch().join("here");
     fs::create_dir_all(&here)?;

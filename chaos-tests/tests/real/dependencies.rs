@@ -28,7 +28,7 @@ fn pids(programs: &[Program]) -> Vec<i32> {
     programs.iter().map(|program| program.pid).collect()
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_service_starts_once_the_one_it_depends_on_is_healthy_and_outlives_it() -> Result<()> {
     let cluster = Cluster::start(1, 0).await?;
     let well = cluster.scratch().join("well");

@@ -4,14 +4,10 @@ use anyhow::{Result, ensure};
 use swarm_chaos::real::{Cluster, Swarm, busybox, wait_until};
 
 use crate::docker::Docker;
-use crate::images;
-use crate::support::{SOON, skip};
+use crate::support::SOON;
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS, DOCKER))]
 async fn layers_volumes_and_logs_have_their_sizes_until_they_are_removed() -> Result<()> {
-    if !images::can_run() {
-        return skip("containers need root, and their image /bin/busybox");
-    }
     let cluster = Cluster::start(1, 0).await?;
     let dir = cluster.nodes()[0].dir.clone();
     let run =
@@ -30,12 +26,10 @@ async fn layers_volumes_and_logs_have_their_sizes_until_they_are_removed() -> Re
         .await?;
     assert_eq!((mib("containers/web.1").await, mib("volumes/d").await), (Some(3), Some(5)));
     ensure!(mib("images/app:1").await > Some(0) && mib("state/log").await > Some(0));
-    if Docker::exists() {
-        let docker = Docker::of(&dir, cluster.scratch()).await?;
-        let (list, all) = (docker.run("ps -s").await?, docker.run("system df").await?);
-        ensure!(list.contains(" 3.1") && list.contains("MB (virtual "), "{list}");
-        ensure!(all.contains(" 3.1") && all.contains(" 5.2"), "{all}");
-    }
+    let docker = Docker::of(&dir, cluster.scratch()).await?;
+    let (list, all) = (docker.run("ps -s").await?, docker.run("system df").await?);
+    ensure!(list.contains(" 3.1") && list.contains("MB (virtual "), "{list}");
+    ensure!(all.contains(" 3.1") && all.contains(" 5.2"), "{all}");
 
     // The program ignores its stop signal, so it runs until its grace period ends.
     run("service scale web=0").await?;

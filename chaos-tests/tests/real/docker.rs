@@ -14,9 +14,8 @@ use swarm_net::task::TaskGroup;
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use crate::images::can_run;
 use crate::networks::run;
-use crate::support::{SOON, create, skip};
+use crate::support::{SOON, create};
 
 /// Maximum time for a command of Docker's client.
 const PATIENCE: Duration = Duration::from_secs(90);
@@ -52,12 +51,6 @@ impl Docker {
         let host = shown.lines().find_map(|line| line.strip_prefix("export DOCKER_HOST='"));
         let host = host.context("no DOCKER_HOST")?.trim_end_matches('\'').to_owned();
         Ok(Self { host, config: scratch.join("docker") })
-    }
-
-    /// Whether this machine has the client.
-    pub(crate) fn exists() -> bool {
-        let path = std::env::var_os("PATH").unwrap_or_default();
-        std::env::split_paths(&path).any(|dir| dir.join("docker").is_file())
     }
 
     /// A command. `line` is split at blanks, but everything after `sh -c` is one argument.
@@ -103,13 +96,8 @@ impl Docker {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS, DOCKER))]
 async fn dockers_client_manages_services_nodes_and_objects() -> Result<()> {
-    if !can_run() || !Docker::exists() {
-        return skip(
-            "Docker's client needs root, the program docker, and an image of /bin/busybox",
-        );
-    }
     let cluster = Cluster::start(1, 0).await?;
     let dir = cluster.nodes()[0].dir.clone();
     let docker = Docker::of(&dir, cluster.scratch()).await?;
@@ -169,11 +157,8 @@ async fn dockers_client_manages_services_nodes_and_objects() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS, NETWORKS, DOCKER))]
 async fn dockers_client_deploys_and_removes_a_stack() -> Result<()> {
-    if !can_run() || !Docker::exists() || !Path::new("/dev/net/tun").exists() {
-        return skip("stacks of Docker's client need root, /dev/net/tun, docker, and /bin/busybox");
-    }
     let cluster = Cluster::start(1, 0).await?;
     let dir = cluster.nodes()[0].dir.clone();
     let docker = Docker::of(&dir, cluster.scratch()).await?;
@@ -199,7 +184,7 @@ async fn dockers_client_deploys_and_removes_a_stack() -> Result<()> {
     docker.shows("network ls --format {{.Name}} --filter type=custom", &[]).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn requests_have_dockers_versions_errors_and_bodies() -> Result<()> {
     let cluster = Cluster::start(1, 0).await?;
     create(&cluster, &service("web", 1, &STAYS)?).await?;

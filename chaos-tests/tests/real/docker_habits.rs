@@ -10,12 +10,12 @@ use swarm_chaos::real::{Client, Swarm, wait_until};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::time::timeout;
 
-use crate::docker_run::{NEEDS, node};
-use crate::support::{SOON, fails, skip};
+use crate::docker_run::node;
+use crate::support::{SOON, fails};
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS, NETWORKS, DOCKER))]
 async fn background_processes_of_exec_run_until_the_container_ends() -> Result<()> {
-    let Some((_cluster, docker)) = node().await? else { return skip(NEEDS) };
+    let (_cluster, docker) = node().await?;
     // The duration identifies the job among the processes of this machine.
     let seconds = 43_000_000 + std::process::id();
     let command = format!("sleep\0{seconds}\0").into_bytes();
@@ -49,9 +49,9 @@ async fn background_processes_of_exec_run_until_the_container_ends() -> Result<(
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS, NETWORKS, DOCKER))]
 async fn an_image_can_be_removed_right_after_its_container() -> Result<()> {
-    let Some((cluster, docker)) = node().await? else { return skip(NEEDS) };
+    let (cluster, docker) = node().await?;
     // Starting the client between two requests would hide the race.
     let socket = cluster.nodes()[0].dir.join("docker.sock");
     let mut client = Client::new(&socket, cluster.tasks().clone()).with_patience(SOON);
@@ -67,9 +67,9 @@ async fn an_image_can_be_removed_right_after_its_container() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS, NETWORKS, DOCKER))]
 async fn the_log_driver_none_stores_no_output() -> Result<()> {
-    let Some((cluster, docker)) = node().await? else { return skip(NEEDS) };
+    let (cluster, docker) = node().await?;
     for (driver, stored) in [("local", "private\n"), ("none", "")] {
         let options = format!("--name {driver} --network none --log-driver {driver}");
         ensure!(
@@ -84,9 +84,9 @@ async fn the_log_driver_none_stores_no_output() -> Result<()> {
     fails(&docker.try_run("logs none").await?, 1, "does not support reading")
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS, NETWORKS, DOCKER))]
 async fn the_task_of_a_service_has_container_events() -> Result<()> {
-    let Some((_cluster, docker)) = node().await? else { return skip(NEEDS) };
+    let (_cluster, docker) = node().await?;
     let format = "{{.Action}}:{{.Actor.Attributes.name}}:{{.Actor.Attributes.exitCode}}";
     let mut events = docker.command(&format!("events --since 0 -f label=a=b --format {format}"));
     let mut events = events.stdout(Stdio::piped()).spawn()?;
@@ -105,9 +105,9 @@ async fn the_task_of_a_service_has_container_events() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS, NETWORKS, DOCKER))]
 async fn the_client_can_squash_a_build() -> Result<()> {
-    let Some((cluster, docker)) = node().await? else { return skip(NEEDS) };
+    let (cluster, docker) = node().await?;
     let context = cluster.scratch().join("context");
     fs::create_dir(&context)?;
     fs::write(context.join("Dockerfile"), "FROM app:1\nCOPY Dockerfile /a\nCOPY Dockerfile /b\n")?;
@@ -127,11 +127,11 @@ async fn the_client_can_squash_a_build() -> Result<()> {
     docker.shows(&format!("{list}=app:2"), &["built"]).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS, NETWORKS, DOCKER))]
 async fn a_refusal_waits_for_the_body_of_its_request() -> Result<()> {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-    let Some((cluster, _docker)) = node().await? else { return skip(NEEDS) };
+    let (cluster, _docker) = node().await?;
     let mut stream =
         tokio::net::UnixStream::connect(cluster.nodes()[0].dir.join("docker.sock")).await?;
     // The socket cannot buffer this body, so the write fails unless the node reads it.
@@ -146,9 +146,9 @@ async fn a_refusal_waits_for_the_body_of_its_request() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS, NETWORKS, DOCKER))]
 async fn compose_can_read_the_output_of_a_restarted_container() -> Result<()> {
-    let Some((_cluster, docker)) = node().await? else { return skip(NEEDS) };
+    let (_cluster, docker) = node().await?;
     let run = "run -d --network none --label com.docker.compose.project=shop";
     let mut events = docker.command("events --since 0 -f event=die --format {{.TimeNano}}");
     let mut events = events.stdout(Stdio::piped()).spawn()?;

@@ -8,32 +8,26 @@ use anyhow::{Context as _, Result, ensure};
 use swarm_chaos::real::{Cluster, Registry, busybox, wait_until};
 
 use crate::docker::Docker;
-use crate::images::can_run;
 use crate::reboots::booted;
-use crate::support::{SOON, skip};
+use crate::support::SOON;
 
-pub(crate) const NEEDS: &str =
-    "containers of Docker's client need root, /dev/net/tun, docker, and /bin/busybox";
 /// The program of the image: counts its starts in a file, and runs until it is stopped.
 const PROGRAM: &str = "trap 'exit 7' TERM; echo x >>/starts; echo start $(busybox wc -l </starts); \
     while :; do sleep 0.1; done";
 const STATE: &str = "inspect --format {{.State.Status}}:{{.State.ExitCode}}";
 
-/// Starts one node with the image `app:1`. Returns `None` if this machine lacks something that [`NEEDS`] lists.
-pub(crate) async fn node() -> Result<Option<(Cluster, Docker)>> {
-    if !can_run() || !Docker::exists() || !Path::new("/dev/net/tun").exists() {
-        return Ok(None);
-    }
+/// Starts one node with the image `app:1`.
+pub(crate) async fn node() -> Result<(Cluster, Docker)> {
     let cluster = Cluster::start(1, 0).await?;
     let docker = Docker::of(&cluster.nodes()[0].dir, cluster.scratch()).await?;
     let image = busybox(cluster.scratch(), "app", PROGRAM)?;
     docker.run(&format!("import {} app:1", image.display())).await?;
-    Ok(Some((cluster, docker)))
+    Ok((cluster, docker))
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS, NETWORKS, DOCKER))]
 async fn run_connects_the_client_with_the_program() -> Result<()> {
-    let Some((cluster, docker)) = node().await? else { return skip(NEEDS) };
+    let (cluster, docker) = node().await?;
     let run = "run --rm --network none";
     let ended = docker
         .try_run(&format!("{run} -e A=1 app:1 sh -c busybox printf $A; echo 2 >&2; exit 3"))
@@ -91,9 +85,9 @@ async fn run_connects_the_client_with_the_program() -> Result<()> {
     docker.shows(events, &["tag", "untag", "untag", "untag", "delete", "pull"]).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS, NETWORKS, DOCKER))]
 async fn a_container_keeps_its_files_until_it_is_removed() -> Result<()> {
-    let Some((cluster, docker)) = node().await? else { return skip(NEEDS) };
+    let (cluster, docker) = node().await?;
     let note = cluster.scratch().join("note");
     fs::write(&note, "before the start")?;
     docker.run("create --name a --stop-timeout 60 app:1 /bin/app").await?;
@@ -133,9 +127,9 @@ async fn a_container_keeps_its_files_until_it_is_removed() -> Result<()> {
     docker.shows(events, &expected.split(' ').collect::<Vec<_>>()).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS, NETWORKS, DOCKER))]
 async fn containers_have_names_ports_and_health() -> Result<()> {
-    let Some((_cluster, docker)) = node().await? else { return skip(NEEDS) };
+    let (_cluster, docker) = node().await?;
     docker.run("network create shop").await?;
     let options =
         "--network shop --network-alias www -p 80 --health-cmd cat\t/well --health-interval 100ms";
@@ -174,9 +168,9 @@ async fn containers_have_names_ports_and_health() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS, NETWORKS, DOCKER))]
 async fn restart_policies_survive_a_reboot() -> Result<()> {
-    let Some((mut cluster, docker)) = node().await? else { return skip(NEEDS) };
+    let (mut cluster, docker) = node().await?;
     let run = "run -d --network none";
     docker
         .run(&format!("{run} --name fails --restart on-failure:2 app:1 sh -c echo try; exit 5"))
@@ -200,9 +194,9 @@ async fn restart_policies_survive_a_reboot() -> Result<()> {
     docker.shows(&format!("{STATE} once stopped"), &["exited:255", "exited:137"]).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS, NETWORKS, DOCKER))]
 async fn a_copy_of_a_whole_container_has_the_files_behind_pipes_and_devices() -> Result<()> {
-    let Some((cluster, docker)) = node().await? else { return skip(NEEDS) };
+    let (cluster, docker) = node().await?;
     docker.run("run -d --name a --network none app:1 sleep 1000").await?;
     let long = "z.".repeat(60);
     docker

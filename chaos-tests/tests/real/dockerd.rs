@@ -1,8 +1,7 @@
 //! Sends the same requests to Debian's dockerd and to a node, and compares the answers field by field.
 //!
 //! `dockerd/requests.txt` has the requests, and `dockerd/differences.txt` the deliberate differences.
-//! `.ci/run dockerd` puts the engine into `PATH`, and sets `SWARM_DOCKERD`. Without that variable, the
-//! comparison does nothing.
+//! `.ci/run dockerd` installs the outside programs, and runs the tests that need them.
 
 mod comparison;
 mod script;
@@ -15,6 +14,7 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 use swarm_chaos::real::site::Site;
 use swarm_chaos::real::{Bridge, Client, Cluster, Dockerd, busybox, wait_until};
+use swarm_testing::Need;
 
 use self::comparison::{Answer, Generated, differences, unexplained};
 use self::script::{Request, fill};
@@ -76,11 +76,11 @@ async fn answers(
     Ok(all)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+/// The list of differences is that of this version, which Debian 12 has.
+const DOCKERD: Need = Need::Script("dockerd 20.10", "dockerd --version | grep -F ' 20.10.'");
+
+#[test(needs(LONG, SITE, DOCKERD))]
 async fn a_node_answers_as_dockerd_does() -> Result<()> {
-    if std::env::var_os("SWARM_DOCKERD").is_none() {
-        return Ok(());
-    }
     let requests = script::parse(&fs::read_to_string(format!("{FOLDER}/requests.txt"))?)?;
     let deliberate = fs::read_to_string(format!("{FOLDER}/differences.txt"))?;
     // Neither engine has a route to a registry.

@@ -21,7 +21,7 @@ fn of<'a>(findings: &'a [Finding], check: &str) -> Result<&'a Finding> {
         .with_context(|| format!("no {check}: {findings:?}"))
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn doctor_checks_clocks_with_a_daemon_and_the_port_without_one() -> Result<()> {
     let mut cluster = Cluster::start(2, 0).await?;
     let (dir, addr) = (cluster.nodes()[1].dir.clone(), cluster.nodes()[1].addr);
@@ -61,7 +61,7 @@ async fn doctor_checks_clocks_with_a_daemon_and_the_port_without_one() -> Result
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn doctor_works_without_a_node_and_contacts_no_other_machine() -> Result<()> {
     let mut cluster = Cluster::empty()?;
     let dir = cluster.add_place()?.dir.clone();

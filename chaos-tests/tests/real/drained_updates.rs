@@ -21,7 +21,7 @@ fn running(cluster: &Cluster) -> Result<Vec<(usize, i32)>> {
     Ok(programs(cluster, "web")?.into_iter().map(|it| (it.node, it.pid)).collect())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn an_update_is_rolled_back_at_once_if_its_only_node_is_drained() -> Result<()> {
     let cluster = Cluster::start(1, 1).await?;
     let create = "service create --name web --monitor 0s --constraint node.role==worker \
@@ -38,7 +38,7 @@ async fn an_update_is_rolled_back_at_once_if_its_only_node_is_drained() -> Resul
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_drain_during_a_paused_update_starts_the_version_that_works() -> Result<()> {
     let cluster = Cluster::start(1, 1).await?;
     let create = "service create --name web --monitor 0s --replicas 4 --update-parallelism 0 \
@@ -57,7 +57,7 @@ async fn a_drain_during_a_paused_update_starts_the_version_that_works() -> Resul
     .await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_drain_says_that_the_other_nodes_lack_the_program() -> Result<()> {
     let cluster = Cluster::start(1, 1).await?;
     let program = cluster.scratch().join("program");

@@ -5,7 +5,7 @@ use swarm_chaos::real::{Cluster, wait_until};
 
 use crate::support::{LONG, Run, copy_dir};
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn the_earlier_of_two_processes_of_one_node_stops() -> Result<()> {
     let mut cluster = Cluster::start(3, 0).await?;
     let load = Run::start(&cluster);
@@ -21,7 +21,7 @@ async fn the_earlier_of_two_processes_of_one_node_stops() -> Result<()> {
     gives_way(&mut cluster, 1, load).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_leader_stops_if_a_later_process_of_its_node_appears() -> Result<()> {
     let mut cluster = Cluster::start(3, 0).await?;
     let load = Run::start(&cluster);
@@ -40,7 +40,7 @@ async fn a_leader_stops_if_a_later_process_of_its_node_appears() -> Result<()> {
 
 /// The later process has an old copy of the disk, so it needs a new replica of the cluster's state. Only a leader
 /// can provide that replica, so the earlier process has to hand over its leadership.
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_leader_hands_over_if_a_later_process_of_its_node_needs_a_replica() -> Result<()> {
     let mut cluster = Cluster::start(3, 0).await?;
     let load = Run::start(&cluster);

@@ -11,8 +11,7 @@ use swarm_chaos::invariants::programs;
 use swarm_chaos::real::{Cluster, Swarm, busybox, wait_until};
 use swarm_model::node::Role;
 
-use crate::images::can_run;
-use crate::support::{SOON, skip};
+use crate::support::SOON;
 
 pub(crate) const MARKER: &str = "xyzzymarker";
 pub(crate) const ON: &str = "update --autolock key --attended";
@@ -71,11 +70,8 @@ fn pids(cluster: &Cluster) -> Result<BTreeSet<i64>> {
     Ok(all.iter().flatten().map(|it| it.pid.into()).collect())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS))]
 async fn no_file_of_a_locked_manager_or_worker_has_a_marker_or_a_private_key() -> Result<()> {
-    if !can_run() {
-        return skip("containers need root, and their image needs /bin/busybox");
-    }
     let mut cluster = Cluster::start(1, 1).await?;
     let dirs = [0, 1].map(|it| cluster.nodes()[it].dir.clone());
     let (dir, image) = (&dirs[0], busybox(cluster.scratch(), "one", "exec sleep 1000")?);

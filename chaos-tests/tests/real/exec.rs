@@ -64,7 +64,7 @@ async fn shell(dir: &Path, task: &str, script: &str) -> Result<Output> {
     exec(dir, &[], task, &["sh", "-c", script]).run().await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_program_runs_in_a_task_on_any_node() -> Result<()> {
     let (cluster, dirs) = running(2, 0).await?;
     let asked = cluster.nodes()[0].dir.clone();
@@ -96,7 +96,7 @@ async fn a_program_runs_in_a_task_on_any_node() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn programs_that_cannot_run_give_the_exit_codes_of_a_shell() -> Result<()> {
     let (cluster, _dirs) = running(1, 1).await?;
     let (manager, worker) = (cluster.nodes()[0].dir.clone(), cluster.nodes()[1].dir.clone());
@@ -157,7 +157,7 @@ async fn gone(why: &str, dir: &Path) -> Result<()> {
     wait_until(why, GONE, async || (members(dir) == 0).then_some(())).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn additional_programs_end_with_their_client_and_their_task() -> Result<()> {
     let (mut cluster, dirs) = running(3, 0).await?;
     let number = |dir: &Path, cluster: &Cluster| {
@@ -241,7 +241,7 @@ async fn until(from: &mut (impl tokio::io::AsyncRead + Unpin), word: &str) -> Re
     Ok(said)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_terminal_gets_the_users_size_and_is_restored_afterwards() -> Result<()> {
     let (cluster, _dirs) = running(2, 0).await?;
     let asked = cluster.nodes()[0].dir.clone();
@@ -299,7 +299,7 @@ async fn a_terminal_gets_the_users_size_and_is_restored_afterwards() -> Result<(
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_terminal_that_is_resized_while_the_session_opens_gets_the_new_size() -> Result<()> {
     let (cluster, _dirs) = running(1, 0).await?;
     let (master, slave) = terminal()?;
@@ -323,7 +323,7 @@ async fn a_terminal_that_is_resized_while_the_session_opens_gets_the_new_size() 
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn an_exec_whose_output_is_not_read_can_be_stopped() -> Result<()> {
     let (_cluster, dirs) = running(1, 0).await?;
     let mut child = exec(&dirs[0], &[], "web.1", &["yes"]).start()?;

@@ -1,4 +1,4 @@
-//! Runs the commands in the README on three nodes.
+//! Runs the commands of `docs/install.md` on three nodes.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -6,20 +6,16 @@ use std::path::PathBuf;
 use anyhow::{Context as _, Result, ensure};
 use swarm_chaos::real::{Cluster, busybox, processes};
 
-use crate::images::can_run;
 use crate::pages::{commands, page, run};
-use crate::support::{IDLE, skip};
+use crate::support::IDLE;
 
-/// The address of the first machine in the README.
+/// The address of the first machine on the page.
 const FIRST: &str = "10.0.0.1";
-/// The token in the README.
+/// The token on the page.
 const TOKEN: &str = "SWMTKN-1-...";
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_first_steps_in_the_readme_work() -> Result<()> {
-    if !can_run() {
-        return skip("containers need root, and their image needs /bin/busybox");
-    }
+#[test(needs(CONTAINERS))]
+async fn the_first_steps_after_the_installation_work() -> Result<()> {
     let mut cluster = Cluster::empty()?;
     let mut places = Vec::new();
     for _ in 0..3 {
@@ -27,7 +23,7 @@ async fn the_first_steps_in_the_readme_work() -> Result<()> {
         places.push((place.dir.clone(), place.addr));
     }
     let done = first_steps(&cluster, &places).await;
-    // Kill the daemons, which the README's commands have started in the background.
+    // Kill the daemons, which the page's commands have started in the background.
     processes::kill_all(cluster.scratch())?;
     done
 }
@@ -36,8 +32,8 @@ async fn first_steps(cluster: &Cluster, places: &[(PathBuf, SocketAddr)]) -> Res
     let [(first, addr), (second, _), (third, _)] = places else {
         anyhow::bail!("expected three machines")
     };
-    let readme = page("README.md")?.replace("sudo ", "");
-    let steps = commands(&readme, "Make a cluster of three machines")?;
+    let install = page("docs/install.md")?.replace("sudo ", "");
+    let steps = commands(&install, "Make a cluster of three machines")?;
     let [init, join, ls] = &steps[..] else { anyhow::bail!("unexpected commands: {steps:?}") };
     let said = run(first, &format!("{init} --advertise-addr {addr} --listen-addr {addr}")).await?;
     let (_, shown) = said.split_once("To add a manager").context("no command for managers")?;
@@ -59,7 +55,7 @@ async fn first_steps(cluster: &Cluster, places: &[(PathBuf, SocketAddr)]) -> Res
         )?;
         run(first, &format!("swarm image import {} nginx:{version}", files.display())).await?;
     }
-    let steps = commands(&readme, "Run a service")?;
+    let steps = commands(&install, "Run a service")?;
     let [create, ps, logs, update, scale, rm] = &steps[..] else {
         anyhow::bail!("unexpected commands: {steps:?}")
     };
@@ -75,7 +71,7 @@ async fn first_steps(cluster: &Cluster, places: &[(PathBuf, SocketAddr)]) -> Res
     run(second, scale).await?;
     run(second, rm).await?;
 
-    let leave = commands(&readme, "Remove a node")?;
+    let leave = commands(&install, "Remove a node")?;
     run(third, &leave[0]).await?;
     run(second, &leave[0]).await?;
     run(first, &format!("{} --force", leave[0])).await?;

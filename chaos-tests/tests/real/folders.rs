@@ -1,14 +1,12 @@
 //! A folder of a Compose file holds its slot on a node, like a volume.
 
 use std::fs;
-use std::path::Path;
 
 use anyhow::{Result, ensure};
 use swarm_chaos::real::{Cluster, Swarm, busybox};
 
-use crate::images::can_run;
 use crate::networks::run;
-use crate::support::{fails, skip};
+use crate::support::fails;
 use crate::volumes::says;
 
 const DB: &str = "
@@ -16,11 +14,8 @@ services:
   db: {image: 'app:1', command: sleep 86400, stop_grace_period: 0s, volumes: ['./data:/data']}
 ";
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS, NETWORKS))]
 async fn task_with_a_folder_outlives_a_drain_and_an_update_without_an_image() -> Result<()> {
-    if !can_run() || !Path::new("/dev/net/tun").exists() {
-        return skip("stacks need root, /dev/net/tun, and their image /bin/busybox");
-    }
     let cluster = Cluster::start(1, 0).await?;
     let dir = cluster.nodes()[0].dir.clone();
     let image = busybox(cluster.scratch(), "app", "true")?;
@@ -49,11 +44,8 @@ async fn task_with_a_folder_outlives_a_drain_and_an_update_without_an_image() ->
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS, NETWORKS))]
 async fn task_waits_for_a_vanished_folder_until_the_loss_is_accepted() -> Result<()> {
-    if !can_run() || !Path::new("/dev/net/tun").exists() {
-        return skip("stacks need root, /dev/net/tun, and their image /bin/busybox");
-    }
     let mut cluster = Cluster::start(1, 0).await?;
     let dir = cluster.nodes()[0].dir.clone();
     let image = busybox(cluster.scratch(), "app", "true")?;

@@ -5,11 +5,10 @@ use std::os::unix::ffi::OsStringExt as _;
 use std::os::unix::fs::PermissionsExt as _;
 
 use anyhow::{Result, ensure};
-use rustix::process::geteuid;
 use swarm_chaos::invariants::programs;
 use swarm_chaos::real::{Cluster, Swarm, wait_until};
 
-use crate::support::{SOON, skip};
+use crate::support::SOON;
 
 /// Sets the title of a terminal, and then begins a new line.
 const HOSTILE: &str = "\u{1b}]0;x\u{7}\nforged";
@@ -42,7 +41,7 @@ const SHOWN: [&str; 22] = [
     "top",
 ];
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn control_characters_of_other_users_do_not_reach_the_terminal() -> Result<()> {
     let cluster = Cluster::start(1, 0).await?;
     let dir = cluster.nodes()[0].dir.clone();
@@ -89,11 +88,8 @@ fn in_latin_1(passwd: &str) -> Vec<String> {
     ["unshare", "--mount", "--uts", "sh", "-c", &script, "sh"].map(str::to_owned).to_vec()
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(ROOT))]
 async fn a_machine_with_text_in_an_old_encoding_runs_and_stops_programs() -> Result<()> {
-    if !geteuid().is_root() {
-        return skip("needs root");
-    }
     let mut cluster = Cluster::empty()?;
     // The tasks run as another user, who needs access to these directories.
     fs::set_permissions(cluster.scratch(), fs::Permissions::from_mode(0o755))?;

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
-use rustix::process::{Pid, Signal, geteuid, kill_process};
+use rustix::process::{Pid, Signal, kill_process};
 use swarm_chaos::real::{Cluster, Swarm, spec, wait_until};
 use swarm_model::runtime::Namespace;
 use swarm_model::service::ServiceSpec;
@@ -15,7 +15,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, Buf
 use tokio::net::{TcpListener, TcpStream};
 use tokio::process::Child;
 
-use crate::support::{SOON, fails, skip};
+use crate::support::{SOON, fails};
 
 /// A server that sends its slot number and then echoes its input until EOF. Each slot listens on its own address.
 const ECHO: &str = r#"use IO::Socket::INET; $SIG{CHLD} = "IGNORE"; my $slot = $ENV{SWARM_TASK_SLOT};
@@ -58,7 +58,7 @@ async fn connect(at: &str) -> Result<(TcpStream, char)> {
     .await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn connections_go_to_each_task_in_turn_and_can_be_half_closed() -> Result<()> {
     let (_cluster, asked) = running(echo(2, "1")?).await?;
     let (mut command, at) = forward(&asked, "echo").await?;
@@ -93,7 +93,7 @@ async fn connections_go_to_each_task_in_turn_and_can_be_half_closed() -> Result<
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn connections_end_with_their_task_and_new_ones_reach_another() -> Result<()> {
     let (cluster, asked) = running(echo(2, "2")?).await?;
     let (_command, at) = forward(&asked, "echo").await?;
@@ -111,7 +111,7 @@ async fn connections_end_with_their_task_and_new_ones_reach_another() -> Result<
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_stopping_task_gets_no_new_connection() -> Result<()> {
     let deaf = "trap '' TERM; exec /usr/bin/perl -e \"$0\" \"$1\"";
     let mut spec = spec::service("echo", 2, &["/bin/sh", "-c", deaf, ECHO, "5"])?;
@@ -136,7 +136,7 @@ async fn a_stopping_task_gets_no_new_connection() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_port_without_a_listener_is_reported() -> Result<()> {
     let (_cluster, asked) = running(echo(1, "3")?).await?;
     let (_command, own) = forward(&asked, "echo").await?;
@@ -169,11 +169,8 @@ async fn a_port_without_a_listener_is_reported() -> Result<()> {
     fails(&Swarm::at(&asked, &["forward", "nothing", "0:1"]).run().await?, 3, "nothing")
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(ROOT))]
 async fn a_task_is_reached_in_its_own_network() -> Result<()> {
-    if !geteuid().is_root() {
-        return skip("needs root");
-    }
     let mut spec = echo(1, "4")?;
     let process = spec.task_template.runtime.program_mut();
     process.namespaces = [Namespace::Net].into();

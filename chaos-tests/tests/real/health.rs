@@ -66,7 +66,7 @@ fn server(cluster: &Cluster, port: u16, check: Check) -> Result<(ServiceSpec, Pa
     Ok((spec, well))
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_task_counts_as_running_once_healthy_and_is_replaced_when_unhealthy() -> Result<()> {
     let cluster = Cluster::start(1, 0).await?;
     let port = own_port(0)?;
@@ -95,7 +95,7 @@ async fn a_task_counts_as_running_once_healthy_and_is_replaced_when_unhealthy() 
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_probe_ignores_ports_of_other_programs() -> Result<()> {
     let cluster = Cluster::start(1, 0).await?;
     let other = TcpListener::bind("127.0.0.1:0").await?;
@@ -130,7 +130,7 @@ async fn update_to_deaf_version(port: u16, check: Check, word: &str) -> Result<(
     Ok((first, last))
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_version_that_never_listens_is_rolled_back_although_the_old_one_has_the_port()
 -> Result<()> {
     let port = own_port(1)?;
@@ -141,7 +141,7 @@ async fn a_version_that_never_listens_is_rolled_back_although_the_old_one_has_th
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_version_is_rolled_back_if_only_the_old_task_answers_its_health_command() -> Result<()> {
     let port = own_port(3)?;
     let connect = format!(": </dev/tcp/127.0.0.1/{port}");
@@ -154,7 +154,7 @@ async fn a_version_is_rolled_back_if_only_the_old_task_answers_its_health_comman
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn health_and_readiness_have_separate_probes() -> Result<()> {
     let cluster = Cluster::start(1, 0).await?;
     let ready = cluster.scratch().join("ready");
@@ -222,7 +222,7 @@ fn own_seconds(test: u32) -> String {
     format!("{}", 4_000_000_000 - TESTS * std::process::id() - test)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_hanging_probe_leaves_no_processes_after_any_kill() -> Result<()> {
     let mut cluster = Cluster::start(1, 0).await?;
     let (file, seconds) = (cluster.scratch().join("hang"), own_seconds(0));
@@ -256,7 +256,7 @@ async fn a_hanging_probe_leaves_no_processes_after_any_kill() -> Result<()> {
     until_sleepers(&seconds, "the probe ended with its task", |count| count == 0).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn an_unhealthy_task_is_stopped_with_all_its_processes() -> Result<()> {
     let cluster = Cluster::start(1, 0).await?;
     let (file, seconds) = (cluster.scratch().join("ill"), own_seconds(1));
@@ -276,7 +276,7 @@ async fn an_unhealthy_task_is_stopped_with_all_its_processes() -> Result<()> {
     until_sleepers(&seconds, "all processes of the task have ended", |count| count == 0).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_version_that_never_becomes_healthy_is_rolled_back_while_the_old_one_runs() -> Result<()>
 {
     let cluster = Cluster::start(1, 0).await?;
@@ -305,7 +305,7 @@ async fn a_version_that_never_becomes_healthy_is_rolled_back_while_the_old_one_r
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn contradictory_probes_are_refused_by_command_line_and_api() -> Result<()> {
     let cluster = Cluster::start(1, 0).await?;
     let dir = &cluster.nodes()[0].dir;
@@ -328,7 +328,7 @@ async fn contradictory_probes_are_refused_by_command_line_and_api() -> Result<()
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_user_sees_why_a_task_does_not_run_yet() -> Result<()> {
     let cluster = Cluster::start(1, 0).await?;
     let dir = &cluster.nodes()[0].dir;

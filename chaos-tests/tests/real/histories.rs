@@ -87,7 +87,7 @@ async fn run_for_a_while(cluster: &mut Cluster, name: &str) -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_disk_from_a_copied_cluster_gets_the_records_of_the_majority() -> Result<()> {
     let mut cluster = Cluster::start(3, 0).await?;
     for number in ALL {
@@ -117,7 +117,7 @@ async fn a_disk_from_a_copied_cluster_gets_the_records_of_the_majority() -> Resu
     names_its_loss(&cluster, 2).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn acknowledged_records_that_a_majority_lacks_are_named() -> Result<()> {
     let mut cluster = Cluster::start(3, 0).await?;
     write(&cluster, 0, "before").await?;

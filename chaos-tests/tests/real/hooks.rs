@@ -40,7 +40,7 @@ async fn swarm(cluster: &Cluster, words: &[&str]) -> Result<Output> {
     Swarm::at(&cluster.nodes()[0].dir, words).run().await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_version_whose_hook_fails_is_rolled_back_while_the_old_one_runs() -> Result<()> {
     let cluster = Cluster::start(1, 0).await?;
     let mut spec = hooked(shell("true"), None)?;
@@ -75,7 +75,7 @@ fn gate(cluster: &Cluster) -> (Option<Vec<String>>, PathBuf, PathBuf) {
     (shell(&script), begun, go)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_start_is_completed_although_the_daemon_is_killed_during_a_hook() -> Result<()> {
     let mut cluster = Cluster::start(1, 0).await?;
     let (pre, begun, go) = gate(&cluster);
@@ -113,7 +113,7 @@ fn is_own(all: &[swarm_chaos::invariants::Program]) -> bool {
     all.iter().all(|program| command(program.pid).starts_with(b"/bin/sleep\086400"))
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn removing_a_service_stops_its_pre_hook_and_runs_its_post_hook() -> Result<()> {
     let cluster = Cluster::start(1, 0).await?;
     let (pre, _, go) = gate(&cluster);
@@ -135,7 +135,7 @@ async fn removing_a_service_stops_its_pre_hook_and_runs_its_post_hook() -> Resul
     removed_services_are_gone(&cluster, "web").await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_user_sees_hooks_that_run_or_are_invalid() -> Result<()> {
     let cluster = Cluster::start(1, 0).await?;
     let create = async |name: &str, options: &[&str]| {
@@ -158,7 +158,7 @@ async fn a_user_sees_hooks_that_run_or_are_invalid() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_task_of_a_job_is_complete_after_its_hooks_even_if_the_post_hook_fails() -> Result<()> {
     let cluster = Cluster::start(1, 0).await?;
     let create = "service create --name job --mode replicated-job --pre true --post false \
@@ -172,7 +172,7 @@ async fn a_task_of_a_job_is_complete_after_its_hooks_even_if_the_post_hook_fails
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn sidecars_run_without_the_daemon_and_end_with_the_task() -> Result<()> {
     let mut cluster = Cluster::start(1, 0).await?;
     let words = [

@@ -75,7 +75,7 @@ fn garbage(random: &mut StdRng, most: usize) -> Bytes {
     bytes.into()
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn invalid_data_from_a_member_is_refused_and_the_cluster_continues() -> Result<()> {
     let mut cluster = Cluster::start(3, 0).await?;
     let victim = cluster.leader().await?;

@@ -1,23 +1,25 @@
 //! Deploys `examples/https/compose.yaml` with the real Traefik. Pebble, the test server of Let's Encrypt, issues
 //! the certificate.
 //!
-//! `.ci/run https` installs `traefik`, `pebble` and `pebble-challtestsrv` in the directory that `SWARM_HTTPS`
-//! names. Without the variable, the test does nothing. The first machine is the node. The second machine has
-//! Pebble, the DNS server that Pebble asks, and the client.
+//! `.ci/run https` installs the outside programs, and runs the tests that need them. The first machine is the
+//! node. The second machine has Pebble, the DNS server that Pebble asks, and the client.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Stdio;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
 use swarm_chaos::real::site::Site;
 use swarm_chaos::real::{Cluster, Output, busybox, swarm, wait_until};
+use swarm_testing::Need;
 use tokio::process::Child;
 
 use crate::networks::run;
 use crate::on_machine::{command, output};
 use crate::support::LONG;
+
+const TOOLS: Need = Need::Installed("https/bin");
 
 const DOMAIN: &str = "www.example.org";
 const NODE: &str = "10.66.0.1";
@@ -109,9 +111,9 @@ async fn certificate(site: &Site, node: &Path, dir: &Path) -> Result<String> {
     Ok(first.with_context(|| format!("HTTP is not redirected to HTTPS: {page}"))?.to_owned())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(LONG, SITE, TOOLS))]
 async fn traefik_gets_a_certificate_and_keeps_it_in_its_next_task() -> Result<()> {
-    let Some(tools) = std::env::var_os("SWARM_HTTPS").map(PathBuf::from) else { return Ok(()) };
+    let tools = TOOLS.path();
     let site = Site::build(2)?;
     let mut cluster = Cluster::empty()?;
     site.start(&mut cluster, None).await?;

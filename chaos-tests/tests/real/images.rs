@@ -1,24 +1,15 @@
 //! Containers from an image that only one node has.
 
 use std::fs;
-use std::path::Path;
 
 use anyhow::{Result, ensure};
-use swarm_chaos::real::{BUSYBOX, Cluster, PASSWORD, Registry, Swarm, busybox, wait_until};
+use swarm_chaos::real::{Cluster, PASSWORD, Registry, Swarm, busybox, wait_until};
 
 use crate::reboots::booted;
-use crate::support::{LONG, SOON, fails, skip};
+use crate::support::{LONG, SOON, fails};
 
-/// Whether this machine can run containers and has busybox for their images.
-pub(crate) fn can_run() -> bool {
-    rustix::process::geteuid().is_root() && Path::new(BUSYBOX).exists()
-}
-
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS))]
 async fn an_image_that_was_loaded_on_one_node_runs_on_all() -> Result<()> {
-    if !can_run() {
-        return skip("containers need root, and their image /bin/busybox");
-    }
     let cluster = Cluster::start(3, 0).await?;
     let dirs: Vec<_> = cluster.nodes().iter().map(|node| node.dir.clone()).collect();
     let run = async |node: usize, words: &[&str]| Swarm::at(&dirs[node], words).run().await;
@@ -94,11 +85,8 @@ async fn an_image_that_was_loaded_on_one_node_runs_on_all() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS))]
 async fn all_nodes_use_the_mirrors_of_a_registry() -> Result<()> {
-    if !can_run() {
-        return skip("containers need root, and their image /bin/busybox");
-    }
     let cluster = Cluster::start(1, 1).await?;
     let dirs: Vec<_> = cluster.nodes().iter().map(|node| node.dir.clone()).collect();
     let run = async |node: usize, line: &str| {
@@ -121,11 +109,8 @@ async fn all_nodes_use_the_mirrors_of_a_registry() -> Result<()> {
     fails(&run(0, &format!("registry mirror --rm {down}")).await?, 3, "has no mirrors")
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS))]
 async fn a_worker_runs_a_private_image_and_starts_it_again_when_it_boots_alone() -> Result<()> {
-    if !can_run() {
-        return skip("containers need root, and their image /bin/busybox");
-    }
     let mut cluster = Cluster::start(1, 1).await?;
     let dir = cluster.nodes()[0].dir.clone();
     let run = async |line: &str, input: &str| {

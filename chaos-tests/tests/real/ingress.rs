@@ -8,15 +8,14 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
-use swarm_chaos::real::site::{Site, can_build, ip};
+use swarm_chaos::real::site::{Site, ip};
 use swarm_chaos::real::{BUSYBOX, Cluster, Swarm, busybox, wait_until};
 use swarm_model::node::Role;
 use tokio::process::{Child, Command};
 use tokio::sync::oneshot;
 
-use crate::images::can_run;
 use crate::networks::run;
-use crate::support::{SOON, fails, skip};
+use crate::support::{SOON, fails};
 
 /// A server that responds with its task's slot number and the client's address.
 const SERVER: &str = "mkdir -p /www/cgi-bin; cd /www/cgi-bin
@@ -24,13 +23,8 @@ const SERVER: &str = "mkdir -p /www/cgi-bin; cd /www/cgi-bin
     exec busybox httpd -f -p 0.0.0.0:8080 -h /www";
 const CLIENT: &str = "10.99.0.9";
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(SITE))]
 async fn every_node_answers_at_an_ingress_port_and_tasks_see_the_client() -> Result<()> {
-    if !can_run() || !can_build() || !Path::new("/dev/net/tun").exists() {
-        return skip(
-            "ports of containers need root, ip, /dev/net/tun, and their image /bin/busybox",
-        );
-    }
     let site = Site::build(3)?;
     let mut cluster = Cluster::empty()?;
     for role in [None, Some(Role::Manager), Some(Role::Manager)] {

@@ -13,8 +13,7 @@ use anyhow::{Context as _, Result, ensure};
 use swarm_chaos::real::{Cluster, Disk, NodeProcess, Registry, Swarm, busybox, wait_until};
 use tokio::time::sleep;
 
-use crate::images::can_run;
-use crate::support::{LONG, SOON, fails, skip};
+use crate::support::{LONG, SOON, fails};
 
 /// Number of services that are interrupted. For each service, the kill comes a bit later than for the previous
 /// service.
@@ -66,11 +65,8 @@ async fn is_empty(node: &NodeProcess) -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS))]
 async fn a_kill_during_the_start_of_a_container_leaves_no_remains() -> Result<()> {
-    if !can_run() {
-        return skip("containers need root, and their image /bin/busybox");
-    }
     let mut cluster = Cluster::start(1, 0).await?;
     let (dir, scratch) = (cluster.nodes()[0].dir.clone(), cluster.scratch().to_owned());
     let run = async |words: &[&str]| Swarm::at(&dir, words).run().await?.ok();
@@ -116,11 +112,8 @@ async fn a_kill_during_the_start_of_a_container_leaves_no_remains() -> Result<()
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS))]
 async fn a_layer_that_does_not_fit_on_the_disk_is_removed_again() -> Result<()> {
-    if !can_run() {
-        return skip("containers need root, and their image /bin/busybox");
-    }
     let mut cluster = Cluster::start(1, 0).await?;
     let (dir, scratch) = (cluster.nodes()[0].dir.clone(), cluster.scratch().to_owned());
     cluster.node(0).stop().await?;
@@ -158,11 +151,8 @@ async fn a_layer_that_does_not_fit_on_the_disk_is_removed_again() -> Result<()> 
     cluster.node(0).lose_machine()
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS))]
 async fn a_container_runs_again_after_its_program_was_damaged_on_the_disk() -> Result<()> {
-    if !can_run() {
-        return skip("containers need root, and their image /bin/busybox");
-    }
     let cluster = Cluster::start(1, 0).await?;
     let dir = cluster.nodes()[0].dir.clone();
     let run = async |words: &[&str]| Swarm::at(&dir, words).run().await?.ok();

@@ -29,7 +29,7 @@ async fn interrupted(cluster: &Cluster, line: &str, why: &str) -> Result<Output>
     Ok(Output { code, stdout: String::new(), stderr })
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn an_interrupted_wait_fails_and_the_cluster_completes_the_work() -> Result<()> {
     let cluster = Cluster::start(1, 0).await?;
     let mut client = cluster.client(0);

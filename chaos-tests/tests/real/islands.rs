@@ -5,15 +5,14 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use swarm_chaos::real::site::{Site, can_build};
+use swarm_chaos::real::site::Site;
 use swarm_chaos::real::{Cluster, Swarm, busybox, wait_until};
 use swarm_model::node::Role;
 
-use crate::images::can_run;
 use crate::ingress::on;
 use crate::networks::{prints, run};
 use crate::reboots::booted;
-use crate::support::{SOON, skip};
+use crate::support::SOON;
 
 /// A server whose page has its secret, its address, and an `x` for each run that has seen its scratch volume.
 const SERVER: &str = "printf x >>/scratch/runs; busybox mkdir /www || exit 9; echo started
@@ -48,13 +47,8 @@ async fn crash(dir: &Path, service: &str) -> Result<()> {
     Ok(rustix::process::kill_process(pid, rustix::process::Signal::KILL)?)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(SITE))]
 async fn a_worker_alone_restarts_a_container_after_a_crash_and_after_a_reboot() -> Result<()> {
-    if !can_run() || !can_build() || !Path::new("/dev/net/tun").exists() {
-        return skip(
-            "ports of containers need root, ip, /dev/net/tun, and their image /bin/busybox",
-        );
-    }
     let (site, mut cluster) = (Site::build(2)?, Cluster::empty()?);
     site.start(&mut cluster, None).await?;
     site.start(&mut cluster, Some(Role::Worker)).await?;
@@ -94,7 +88,7 @@ async fn a_worker_alone_restarts_a_container_after_a_crash_and_after_a_reboot() 
     serves(&site, "xxx").await.map(drop)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_manager_without_a_majority_follows_the_restart_policy_and_shows_it() -> Result<()> {
     let mut cluster = Cluster::start(3, 0).await?;
     let dir = cluster.nodes()[0].dir.clone();

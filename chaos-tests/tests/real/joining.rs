@@ -51,7 +51,7 @@ async fn refused(
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn nodes_join_through_a_follower_which_explains_invalid_tokens() -> Result<()> {
     let mut cluster = Cluster::start(3, 0).await?;
     let leader = cluster.leader().await?;
@@ -89,7 +89,7 @@ async fn nodes_join_through_a_follower_which_explains_invalid_tokens() -> Result
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_join_waits_for_the_next_leader() -> Result<()> {
     let mut cluster = Cluster::start(3, 0).await?;
     let token = cluster.token(Role::Worker).await?;
@@ -111,7 +111,7 @@ async fn a_join_waits_for_the_next_leader() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_join_without_quorum_fails_and_leaves_no_files() -> Result<()> {
     let mut cluster = Cluster::start(3, 0).await?;
     let token = cluster.token(Role::Worker).await?;
@@ -127,7 +127,7 @@ async fn a_join_without_quorum_fails_and_leaves_no_files() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_node_does_not_show_its_token_in_its_arguments() -> Result<()> {
     let cluster = Cluster::start(1, 1).await?;
     let pid = cluster.nodes()[1].pid().context("the daemon does not run")?;

@@ -6,9 +6,8 @@ use std::path::Path;
 use anyhow::{Result, ensure};
 use swarm_chaos::real::{Cluster, Swarm, busybox, wait_until};
 
-use crate::images::can_run;
 use crate::networks::{prints, run};
-use crate::support::{SOON, fails, skip};
+use crate::support::{SOON, fails};
 
 /// Two init containers write the page in order, and a sidecar with its own user and secret adds a second page.
 const WEB: &str = r##"
@@ -119,13 +118,8 @@ async fn secrets_stay_in_their_containers(dir: &Path) -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS, NETWORKS))]
 async fn pods_reach_each_other_by_the_names_and_ports_of_services() -> Result<()> {
-    if !can_run() || !Path::new("/dev/net/tun").exists() {
-        return skip(
-            "networks of containers need root, /dev/net/tun, and their image /bin/busybox",
-        );
-    }
     let cluster = Cluster::start(1, 1).await?;
     let dir = cluster.nodes()[0].dir.clone();
     let image = busybox(cluster.scratch(), "app", "")?;

@@ -6,7 +6,7 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 use swarm_chaos::real::{Cluster, NodeProcess, wait_until};
 
-use crate::support::{SOON, skip};
+use crate::support::SOON;
 
 /// Waits until the daemon reports that it will retry its start.
 async fn waits(node: &NodeProcess) -> Result<()> {
@@ -17,11 +17,8 @@ async fn waits(node: &NodeProcess) -> Result<()> {
     .with_context(|| node.log_end())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(ROOT))]
 async fn a_daemon_waits_for_its_address() -> Result<()> {
-    if !rustix::process::geteuid().is_root() {
-        return skip("needs root");
-    }
     let mut cluster = Cluster::start(1, 0).await?;
     let node = cluster.node(0);
     node.stop().await?;
@@ -38,7 +35,7 @@ async fn a_daemon_waits_for_its_address() -> Result<()> {
     node.serving().await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_daemon_waits_for_its_data_directory() -> Result<()> {
     let mut cluster = Cluster::start(1, 0).await?;
     let disk = cluster.scratch().join("disk");
@@ -56,7 +53,7 @@ async fn a_daemon_waits_for_its_data_directory() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_daemon_drops_the_oldest_lines_of_a_long_log() -> Result<()> {
     let mut cluster = Cluster::start(1, 0).await?;
     let node = cluster.node(0);

@@ -8,7 +8,7 @@ use swarm_native::types::{ServiceEntry, Written};
 
 use crate::support::{LONG, Run, SOON};
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn all_200_tasks_run_although_the_leader_is_killed_during_their_placement() -> Result<()> {
     let mut cluster = Cluster::start(3, 0).await?;
     let run = Run::start(&cluster);
@@ -31,7 +31,7 @@ async fn all_200_tasks_run_although_the_leader_is_killed_during_their_placement(
     run.verify(&cluster, &["many"]).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_suspended_leader_is_replaced_and_follows_afterwards() -> Result<()> {
     let cluster = Cluster::start(3, 0).await?;
     let run = Run::start(&cluster);

@@ -58,7 +58,7 @@ async fn leave_and_come_back(
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_worker_leaves_again_and_again_and_its_tasks_move() -> Result<()> {
     let mut cluster = Cluster::start(1, 1).await?;
     let web = spec::service("web", 8, &spec::STAYS)?;
@@ -72,7 +72,7 @@ async fn a_worker_leaves_again_and_again_and_its_tasks_move() -> Result<()> {
     cluster.converged(0, "web", LONG).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_follower_leaves_again_and_again() -> Result<()> {
     let mut cluster = Cluster::start(3, 0).await?;
     for _ in 0..4 {
@@ -83,7 +83,7 @@ async fn a_follower_leaves_again_and_again() -> Result<()> {
     cluster.settled().await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn the_leader_leaves_again_and_again() -> Result<()> {
     let mut cluster = Cluster::start(3, 0).await?;
     for _ in 0..4 {
@@ -93,7 +93,7 @@ async fn the_leader_leaves_again_and_again() -> Result<()> {
     cluster.settled().await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn all_leave_one_after_another_and_the_last_one_by_force() -> Result<()> {
     let mut cluster = Cluster::start(3, 0).await?;
     let web = spec::service("web", 6, &spec::STAYS)?;
@@ -113,7 +113,7 @@ async fn all_leave_one_after_another_and_the_last_one_by_force() -> Result<()> {
 
 /// The leaving managers transfer the leadership to each other. The last manager cannot leave. Its attempt to leave
 /// may have drained it, so it must become active again.
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn if_all_managers_leave_at_once_one_of_them_stays() -> Result<()> {
     let cluster = Cluster::start(3, 0).await?;
     let leaves = cluster.nodes().iter().map(|node| {
@@ -139,7 +139,7 @@ async fn if_all_managers_leave_at_once_one_of_them_stays() -> Result<()> {
 
 /// The leader is killed while a node's departure is delayed by tasks that do not stop. The departing node may then
 /// become the leader.
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn leaving_continues_when_the_leader_dies() -> Result<()> {
     let mut cluster = Cluster::start(3, 0).await?;
     let deaf = ["/bin/sh", "-c", "trap '' TERM; while :; do sleep 1; done"];

@@ -4,13 +4,9 @@ use anyhow::{Result, ensure};
 use swarm_chaos::real::{BUSYBOX, Cluster, Swarm};
 
 use crate::networks::run;
-use crate::support::skip;
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(BUSYBOX))]
 async fn a_deploy_waits_until_the_task_listens_and_warns_if_it_never_does() -> Result<()> {
-    if !std::path::Path::new(BUSYBOX).exists() {
-        return skip("needs /bin/busybox");
-    }
     let cluster = Cluster::start(1, 0).await?;
     let dir = cluster.nodes()[0].dir.clone();
     let create = "service create --runtime process --update-monitor 0s --publish";

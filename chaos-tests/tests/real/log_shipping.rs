@@ -1,11 +1,10 @@
 //! Log sinks with real nodes.
 //!
-//! `.ci/run logs` unpacks rsyslog and OpenTelemetry's Python messages in the directory that `SWARM_LOG_TOOLS`
-//! names. Without the variable, the test that needs them does nothing.
+//! `.ci/run logs` installs the outside programs, and runs the tests that need them.
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use anyhow::{Context as _, Result, ensure};
@@ -17,12 +16,15 @@ use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use serde_json::Value;
 use swarm_chaos::real::{Cluster, Output, Swarm, wait_until};
+use swarm_testing::Need;
 use tokio::net::TcpListener;
 use tokio::process::Command;
 use tokio::task::JoinSet;
 
 use crate::on_machine::output;
 use crate::support::{IDLE, LONG, fails};
+
+const TOOLS: Need = Need::Installed("logs");
 
 const HOSTILE: &str = "<b>\"]}\\ \x1b[31m\r<0>1 forged \0\u{fffd}";
 /// Prints [`HOSTILE`], and a line of 1 MB.
@@ -141,7 +143,7 @@ async fn lists(cluster: &Cluster, text: &str) -> Result<()> {
     waited.context(last)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn no_line_is_lost_in_an_outage_with_a_killed_worker_and_without_a_leader() -> Result<()> {
     let (mut cluster, old, new) =
         (Cluster::start(1, 2).await?, Server::start(401).await?, Server::start(200).await?);
@@ -202,7 +204,7 @@ async fn no_line_is_lost_in_an_outage_with_a_killed_worker_and_without_a_leader(
     new.gets("web", "alone", 1).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn bad_settings_and_answers_are_explained_and_a_new_leader_ships_the_events() -> Result<()> {
     let (mut cluster, server) = (Cluster::start(3, 0).await?, Server::start(400).await?);
     let url = server.url.replace("//", "//user:hunter2@");
@@ -290,9 +292,9 @@ fn rsyslog(tools: &Path, dir: &Path, ip: &str) -> Result<tokio::process::Child> 
     Ok(command.env("LD_LIBRARY_PATH", libraries).kill_on_drop(true).spawn()?)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(LONG, SITE, TOOLS))]
 async fn rsyslog_and_the_messages_of_opentelemetry_parse_all_lines() -> Result<()> {
-    let Some(tools) = std::env::var_os("SWARM_LOG_TOOLS").map(PathBuf::from) else { return Ok(()) };
+    let tools = TOOLS.path();
     let (cluster, otlp) = (Cluster::start(1, 2).await?, Server::start(200).await?);
     let (dir, ip) = (cluster.scratch(), cluster.nodes()[0].addr.ip().to_string());
     let request =

@@ -6,8 +6,7 @@ use std::path::Path;
 use anyhow::{Context as _, Result, ensure};
 use swarm_chaos::real::{Cluster, Swarm, busybox, wait_until};
 
-use crate::images::can_run;
-use crate::support::{SOON, fails, skip};
+use crate::support::{SOON, fails};
 use crate::volumes::says;
 
 const APP: &str = "echo start >>/data/log; exec sleep 86400";
@@ -16,11 +15,8 @@ async fn ok(dir: &Path, words: &str) -> Result<String> {
     Swarm::at(dir, &words.split(' ').collect::<Vec<_>>()).run().await?.ok()
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS))]
 async fn image_outlives_its_node_and_a_task_waits_for_the_lost_volume() -> Result<()> {
-    if !can_run() {
-        return skip("containers need root, and their image /bin/busybox");
-    }
     let mut cluster = Cluster::start(1, 1).await?;
     let [dir, worker] = [0, 1].map(|at| cluster.nodes()[at].dir.clone());
     let (image, id) = (busybox(cluster.scratch(), "app", APP)?, cluster.ids().await[1]);
@@ -54,11 +50,8 @@ async fn image_outlives_its_node_and_a_task_waits_for_the_lost_volume() -> Resul
     .await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS))]
 async fn task_waits_for_a_vanished_directory_until_the_loss_is_accepted() -> Result<()> {
-    if !can_run() {
-        return skip("containers need root, and their image /bin/busybox");
-    }
     let mut cluster = Cluster::start(1, 0).await?;
     let dir = cluster.nodes()[0].dir.clone();
     let image = busybox(cluster.scratch(), "app", APP)?;
@@ -76,11 +69,8 @@ async fn task_waits_for_a_vanished_directory_until_the_loss_is_accepted() -> Res
     says(&dir, &["exec", "db.1", "cat", "/data/log"], "start").await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS))]
 async fn lost_slot_is_restored_beside_a_running_one_and_only_from_its_own_archive() -> Result<()> {
-    if !can_run() {
-        return skip("containers need root, and their image /bin/busybox");
-    }
     let mut cluster = Cluster::start(1, 1).await?;
     let [dir, worker] = [0, 1].map(|at| cluster.nodes()[at].dir.clone());
     let (image, id) = (busybox(cluster.scratch(), "app", APP)?, cluster.ids().await[1]);

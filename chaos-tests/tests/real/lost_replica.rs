@@ -37,7 +37,7 @@ async fn back(cluster: &Cluster, number: usize) -> Result<()> {
     .await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_node_recovers_from_a_flipped_byte_without_restarting_tasks() -> Result<()> {
     let mut cluster = Cluster::start(3, 0).await?;
     let load = Run::start(&cluster);
@@ -70,7 +70,7 @@ async fn a_node_recovers_from_a_flipped_byte_without_restarting_tasks() -> Resul
     load.verify(&cluster, &["web"]).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_node_with_an_emptied_store_is_not_a_new_node_and_recovers() -> Result<()> {
     let mut cluster = Cluster::start(3, 0).await?;
     let load = Run::start(&cluster);
@@ -84,7 +84,7 @@ async fn a_node_with_an_emptied_store_is_not_a_new_node_and_recovers() -> Result
     load.verify(&cluster, &[]).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_damaged_node_waits_for_a_majority_and_reports_it() -> Result<()> {
     let mut cluster = Cluster::start(3, 0).await?;
     let config = spec::config("marker", &[b'x'; 2000])?;
@@ -111,7 +111,7 @@ async fn a_damaged_node_waits_for_a_majority_and_reports_it() -> Result<()> {
     back(&cluster, 2).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_node_detects_that_its_data_directory_is_an_old_copy() -> Result<()> {
     let mut cluster = Cluster::start(3, 0).await?;
     let load = Run::start(&cluster);
@@ -133,7 +133,7 @@ async fn a_node_detects_that_its_data_directory_is_an_old_copy() -> Result<()> {
     load.verify(&cluster, &[]).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_daemon_with_a_wiped_disk_exits_and_suggests_a_join() -> Result<()> {
     let mut cluster = Cluster::start(3, 0).await?;
     cluster.node(2).lose_machine()?;
@@ -146,7 +146,7 @@ async fn a_daemon_with_a_wiped_disk_exits_and_suggests_a_join() -> Result<()> {
     nodes.get(2).map(|_| ()).context("the lost node is not in the list")
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_start_number_that_went_back_heals() -> Result<()> {
     for (managers, workers) in [(1, 1), (3, 0)] {
         let mut cluster = Cluster::start(managers, workers).await?;

@@ -2,11 +2,11 @@
 
 use anyhow::{Result, ensure};
 use swarm_chaos::invariants::{at_most_one_task_a_slot, no_orphans, programs};
-use swarm_chaos::real::{Cluster, Partition, can_partition, spec, wait_until};
+use swarm_chaos::real::{Cluster, Partition, spec, wait_until};
 use swarm_model::task_state::ObservedState;
 use swarm_native::types::Written;
 
-use crate::support::{LONG, Run, SOON, skip};
+use crate::support::{LONG, Run, SOON};
 
 const WORKER: usize = 3;
 
@@ -37,7 +37,7 @@ async fn replaced(cluster: &Cluster) -> Result<()> {
     .await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn tasks_of_a_lost_machine_run_elsewhere() -> Result<()> {
     let mut cluster = cluster_with_tasks().await?;
     let run = Run::start(&cluster);
@@ -48,11 +48,8 @@ async fn tasks_of_a_lost_machine_run_elsewhere() -> Result<()> {
     run.verify(&cluster, &["web"]).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(NFT))]
 async fn worker_that_was_cut_off_ends_its_old_tasks_when_it_returns() -> Result<()> {
-    if !can_partition() {
-        return skip("needs root and nft");
-    }
     let cluster = cluster_with_tasks().await?;
     let run = Run::start(&cluster);
     let all: Vec<_> = cluster.nodes().iter().map(|node| node.addr).collect();
@@ -67,7 +64,7 @@ async fn worker_that_was_cut_off_ends_its_old_tasks_when_it_returns() -> Result<
     run.verify(&cluster, &["web"]).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn tasks_removed_while_their_worker_was_down_end_when_it_returns() -> Result<()> {
     let mut cluster = cluster_with_tasks().await?;
     cluster.node(WORKER).kill()?;

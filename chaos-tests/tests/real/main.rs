@@ -3,6 +3,10 @@
 //! All tests are in one binary, because linking a separate binary for each file would take longer than running the
 //! tests.
 
+#[macro_use]
+extern crate swarm_testing;
+use swarm_testing::main;
+
 mod absences;
 mod access;
 mod addresses;
@@ -99,6 +103,7 @@ mod support;
 mod tenant_images;
 mod top;
 mod trust;
+mod tutorial;
 mod unusual_input;
 mod upgrades;
 mod volume_drivers;

@@ -3,8 +3,6 @@
 use anyhow::{Result, ensure};
 use swarm_chaos::real::{Cluster, Swarm, busybox};
 
-use crate::images::can_run;
-use crate::support::skip;
 use crate::volumes::says;
 
 /// Runs its arguments with an empty `/run`. An empty file hides the program of an installed engine.
@@ -28,11 +26,8 @@ async fn node_with_own_run() -> Result<Cluster> {
     Ok(cluster)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS))]
 async fn usual_path_of_dockers_socket_leads_to_the_node_also_after_a_restart() -> Result<()> {
-    if !can_run() {
-        return skip("containers need root, and their image /bin/busybox");
-    }
     let mut cluster = node_with_own_run().await?;
     let dir = cluster.nodes()[0].dir.clone();
     let mount = "/var/run/docker.sock:/api.sock:ro";

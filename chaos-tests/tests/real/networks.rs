@@ -3,14 +3,13 @@
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
-use swarm_chaos::real::site::{Site, can_build, ip};
-use swarm_chaos::real::{Cluster, Partition, Swarm, all_links, busybox, can_partition, wait_until};
+use swarm_chaos::real::site::{Site, ip};
+use swarm_chaos::real::{Cluster, Partition, Swarm, all_links, busybox, wait_until};
 use swarm_model::node::Role;
 use swarm_network::control::{Client, Request, Response};
 use swarm_runtime::process::DATA_PLANE;
 
-use crate::images::can_run;
-use crate::support::{SOON, fails, skip};
+use crate::support::{SOON, fails};
 
 /// A server that responds with its task's slot number.
 const SERVER: &str = "mkdir /www; echo \"web $SWARM_TASK_SLOT\" >/www/index.html; exec busybox httpd -f -p 80 -h /www";
@@ -68,13 +67,8 @@ async fn names_can_have_all_addresses(dir: &Path) -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS, NETWORKS))]
 async fn services_reach_each_other_by_name_on_all_nodes_and_only_in_their_network() -> Result<()> {
-    if !can_run() || !Path::new("/dev/net/tun").exists() {
-        return skip(
-            "networks of containers need root, /dev/net/tun, and /bin/busybox for the test's image",
-        );
-    }
     let mut cluster = Cluster::start(3, 0).await?;
     let dir = cluster.nodes()[0].dir.clone();
     let image = busybox(cluster.scratch(), "app", SERVER)?;
@@ -145,11 +139,8 @@ async fn services_reach_each_other_by_name_on_all_nodes_and_only_in_their_networ
     wait_until("the nodes remove their networks", SOON, left).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS, NETWORKS))]
 async fn a_starting_daemon_replaces_keys_that_its_peer_no_longer_uses() -> Result<()> {
-    if !can_run() || !Path::new("/dev/net/tun").exists() {
-        return skip("networks of containers need root and /dev/net/tun");
-    }
     let mut cluster = Cluster::start(1, 1).await?;
     let worker_id = cluster.nodes()[1].info().await?.node_id;
     let manager = Client::new(&cluster.nodes()[0].dir.join(DATA_PLANE));
@@ -196,11 +187,8 @@ async fn downloads_are_intact(dir: &Path) -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS, NETWORKS, NFT))]
 async fn containers_talk_through_the_mesh_while_only_quic_passes() -> Result<()> {
-    if !can_run() || !can_partition() || !Path::new("/dev/net/tun").exists() {
-        return skip("needs root, nft, /dev/net/tun, and /bin/busybox for the test's image");
-    }
     let cluster = Cluster::start(1, 1).await?;
     let dir = &cluster.nodes()[0].dir;
     let paths_are = async |expected: &str| {
@@ -232,11 +220,8 @@ async fn containers_talk_through_the_mesh_while_only_quic_passes() -> Result<()>
     downloads_are_intact(dir).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(SITE))]
 async fn new_networks_avoid_the_routes_of_another_node() -> Result<()> {
-    if !can_run() || !can_build() || !Path::new("/dev/net/tun").exists() {
-        return skip("machines with routes of their own need root, ip and /dev/net/tun");
-    }
     let site = Site::build(2)?;
     let mut cluster = Cluster::empty()?;
     for role in [None, Some(Role::Worker)] {

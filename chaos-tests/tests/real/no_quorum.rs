@@ -9,13 +9,12 @@ use swarm_chaos::real::{Cluster, Stopwatch, Swarm, busybox, spec, wait_until};
 use swarm_native::types::Written;
 
 use crate::docker::Docker;
-use crate::images::can_run;
-use crate::support::{SOON, fails, refused, skip};
+use crate::support::{SOON, fails, refused};
 
 /// Maximum time for a write to fail without a quorum.
 const FAILS_WITHIN: Duration = Duration::from_secs(10);
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn without_quorum_tasks_keep_running_reads_are_stale_and_writes_fail() -> Result<()> {
     let mut cluster = Cluster::start(3, 0).await?;
     let web = spec::service("web", 3, &spec::STAYS)?;
@@ -67,11 +66,8 @@ async fn without_quorum_tasks_keep_running_reads_are_stale_and_writes_fail() -> 
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS, DOCKER))]
 async fn without_quorum_a_container_can_be_killed_or_paused() -> Result<()> {
-    if !can_run() || !Docker::exists() {
-        return skip("containers need root, docker, and /bin/busybox");
-    }
     let mut cluster = Cluster::start(3, 0).await?;
     let docker = Docker::of(&cluster.nodes()[0].dir, cluster.scratch()).await?;
     let image = busybox(cluster.scratch(), "app", "exec busybox sleep 600")?;

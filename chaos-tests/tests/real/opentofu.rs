@@ -1,7 +1,6 @@
 //! Applies `examples/opentofu` with OpenTofu and its Docker provider: create, update, drift and destroy.
 //!
-//! `.ci/run opentofu` installs both, and names their directory in `SWARM_OPENTOFU`. That directory has the program
-//! in `bin`, and the provider in `mirror`. Without the variable, the tests do nothing.
+//! `.ci/run opentofu` installs the outside programs, and runs the tests that need them.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,6 +8,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, ensure};
 use swarm_chaos::real::site::Site;
 use swarm_chaos::real::{BUSYBOX, Cluster, Output, busybox, wait_until};
+use swarm_testing::needs::OPENTOFU;
 
 use crate::networks::{prints, run};
 use crate::on_machine::{command, output};
@@ -31,11 +31,9 @@ struct Project {
 }
 
 impl Project {
-    /// Starts a node, and initializes a copy of `file`. `None` without `SWARM_OPENTOFU`.
-    async fn start(file: &str) -> Result<Option<Self>> {
-        let Some(tools) = std::env::var_os("SWARM_OPENTOFU").map(PathBuf::from) else {
-            return Ok(None);
-        };
+    /// Starts a node, and initializes a copy of `file`.
+    async fn start(file: &str) -> Result<Self> {
+        let tools = OPENTOFU.path();
         let site = Site::build(2)?;
         let mut cluster = Cluster::empty()?;
         site.start(&mut cluster, None).await?;
@@ -51,7 +49,7 @@ impl Project {
         let project =
             Self { _cluster: cluster, site, tools, dir, node, greeting: "hello", replicas: 2 };
         project.tofu(&["init", &mirror]).await?.ok()?;
-        Ok(Some(project))
+        Ok(project)
     }
 
     async fn tofu(&self, arguments: &[&str]) -> Result<Output> {
@@ -83,11 +81,9 @@ impl Project {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(SITE, OPENTOFU))]
 async fn the_example_is_created_updated_repaired_and_destroyed() -> Result<()> {
-    let Some(mut project) = Project::start("../examples/opentofu/main.tf").await? else {
-        return Ok(());
-    };
+    let mut project = Project::start("../examples/opentofu/main.tf").await?;
     let node = project.node.clone();
     project.converges("5 added, 0 changed, 0 destroyed").await?;
     prints(&node, "exec web.1 cat /run/secrets/api-key", "open-sesame").await?;
@@ -111,11 +107,9 @@ async fn the_example_is_created_updated_repaired_and_destroyed() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(SITE, OPENTOFU))]
 async fn all_settings_read_back_as_they_were_declared() -> Result<()> {
-    let Some(project) = Project::start("tests/real/opentofu_settings.tf").await? else {
-        return Ok(());
-    };
+    let project = Project::start("tests/real/opentofu_settings.tf").await?;
     project.applies("5 added, 0 changed, 0 destroyed").await?;
     project.tofu(&["destroy", "-auto-approve"]).await?.ok()?;
     prints(&project.node, "service ls -q", "").await

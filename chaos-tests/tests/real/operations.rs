@@ -9,8 +9,9 @@ use swarm_model::node::{Reachability, Role};
 use crate::pages::{commands, page, run};
 use crate::support::SOON;
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn the_commands_on_the_page_about_operations_work() -> Result<()> {
+    let recovery = page("docs/operate/site-recovery.md")?;
     let (page, security) = (page("docs/operate/operations.md")?, page("docs/secure/security.md")?);
     let mut cluster = Cluster::start(3, 1).await?;
     let dirs: Vec<_> = cluster.nodes().iter().map(|node| node.dir.clone()).collect();
@@ -23,7 +24,7 @@ async fn the_commands_on_the_page_about_operations_work() -> Result<()> {
         let line = line.replace("/etc/swarm/backup.pass", &pass.to_string_lossy());
         line.replace("/mnt/usb", &usb.to_string_lossy())
     };
-    let backup = commands(&page, "Back up and restore")?;
+    let backup = commands(&recovery, "Use a single file")?;
     let [create, restore] = &backup[..] else { anyhow::bail!("unexpected commands: {backup:?}") };
     run(&dirs[0], &here(create)).await?;
 

@@ -4,19 +4,16 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use http::Method;
-use swarm_chaos::real::{Cluster, Partition, Stopwatch, can_partition, spec, wait_until};
+use swarm_chaos::real::{Cluster, Partition, Stopwatch, spec, wait_until};
 use swarm_native::types::Written;
 
-use crate::support::{Run, SOON, refused, skip};
+use crate::support::{Run, SOON, refused};
 
 /// Maximum time for a node without quorum to refuse a write, with a margin for a busy machine.
 const FAILS_WITHIN: Duration = Duration::from_secs(12);
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(NFT))]
 async fn leader_in_a_minority_is_replaced_and_refuses_writes() -> Result<()> {
-    if !can_partition() {
-        return skip("needs root and nft");
-    }
     let mut cluster = Cluster::start(3, 0).await?;
     let web = spec::service("web", 6, &spec::STAYS)?;
     cluster.client(0).post::<Written>("/v1/services/create", &web).await?;
@@ -51,11 +48,8 @@ async fn leader_in_a_minority_is_replaced_and_refuses_writes() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(NFT))]
 async fn without_any_connection_no_write_succeeds_and_the_cluster_recovers() -> Result<()> {
-    if !can_partition() {
-        return skip("needs root and nft");
-    }
     let cluster = Cluster::start(3, 0).await?;
     let run = Run::start(&cluster);
     run.goes_on(20).await?;

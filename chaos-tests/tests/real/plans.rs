@@ -38,7 +38,7 @@ async fn places(cluster: &Cluster, service: &str) -> Result<BTreeMap<String, Opt
     Ok(wanted.map(|entry| (entry.name, entry.task.node)).collect())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_command_does_what_its_plan_has_shown() -> Result<()> {
     let cluster = Cluster::start(3, 1).await?;
     let options = "service create --name web --replicas 6 --update-parallelism 0 \
@@ -73,7 +73,7 @@ async fn a_command_does_what_its_plan_has_shown() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn an_outdated_plan_is_refused_and_changes_nothing() -> Result<()> {
     let cluster = Cluster::start(3, 0).await?;
     let create = "service create --detach --name web --runtime process -- /bin/sleep 86400";

@@ -6,16 +6,10 @@ use anyhow::{Context as _, Result, ensure};
 use swarm_chaos::real::{Cluster, Swarm, busybox, wait_until};
 use swarm_native::types::NodeEntry;
 
-use crate::images::can_run;
-use crate::support::{IDLE, SOON, skip};
+use crate::support::{IDLE, SOON};
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS, X86_64))]
 async fn a_node_without_an_image_for_its_platform_gets_no_task() -> Result<()> {
-    if !can_run() || std::env::consts::ARCH != "x86_64" {
-        return skip(
-            "containers need root and /bin/busybox, and only x86_64 can simulate another architecture",
-        );
-    }
     let mut cluster = Cluster::start(2, 0).await?;
     // On this node, the kernel reports the architecture i686.
     let other = cluster.node(1);

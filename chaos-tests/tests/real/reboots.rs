@@ -9,7 +9,7 @@ use swarm_chaos::real::{Cluster, Stopwatch, spec, wait_until};
 use swarm_model::runtime::Signal;
 use swarm_native::types::{Info, TaskEntry, Written};
 
-use crate::support::{LONG, SOON, skip};
+use crate::support::{LONG, SOON};
 
 /// Maximum time from the start of the daemon until its tasks run.
 const STARTS_WITHIN: std::time::Duration = std::time::Duration::from_secs(10);
@@ -23,11 +23,8 @@ pub(crate) fn booted(id: &str) -> Vec<String> {
     ["unshare", "--mount", "sh", "-c", &mount, "sh"].map(str::to_owned).to_vec()
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(ROOT))]
 async fn a_machine_that_boots_alone_starts_its_tasks_and_keeps_them() -> Result<()> {
-    if !rustix::process::geteuid().is_root() {
-        return skip("needs root");
-    }
     let mut cluster = Cluster::start(3, 1).await?;
     let web = spec::service("web", 8, &spec::STAYS)?;
     cluster.client(0).post::<Written>("/v1/services/create", &web).await?;
@@ -86,11 +83,8 @@ fn under_systemd(tools: &str) -> Vec<String> {
     ["unshare", "--mount", "sh", "-c", &script, "sh"].map(str::to_owned).to_vec()
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(ROOT))]
 async fn tasks_survive_a_restart_of_the_daemon_and_stop_gracefully_at_a_reboot() -> Result<()> {
-    if !rustix::process::geteuid().is_root() {
-        return skip("needs root");
-    }
     let mut cluster = Cluster::start(1, 0).await?;
     let [state, saved, systemctl] =
         ["state", "saved", "systemctl"].map(|name| cluster.scratch().join(name));

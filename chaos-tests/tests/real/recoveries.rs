@@ -7,11 +7,11 @@ use std::fs;
 
 use anyhow::{Context as _, Result, ensure};
 use swarm_chaos::invariants::programs;
-use swarm_chaos::real::{Cluster, Partition, Swarm, can_partition, spec, wait_until};
+use swarm_chaos::real::{Cluster, Partition, Swarm, spec, wait_until};
 use swarm_model::node::Role;
 use swarm_native::types::{Info, NodeEntry, Written};
 
-use crate::support::{LONG, SOON, fails, skip};
+use crate::support::{LONG, SOON, fails};
 
 async fn info_says(
     cluster: &Cluster,
@@ -34,7 +34,7 @@ fn rivals(info: &Info) -> bool {
     info.rival.as_ref().is_some_and(|why| why.contains("two recoveries"))
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_manager_that_still_runs_follows_the_survivor_without_restarting_tasks() -> Result<()> {
     let mut cluster = Cluster::start(5, 0).await?;
     let web = spec::service("web", 10, &spec::STAYS)?;
@@ -86,11 +86,8 @@ async fn a_manager_that_still_runs_follows_the_survivor_without_restarting_tasks
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(NFT))]
 async fn two_independent_recoveries_stay_separate_and_report_each_other() -> Result<()> {
-    if !can_partition() {
-        return skip("needs root and nft");
-    }
     let mut cluster = Cluster::start(3, 0).await?;
     cluster.settled().await?;
     cluster.node(2).lose_machine()?;
@@ -133,7 +130,7 @@ async fn two_independent_recoveries_stay_separate_and_report_each_other() -> Res
     .await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn impossible_and_repeated_recoveries_are_refused_with_the_reason() -> Result<()> {
     let mut cluster = Cluster::start(3, 1).await?;
     cluster.settled().await?;
@@ -168,7 +165,7 @@ async fn impossible_and_repeated_recoveries_are_refused_with_the_reason() -> Res
     fails(&yes().run().await?, 4, "has a quorum")
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_stopped_manager_of_a_healthy_cluster_is_started_without_a_recovery() -> Result<()> {
     let mut cluster = Cluster::start(3, 0).await?;
     cluster.settled().await?;
@@ -191,7 +188,7 @@ async fn a_stopped_manager_of_a_healthy_cluster_is_started_without_a_recovery() 
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_stopped_survivor_is_started_and_keeps_the_other_running_manager() -> Result<()> {
     let mut cluster = Cluster::start(5, 0).await?;
     cluster.settled().await?;
@@ -219,7 +216,7 @@ async fn a_stopped_survivor_is_started_and_keeps_the_other_running_manager() -> 
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn stopped_manager_is_made_the_only_one_by_force() -> Result<()> {
     let mut cluster = Cluster::start(3, 0).await?;
     let web = spec::service("web", 6, &spec::STAYS)?;
@@ -244,7 +241,7 @@ async fn stopped_manager_is_made_the_only_one_by_force() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn damaged_backups_wrong_passphrases_and_full_directories_restore_nothing() -> Result<()> {
     let mut cluster = Cluster::start(1, 0).await?;
     cluster.client(0).post::<Written>("/v1/configs/create", &spec::config("c", b"1")?).await?;

@@ -27,7 +27,7 @@ fn on(programs: &[Program], node: usize) -> Vec<i32> {
     pids
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_survivor_continues_alone_without_restarting_tasks_and_fences_the_lost_managers()
 -> Result<()> {
     let mut cluster = Cluster::start(3, 1).await?;
@@ -77,7 +77,7 @@ async fn a_survivor_continues_alone_without_restarting_tasks_and_fences_the_lost
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_restored_backup_replaces_the_cluster_and_fences_its_managers() -> Result<()> {
     let mut cluster = Cluster::start(1, 1).await?;
     let web = spec::service("web", 4, &spec::STAYS)?;

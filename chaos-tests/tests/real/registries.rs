@@ -6,15 +6,11 @@ use anyhow::{Result, ensure};
 use serde_json::json;
 use swarm_chaos::real::{Cluster, Outage, Registry, Swarm, busybox};
 
-use crate::images::can_run;
 use crate::networks::{prints, run};
-use crate::support::{IDLE, fails, skip};
+use crate::support::{IDLE, fails};
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS))]
 async fn a_deploy_spares_the_pull_limit_and_fails_if_the_registry_refuses() -> Result<()> {
-    if !can_run() {
-        return skip("containers need root, and their image /bin/busybox");
-    }
     let (cluster, registry) = (Cluster::start(1, 1).await?, Registry::start()?);
     let dir = cluster.nodes()[0].dir.clone();
     let run = async |line: &str| Swarm::at(&dir, &line.split(' ').collect::<Vec<_>>()).run().await;
@@ -52,11 +48,8 @@ async fn a_deploy_spares_the_pull_limit_and_fails_if_the_registry_refuses() -> R
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS))]
 async fn a_pod_pulls_by_its_policy_and_with_its_own_login() -> Result<()> {
-    if !can_run() {
-        return skip("containers need root, and their image /bin/busybox");
-    }
     let (cluster, registry) = (Cluster::start(1, 0).await?, Registry::start()?);
     let (dir, file) = (cluster.nodes()[0].dir.clone(), cluster.scratch().join("pods.json"));
     let publish = |version: &str| -> Result<String> {

@@ -111,7 +111,7 @@ async fn opens_whole(archive: &str, addresses: &[&str]) -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn the_data_of_a_node_of_the_first_version_is_read_completely() -> Result<()> {
     for archive in ["one-killed", "one-clean"] {
         opens_whole(archive, &["127.0.92.1"]).await.context(archive)?;
@@ -119,7 +119,7 @@ async fn the_data_of_a_node_of_the_first_version_is_read_completely() -> Result<
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn the_data_of_three_nodes_of_the_first_version_is_read_completely() -> Result<()> {
     for archive in ["three-killed", "three-clean"] {
         let addresses = ["127.0.93.1", "127.0.93.2", "127.0.93.3"];
@@ -128,7 +128,7 @@ async fn the_data_of_three_nodes_of_the_first_version_is_read_completely() -> Re
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn backups_of_the_first_version_are_restored_completely() -> Result<()> {
     let mut cluster = Cluster::empty()?;
     let secret = cluster.scratch().join("secret");

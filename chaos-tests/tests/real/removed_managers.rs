@@ -32,7 +32,7 @@ async fn tells(cluster: &Cluster, number: usize, epoch: u64, words: &str) -> Res
     .map_err(|error| error.context(last))
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn removed_manager_does_not_take_over_managers_that_missed_its_removal() -> Result<()> {
     let mut cluster = Cluster::start(5, 0).await?;
     let web = spec::service("web", 2, &spec::STAYS)?;
@@ -56,7 +56,7 @@ async fn removed_manager_does_not_take_over_managers_that_missed_its_removal() -
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_manager_that_was_demoted_while_off_takes_over_no_node() -> Result<()> {
     let mut cluster = Cluster::start(3, 0).await?;
     found_its_own(&mut cluster, 2, &["demote"]).await?;
@@ -68,7 +68,7 @@ async fn a_manager_that_was_demoted_while_off_takes_over_no_node() -> Result<()>
 }
 
 /// The stored vote of the removed node still names that node as the leader, but all other nodes refuse its calls.
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn leader_that_was_removed_while_it_was_down_leaves_when_it_returns() -> Result<()> {
     let mut cluster = Cluster::start(3, 0).await?;
     let leader = cluster.leader().await?;

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use crate::support::{LONG, Run, SOON};
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn all_daemons_killed_and_restarted_lose_no_write_and_no_task() -> Result<()> {
     let mut cluster = Cluster::start(3, 0).await?;
     let web = spec::service("web", 6, &spec::STAYS)?;
@@ -41,7 +41,7 @@ async fn all_daemons_killed_and_restarted_lose_no_write_and_no_task() -> Result<
 /// for responses from stopped nodes would take 5 s and exceed this limit.
 const STOPS_WITHIN: Duration = Duration::from_secs(4);
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn daemons_restarted_one_by_one_under_writing_clients_keep_their_tasks() -> Result<()> {
     let mut cluster = Cluster::start(3, 0).await?;
     let web = spec::service("web", 6, &spec::STAYS)?;
@@ -67,7 +67,7 @@ async fn daemons_restarted_one_by_one_under_writing_clients_keep_their_tasks() -
 /// Longer than the time after which a node is considered lost.
 const SLOW_START: Duration = Duration::from_secs(5);
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_daemon_that_restarts_slowly_keeps_its_tasks() -> Result<()> {
     let mut cluster = Cluster::start(3, 0).await?;
     let web = spec::service("web", 6, &spec::STAYS)?;

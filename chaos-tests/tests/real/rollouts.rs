@@ -8,16 +8,17 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result, ensure};
 use swarm_chaos::real::{Block, swarm, wait_until};
+use swarm_testing::needs::RELEASED_0_12;
 
 use crate::support::{LONG, fails};
 use crate::upgrades::{BROKEN, Machine, is_same_file};
 
-/// Three managers and a worker, called `n0` to `n3`, with a task on each.
-async fn cluster() -> Result<Vec<Machine>> {
+/// Three managers and a worker, called `n0` to `n3`, that run `program` and have a task each.
+async fn cluster(program: &Path) -> Result<Vec<Machine>> {
     let addresses = Arc::new(Block::take());
     let mut nodes: Vec<Machine> = Vec::new();
     for number in 0..4 {
-        let machine = Machine::new(Arc::clone(&addresses), number)?;
+        let machine = Machine::new(program, Arc::clone(&addresses), number)?;
         let addr = machine.addr()?;
         let name = format!("n{number}");
         let place = ["--name", &name, "--listen-addr", &addr, "--advertise-addr", &addr];
@@ -51,9 +52,18 @@ async fn runs(node: &Machine, program: &Path) -> Result<bool> {
     is_same_file(format!("/proc/{}/exe", node.info().await?.daemon_pid), program)
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn all_nodes_are_upgraded_one_after_the_other() -> Result<()> {
-    let nodes = cluster().await?;
+#[test]
+async fn all_nodes_get_another_program_one_after_the_other() -> Result<()> {
+    replace_on_all_nodes(&swarm()?).await
+}
+
+#[test(needs(RELEASED_0_12))]
+async fn all_nodes_of_0_12_are_upgraded_one_after_the_other() -> Result<()> {
+    replace_on_all_nodes(&RELEASED_0_12.path()).await
+}
+
+async fn replace_on_all_nodes(old: &Path) -> Result<()> {
+    let nodes = cluster(old).await?;
     let mut tasks = Vec::new();
     for node in &nodes {
         tasks.push(node.task().await?);
@@ -78,7 +88,7 @@ async fn all_nodes_are_upgraded_one_after_the_other() -> Result<()> {
     fails(&failed, 1, "upgrade of n3: its daemon does not run")?;
     fails(&failed, 1, "Not tried: ")?;
     for node in &nodes {
-        ensure!(runs(node, &swarm()?).await?, "a node does not run its old program");
+        ensure!(runs(node, old).await?, "a node does not run its old program");
     }
     let refused = upgrade(&nodes[3], &next).await?;
     fails(&refused, 1, "only managers can upgrade nodes")?;

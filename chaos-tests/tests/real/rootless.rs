@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use rustix::process::geteuid;
-use swarm_chaos::real::site::{Site, can_build};
+use swarm_chaos::real::site::Site;
 use swarm_chaos::real::{Cluster, Swarm, swarm, wait_until};
 use swarm_model::node::Role;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -16,7 +16,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
 use crate::networks::run;
-use crate::support::{SOON, skip};
+use crate::support::SOON;
 
 /// The user of the daemons if the test runs as root.
 const NOBODY: u32 = 65534;
@@ -100,7 +100,7 @@ async fn answer(dir: &Path, task: &str, to: &str) -> Result<String> {
     .await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn programs_reach_each_other_without_root_and_without_a_leader() -> Result<()> {
     let mut cluster = Cluster::empty()?;
     let dir = start(&mut cluster, None, &["init", "--foreground"]).await?;
@@ -163,7 +163,7 @@ async fn programs_reach_each_other_without_root_and_without_a_leader() -> Result
     both_answer(api).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_node_without_root_rejects_a_container_and_says_what_helps() -> Result<()> {
     let mut cluster = Cluster::empty()?;
     let dir = start(&mut cluster, None, &["init", "--foreground"]).await?;
@@ -178,11 +178,8 @@ async fn a_node_without_root_rejects_a_container_and_says_what_helps() -> Result
     .await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(NETWORKS, MACHINES))]
 async fn nodes_with_and_without_root_reach_each_other() -> Result<()> {
-    if !can_build() || !Path::new("/dev/net/tun").exists() {
-        return skip("a node with a data plane needs root, ip and /dev/net/tun");
-    }
     let site = Site::build(2)?;
     let mut cluster = Cluster::empty()?;
     site.start(&mut cluster, None).await?;

@@ -35,7 +35,7 @@ async fn until_tasks(cluster: &Cluster, count: u32) -> Result<ServiceEntry> {
     .await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn load_adds_tasks_and_its_end_removes_them() -> Result<()> {
     let cluster = Cluster::start(2, 1).await?;
     let file = cluster.scratch().join("work");

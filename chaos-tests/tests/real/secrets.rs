@@ -11,7 +11,7 @@ use swarm_chaos::invariants::programs;
 use swarm_chaos::real::{Cluster, Output, Swarm, wait_until};
 
 use crate::reboots::booted;
-use crate::support::{LONG, SOON, fails, skip};
+use crate::support::{LONG, SOON, fails};
 
 const FIRST: &str = "swordfish-4711";
 const SECOND: &str = "goldfish-0815";
@@ -70,11 +70,8 @@ fn shows(dir: &Path) -> Result<bool> {
     Ok(false)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(ROOT))]
 async fn only_the_task_sees_its_secret_in_the_version_of_its_service() -> Result<()> {
-    if !rustix::process::geteuid().is_root() {
-        return skip("needs root");
-    }
     let mut cluster = Cluster::start(1, 1).await?;
     swarm(&cluster, "secret create key -", FIRST).await?.ok()?;
     let inspected = swarm(&cluster, "secret inspect key", "").await?.ok()?;
@@ -109,11 +106,8 @@ async fn only_the_task_sees_its_secret_in_the_version_of_its_service() -> Result
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(ROOT))]
 async fn a_running_task_gets_all_new_versions_even_after_an_absence_of_its_node() -> Result<()> {
-    if !rustix::process::geteuid().is_root() {
-        return skip("needs root");
-    }
     let mut cluster = Cluster::start(1, 1).await?;
     swarm(&cluster, "secret create key -", FIRST).await?.ok()?;
     // The reload signal is SIGCONT, because that signal has no effect on this program. With `--reschedule never`,
@@ -136,11 +130,8 @@ async fn a_running_task_gets_all_new_versions_even_after_an_absence_of_its_node(
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(ROOT))]
 async fn a_demoted_manager_gets_no_new_keys() -> Result<()> {
-    if !rustix::process::geteuid().is_root() {
-        return skip("needs root");
-    }
     let cluster = Cluster::start(3, 0).await?;
     swarm(&cluster, "secret create one -", FIRST).await?.ok()?;
     let key = async |cluster: &Cluster| -> Option<String> {

@@ -8,9 +8,8 @@ use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::Child;
 use tokio::time::timeout;
 
-use crate::builds::{NEEDS, Site};
-use crate::images::can_run;
-use crate::support::{LONG, fails, skip};
+use crate::builds::Site;
+use crate::support::{LONG, fails};
 
 const PASSWORD: &str = "a-password-of-the-test";
 
@@ -32,11 +31,8 @@ async fn serve(cluster: &Cluster, options: &[&str]) -> Result<(Child, String)> {
     Ok((child, line.trim_start_matches("listening on ").to_owned()))
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS))]
 async fn pushed_images_run_in_the_cluster_and_need_the_password() -> Result<()> {
-    if !can_run() {
-        return skip(NEEDS);
-    }
     let (served, other) = tokio::try_join!(Cluster::start(1, 0), Cluster::start(1, 0))?;
     let site = Site::of(&other).await?;
     let run = async |cluster: &Cluster, line: &str| {

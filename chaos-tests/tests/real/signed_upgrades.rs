@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Result, ensure};
+use swarm_testing::needs::COSIGN;
 
 use crate::pages::{self, commands, page};
 use crate::upgrades::Machine;
@@ -33,7 +34,7 @@ async fn refuses(machine: &Machine, prepare: &str, reason: &str) -> Result<()> {
     run(machine, "test ! -e ran; test ! -e swarm.staged; test ! -e swarm.received").await.map(drop)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn only_signed_programs_run_and_only_the_key_or_root_changes_the_rules() -> Result<()> {
     let (it, page) = (&Machine::start().await?, page("docs/secure/signed-upgrades.md")?);
     fs::write(it.program.with_file_name("witness"), WITNESS)?;
@@ -72,9 +73,9 @@ async fn only_signed_programs_run_and_only_the_key_or_root_changes_the_rules() -
 mod trust {
     use super::*;
 
-    #[tokio::test(flavor = "multi_thread")]
+    #[test(needs(COSIGN))]
     async fn cosign_signs_a_program() -> Result<()> {
-        let Some(tools) = std::env::var_os("SWARM_TRUST") else { return Ok(()) };
+        let tools = COSIGN.path();
         let (it, tools) = (&Machine::start().await?, Path::new(&tools).canonicalize()?);
         let sign =
             commands(&page("docs/secure/signed-upgrades.md")?, "Sign with cosign")?.join("\n");

@@ -7,14 +7,10 @@ use anyhow::{Context as _, Result};
 use swarm_chaos::real::{Cluster, wait_until};
 use tokio::process::Command;
 
-use crate::support::{LONG, skip};
+use crate::support::LONG;
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(ROOT, Program("strace")))]
 async fn managers_with_slow_disks_replace_their_leader() -> Result<()> {
-    let has_strace = Command::new("strace").arg("-V").output().await.is_ok();
-    if !has_strace || !rustix::process::geteuid().is_root() {
-        return skip("slowing a running daemon needs root and strace");
-    }
     let mut cluster = Cluster::start(3, 0).await?;
     let leader = cluster.leader().await?;
     let mut tracers = Vec::new();

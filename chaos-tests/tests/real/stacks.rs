@@ -1,14 +1,12 @@
 //! Stacks: the services of Compose files, with networks, volumes, configs and secrets.
 
 use std::fs;
-use std::path::Path;
 
 use anyhow::{Result, ensure};
 use swarm_chaos::real::{Cluster, Swarm, busybox};
 
-use crate::images::can_run;
 use crate::networks::{prints, run};
-use crate::support::{fails, skip};
+use crate::support::fails;
 
 /// A server that copies the secret to the volume, and serves the directory that contains the config.
 const SERVER: &str = "busybox cp /run/secrets/key /data/key; exec busybox httpd -f -p 80 -h /www";
@@ -45,13 +43,8 @@ services:
   client: !reset null
 ";
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS, NETWORKS))]
 async fn a_stack_is_deployed_changed_pruned_and_removed() -> Result<()> {
-    if !can_run() || !Path::new("/dev/net/tun").exists() {
-        return skip(
-            "networks of containers need root, /dev/net/tun, and their image /bin/busybox",
-        );
-    }
     let cluster = Cluster::start(1, 0).await?;
     let dir = cluster.nodes()[0].dir.clone();
     let image = busybox(cluster.scratch(), "app", SERVER)?;

@@ -1,7 +1,6 @@
 //! Helpers for several tests.
 
 use std::fs;
-use std::io::Write as _;
 use std::path::Path;
 use std::time::Duration;
 
@@ -149,19 +148,6 @@ pub(crate) fn copy_dir(from: &Path, to: &Path) -> Result<()> {
         } else if entry.file_type()?.is_file() {
             fs::copy(entry.path(), target)?;
         }
-    }
-    Ok(())
-}
-
-/// Skips a test that cannot run on this machine. Prints the reason, and appends the reason to the file named by
-/// `SWARM_SKIPPED`.
-#[expect(clippy::print_stderr, reason = "a skipped test says so where it is run")]
-pub(crate) fn skip(why: &str) -> Result<()> {
-    eprintln!("skipped: {why}");
-    if let Some(path) = std::env::var_os("SWARM_SKIPPED") {
-        let mut file = fs::File::options().create(true).append(true).open(path)?;
-        let test = std::thread::current().name().unwrap_or("a test").to_owned();
-        file.write_all(format!("{test}: {why}\n").as_bytes())?;
     }
     Ok(())
 }

@@ -4,17 +4,14 @@ use std::fs;
 use std::process::Stdio;
 
 use anyhow::{Context as _, Result, ensure};
-use swarm_chaos::real::site::{Site, can_build, ip};
+use swarm_chaos::real::site::{Site, ip};
 use swarm_chaos::real::{Cluster, busybox, swarm, wait_until};
 use swarm_model::node::Role;
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
-use crate::images::can_run;
-use crate::support::{LONG, SOON, skip};
+use crate::support::{LONG, SOON};
 
-const NEEDS: &str =
-    "needs root, namespaces, containers, docker, compose, kubectl and docker-registry";
 /// `shop` and `blog` run a client as the editor of that tenant. `build` takes a client and one step.
 const PRELUDE: &str = r#"
 swarm() { "$PROGRAM" "$@"; }
@@ -43,12 +40,7 @@ struct Office {
 }
 
 impl Office {
-    async fn start() -> Result<Option<Self>> {
-        let find = "docker-compose ls --help && command -v kubectl && command -v docker-registry";
-        let programs = Command::new("sh").args(["-c", find]).output().await?;
-        if !can_build() || !can_run() || !programs.status.success() {
-            return Ok(None);
-        }
+    async fn start() -> Result<Self> {
         let mut it =
             Self { servers: Vec::new(), cluster: Cluster::empty()?, site: Site::build(4)? };
         for role in [None, Some(Role::Worker), Some(Role::Worker)] {
@@ -74,7 +66,7 @@ impl Office {
             done",
         )
         .await?;
-        Ok(Some(it))
+        Ok(it)
     }
 
     /// Reboots a node. Its root then has `home` as the home directory.
@@ -148,18 +140,18 @@ impl Office {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(SITE, KUBECTL, DOCKER, COMPOSE, Program("docker-registry")))]
 async fn a_tenant_has_only_its_own_images_and_logins() -> Result<()> {
-    let Some(mut it) = Office::start().await? else { return skip(NEEDS) };
+    let mut it = Office::start().await?;
     tags_are_apart(&it).await?;
     digests_lead_nowhere(&it).await?;
     logins_are_apart(&mut it).await?;
     images_outlive_reboots_but_not_their_tenant(&mut it).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(SITE, KUBECTL, DOCKER, COMPOSE, Program("docker-registry")))]
 async fn the_builds_and_pulls_of_a_tenant_are_confined() -> Result<()> {
-    let Some(mut it) = Office::start().await? else { return skip(NEEDS) };
+    let mut it = Office::start().await?;
     nodes_are_out_of_reach(&mut it).await?;
     builds_are_apart(&it).await?;
     quotas_hold(&it).await?;

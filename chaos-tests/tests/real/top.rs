@@ -10,7 +10,7 @@ use crate::support::{SOON, fails};
 /// Two processes, one of which uses the CPU.
 const BUSY: &str = "sleep 43212 & while :; do :; done";
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn the_processes_of_all_tasks_are_shown_with_their_resource_use() -> Result<()> {
     let mut cluster = Cluster::start(2, 1).await?;
     let busy = spec::service("busy", 3, &["/bin/sh", "-c", BUSY])?;

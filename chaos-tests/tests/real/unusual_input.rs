@@ -13,7 +13,7 @@ use tokio::process::Command;
 
 use crate::support::{SOON, create, fails, refused};
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_program_gets_exactly_the_typed_and_saved_text() -> Result<()> {
     let cluster = Cluster::start(1, 0).await?;
     let dir = cluster.nodes()[0].dir.clone();
@@ -43,7 +43,7 @@ async fn a_program_gets_exactly_the_typed_and_saved_text() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_time_without_an_offset_is_in_the_zone_of_the_user() -> Result<()> {
     let cluster = Cluster::start(1, 0).await?;
     let dir = cluster.nodes()[0].dir.clone();
@@ -67,7 +67,7 @@ async fn a_time_without_an_offset_is_in_the_zone_of_the_user() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_nodes_files_are_private_and_it_inherits_no_open_files() -> Result<()> {
     let mut cluster = Cluster::empty()?;
     let secret = cluster.scratch().join("secret");

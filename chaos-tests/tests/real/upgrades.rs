@@ -39,11 +39,11 @@ impl Drop for Machine {
 }
 
 impl Machine {
-    /// A machine that has no node yet. `number` selects its address from `addresses`.
-    pub(crate) fn new(addresses: Arc<Block>, number: usize) -> Result<Self> {
+    /// A machine with a copy of `original`, and no node yet. `number` selects its address from `addresses`.
+    pub(crate) fn new(original: &Path, addresses: Arc<Block>, number: usize) -> Result<Self> {
         let home = tempfile::Builder::new().prefix("swarm-").tempdir()?;
         let (program, data_dir) = (home.path().join("swarm"), home.path().join("node"));
-        fs::copy(swarm()?, &program)?;
+        fs::copy(original, &program)?;
         Ok(Self { home, program, data_dir, addresses, number })
     }
 
@@ -52,7 +52,7 @@ impl Machine {
     }
 
     pub(crate) async fn start() -> Result<Self> {
-        let machine = Self::new(Arc::new(Block::take()), 0)?;
+        let machine = Self::new(&swarm()?, Arc::new(Block::take()), 0)?;
         let addr = machine.addr()?;
         let init = ["init", "--listen-addr", &addr, "--advertise-addr", &addr];
         machine.run(&machine.program, &init).await?.ok()?;
@@ -112,7 +112,7 @@ pub(crate) fn is_same_file(one: impl AsRef<Path>, other: &Path) -> Result<bool> 
     Ok(fs::read(one)? == fs::read(other)?)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_node_gets_a_new_program_and_keeps_its_tasks() -> Result<()> {
     let machine = Machine::start().await?;
     let create = "service create --name web --runtime process -- /bin/sleep 20000";
@@ -156,7 +156,7 @@ async fn a_node_gets_a_new_program_and_keeps_its_tasks() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_new_program_that_does_not_work_is_replaced_by_the_old_one() -> Result<()> {
     let machine = Machine::start().await?;
     let refused = machine.run(&swarm()?, &["upgrade", "/bin/true"]).await?;

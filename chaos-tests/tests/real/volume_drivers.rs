@@ -7,9 +7,8 @@ use std::path::Path;
 use anyhow::{Result, ensure};
 use swarm_chaos::real::{Cluster, Swarm, busybox, wait_until};
 
-use crate::images::can_run;
 use crate::networks::run;
-use crate::support::{IDLE, SOON, fails, skip};
+use crate::support::{IDLE, SOON, fails};
 use crate::volumes::says;
 
 const STACK: &str = "
@@ -43,11 +42,8 @@ async fn unmounted(dir: &Path, name: &str) -> Result<()> {
     .await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS))]
 async fn tasks_share_a_volume_in_memory_across_a_restart_of_the_daemon() -> Result<()> {
-    if !can_run() {
-        return skip("containers need root, and their image /bin/busybox");
-    }
     let mut cluster = node_with_image().await?;
     let (dir, file) = (cluster.nodes()[0].dir.clone(), cluster.scratch().join("compose.yaml"));
     fs::write(&file, STACK)?;
@@ -78,11 +74,8 @@ async fn tasks_share_a_volume_in_memory_across_a_restart_of_the_daemon() -> Resu
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS))]
 async fn a_volume_that_is_smaller_than_the_reserve_of_the_node_is_filled() -> Result<()> {
-    if !can_run() {
-        return skip("containers need root, and their image /bin/busybox");
-    }
     let cluster = node_with_image().await?;
     let (dir, context) = (cluster.nodes()[0].dir.clone(), cluster.scratch().join("context"));
     fs::create_dir(&context)?;
@@ -96,11 +89,8 @@ async fn a_volume_that_is_smaller_than_the_reserve_of_the_node_is_filled() -> Re
     unmounted(&dir, "www").await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS))]
 async fn removal_of_a_volume_or_its_node_keeps_the_files_of_its_device() -> Result<()> {
-    if !can_run() {
-        return skip("containers need root, and their image /bin/busybox");
-    }
     let cluster = node_with_image().await?;
     let (dir, device) = (cluster.nodes()[0].dir.clone(), cluster.scratch().join("disk"));
     let create = "service create --name a --stop-grace-period 0s -v disk:/bin2 app:1 /bin/app";
@@ -134,11 +124,8 @@ async fn removal_of_a_volume_or_its_node_keeps_the_files_of_its_device() -> Resu
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS))]
 async fn a_shared_volume_begins_where_the_files_of_its_proxy_are() -> Result<()> {
-    if !can_run() {
-        return skip("containers need root, and their image /bin/busybox");
-    }
     let mut cluster = node_with_image().await?;
     let (dir, project) = (cluster.nodes()[0].dir.clone(), cluster.scratch().join("project"));
     fs::create_dir(&project)?;

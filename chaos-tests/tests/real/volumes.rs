@@ -8,8 +8,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use swarm_chaos::real::{Cluster, Swarm, busybox, wait_until};
 use tokio::io::AsyncWriteExt as _;
 
-use crate::images::can_run;
-use crate::support::{SOON, fails, skip};
+use crate::support::{SOON, fails};
 
 /// Repeats the `swarm` command with the arguments `words` until it succeeds and its output contains `word`.
 pub(crate) async fn says(dir: &Path, words: &[&str], word: &str) -> Result<()> {
@@ -24,11 +23,8 @@ pub(crate) async fn says(dir: &Path, words: &[&str], word: &str) -> Result<()> {
     found.map_err(|error| error.context(format!("{last:?}")))
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS))]
 async fn data_survive_updates_crashes_and_reboots_until_their_volume_is_removed() -> Result<()> {
-    if !can_run() {
-        return skip("containers need root, and their image /bin/busybox");
-    }
     let mut cluster = Cluster::start(2, 0).await?;
     let dir = cluster.nodes()[0].dir.clone();
     let run = async |words: &[&str]| Swarm::at(&dir, words).run().await;
@@ -94,11 +90,8 @@ fn volumes(dir: &Path) -> Result<Vec<String>> {
     std::fs::read_dir(dir)?.map(name).collect()
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS))]
 async fn the_last_data_of_a_task_and_those_of_a_failed_hook_are_exported() -> Result<()> {
-    if !can_run() {
-        return skip("containers need root, and their image /bin/busybox");
-    }
     let cluster = Cluster::start(1, 0).await?;
     let dir = cluster.nodes()[0].dir.clone();
     let ok = async |words: &[&str]| Swarm::at(&dir, words).run().await?.ok();
@@ -118,11 +111,8 @@ async fn the_last_data_of_a_task_and_those_of_a_failed_hook_are_exported() -> Re
     says(&dir, &["volume", "export", "hook"], "prepared").await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS))]
 async fn a_killed_daemon_leaves_no_part_of_an_import() -> Result<()> {
-    if !can_run() {
-        return skip("archives with owners need root, and their files /bin/busybox");
-    }
     let mut cluster = Cluster::start(1, 0).await?;
     let dir = cluster.nodes()[0].dir.clone();
     let run = async |words: &[&str]| Swarm::at(&dir, words).run().await;

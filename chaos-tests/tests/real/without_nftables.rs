@@ -1,14 +1,13 @@
 //! A node on a kernel without nftables. A seccomp filter gives the daemon the error of such a kernel.
 
-use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use swarm_chaos::real::{Cluster, Swarm, wait_until};
+use swarm_testing::Need;
 
-use crate::images::can_run;
 use crate::networks::run;
-use crate::support::{SOON, skip};
+use crate::support::SOON;
 
 /// A Perl program that runs a command in which netfilter sockets cannot be opened. Its arguments are the numbers
 /// of the system calls `prctl` and `socket`, and then the command. strace cannot select calls by their arguments.
@@ -38,15 +37,12 @@ fn wrapper() -> Option<Vec<String>> {
     tried.success().then(|| ["perl"].into_iter().chain(arguments).map(str::to_owned).collect())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+const SECCOMP: Need = Need::Probe("perl, and seccomp on x86-64 or ARM64", || wrapper().is_some());
+
+#[test(needs(CONTAINERS, NETWORKS, SECCOMP))]
 async fn a_node_without_nftables_names_the_feature_and_runs_tasks_without_a_network() -> Result<()>
 {
-    let Some(wrapper) = wrapper().filter(|_| can_run() && Path::new("/dev/net/tun").exists())
-    else {
-        return skip(
-            "hiding nftables needs root, /dev/net/tun, perl and seccomp on x86-64 or ARM64",
-        );
-    };
+    let wrapper = wrapper().context("no filter")?;
     let mut cluster = Cluster::start(1, 0).await?;
     let dir = cluster.nodes()[0].dir.clone();
     restart(&mut cluster, wrapper).await?;

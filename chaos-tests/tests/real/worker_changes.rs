@@ -7,7 +7,7 @@ use swarm_model::node::Role;
 use crate::released;
 use crate::support::fails;
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_worker_changes_services_only_where_that_is_allowed() -> Result<()> {
     // The node is started without `--worker-changes`, so that the cluster has the default setting.
     let mut cluster = Cluster::empty()?;
@@ -33,7 +33,7 @@ async fn a_worker_changes_services_only_where_that_is_allowed() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn workers_of_a_cluster_of_the_first_version_change_services_until_that_is_refused()
 -> Result<()> {
     let mut cluster = Cluster::empty()?;

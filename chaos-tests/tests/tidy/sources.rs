@@ -50,7 +50,7 @@ const OWNED: [(&[&str], &[&str]); 10] = [
             "cli/build.rs",
         ],
     ),
-    (&["clap::", "indicatif::", "comfy_table::"], &["cli/", "chaos-tests/"]),
+    (&["clap::", "indicatif::", "comfy_table::"], &["cli/", "chaos-tests/", "testing/"]),
     (&["println!", "print!", "eprintln!", "eprint!"], &["cli/src/", "cli/build.rs"]),
     (&["tokio::spawn", "JoinSet::new"], &["net/src/task.rs"]),
 ];
@@ -102,7 +102,7 @@ const ALWAYS_UTF_8: [&str; 5] =
     ["boot_id", "/proc/uptime", "cgroup.controllers", "PID_FILE", "packaged("];
 
 /// Marks of unfinished code. They are allowed only in the tidy tests.
-const UNFINISHED: [&str; 4] = ["todo!", "unimplemented!", "dbg!", "#[ignore"];
+const UNFINISHED: [&str; 3] = ["todo!", "unimplemented!", "dbg!"];
 
 fn find(words: &[&str], file: &Text, findings: &mut Vec<String>) {
     for (number, line) in file.code_lines() {
@@ -208,7 +208,9 @@ fn doc_comments_have_no_examples_in_rust() {
 fn nothing_is_left_unfinished_or_silenced() {
     let mut findings = Vec::new();
     for file in files(&[".rs"]) {
-        if file.path.starts_with("chaos-tests/tests/tidy/") {
+        // Generated code cannot know whether a lint will fire.
+        if ["chaos-tests/tests/tidy/", "testing/macros/"].iter().any(|it| file.path.starts_with(it))
+        {
             continue;
         }
         for (index, line) in file.content.lines().enumerate() {
@@ -218,5 +220,5 @@ fn nothing_is_left_unfinished_or_silenced() {
             }
         }
     }
-    expect_none("unfinished code, ignored tests, or `allow` where `expect` belongs", &findings);
+    expect_none("unfinished code, or `allow` where `expect` belongs", &findings);
 }

@@ -51,6 +51,7 @@ impl Text {
         let parts: Vec<&str> = self.path.split('/').collect();
         let (name, folders) = parts.split_last().expect("a path has a last part");
         self.path.starts_with("chaos-tests/")
+            || self.path.starts_with("testing/")
             || folders.iter().any(|folder| ["tests", "examples", "benches"].contains(folder))
             || name.ends_with("tests.rs")
             || ["testing.rs", "conformance.rs", "bench.rs"].contains(name)

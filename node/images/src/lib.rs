@@ -9,6 +9,12 @@
 //! [`Tasks`] protects those directories while the task exists, and [`Images::pin`] protects them while the service
 //! may need them. [`Images::collect`] removes all other data.
 
+#[cfg(test)]
+#[macro_use]
+extern crate swarm_testing;
+#[cfg(test)]
+use swarm_testing::main;
+
 mod archive;
 pub mod build;
 mod capabilities;

@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime};
 use serde_json::json;
 
 use crate::testing::registry::Registry;
-use crate::testing::{Layout, Tar, gzip, images, is_root, settings};
+use crate::testing::{Layout, Tar, gzip, images, settings};
 use crate::{Digest, Error, ImageConfig, Images, InUse, Pull, Reference, Settings, Tasks};
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -98,11 +98,8 @@ fn the_media_type_of_an_imported_layer_names_its_compression() {
     }
 }
 
-#[test]
+#[test(needs(ROOT))]
 fn files_become_an_image() {
-    if !is_root() {
-        return;
-    }
     let (_dir, images) = images();
     let files = Tar::new().file("a", "a").bytes();
     let config = ImageConfig { cmd: vec!["/a".to_owned()], ..ImageConfig::default() };
@@ -120,11 +117,8 @@ fn files_become_an_image() {
     assert_eq!(images.list().len(), 2);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(ROOT))]
 async fn a_pushed_image_can_be_pulled_elsewhere() {
-    if !is_root() {
-        return;
-    }
     let (_dir, images) = images();
     let [one, _two] = two(&images);
     let registry = Registry::new(&Layout::default(), |_request| None);
@@ -176,11 +170,8 @@ fn an_upload_moves_the_tags_of_earlier_uploads_through_other_addresses() {
     assert_eq!(["a:5000/app:2", "other.example/app:1"].map(find), [one; 2]);
 }
 
-#[test]
+#[test(needs(ROOT))]
 fn removing_an_image_keeps_the_parts_that_others_need() {
-    if !is_root() {
-        return;
-    }
     let (dir, images) = images();
     let [one, two] = two(&images);
     drop((images.image(one).unwrap(), images.image(two).unwrap()));
@@ -208,11 +199,8 @@ fn removing_an_image_keeps_the_parts_that_others_need() {
     assert_eq!(count(dir.path()), (0, 0));
 }
 
-#[test]
+#[test(needs(ROOT))]
 fn images_of_services_and_tasks_are_never_collected() {
-    if !is_root() {
-        return;
-    }
     let (dir, images) = images();
     drop(images);
     let tasks = Arc::new(Running::default());
@@ -258,11 +246,8 @@ fn images_of_services_and_tasks_are_never_collected() {
     assert!(images.list().is_empty());
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(ROOT))]
 async fn only_blobs_that_a_registry_has_are_removed_to_make_room() {
-    if !is_root() {
-        return;
-    }
     let (dir, images) = images();
     let mut layout = Layout::default();
     let noise = (0..4000_u32).map(|at| Digest::of(&at.to_le_bytes()).hex()).collect::<String>();
@@ -304,11 +289,8 @@ fn written(dir: &Path) -> BTreeMap<PathBuf, SystemTime> {
     found
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(ROOT))]
 async fn containers_start_from_a_read_only_disk() {
-    if !is_root() {
-        return;
-    }
     let (dir, images) = images();
     let [one, two] = two(&images);
     let layers = images.image(one).unwrap().layers;
@@ -349,11 +331,8 @@ async fn containers_start_from_a_read_only_disk() {
     assert_eq!(images.image(two).unwrap().layers.len(), 2, "the image can be used again");
 }
 
-#[test]
+#[test(needs(ROOT))]
 fn layers_that_a_power_cut_may_have_damaged_are_not_used() {
-    if !is_root() {
-        return;
-    }
     let (dir, images) = images();
     let [one, two] = two(&images);
     drop(images.image(one).unwrap());
@@ -388,15 +367,14 @@ const KILLED: &str = "SWARM_IMAGES_KILLED";
 /// The environment variable that names the image to pull. If it is unset, the process loads an archive.
 const PULLED: &str = "SWARM_IMAGES_PULLED";
 
-/// Not a test by itself: the next test runs this function in a child process, and kills that process.
-#[tokio::test(flavor = "multi_thread")]
-async fn loads_or_pulls_for_the_test_of_kills() {
-    let Some(dir) = std::env::var_os(KILLED) else { return };
-    let images = Images::open(Path::new(&dir), settings()).unwrap();
+/// The work of the child process that the next test starts and kills.
+#[tokio::main]
+async fn load_or_pull(dir: &Path) {
+    let images = Images::open(dir, settings()).unwrap();
     if let Ok(name) = std::env::var(PULLED) {
         images.pull(&name.parse().unwrap(), &Pull::default()).await.unwrap();
     } else {
-        let archive = fs::File::open(Path::new(&dir).join("archive")).unwrap();
+        let archive = fs::File::open(dir.join("archive")).unwrap();
         for image in images.load(archive).unwrap() {
             images.image(image.digest).unwrap();
         }
@@ -404,10 +382,10 @@ async fn loads_or_pulls_for_the_test_of_kills() {
     images.collect(SystemTime::UNIX_EPOCH + HOUR).unwrap();
 }
 
-#[test]
+#[test(needs(ROOT))]
 fn a_killed_process_leaves_a_complete_image_or_none() {
-    if !is_root() {
-        return;
+    if let Some(dir) = std::env::var_os(KILLED) {
+        return load_or_pull(Path::new(&dir));
     }
     let mut layout = Layout::default();
     let layer = |seed: u32| {
@@ -436,7 +414,7 @@ fn survive_kills(dir: &Path, pulled: Option<Reference>, digest: Digest) {
     let work = |seconds: &str| {
         let mut command = Command::new("timeout");
         command.args(["-s", "KILL", seconds]).arg(std::env::current_exe().unwrap());
-        command.args(["--exact", "manage_tests::loads_or_pulls_for_the_test_of_kills"]);
+        command.args(["--exact", "manage_tests::a_killed_process_leaves_a_complete_image_or_none"]);
         command.envs(pulled.iter().map(|name| (PULLED, name.to_string())));
         command.env(KILLED, dir).output().unwrap().status
     };

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use serde_json::json;
 
 use crate::testing::registry::Registry;
-use crate::testing::{Layout, Tar, images, is_root};
+use crate::testing::{Layout, Tar, images};
 use crate::{Damage, Digest, Error, Images, Pull, Scrub, Scrubbed};
 
 /// File sizes to test. Most are close to the size of a disk block, or to the number of bytes that are read at
@@ -59,11 +59,8 @@ fn files(images: &Images, digest: Digest) -> Vec<PathBuf> {
     files.into_iter().map(|file| find(file).unwrap()).collect()
 }
 
-#[tokio::test]
+#[test(one_thread, needs(ROOT))]
 async fn a_flipped_bit_in_any_file_of_a_layer_is_found_and_repaired() {
-    if !is_root() {
-        return;
-    }
     let (_dir, images) = images();
     let (layout, digest) = layout();
     images.load(layout.tar().as_slice()).unwrap();
@@ -87,11 +84,8 @@ async fn a_flipped_bit_in_any_file_of_a_layer_is_found_and_repaired() {
     assert!(files(&images, digest).iter().all(|path| path.exists()));
 }
 
-#[tokio::test]
+#[test(one_thread, needs(ROOT))]
 async fn a_damaged_layer_stays_until_a_container_has_started_from_it() {
-    if !is_root() {
-        return;
-    }
     let (_dir, images) = images();
     let (layout, digest) = layout();
     images.load(layout.tar().as_slice()).unwrap();
@@ -108,11 +102,8 @@ async fn a_damaged_layer_stays_until_a_container_has_started_from_it() {
     assert_eq!(images.free_all().unwrap().count, 1);
 }
 
-#[test]
+#[test(needs(ROOT))]
 fn files_without_a_checksum_get_one() {
-    if !is_root() {
-        return;
-    }
     let (_dir, images) = images();
     let (layout, digest) = layout();
     images.load(layout.tar().as_slice()).unwrap();
@@ -129,11 +120,8 @@ fn files_without_a_checksum_get_one() {
     }
 }
 
-#[test]
+#[test(needs(ROOT))]
 fn a_file_whose_path_is_too_long_on_the_node_is_not_damaged() {
-    if !is_root() {
-        return;
-    }
     let (_dir, images) = images();
     // This path is within the kernel's length limit, but exceeds it once the layer's directory is put in front.
     let path = format!("{}/", "d".repeat(250)).repeat(16) + &"f".repeat(60);
@@ -146,11 +134,8 @@ fn a_file_whose_path_is_too_long_on_the_node_is_not_damaged() {
     assert!(scrub(&images).is_none());
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(ROOT))]
 async fn a_damaged_layer_comes_from_its_registry_and_stays_in_use_without_it() {
-    if !is_root() {
-        return;
-    }
     let (layout, digest) = layout();
     let registry = Registry::new(&layout, |_request| None);
     let (_dir, images) = images();
@@ -180,11 +165,8 @@ async fn a_damaged_layer_comes_from_its_registry_and_stays_in_use_without_it() {
     assert_eq!(scrub(&images).unwrap().path, path, "the damage is reported again");
 }
 
-#[test]
+#[test(needs(ROOT))]
 fn an_image_whose_stored_layer_is_damaged_is_incomplete() {
-    if !is_root() {
-        return;
-    }
     let (_dir, images) = images();
     let (layout, digest) = layout();
     images.load(layout.tar().as_slice()).unwrap();

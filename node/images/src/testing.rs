@@ -168,26 +168,3 @@ pub(crate) fn images() -> (tempfile::TempDir, Images) {
 pub(crate) fn settings() -> Settings {
     Settings { reserve_bytes: 0, ..Settings::default() }
 }
-
-/// Whether this process may create files of other owners. If not, the test reports that it is skipped.
-pub(crate) fn is_root() -> bool {
-    can(rustix::process::geteuid().is_root(), "layers need root")
-}
-
-/// Whether this process can build an image of busybox. If not, the test reports that it is skipped.
-pub(crate) fn has_busybox() -> bool {
-    is_root() && can(std::path::Path::new("/bin/busybox").exists(), "the image needs /bin/busybox")
-}
-
-fn can(is_there: bool, need: &str) -> bool {
-    if is_there {
-        return true;
-    }
-    eprintln!("skipped: {need}");
-    if let Some(path) = std::env::var_os("SWARM_SKIPPED") {
-        let mut file = std::fs::File::options().create(true).append(true).open(path).unwrap();
-        let test = std::thread::current().name().unwrap_or("a test").to_owned();
-        file.write_all(format!("{test}: {need}\n").as_bytes()).unwrap();
-    }
-    false
-}

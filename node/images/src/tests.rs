@@ -7,7 +7,7 @@ use std::process::Command;
 use serde_json::json;
 use tar::EntryType;
 
-use crate::testing::{Layout, Tar, gzip, has_busybox, images, is_root, settings};
+use crate::testing::{Layout, Tar, gzip, images, settings};
 use crate::{Digest, Error, Images, Lack, Reference, Root, Settings};
 
 fn name(text: &str) -> Reference {
@@ -38,11 +38,8 @@ fn busybox(layout: &mut Layout) -> Digest {
     layout.image("docker.io/library/busybox:1", &[base.bytes(), top.bytes()], config)
 }
 
-#[test]
+#[test(needs(CONTAINERS))]
 fn a_container_can_start_from_a_loaded_image() {
-    if !has_busybox() {
-        return;
-    }
     let (_dir, images) = images();
     let mut layout = Layout::default();
     let digest = busybox(&mut layout);
@@ -70,11 +67,8 @@ fn a_container_can_start_from_a_loaded_image() {
     assert_eq!(files, ["/etc", "/etc/kept", "/etc/new", "/var", "/var/fresh"], "{said}");
 }
 
-#[test]
+#[test(needs(ROOT))]
 fn a_disk_that_is_full_while_unpacking_is_reported_with_the_space_that_is_needed() {
-    if !is_root() {
-        return;
-    }
     let (dir, images) = images();
     let mut layout = Layout::default();
     let digest = layout.image("app", &[Tar::new().file("a", "a").bytes()], json!({}));
@@ -110,11 +104,8 @@ impl Drop for SmallDisk {
     }
 }
 
-#[test]
+#[test(needs(ROOT))]
 fn unneeded_images_are_removed_when_inodes_run_out() {
-    if !is_root() {
-        return;
-    }
     let disk = SmallDisk::mount();
     let images = Images::open(disk.0.path(), settings()).unwrap();
     let mut layout = Layout::default();
@@ -131,11 +122,8 @@ fn unneeded_images_are_removed_when_inodes_run_out() {
     assert_eq!(images.list().len(), 1);
 }
 
-#[test]
+#[test(needs(ROOT))]
 fn an_image_of_an_interrupted_pull_is_listed_when_a_task_uses_it() {
-    if !is_root() {
-        return;
-    }
     let (_dir, images) = images();
     let mut layout = Layout::default();
     let digest = layout.image("app", &[Tar::new().file("a", "a").bytes()], json!({}));
@@ -159,11 +147,8 @@ fn an_archive_that_ends_between_two_files_is_not_imported() {
     assert!(images.list().is_empty());
 }
 
-#[test]
+#[test(needs(ROOT))]
 fn an_archive_of_an_older_docker_version_is_loaded() {
-    if !is_root() {
-        return;
-    }
     let (_dir, images) = images();
     let layer = Tar::new().file("a", "a").bytes();
     let digest = Digest::of(&layer);
@@ -267,11 +252,8 @@ fn spoil(dir: &Path) {
     }
 }
 
-#[test]
+#[test(needs(CONTAINERS))]
 fn layers_are_found_without_the_index() {
-    if !has_busybox() {
-        return;
-    }
     let (dir, images) = images();
     let mut layout = Layout::default();
     let digest = busybox(&mut layout);
@@ -314,11 +296,8 @@ fn images_get_names_again_when_the_names_are_lost() {
     assert!(dir.path().join("names.damaged").is_dir());
 }
 
-#[test]
+#[test(needs(ROOT))]
 fn a_flipped_bit_of_a_manifest_is_corrected_and_a_damaged_one_is_missing() {
-    if !is_root() {
-        return;
-    }
     let (dir, images) = images();
     let mut layout = Layout::default();
     let digest = layout.image("app:1", &[Tar::new().file("a", "1").bytes()], json!({}));

@@ -2,8 +2,12 @@
 
 #![expect(clippy::unwrap_used, reason = "a test stops at the first surprise")]
 
+#[macro_use]
+extern crate swarm_testing;
+use swarm_testing::main;
+
 use std::fs;
-use std::io::{Read as _, Write as _};
+use std::io::{Read as _};
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Child, Command};
@@ -18,22 +22,6 @@ impl Drop for Registry {
     fn drop(&mut self) {
         drop(self.0.kill());
         drop(self.0.wait());
-    }
-}
-
-fn has(program: &str) -> bool {
-    Command::new(program).arg("--version").output().is_ok()
-}
-
-/// Reports that a test cannot run on this machine. The report is also written to the file that `SWARM_SKIPPED`
-/// names.
-#[expect(clippy::print_stderr, reason = "a skipped test says so where it is run")]
-fn skip(why: &str) {
-    eprintln!("skipped: {why}");
-    if let Some(path) = std::env::var_os("SWARM_SKIPPED") {
-        let mut file = fs::File::options().create(true).append(true).open(path).unwrap();
-        let test = std::thread::current().name().unwrap_or("a test").to_owned();
-        file.write_all(format!("{test}: {why}\n").as_bytes()).unwrap();
     }
 }
 
@@ -70,14 +58,8 @@ fn busybox() -> Vec<u8> {
     tar.into_inner().unwrap()
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS, Program("docker-registry"), Program("skopeo")))]
 async fn images_are_exchanged_with_dockers_registry_and_skopeo() {
-    let has_programs =
-        has("docker-registry") && has("skopeo") && Path::new("/bin/busybox").exists();
-    if !has_programs || !rustix::process::geteuid().is_root() {
-        skip("needs docker-registry, skopeo, /bin/busybox and root");
-        return;
-    }
     let dir = tempfile::tempdir().unwrap();
     let (_registry, address) = registry(dir.path()).await;
     let name: Reference = format!("{address}/team/busybox:1").parse().unwrap();

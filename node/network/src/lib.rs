@@ -5,6 +5,12 @@
 //! tells the data plane what to do. This crate does not know the cluster, and does not choose addresses. See
 //! docs/design/network.md.
 
+#[cfg(test)]
+#[macro_use]
+extern crate swarm_testing;
+#[cfg(test)]
+use swarm_testing::main;
+
 mod change;
 pub mod control;
 mod device;

@@ -333,7 +333,7 @@ pub(crate) mod fuzz {
     mod tests {
         use super::*;
 
-        #[tokio::test]
+        #[test(one_thread)]
         async fn chunks_come_out_as_they_went_in_however_the_bytes_are_cut() {
             let mut all = BytesMut::new();
             for chunk in samples() {

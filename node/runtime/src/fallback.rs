@@ -403,7 +403,7 @@ mod tests {
         Arc::new(MockRuntime::new(Arc::new(Stopped), Duration::ZERO))
     }
 
-    #[tokio::test]
+    #[test(one_thread)]
     async fn a_task_stays_where_it_was_started_and_runs_again_without_a_leader() {
         let (disk, memory) = (machine(), machine());
         let life = |writable| Fallback::new(disk.clone(), memory.clone(), writable, || true);
@@ -440,7 +440,7 @@ mod tests {
         assert_eq!(disk.adopt().await.expect("readable").len(), 1);
     }
 
-    #[tokio::test]
+    #[test(one_thread)]
     async fn a_task_that_moves_into_memory_frees_its_space_on_the_disk() {
         for is_reset in [true, false] {
             let (disk, task) = (machine(), TaskId::from_raw(1));

@@ -2,6 +2,12 @@
 //!
 //! A runtime starts one program once and reports how it ended. Other crates decide what runs, when and how often.
 
+#[cfg(test)]
+#[macro_use]
+extern crate swarm_testing;
+#[cfg(test)]
+use swarm_testing::main;
+
 pub mod archive;
 mod bpf;
 pub mod cgroup;
@@ -23,8 +29,6 @@ mod probe;
 pub mod process;
 mod registry;
 mod sample;
-#[cfg(test)]
-mod testing;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;

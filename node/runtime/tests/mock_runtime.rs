@@ -1,5 +1,9 @@
 //! Checks that the mock runtime follows the rules of all runtimes, and tests its additional features.
 
+#[macro_use]
+extern crate swarm_testing;
+use swarm_testing::main;
+
 mod conformance;
 
 use std::sync::Arc;
@@ -75,7 +79,7 @@ impl Bench for MockBench {
 
 conformance!(MockBench::new());
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn programs_end_in_simulated_time() {
     let machine = machine();
     machine.program("job", Behaviour::Exits { after: Duration::from_secs(3600), code: 0 });
@@ -89,7 +93,7 @@ async fn programs_end_in_simulated_time() {
     assert_eq!(kinds, expect);
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn a_power_cut_ends_all_tasks_and_their_waiters() {
     let machine = machine();
     begin(&machine, Launch::new(id(1), ["runs"])).await;
@@ -102,7 +106,7 @@ async fn a_power_cut_ends_all_tasks_and_their_waiters() {
     begin(&machine, Launch::new(id(1), ["runs"])).await;
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn a_crash_is_an_exit() {
     let machine = machine();
     begin(&machine, Launch::new(id(1), ["runs"])).await;

@@ -2,6 +2,10 @@
 //! every runtime (`conformance`), and the features that only this runtime has.
 #![expect(clippy::unwrap_used, reason = "a test should panic on an unexpected error")]
 
+#[macro_use]
+extern crate swarm_testing;
+use swarm_testing::main;
+
 mod conformance;
 #[path = "process_runtime/containers.rs"]
 mod containers;
@@ -213,14 +217,6 @@ fn is_root() -> bool {
     rustix::process::geteuid().is_root()
 }
 
-/// Whether the test runs as root. If not, the test reports that it is skipped.
-fn has_root() -> bool {
-    if !is_root() {
-        containers::skip("needs root");
-    }
-    is_root()
-}
-
 fn is_alive(pid: &str) -> bool {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     !stat.is_empty() && !stat.contains(") Z ")
@@ -265,7 +261,7 @@ impl Bench for ProcessBench {
 
 conformance!(ProcessBench::new());
 
-#[tokio::test]
+#[test(one_thread)]
 async fn output_is_kept_line_by_line_and_survives_removal() {
     let bench = ProcessBench::new();
     let launch = shell("echo out; echo err >&2; printf 'no end'");
@@ -276,7 +272,7 @@ async fn output_is_kept_line_by_line_and_survives_removal() {
     assert_eq!(fs::read_dir(bench.home.path().join("tasks")).unwrap().count(), 0);
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn the_environment_is_the_launch_s_and_nothing_else() {
     let bench = ProcessBench::new();
     let mut launch = Launch::new(draw(), ["env"]);
@@ -297,7 +293,7 @@ async fn the_environment_is_the_launch_s_and_nothing_else() {
     assert_eq!(lines, expect);
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn a_task_starts_in_its_own_empty_directory_or_in_the_requested_one() {
     let bench = ProcessBench::new();
     let lines = bench.script(shell("pwd; ls -A | wc -l; echo x > f && cat f; umask")).await;
@@ -312,11 +308,8 @@ async fn a_task_starts_in_its_own_empty_directory_or_in_the_requested_one() {
     assert!(matches!(failure, Failure::NoSuchWorkdir { .. }), "{failure}");
 }
 
-#[tokio::test]
+#[test(one_thread, needs(ROOT))]
 async fn a_task_runs_as_its_user_with_its_groups() {
-    if !has_root() {
-        return;
-    }
     let bench = ProcessBench::new();
     // The user can also reach the working directory by its absolute path.
     let mut launch =
@@ -330,7 +323,7 @@ async fn a_task_runs_as_its_user_with_its_groups() {
     assert!(matches!(failure, Failure::NoSuchUser { .. }) && failure.is_permanent(), "{failure}");
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn a_task_has_the_usual_soft_limit_of_open_files() {
     let bench = ProcessBench::new();
     let hard = rustix::process::getrlimit(rustix::process::Resource::Nofile).maximum;
@@ -338,11 +331,8 @@ async fn a_task_has_the_usual_soft_limit_of_open_files() {
     assert_eq!(bench.script(shell("ulimit -Sn; ulimit -Hn")).await, ["1024", &hard]);
 }
 
-#[tokio::test]
+#[test(one_thread, needs(ROOT))]
 async fn a_host_name_is_the_task_s_own() {
-    if !has_root() {
-        return;
-    }
     let bench = ProcessBench::new();
     let before = fs::read_to_string("/proc/sys/kernel/hostname").unwrap();
     let mut launch = shell("cat /proc/sys/kernel/hostname");
@@ -358,7 +348,7 @@ async fn a_host_name_is_the_task_s_own() {
     within(bench.runtime.remove(launch.task)).await.unwrap();
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn configs_are_files_of_the_task_until_it_is_removed() {
     let bench = ProcessBench::new();
     let mut launch = shell(
@@ -384,7 +374,7 @@ async fn configs_are_files_of_the_task_until_it_is_removed() {
     assert!(matches!(failure, Failure::BadConfigPath { .. }), "{failure}");
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn programs_that_cannot_be_executed_say_why() {
     let bench = ProcessBench::new();
     let script = |name: &str, text: &str, mode: u32| -> PathBuf {
@@ -404,7 +394,7 @@ async fn programs_that_cannot_be_executed_say_why() {
     within(bench.runtime.remove(orphan.task)).await.unwrap();
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn a_realtime_signal_stops_a_task() {
     let bench = ProcessBench::new();
     // Signal 37 is given by number, because shells do not agree on its name.
@@ -416,7 +406,7 @@ async fn a_realtime_signal_stops_a_task() {
     assert_eq!(within(bench.runtime.wait(task)).await.code, Some(3));
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn a_program_whose_name_is_cut_within_a_letter_starts_and_stops_as_others() {
     let bench = ProcessBench::new();
     // The kernel keeps only the first 15 bytes of the name.
@@ -429,7 +419,7 @@ async fn a_program_whose_name_is_cut_within_a_letter_starts_and_stops_as_others(
     assert_eq!(within(bench.runtime.wait(task)).await.signal, Some(Signal::TERM.number()));
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn the_whole_tree_ends_however_far_it_spread() {
     for bench in [ProcessBench::new(), ProcessBench::without_cgroup()] {
         end_a_tree(&bench).await;
@@ -452,7 +442,7 @@ async fn end_a_tree(bench: &ProcessBench) {
     assert!(!pids.iter().any(|pid| is_alive(pid)), "{pids:?}");
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn processes_that_a_program_leaves_end_with_it() {
     let bench = ProcessBench::new();
     let launch = shell("setsid sleep 1000 >/dev/null 2>&1 & echo $!");
@@ -462,7 +452,7 @@ async fn processes_that_a_program_leaves_end_with_it() {
     assert!(!is_alive(&pid));
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn a_killed_supervisor_takes_its_tree_along_and_the_task_is_lost() {
     for bench in [ProcessBench::new(), ProcessBench::without_cgroup()] {
         lose_a_supervisor(bench).await;
@@ -490,7 +480,7 @@ async fn lose_a_supervisor(mut bench: ProcessBench) {
     within(bench.logs.query(task, query).collect::<Vec<_>>()).await;
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn a_killed_daemon_disturbs_neither_task_nor_log_and_the_next_one_adopts_both() {
     let bench = ProcessBench::new();
     let task = draw();
@@ -513,7 +503,7 @@ async fn a_killed_daemon_disturbs_neither_task_nor_log_and_the_next_one_adopts_b
     assert_eq!(within(bench.runtime.wait(task)).await.signal, Some(Signal::TERM.number()));
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn a_task_inherits_no_file_of_the_process_that_started_its_daemon() {
     let bench = ProcessBench::new();
     let (task, secret) = (draw(), bench.home.path().join("secret"));
@@ -534,11 +524,8 @@ async fn a_task_inherits_no_file_of_the_process_that_started_its_daemon() {
     assert!(lines.len() > 3 && !lines.iter().any(|line| line.ends_with("secret")), "{lines:?}");
 }
 
-#[tokio::test]
+#[test(one_thread, needs(ROOT))]
 async fn limits_are_enforced_and_out_of_memory_is_reported() {
-    if !has_root() {
-        return;
-    }
     let bench = ProcessBench::new();
     let limits = Limits { memory: Some(Bytes(32 << 20)), pids: Some(20), cpu: Some(MilliCpu(500)) };
     let mut launch = shell("echo started; head -c 200m /dev/zero | tail");
@@ -563,11 +550,8 @@ async fn limits_are_enforced_and_out_of_memory_is_reported() {
     assert_ne!(exit.code, Some(0), "the pids limit should make a fork fail: {exit:?}");
 }
 
-#[tokio::test]
+#[test(one_thread, needs(ROOT))]
 async fn a_task_is_in_a_group_that_has_its_share_of_the_processor() {
-    if !has_root() {
-        return;
-    }
     let bench = ProcessBench::new();
     // Reads quota and period, from the `cpu` hierarchy of v1 or from the unified hierarchy of v2.
     let mut launch = shell(
@@ -584,7 +568,7 @@ async fn a_task_is_in_a_group_that_has_its_share_of_the_processor() {
     assert_eq!(quota * 2, period, "the quota should be half of the period");
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn limits_that_this_node_cannot_enforce_are_refused() {
     let bench = ProcessBench::without_cgroup();
     let mut launch = shell("true");
@@ -593,7 +577,7 @@ async fn limits_that_this_node_cannot_enforce_are_refused() {
     assert!(matches!(failure, Failure::LimitUnsupported { limit: "memory", .. }), "{failure}");
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn a_flood_is_held_back_and_its_newest_lines_are_kept() {
     let bench = ProcessBench::new();
     let mut launch = shell("seq 1 200000; echo end >&2");
@@ -610,7 +594,7 @@ async fn a_flood_is_held_back_and_its_newest_lines_are_kept() {
     assert!(usage[&task] < Bytes(3 << 20), "{usage:?}");
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn concurrent_waits_for_a_task_get_the_same_exit() {
     let bench = ProcessBench::new();
     let launch = shell("read -r line < /dev/null; exit 5");
@@ -621,7 +605,7 @@ async fn concurrent_waits_for_a_task_get_the_same_exit() {
     assert!(exits.iter().all(|exit| exit.code == Some(5)), "{exits:?}");
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn a_hundred_tasks_start_and_stop() {
     let bench = ProcessBench::new();
     let begun = tokio::time::Instant::now();

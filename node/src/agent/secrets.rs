@@ -193,7 +193,7 @@ mod tests {
         })
     }
 
-    #[tokio::test(start_paused = true)]
+    #[test(paused)]
     async fn stored_secrets_are_encrypted_for_this_node_until_they_are_removed() {
         let dir = tempfile::tempdir().expect("temp dir");
         let key = NodeKey::generate().expect("randomness");
@@ -216,7 +216,7 @@ mod tests {
         assert!(error.contains("another key"), "{error}");
     }
 
-    #[tokio::test(start_paused = true)]
+    #[test(paused)]
     async fn a_task_waits_for_a_secret_that_has_not_arrived() {
         let dir = tempfile::tempdir().expect("temp dir");
         let secrets = open(dir.path(), &NodeKey::generate().expect("randomness"));

@@ -252,7 +252,7 @@ mod tests {
         batch.reports.len()
     }
 
-    #[tokio::test(start_paused = true)]
+    #[test(paused)]
     async fn each_new_leader_gets_all_statuses_and_its_messages_are_passed_on() {
         let (mut bench, running) = bench(3);
         let status = TaskStatus::new(ObservedState::Running, Timestamp::default(), "");
@@ -271,7 +271,7 @@ mod tests {
         tokio::join!(running, script);
     }
 
-    #[tokio::test(start_paused = true)]
+    #[test(paused)]
     async fn a_skipped_or_invalid_message_ends_the_session() {
         let (mut bench, running) = bench(0);
         let script = async {

@@ -226,7 +226,7 @@ const RUNNING: Option<ObservedState> = Some(ObservedState::Running);
 const SHUTDOWN: Option<ObservedState> = Some(ObservedState::Shutdown);
 const FAILED: Option<ObservedState> = Some(ObservedState::Failed);
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn a_task_waits_ready_then_runs_then_stops_and_is_cleared_away() {
     let machine = Machine::new();
     let mut daemon = machine.boot().await;
@@ -243,7 +243,7 @@ async fn a_task_waits_ready_then_runs_then_stops_and_is_cleared_away() {
     assert!(daemon.table.scan().expect("reads").is_empty());
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn with_a_leader_a_crash_is_reported_and_the_task_never_runs_again() {
     let machine = Machine::new();
     let mut daemon = machine.boot().await;
@@ -262,7 +262,7 @@ async fn with_a_leader_a_crash_is_reported_and_the_task_never_runs_again() {
     assert_eq!(machine.starts(1), 1);
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn a_restarted_daemon_adopts_its_tasks_and_can_stop_at_once() {
     let machine = Machine::new();
     let mut daemon = machine.boot().await;
@@ -291,7 +291,7 @@ async fn runs_two_without_a_daemon() -> Machine {
     machine
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn after_the_loss_of_the_table_assigned_tasks_keep_running_and_others_are_removed() {
     let machine = runs_two_without_a_daemon().await;
     let disk: Arc<dyn Disk> = Arc::new(machine.disk.clone());
@@ -311,7 +311,7 @@ async fn after_the_loss_of_the_table_assigned_tasks_keep_running_and_others_are_
     assert_eq!(daemon.table.scan().expect("readable").len(), 1);
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn after_a_reboot_tasks_wait_for_the_leader_for_a_limited_time() {
     let machine = runs_two_without_a_daemon().await;
     machine.runtime.lose_power();
@@ -324,7 +324,7 @@ async fn after_a_reboot_tasks_wait_for_the_leader_for_a_limited_time() {
     assert_eq!((machine.starts(1), machine.starts(2)), (1, 2));
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn after_a_reboot_nothing_starts_while_the_node_may_be_excluded() {
     let machine = runs_two_without_a_daemon().await;
     machine.runtime.lose_power();
@@ -337,7 +337,7 @@ async fn after_a_reboot_nothing_starts_while_the_node_may_be_excluded() {
     assert_eq!(machine.starts(1), 2);
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn a_task_that_was_removed_meanwhile_does_not_start_after_a_reboot() {
     let machine = Machine::new();
     let mut daemon = machine.boot().await;
@@ -352,7 +352,7 @@ async fn a_task_that_was_removed_meanwhile_does_not_start_after_a_reboot() {
     assert!(daemon.table.scan().expect("reads").is_empty());
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn on_a_full_disk_new_tasks_wait_and_old_ones_still_stop() {
     let machine = Machine::new();
     ends::record_stateless(&machine);
@@ -378,7 +378,7 @@ async fn on_a_full_disk_new_tasks_wait_and_old_ones_still_stop() {
     assert!(daemon.table.scan().expect("reads").is_empty());
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn a_task_waits_for_its_config_and_does_not_delay_others() {
     let machine = Machine::new();
     let mut daemon = machine.boot().await;
@@ -414,7 +414,7 @@ async fn a_task_waits_for_its_config_and_does_not_delay_others() {
     daemon.until(1, RUNNING).await;
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn a_task_without_an_address_is_rejected_with_the_name_of_its_network() {
     let machine = Machine::new();
     let mut daemon = machine.boot().await;
@@ -432,7 +432,7 @@ async fn a_task_without_an_address_is_rejected_with_the_name_of_its_network() {
     daemon.until(2, RUNNING).await;
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn a_rejection_is_reported_once_the_task_should_run() {
     let machine = Machine::new();
     let missing = Failure::NotFound { program: "nope".to_owned(), hint: String::new() };
@@ -446,7 +446,7 @@ async fn a_rejection_is_reported_once_the_task_should_run() {
     daemon.until(1, Some(ObservedState::Rejected)).await;
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn messages_of_a_deposed_leader_are_ignored() {
     let machine = Machine::new();
     let mut daemon = machine.boot().await;
@@ -459,7 +459,7 @@ async fn messages_of_a_deposed_leader_are_ignored() {
     assert_eq!(machine.runtime.running().len(), 1);
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn a_failed_write_is_repeated_when_the_disk_has_space() {
     let machine = Machine::new();
     let mut daemon = machine.boot().await;
@@ -478,7 +478,7 @@ async fn a_failed_write_is_repeated_when_the_disk_has_space() {
     assert_eq!(daemon.board.status(id(1)).map(|status| status.state), RUNNING);
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn a_stop_does_not_wait_for_the_removal_of_other_tasks() {
     let machine = Machine::new();
     let mut daemon = machine.boot().await;

@@ -185,7 +185,7 @@ mod tests {
         );
     }
 
-    #[tokio::test]
+    #[test(one_thread)]
     async fn entries_that_cannot_be_written_are_counted_in_a_later_line() {
         let dir = tempfile::tempdir().unwrap();
         let writer = Writer { data_dir: dir.path().join("later"), ..Writer::default() };

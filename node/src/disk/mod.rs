@@ -182,7 +182,7 @@ mod tests {
         assert!(full_without_leader(true).contains("may still be applied"));
     }
 
-    #[tokio::test]
+    #[test(one_thread)]
     async fn a_disk_with_enough_or_unknown_space_accepts_writes() {
         let guard = DiskGuard::new(PathBuf::from("/nonexistent"));
         assert_eq!(guard.check(), Ok(()));

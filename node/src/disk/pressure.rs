@@ -101,7 +101,7 @@ async fn hand_over(core: &Core) {
 mod tests {
     use super::*;
 
-    #[tokio::test(start_paused = true)]
+    #[test(paused)]
     async fn a_leader_with_a_full_disk_hands_over_with_pauses_between_attempts() {
         let mut shortage = Shortage::default();
         let start = Instant::now();

@@ -314,7 +314,7 @@ mod tests {
         frame::decode(&bytes).expect("an assignment")
     }
 
-    #[tokio::test]
+    #[test(one_thread)]
     async fn an_agent_gets_all_assignments_once_and_then_the_changes() {
         let (leadership, _reported) = leadership();
         let (views, mut view) = (watch::Sender::<Arc<View>>::default(), View::default());
@@ -347,7 +347,7 @@ mod tests {
         }
     }
 
-    #[tokio::test(start_paused = true)]
+    #[test(paused)]
     async fn the_session_of_an_idle_node_keeps_no_old_view() {
         let (leadership, _reported) = leadership();
         let (views, mut view) = (watch::Sender::<Arc<View>>::default(), View::default());
@@ -383,7 +383,7 @@ mod tests {
         check(2, 1 << 60, false);
     }
 
-    #[tokio::test(start_paused = true)]
+    #[test(paused)]
     async fn a_session_ends_when_an_earlier_process_is_recorded() {
         let views = watch::Sender::<Arc<View>>::default();
         let life = Incarnation::of_boot(3, 1);
@@ -398,7 +398,7 @@ mod tests {
         }
     }
 
-    #[tokio::test]
+    #[test(one_thread)]
     async fn reports_are_passed_on_until_one_is_invalid() {
         let (leadership, mut reported) = leadership();
         let (leader, mut agent) = MessageStream::pair(4);
@@ -430,7 +430,7 @@ mod tests {
 
     /// Scenario 62 of the fault catalogue in `chaos-tests`: if one agent sends reports too fast, the reports wait
     /// in that agent's stream. The reports of other agents are still recorded at once.
-    #[tokio::test(start_paused = true)]
+    #[test(paused)]
     async fn a_flood_of_reports_waits_in_its_stream_and_does_not_delay_other_agents() {
         const OTHER: NodeId = NodeId::from_raw(2);
         let (leadership, mut reported) = leadership();

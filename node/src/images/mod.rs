@@ -430,7 +430,7 @@ mod tests {
         assert_eq!(find("app:3"), None);
     }
 
-    #[tokio::test(start_paused = true)]
+    #[test(paused)]
     async fn only_a_newer_tag_of_a_user_replaces_an_image_while_the_registry_fails() {
         // This registry never answers.
         let registry = std::net::TcpListener::bind("127.0.0.1:0").unwrap();

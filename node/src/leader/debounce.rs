@@ -124,7 +124,7 @@ mod tests {
         }
     }
 
-    #[tokio::test(start_paused = true)]
+    #[test(paused)]
     async fn health_is_recorded_once_a_second_and_states_at_once() {
         let (mut leader, began) = (Leader::new(), Instant::now());
         let at = |millis| began + Duration::from_millis(millis);

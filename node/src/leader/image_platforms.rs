@@ -184,7 +184,7 @@ mod tests {
         Scope { services: [service].into(), ..Scope::default() }
     }
 
-    #[tokio::test(start_paused = true)]
+    #[test(paused)]
     async fn a_service_waits_until_the_platforms_of_its_image_are_known() {
         let (view, service) = view(&["x86_64", "aarch64"]);
         for lacks in [Some(Lacks::new()), None] {

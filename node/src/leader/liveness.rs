@@ -317,7 +317,7 @@ mod tests {
         node
     }
 
-    #[tokio::test(start_paused = true)]
+    #[test(paused)]
     async fn a_new_leader_outwaits_the_longest_pause_of_a_metered_node() {
         let (mut node, began) = (node(Reachability::Ready), Instant::now());
         node.spec.link = NodeLink::Metered;
@@ -382,7 +382,7 @@ mod tests {
         check(&[], None, true);
     }
 
-    #[tokio::test(start_paused = true)]
+    #[test(paused)]
     async fn gossip_that_is_older_than_the_record_does_not_change_it() {
         use Liveness::{Alive, Down as Gone, Suspect};
         use Reachability::{Down, Ready, Unknown};

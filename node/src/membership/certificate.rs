@@ -459,7 +459,7 @@ mod tests {
         (root, identity)
     }
 
-    #[tokio::test]
+    #[test(one_thread)]
     async fn a_certificate_that_was_renewed_during_the_start_is_used() {
         let (identities, (_, renewed)) = (watch::Sender::new(manager().1), manager());
         identities.send_replace(renewed.clone());

@@ -53,7 +53,7 @@ impl DepartureTracker {
 mod tests {
     use super::*;
 
-    #[tokio::test]
+    #[test(one_thread)]
     async fn a_repeated_request_waits_for_the_same_departure() {
         let (departures, node) = (DepartureTracker::default(), NodeId::from_raw(1));
         let (_, first) = departures.enter(node);

@@ -264,7 +264,7 @@ mod tests {
         members
     }
 
-    #[tokio::test(start_paused = true)]
+    #[test(paused)]
     async fn an_unlisted_node_is_trusted_after_most_managers_or_if_they_do_not_answer() {
         let unlisted = NodeId::from_raw(7);
         let (role, certificate, epoch) = (Role::Manager, Vec::new(), Epoch::FIRST.next(7));
@@ -293,7 +293,7 @@ mod tests {
         }
     }
 
-    #[tokio::test]
+    #[test(one_thread)]
     async fn meetings_with_workers_do_not_displace_the_one_with_a_manager() {
         let members = ReplicaMembers::default();
         let told = |id, role| {

@@ -137,7 +137,7 @@ async fn listen(addr: SocketAddr, port: Arc<TcpPort>, tasks: TaskGroup) {
 mod tests {
     use super::*;
 
-    #[tokio::test]
+    #[test(one_thread)]
     async fn a_name_that_a_member_could_advertise_leads_to_no_local_port() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let given = Host::from(listener.local_addr().unwrap());

@@ -170,7 +170,7 @@ mod tests {
         (client, server, proxies)
     }
 
-    #[tokio::test]
+    #[test(one_thread)]
     async fn an_answer_follows_the_end_of_the_request() {
         for is_local in [false, true] {
             let (mut client, mut server, proxies) = connected(is_local).await;
@@ -195,7 +195,7 @@ mod tests {
         }
     }
 
-    #[tokio::test]
+    #[test(one_thread)]
     async fn a_reset_arrives_as_a_reset() {
         for is_local in [false, true] {
             let (mut client, server, proxies) = connected(is_local).await;
@@ -205,7 +205,7 @@ mod tests {
         }
     }
 
-    #[tokio::test]
+    #[test(one_thread)]
     async fn a_silent_client_does_not_keep_the_connection_to_a_server_that_is_gone() {
         for is_local in [false, true] {
             let (mut client, mut server, proxies) = connected(is_local).await;
@@ -219,7 +219,7 @@ mod tests {
         }
     }
 
-    #[tokio::test]
+    #[test(one_thread)]
     async fn a_lost_node_resets_the_connection() {
         let ((mut client, entry), (near, far)) = (pair().await, MessageStream::pair(2));
         drop(far);

@@ -508,7 +508,7 @@ mod tests {
         assert!(!is_believed(true, false));
     }
 
-    #[tokio::test(start_paused = true)]
+    #[test(paused)]
     async fn a_conflicting_log_makes_a_node_wait_longer_for_the_voters_that_are_silent() {
         let (me, peer, silent) = (NodeId::from_raw(1), NodeId::from_raw(2), NodeId::from_raw(3));
         let (voters, first) = (voters(&[&[1, 2, 3]]), Instant::now());

@@ -394,7 +394,7 @@ mod tests {
         (asked, answer)
     }
 
-    #[tokio::test(start_paused = true)]
+    #[test(paused)]
     async fn a_redirect_is_followed_and_the_other_managers_are_still_asked() {
         let dead = || swarm_net::Error::Unreachable { tried: String::new() };
         let answers = vec![Err(sent_to(addr(9))), Err(dead()), Err(sent_to(addr(2)))];
@@ -405,7 +405,7 @@ mod tests {
         assert_eq!(asked, [listed.clone(), first, listed, vec![addr(2), addr(1)]]);
     }
 
-    #[tokio::test(start_paused = true)]
+    #[test(paused)]
     async fn a_join_waits_for_an_election_for_a_limited_time() {
         let busy = (0..20).map(|_| Err(refused(RefusalCode::Unavailable)));
         let (asked, answer) = ask(busy.chain([Ok(Bytes::new())]).collect()).await;
@@ -417,7 +417,7 @@ mod tests {
         assert!(began.elapsed() <= JOIN_PATIENCE, "{:?}", began.elapsed());
     }
 
-    #[tokio::test(start_paused = true)]
+    #[test(paused)]
     async fn permanent_errors_are_not_retried() {
         let (asked, answer) = ask(vec![Err(refused(RefusalCode::Invalid))]).await;
         answer.expect_err("a wrong token");
@@ -426,7 +426,7 @@ mod tests {
         assert_eq!(ask(vec![Err(dead)]).await.0.len(), 1, "no node answers");
     }
 
-    #[tokio::test(start_paused = true)]
+    #[test(paused)]
     async fn a_leader_that_stays_silent_is_named_at_the_end() {
         let dead = || swarm_net::Error::Unreachable { tried: String::new() };
         let answers = (0..60).flat_map(|_| [Err(sent_to(addr(9))), Err(dead())]);

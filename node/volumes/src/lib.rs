@@ -4,6 +4,12 @@
 //! Other crates decide which tasks use a volume, and when it is removed. Calls block on the disk.
 
 #[cfg(test)]
+#[macro_use]
+extern crate swarm_testing;
+#[cfg(test)]
+use swarm_testing::main;
+
+#[cfg(test)]
 mod copy_tests;
 mod entries;
 mod error;

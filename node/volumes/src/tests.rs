@@ -8,7 +8,6 @@ use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
 use rustix::fs::{CWD, FileType, Mode, XattrFlags, lgetxattr, mknodat, setxattr};
-use rustix::process::geteuid;
 use swarm_model::id::ObjectId;
 use tar::{Builder, EntryType, Header};
 
@@ -16,22 +15,6 @@ use super::*;
 
 const A: ObjectId = ObjectId::from_raw(1);
 const B: ObjectId = ObjectId::from_raw(2);
-
-/// Whether the test runs as root. If not, reports the test as skipped, also in the file that `SWARM_SKIPPED`
-/// names.
-fn has_root() -> bool {
-    if geteuid().is_root() {
-        return true;
-    }
-    let test = std::thread::current().name().unwrap_or("a test").to_owned();
-    let line = format!("{test}: needs root\n");
-    eprint!("skipped: {line}");
-    if let Some(path) = std::env::var_os("SWARM_SKIPPED") {
-        let mut file = File::options().create(true).append(true).open(path).unwrap();
-        file.write_all(line.as_bytes()).unwrap();
-    }
-    false
-}
 
 fn archive(entries: &[(EntryType, &str, &str)]) -> Vec<u8> {
     let mut builder = Builder::new(Vec::new());
@@ -83,11 +66,8 @@ fn about(path: &Path) -> (u32, u32, u32, i64, u64) {
     (about.mode(), about.uid(), about.gid(), about.mtime(), about.size())
 }
 
-#[test]
+#[test(needs(ROOT))]
 fn an_imported_copy_equals_the_exported_volume() {
-    if !has_root() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let volumes = Volumes::new(home.path());
     let from = volumes.provide(A, "a").unwrap().path;
@@ -146,11 +126,8 @@ fn an_imported_copy_equals_the_exported_volume() {
     assert!(matches!(half, Error::HalfFilled { .. }), "{half}");
 }
 
-#[test]
+#[test(needs(ROOT))]
 fn a_refused_archive_leaves_no_files() {
-    if !has_root() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let volumes = Volumes::new(home.path());
     let whole = archive(&[(EntryType::Regular, "a", "text")]);
@@ -198,11 +175,8 @@ fn names(home: &Path) -> usize {
     fs::read_dir(home.join("volumes")).unwrap().count()
 }
 
-#[test]
+#[test(needs(ROOT))]
 fn a_task_that_starts_during_an_import_keeps_its_files() {
-    if !has_root() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let volumes = Volumes::new(home.path());
     let whole = archive(&[(EntryType::Regular, "a", "text")]);
@@ -231,11 +205,8 @@ fn a_task_that_starts_during_an_import_keeps_its_files() {
     volumes.import(volumes.unused(A), "a", &whole[..]).unwrap();
 }
 
-#[test]
+#[test(needs(ROOT))]
 fn one_of_two_imports_at_once_is_refused() {
-    if !has_root() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let volumes = Volumes::new(home.path());
     let [first, second] = ["first", "second"].map(|name| {
@@ -249,11 +220,8 @@ fn one_of_two_imports_at_once_is_refused() {
     assert_eq!((names(home.path()), fs::read_dir(data).unwrap().count()), (1, 2));
 }
 
-#[test]
+#[test(needs(ROOT))]
 fn an_import_leaves_room_on_the_disk() {
-    if !has_root() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let mut volumes = Volumes::new(home.path());
     volumes.reserve = u64::MAX;
@@ -263,11 +231,8 @@ fn an_import_leaves_room_on_the_disk() {
     assert_eq!(names(home.path()), 0);
 }
 
-#[test]
+#[test(needs(ROOT))]
 fn the_deepest_files_that_are_exported_can_be_imported() {
-    if !has_root() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let volumes = Volumes::new(home.path());
     let data = volumes.provide(A, "a").unwrap().path;
@@ -323,11 +288,8 @@ fn a_subpath_is_created_only_within_its_volume() {
     assert_eq!(fs::read_dir(&outside).unwrap().count(), 0);
 }
 
-#[test]
+#[test(needs(ROOT))]
 fn extended_attributes_and_access_control_lists_survive_a_copy() {
-    if !has_root() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let volumes = Volumes::new(home.path());
     let from = volumes.provide(A, "a").unwrap().path;
@@ -363,11 +325,8 @@ fn extended_attributes_and_access_control_lists_survive_a_copy() {
     assert_eq!(read("shared/private", "system.posix_acl_access"), None, "nothing is inherited");
 }
 
-#[test]
+#[test(needs(ROOT))]
 fn only_a_whole_archive_replaces_the_files_of_a_volume() {
-    if !has_root() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let volumes = Volumes::new(home.path());
     let path = volumes.provide(A, "a").unwrap().path;
@@ -382,11 +341,8 @@ fn only_a_whole_archive_replaces_the_files_of_a_volume() {
     assert_eq!(fs::read(path.join("retained-new-1")).unwrap(), b"text");
 }
 
-#[test]
+#[test(needs(ROOT))]
 fn only_the_wanted_directories_of_an_archive_are_added_to_a_volume() {
-    if !has_root() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let volumes = Volumes::new(home.path());
     let path = volumes.provide(A, "a").unwrap().path;
@@ -415,11 +371,8 @@ fn only_the_wanted_directories_of_an_archive_are_added_to_a_volume() {
     assert!(path.join("2/log").exists() && !path.join("0").exists());
 }
 
-#[test]
+#[test(needs(ROOT))]
 fn a_vanished_volume_is_restored_only_with_all_of_its_directories() {
-    if !has_root() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let volumes = Volumes::new(home.path());
     let part = archive(&[(EntryType::Regular, "1/log", "x")]);

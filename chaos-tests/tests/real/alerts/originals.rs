@@ -1,21 +1,23 @@
 //! Compares webhooks with those of a real Alertmanager, and sends mail to a real aiosmtpd.
 //!
-//! `.ci/run alerts` unpacks both into the directory that `SWARM_ALERTS` names. Without the variable, the test does
-//! nothing.
+//! `.ci/run alerts` installs the outside programs, and runs the tests that need them.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Stdio;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 use swarm_chaos::real::{Cluster, spec, wait_until};
 use swarm_model::units::Timestamp;
+use swarm_testing::Need;
 use tokio::net::TcpStream;
 use tokio::process::{Child, Command};
 
 use super::receiver::{QUICK, Receiver, shell};
 use crate::support::{LONG, create};
+
+const TOOLS: Need = Need::Installed("alerts");
 
 /// Listens with STARTTLS on 2587, without TLS on 2525, and with TLS and only AUTH LOGIN on 2465.
 const MAIL_SERVER: &str = r#"
@@ -90,9 +92,9 @@ fn normal(mut body: Value) -> Value {
     body
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(LONG, SITE, TOOLS))]
 async fn webhooks_equal_those_of_alertmanager_and_mail_arrives() -> Result<()> {
-    let Some(tools) = std::env::var_os("SWARM_ALERTS").map(PathBuf::from) else { return Ok(()) };
+    let tools = TOOLS.path();
     let cluster = Cluster::start(1, 0).await?;
     let (receiver, _mail) =
         (Receiver::start(&cluster).await?, mail_server(&cluster, &tools).await?);

@@ -25,10 +25,10 @@ pub(super) async fn shell(cluster: &Cluster, node: usize, script: &str) -> Resul
 }
 
 #[derive(Debug, Clone)]
-pub(super) struct Request {
+pub(crate) struct Request {
     /// In lower case.
     pub(super) head: String,
-    pub(super) body: String,
+    pub(crate) body: String,
     pub(super) status: u16,
 }
 
@@ -59,14 +59,17 @@ impl Request {
 type Paths = BTreeMap<String, (Option<u16>, Vec<Request>)>;
 
 #[derive(Clone)]
-pub(super) struct Receiver {
-    pub(super) url: String,
+pub(crate) struct Receiver {
+    pub(crate) url: String,
     paths: Arc<Mutex<Paths>>,
 }
 
 impl Receiver {
     pub(super) async fn start(cluster: &Cluster) -> Result<Self> {
-        let listener = TcpListener::bind("127.0.0.1:0").await?;
+        Self::serve(cluster, TcpListener::bind("127.0.0.1:0").await?)
+    }
+
+    pub(crate) fn serve(cluster: &Cluster, listener: TcpListener) -> Result<Self> {
         let receiver =
             Self { url: format!("http://{}", listener.local_addr()?), paths: Arc::default() };
         let own = receiver.clone();
@@ -108,7 +111,7 @@ impl Receiver {
     }
 
     /// Waits for `count` requests that got `status`, and returns all of them.
-    pub(super) async fn got(&self, path: &str, status: u16, count: usize) -> Result<Vec<Request>> {
+    pub(crate) async fn got(&self, path: &str, status: u16, count: usize) -> Result<Vec<Request>> {
         let found = wait_until(&format!("{count} requests for {path}"), LONG, async || {
             let mut all = self.paths().get(path)?.1.clone();
             all.retain(|it| it.status == status);

@@ -3,8 +3,8 @@
 use anyhow::Result;
 use swarm_chaos::real::busybox;
 
-use super::{CLIENTS, NEEDS, Office};
-use crate::support::{IDLE, skip};
+use super::{CLIENTS, Office};
+use crate::support::IDLE;
 
 /// `on N` runs a command on a node's machine. `enter` signs in with a link, and `api` then sends requests.
 const TOOLS: &str = r##"
@@ -33,9 +33,9 @@ impl Office {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(SITE, KUBECTL, DOCKER, CURL))]
 async fn every_node_serves_the_dashboard_with_the_rights_of_the_link() -> Result<()> {
-    let Some(mut it) = Office::start(2).await? else { return skip(NEEDS) };
+    let mut it = Office::start(2).await?;
     for number in ["0", "1", "2"] {
         it.run(&format!("echo /run/netns/{} >net{number}", it.site.network(number))).await?;
     }

@@ -6,9 +6,8 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 use swarm_model::node::Role;
 
-use super::{NEEDS, Office};
+use super::Office;
 use crate::pages::{commands, page};
-use crate::support::skip;
 
 /// A request with the token in the file `who`.
 pub(super) fn get(who: &str, path: &str) -> String {
@@ -43,11 +42,8 @@ impl Office {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS, MACHINES, DOCKER, KUBECTL, CURL))]
 async fn metrics_are_filtered_for_the_caller_and_outlive_tasks_and_daemons() -> Result<()> {
-    if !super::can_build() || !super::can_run() {
-        return skip(NEEDS);
-    }
     let mut it = Office::with_worker(1).await?;
     it.fails("root metrics config", "--api-listen on").await?;
     let create = "service create -d --constraint node.role==worker --label prometheus.io/scrape=true \

@@ -1,7 +1,6 @@
 //! The real Prometheus scrapes three managers and a worker, with Debian's configuration file.
 //!
-//! `.ci/run prometheus` unpacks Debian's package in the directory that `SWARM_PROMETHEUS` names. Without the
-//! variable, the test does nothing.
+//! `.ci/run prometheus` installs the outside programs, and runs the tests that need them.
 
 use std::fs;
 use std::time::Duration;
@@ -9,11 +8,14 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 use swarm_chaos::real::{Stopwatch, wait_until};
+use swarm_testing::Need;
 
 use super::Office;
 use super::metrics::get;
 use crate::pages::{commands, page};
 use crate::support::LONG;
+
+const TOOLS: Need = Need::Installed("prometheus");
 
 const SERVICES: &str = r#"
 root network create back
@@ -76,9 +78,9 @@ impl Office {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(LONG, SITE, TOOLS))]
 async fn prometheus_scrapes_every_node_also_after_a_manager_has_died() -> Result<()> {
-    let Ok(tools) = std::env::var("SWARM_PROMETHEUS") else { return Ok(()) };
+    let tools = TOOLS.path().display().to_string();
     let (mut it, page) = (Office::with_worker(3).await?, page("docs/operate/metrics.md")?);
     it.run(&format!("cp {tools}/etc/prometheus/prometheus.yml .; {SERVICES}")).await?;
     it.as_root(commands(&page, "Connecting Prometheus")?).await?;

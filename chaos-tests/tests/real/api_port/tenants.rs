@@ -5,21 +5,21 @@ use serde_json::json;
 use swarm_chaos::real::busybox;
 use tokio::time::timeout;
 
-use super::{CLIENTS, NEEDS, Office};
+use super::{CLIENTS, Office};
 use crate::pages::{commands, page};
-use crate::support::{IDLE, SOON, skip};
+use crate::support::{IDLE, SOON};
 
 const USED: &str = "swarm namespace inspect shop --format '<{{.Used.Tasks}}>'";
 
 impl Office {
     /// An office in which `shop` is a tenant with the image `app:1`.
-    pub(super) async fn with_tenant(managers: usize, options: &str) -> Result<Option<Self>> {
-        let Some(it) = Self::start(managers).await? else { return Ok(None) };
+    pub(super) async fn with_tenant(managers: usize, options: &str) -> Result<Self> {
+        let it = Self::start(managers).await?;
         let image = busybox(it.cluster.scratch(), "app", &format!("echo began; {IDLE}"))?;
         std::fs::rename(image, it.cluster.scratch().join("app.tar"))?;
         it.run(&format!("root namespace create shop {options}; swarm image import app.tar app:1"))
             .await?;
-        Ok(Some(it))
+        Ok(it)
     }
 
     /// Sends all requests at once, to three managers in turn. Returns the answers.
@@ -48,12 +48,9 @@ fn waiting(name: &str, replicas: u32, force: u32) -> String {
         .to_string()
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(SITE, KUBECTL, DOCKER, CURL))]
 async fn fifty_clients_never_exceed_a_quota_and_an_update_always_fits() -> Result<()> {
-    let Some(it) = Office::with_tenant(3, "--quota memory=384m --default-limit memory=64m").await?
-    else {
-        return skip(NEEDS);
-    };
+    let it = Office::with_tenant(3, "--quota memory=384m --default-limit memory=64m").await?;
     it.run("root access-token create --for user:alice >token").await?;
     it.run("swarm service create --name web --replicas 2 --update-order start-first app:1 app")
         .await?;
@@ -97,9 +94,9 @@ async fn fifty_clients_never_exceed_a_quota_and_an_update_always_fits() -> Resul
 const COMPOSE: &str = "services:\n  web:\n    image: app:1\n    command: app\n    volumes:\n      \
     - ./app.conf:/etc/app.conf:ro\n      - ./site:/site:ro\n      - ./data:/data\n";
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(SITE, KUBECTL, DOCKER, CURL))]
 async fn a_tenant_deploys_project_files_and_is_removed_under_its_user() -> Result<()> {
-    let Some(it) = Office::with_tenant(1, "").await? else { return skip(NEEDS) };
+    let it = Office::with_tenant(1, "").await?;
     let page = page("docs/secure/tenants.md")?;
     it.run("root update --api-listen off").await?;
     let create = commands(&page, "Creating a tenant")?.join("\n");
@@ -150,9 +147,9 @@ async fn a_tenant_deploys_project_files_and_is_removed_under_its_user() -> Resul
     it.fails("(root grant ls; root user ls; root -n shop volume ls; root -n shop image ls) | grep -e shop -e app", "").await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(SITE, KUBECTL, DOCKER, CURL))]
 async fn objects_of_kubernetes_set_the_level_and_the_quota_of_a_namespace() -> Result<()> {
-    let Some(it) = Office::with_tenant(1, "").await? else { return skip(NEEDS) };
+    let it = Office::with_tenant(1, "").await?;
     let label = "pod-security.kubernetes.io/enforce";
     it.run(
         "root grant add admin --to alice; root image import app.tar app:1; kubectl create ns blog",
@@ -190,9 +187,9 @@ async fn objects_of_kubernetes_set_the_level_and_the_quota_of_a_namespace() -> R
     it.fails("root namespace create blog", "already has objects").await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(SITE, KUBECTL, DOCKER, CURL))]
 async fn the_socket_of_an_account_replaces_the_mount_of_the_nodes_socket() -> Result<()> {
-    let Some(it) = Office::with_tenant(1, "--allow port=8000").await? else { return skip(NEEDS) };
+    let it = Office::with_tenant(1, "--allow port=8000").await?;
     let manual = page("docs/secure/service-accounts.md")?;
     let lines = commands(&manual, "A Docker socket with limited rights")?.join("\n");
     let stand_in = "-d -v /var/run/docker.sock:/var/run/docker.sock app:1 app";

@@ -4,8 +4,7 @@
 use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::{Value, json};
 
-use super::{NEEDS, Office};
-use crate::support::skip;
+use super::Office;
 
 const STATE: &str = "for list in service volume config secret grant; do swarm $list ls -q; done; docker ps -aq; \
     swarm service inspect --format '{{json .Spec}}' web pod earlier; kubectl get deployments,quota -o name";
@@ -54,12 +53,9 @@ fn command(way: &str, arguments: &str) -> Result<(String, bool)> {
     Ok((line, !matches!(way, "never" | "options" | "program")))
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(SITE, KUBECTL, DOCKER, CURL))]
 async fn each_trap_is_refused_and_changes_nothing() -> Result<()> {
-    let Some(it) = Office::with_tenant(1, "--level privileged --allow bind=/srv/shop:ro").await?
-    else {
-        return skip(NEEDS);
-    };
+    let it = Office::with_tenant(1, "--level privileged --allow bind=/srv/shop:ro").await?;
     for line in [
         "root grant add owner --to alice -n shop; root access-token create --for user:alice >token",
         "swarm service create -d --replicas 0 --name web app:1; kubectl create deploy pod --replicas 0 --image app:1",

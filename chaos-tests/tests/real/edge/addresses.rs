@@ -44,9 +44,8 @@ async fn stays(shop: &Storefront, node: usize) -> Result<()> {
     shop.cluster.settled().await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(LONG, SITE, NFT))]
 async fn an_address_leaves_a_failed_node_and_does_not_return() -> Result<()> {
-    let Some(_) = super::tools() else { return Ok(()) };
     let mut shop = with_addresses(3).await?;
     let (ids, dead) = (shop.cluster.ids().await, holder(&shop, None).await?);
     shop.kill(dead)?;
@@ -108,9 +107,8 @@ async fn an_address_leaves_a_failed_node_and_does_not_return() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(LONG, SITE, NFT))]
 async fn an_address_needs_no_daemon_no_quorum_and_no_peer() -> Result<()> {
-    let Some(_) = super::tools() else { return Ok(()) };
     let mut shop = with_addresses(2).await?;
     let first = holder(&shop, None).await?;
     shop.cluster.node(1 - first).kill()?;
@@ -128,9 +126,8 @@ async fn an_address_needs_no_daemon_no_quorum_and_no_peer() -> Result<()> {
     shop.shows(1, INSPECT, "held on lan").await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(LONG, SITE, NFT))]
 async fn unusable_addresses_are_refused_with_the_reason() -> Result<()> {
-    let Some(_) = super::tools() else { return Ok(()) };
     let shop = Storefront::start(1).await?;
     shop.run(0, "address create 10.66.0.60-10.66.0.69").await?;
     for (line, reason) in [
@@ -168,10 +165,9 @@ fn manifest(shop: &Storefront, name: &str, fields: &str) -> Result<String> {
     Ok(format!("apply -f {}", path.display()))
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(LONG, SITE, NFT))]
 async fn load_balancers_get_addresses_and_tenants_only_their_own() -> Result<()> {
     const ANY: &str = "type: LoadBalancer";
-    let Some(_) = super::tools() else { return Ok(()) };
     let shop = with_addresses(2).await?;
     let at = |last: u8| format!("{ANY}, loadBalancerIP: 10.66.0.{last}");
     shop.run(0, &manifest(&shop, "early", ANY)?).await?;
@@ -221,9 +217,8 @@ async fn load_balancers_get_addresses_and_tenants_only_their_own() -> Result<()>
     shop.serves("10.66.0.71:80", "web").await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(LONG, SITE, NFT))]
 async fn a_metered_node_gets_keys_and_frames_only_for_traffic() -> Result<()> {
-    let Some(_) = super::tools() else { return Ok(()) };
     let mut shop = with_addresses(2).await?;
     let id = shop.cluster.ids().await[1];
     shop.run(0, &format!("node demote {id}")).await?;

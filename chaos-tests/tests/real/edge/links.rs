@@ -8,14 +8,10 @@ use swarm_model::node::Role;
 
 use super::internet::Uplink::{Nat, NoUdp, Open, ProxyOnly, RandomPorts};
 use super::internet::{Internet, STRICT_PROXY, from_manual};
-use crate::federation::lab::{Lab, Place};
+use crate::federation::lab::Place;
 use crate::support::LONG;
 
 const APP: &str = "echo up; busybox httpd -p 80 -h /; trap 'exit 0' TERM; sleep 86400 & wait";
-
-fn is_wanted() -> bool {
-    super::tools().is_some() && Lab::is_possible()
-}
 
 /// Repeats a line on a machine until it succeeds.
 async fn works(place: &Place, node: usize, line: &str) -> Result<String> {
@@ -54,11 +50,8 @@ async fn talk(place: &Place, from: usize, to: usize) -> Result<()> {
     works(place, from, &line).await.map(drop)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(LONG, SITE, NFT, Program("wirefilter")))]
 async fn each_pair_of_uplinks_works_and_a_killed_relay_moves_no_task() -> Result<()> {
-    if !is_wanted() {
-        return Ok(());
-    }
     let uplinks = [Open, Nat, RandomPorts, NoUdp, ProxyOnly].map(|it| [it; 2]).concat();
     let mut net = Internet::build(&uplinks, 0)?;
     net.init().await?;
@@ -108,11 +101,8 @@ async fn each_pair_of_uplinks_works_and_a_killed_relay_moves_no_task() -> Result
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(LONG, SITE, NFT, Program("wirefilter")))]
 async fn relays_and_tunnels_work_with_a_round_trip_of_300_ms() -> Result<()> {
-    if !is_wanted() {
-        return Ok(());
-    }
     let mut net = Internet::build(&[Open, NoUdp, RandomPorts, ProxyOnly], 75)?;
     net.init().await?;
     for _ in 1..4 {
@@ -125,12 +115,9 @@ async fn relays_and_tunnels_work_with_a_round_trip_of_300_ms() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(LONG, SITE, NFT, Program("wirefilter")))]
 async fn a_node_behind_nat_follows_the_name_of_its_manager_and_survives_the_loss_of_udp()
 -> Result<()> {
-    if !is_wanted() {
-        return Ok(());
-    }
     let mut net = Internet::build(&[Open, RandomPorts], 0)?;
     net.init().await?;
     works(&net.place, 0, "swarm join-token worker | grep ' hub.test'").await?;
@@ -144,11 +131,8 @@ async fn a_node_behind_nat_follows_the_name_of_its_manager_and_survives_the_loss
     deploy_process(&net.place, "blocked").await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(LONG, SITE, NFT, Program("wirefilter")))]
 async fn the_return_of_the_only_relay_moves_no_task() -> Result<()> {
-    if !is_wanted() {
-        return Ok(());
-    }
     let mut net = Internet::build(&[Open, Nat, RandomPorts, NoUdp, ProxyOnly], 0)?;
     net.init().await?;
     for _ in 1..5 {
@@ -175,11 +159,8 @@ async fn deploy_process(place: &Place, name: &str) -> Result<()> {
     works(place, 0, &format!("swarm exec {name}.1 true")).await.map(drop)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(SITE, NFT))]
 async fn a_proxy_that_demands_a_login_is_named_and_the_login_is_kept() -> Result<()> {
-    if !Lab::is_possible() {
-        return crate::support::skip(crate::federation::lab::NEEDS);
-    }
     let mut net = Internet::build(&[Open, ProxyOnly], 0)?;
     net.init().await?;
     let join = from_manual(2)?.replace("TOKEN", &net.place.cluster.token(Role::Worker).await?);
@@ -198,11 +179,8 @@ async fn a_proxy_that_demands_a_login_is_named_and_the_login_is_kept() -> Result
     deploy_process(&net.place, "web").await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(LONG, SITE, NFT, Program("wirefilter")))]
 async fn sites_reach_their_hub_over_tcp_and_through_a_proxy_and_return_to_udp() -> Result<()> {
-    if !is_wanted() {
-        return Ok(());
-    }
     let mut net = Internet::build(&[Open, ProxyOnly, NoUdp], 0)?;
     net.init().await?;
     for _ in 1..3 {

@@ -8,10 +8,3 @@ mod moves;
 mod repository;
 mod seaweed;
 mod witness;
-
-use std::path::PathBuf;
-
-/// The directory whose `bin` has restic, SeaweedFS and the databases. The long tests run only if it is set.
-pub(crate) fn tools() -> Option<PathBuf> {
-    std::env::var_os("SWARM_EDGE").map(PathBuf::from)
-}

@@ -11,8 +11,7 @@ use swarm_chaos::real::{Cluster, Disk, Output, Partition, Stopwatch, Swarm, busy
 use swarm_native::types::TransferStatus;
 use tokio::time::sleep;
 
-use crate::images::can_run;
-use crate::support::{LONG, fails, skip};
+use crate::support::{LONG, fails};
 use crate::volumes::says;
 
 /// Appends lines to the volume, and to a file outside the nodes once they are durable. Delays its end while the
@@ -138,11 +137,8 @@ impl Site {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS))]
 async fn volumes_move_together_and_a_cancelled_drain_leaves_them_in_service() -> Result<()> {
-    if !can_run() {
-        return skip("containers need root, and their image /bin/busybox");
-    }
     let site = Site::new(Cluster::start(1, 1).await?).await?;
     let old = site.verify().await?;
     fails(&site.run(&format!("volume move data --to {}", site.ids[old])).await?, 4, "already on")?;
@@ -173,9 +169,8 @@ async fn volumes_move_together_and_a_cancelled_drain_leaves_them_in_service() ->
     fails(&site.run("volume move data").await?, 4, "accepts no tasks")
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(LONG, SITE, NFT))]
 async fn a_power_cut_of_any_node_at_any_step_loses_nothing() -> Result<()> {
-    let Some(_tools) = super::tools() else { return Ok(()) };
     let mut site = Site::on_disks().await?;
     let (mut from, ballast) = (site.verify().await?, vec![7; 8 << 20]);
     fs::write(site.path(from, &site.data).join("ballast"), &ballast)?;
@@ -210,9 +205,8 @@ async fn a_power_cut_of_any_node_at_any_step_loses_nothing() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(LONG, SITE, NFT))]
 async fn a_lost_or_full_target_and_a_lone_source_leave_one_writer() -> Result<()> {
-    let Some(_tools) = super::tools() else { return Ok(()) };
     let mut site = Site::on_disks().await?;
     let from = site.verify().await?;
     let (to, third) = ((from + 1) % 3, (from + 2) % 3);
@@ -257,9 +251,8 @@ async fn a_lost_or_full_target_and_a_lone_source_leave_one_writer() -> Result<()
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(LONG, SITE, NFT))]
 async fn a_move_from_a_full_disk_fails_before_any_task_stops() -> Result<()> {
-    let Some(_tools) = super::tools() else { return Ok(()) };
     let cluster = Cluster::start_on(1, 1, &[], |at| Disk::small(at, 400).map(Some)).await?;
     let mut site = Site::new(cluster).await?;
     if site.verify().await? == 0 {
@@ -273,9 +266,8 @@ async fn a_move_from_a_full_disk_fails_before_any_task_stops() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(LONG, SITE, NFT))]
 async fn old_copies_expire_but_the_data_of_a_returning_node_are_kept() -> Result<()> {
-    let Some(_tools) = super::tools() else { return Ok(()) };
     let mut site = Site::new(Cluster::start(3, 0).await?).await?;
     if site.verify().await? != 0 {
         site.ok(&format!("volume move data --to {}", site.ids[0])).await?;
@@ -362,9 +354,8 @@ spec:
         volumeMounts: [{name: d, mountPath: /data}]}]
       volumes: [{name: d, persistentVolumeClaim: {claimName: shared}}]";
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(LONG, SITE, NFT))]
 async fn drains_move_the_volumes_of_stacks_slots_claims_and_tenants() -> Result<()> {
-    let Some(_tools) = super::tools() else { return Ok(()) };
     let site = Site::new(Cluster::start(1, 2).await?).await?;
     let (dir, scratch) = (site.path(0, ""), site.cluster.scratch().display());
     fs::write(format!("{scratch}/compose.yaml"), COMPOSE)?;

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Result, ensure};
-use swarm_chaos::real::site::{Site, can_build};
+use swarm_chaos::real::site::Site;
 use swarm_chaos::real::{Cluster, Swarm, busybox, wait_until};
 use swarm_model::node::Role;
 
@@ -33,7 +33,7 @@ async fn refuses(dir: &Path, words: &str, text: &str) -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(LONG, SITE, NFT))]
 async fn two_managers_and_a_witness_survive_their_leader() -> Result<()> {
     let mut cluster = Cluster::start(2, 0).await?;
     shows(&cluster.nodes()[0].dir, "status", "swarm join-token witness").await?;
@@ -72,9 +72,6 @@ async fn two_managers_and_a_witness_survive_their_leader() -> Result<()> {
     shows(&dirs[1 - dead], "node ls", "Down").await?;
     secret(1 - dead, "after").await?;
     shows(&dirs[1 - dead], "secret ls", "before").await?;
-    if super::tools().is_none() {
-        return Ok(());
-    }
     let dir = &dirs[1 - dead];
     let token = run(dir, "join-token -q witness").await?;
     refuses(dir, "ca --rotate", "1 of 2 voting managers").await?;
@@ -85,11 +82,8 @@ async fn two_managers_and_a_witness_survive_their_leader() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(LONG, SITE, NFT))]
 async fn a_metered_worker_keeps_its_task_with_exec_logs_and_networks() -> Result<()> {
-    if super::tools().is_none() || !can_build() {
-        return Ok(());
-    }
     let (site, mut cluster) = (Site::build(2)?, Cluster::isolated()?);
     site.start(&mut cluster, None).await?;
     let (token, dir) = (cluster.token(Role::Worker).await?, cluster.nodes()[0].dir.clone());

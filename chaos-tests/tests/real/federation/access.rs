@@ -8,9 +8,9 @@ use tokio::net::UnixStream;
 use tokio::process::Child;
 use tokio::time::timeout;
 
-use super::lab::{Lab, NEEDS, Place};
+use super::lab::{Lab, Place};
 use crate::pages::{commands, page};
-use crate::support::{LONG, fails, skip};
+use crate::support::{LONG, fails};
 
 const SITE: &str = "swarm --site berlin-7";
 /// Makes the rest of a line run as `user:tech1`, with the same contexts on all machines.
@@ -42,11 +42,8 @@ async fn begin(place: &Place, line: &str) -> Result<Child> {
     Ok(child)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(SITE, NFT))]
 async fn a_hub_acts_on_a_site_within_the_rights_that_both_give() -> Result<()> {
-    if !Lab::is_possible() {
-        return skip(NEEDS);
-    }
     let (lab, mut site) = start().await?;
     let hub = &lab.hub;
     commands_reach_the_site(hub, &site).await?;
@@ -144,8 +141,7 @@ async fn grants_select_sites_and_their_removal_ends_streams(
 
 async fn keys_work_offline_until_they_are_revoked(hub: &Place, site: &Place) -> Result<()> {
     site.run("swarm update --api-listen on").await?;
-    let lines =
-        commands(&page("docs/sites/site-access.md")?, "Working without the hub")?.join("\n");
+    let lines = commands(&page("docs/sites/bundles.md")?, "Working without the hub")?.join("\n");
     let (add, list) = lines.split_once('\n').context("two commands")?;
     let list = format!("{TECH} {list}");
     hub.run(&format!("{TECH} {add}")).await?;
@@ -218,7 +214,7 @@ async fn only_the_site_changes_the_rights(hub: &Place, site: &Place) -> Result<(
         ensure!(!timeout(LONG, exec.wait()).await??.success());
         hub.shows(&format!("{SITE} -n hub service logs pos"), "ready").await?;
         fails(&hub.output(&format!("{SITE} -n hub service rm pos_pos")).await?, 1, "this site")?;
-        if super::lab::is_long_run() {
+        if swarm_testing::needs::LONG.is_met() {
             routes(hub, "default", |weakest| weakest.starts_with("viewer")).await.context(limit)?;
         }
     }
@@ -259,14 +255,8 @@ async fn routes(hub: &Place, namespace: &str, is_within: fn(&str) -> bool) -> Re
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(LONG, SITE, NFT))]
 async fn docker_and_kubectl_reach_a_site_through_the_hub() -> Result<()> {
-    if !super::lab::is_long_run() {
-        return Ok(());
-    }
-    if !Lab::is_possible() {
-        return skip(NEEDS);
-    }
     let (lab, _site) = start().await?;
     let setup = commands(&page("docs/sites/site-access.md")?, "Docker and kubectl")?.join("\n");
     lab.hub

@@ -7,9 +7,9 @@ use futures::FutureExt as _;
 use futures::future::try_join_all;
 use tokio::time::sleep;
 
-use super::lab::{Lab, NEEDS, Place};
+use super::lab::{Lab, Place};
 use crate::pages::{commands, page};
-use crate::support::{fails, skip};
+use crate::support::fails;
 
 const APP: &str = "echo \"says $WORD\"; exec busybox sleep 9999";
 const COMPOSE: &str =
@@ -87,11 +87,8 @@ async fn has_replicas(site: &Place, service: &str, count: u32) -> Result<()> {
     .map(drop)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(SITE, NFT))]
 async fn sites_check_apply_and_undo_releases() -> Result<()> {
-    if !Lab::is_possible() {
-        return skip(NEEDS);
-    }
     let lab = Lab::start(1, 0).await?;
     let (plant, store) = (lab.site("plant", "").await?, lab.cluster("berlin-7", 1, 0).await?);
     lab.join(&store, "kind=store region=de", "--rights tenants").await?;
@@ -231,14 +228,8 @@ async fn only_signed_releases_run_and_go(lab: &Lab) -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(LONG, SITE, NFT))]
 async fn a_site_rolls_back_and_corrects_drift_without_its_hub() -> Result<()> {
-    if !super::lab::is_long_run() {
-        return Ok(());
-    }
-    if !Lab::is_possible() {
-        return skip(NEEDS);
-    }
     let lab = Lab::start(1, 0).await?;
     let mut site = lab.cluster("plant", 3, 0).await?;
     lab.join(&site, "", "--rights admin").await?;
@@ -276,14 +267,8 @@ async fn a_site_rolls_back_and_corrects_drift_without_its_hub() -> Result<()> {
     lab.hub.shows("swarm fleet status till", "halted").await.map(drop)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(LONG, SITE, NFT))]
 async fn a_restored_site_keeps_its_release_and_then_catches_up() -> Result<()> {
-    if !super::lab::is_long_run() {
-        return Ok(());
-    }
-    if !Lab::is_possible() {
-        return skip(NEEDS);
-    }
     let lab = Lab::start(1, 0).await?;
     let mut site = lab.site("plant", "").await?;
     deploy(&lab, "till", &process("old", SLEEP), "").await?;
@@ -310,11 +295,8 @@ async fn a_restored_site_keeps_its_release_and_then_catches_up() -> Result<()> {
     reaches(&site, "first", "1 healthy 1 done").await.map(drop)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(LONG, SITE, NFT))]
 async fn scaling_a_deployment_that_declares_no_replicas_is_no_drift() -> Result<()> {
-    if !super::lab::is_long_run() {
-        return Ok(());
-    }
     let lab = Lab::start(1, 0).await?;
     let site = lab.site("berlin-7", "kind=store").await?;
     lab.hub.image("app:1", APP, 0).await?;

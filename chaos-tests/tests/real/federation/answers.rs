@@ -14,7 +14,7 @@ const REQUEST: &str = "GET /sites/a/v1/info?x=1 HTTP/1.1\r\nHost: hub\r\nConnect
     Authorization: Bearer private\r\nSec-WebSocket-Protocol: plain, bearer.private\r\n\
     X-Registry-Config: private\r\n\r\n";
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_site_gets_no_credential_and_its_answers_are_defused() -> Result<()> {
     let hub = Cluster::start(1, 0).await?;
     let node = &hub.nodes()[0];

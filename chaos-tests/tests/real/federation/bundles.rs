@@ -2,10 +2,10 @@
 
 use anyhow::{Result, ensure};
 
-use super::lab::{Lab, NEEDS, Place};
+use super::lab::{Lab, Place};
 use super::layered::{MIB, release};
 use crate::pages::{commands, page};
-use crate::support::{fails, skip};
+use crate::support::fails;
 
 const DEPLOY: &str = "swarm fleet deploy nav -f compose.yaml --sites kind==ship --detach";
 const CREATE: &str = "swarm bundle create --sites kind==ship -o";
@@ -13,11 +13,8 @@ const LOGS: &str = "swarm -n hub service logs nav_app";
 /// Sets `$part` to the largest part on the stick `bad`, which is a new copy of `usb`.
 const COPY: &str = "rm -rf bad; cp -r usb bad; part=$(ls -Sr bad/*/*.part | tail -1); index=bad/swarm-bundle/aurora.index;";
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(SITE, NFT))]
 async fn a_stick_carries_releases_and_a_bad_one_changes_nothing() -> Result<()> {
-    if !Lab::is_possible() {
-        return skip(NEEDS);
-    }
     let lab = Lab::start(1, 0).await?;
     let (hub, ship) = (&lab.hub, lab.cluster("aurora", 1, 0).await?);
     ship.cut()?;

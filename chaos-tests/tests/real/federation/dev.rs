@@ -10,9 +10,8 @@ use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{ChildStdout, Command};
 use tokio::time::timeout;
 
-use super::lab::{Lab, NEEDS};
 use crate::pages::run;
-use crate::support::{LONG, skip};
+use crate::support::LONG;
 
 /// The commands that `swarm dev` suggests, without the alias.
 async fn hints(stdout: ChildStdout) -> Result<String> {
@@ -25,11 +24,8 @@ async fn hints(stdout: ChildStdout) -> Result<String> {
     Ok(hints.collect::<Vec<_>>().join("\n"))
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(SITE, NFT))]
 async fn dev_runs_a_fleet_on_sites_and_leaves_nothing() -> Result<()> {
-    if !Lab::is_possible() {
-        return skip(NEEDS);
-    }
     let scratch = tempfile::tempdir()?;
     let mut dev = Command::new("unshare");
     dev.args(["--net", "sh", "-c", r#"ip link set lo up; exec "$0" dev --sites 3"#]).arg(swarm()?);

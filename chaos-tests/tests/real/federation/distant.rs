@@ -5,8 +5,8 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use swarm_chaos::real::{Stopwatch, wait_until};
 
-use super::lab::{Lab, NEEDS, Place};
-use crate::support::{IDLE, LONG, fails, skip};
+use super::lab::{Lab, Place};
+use crate::support::{IDLE, LONG, fails};
 
 const ROUND_TRIP: Duration = Duration::from_millis(600);
 /// The random bytes of the image.
@@ -196,14 +196,8 @@ impl Stores {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(LONG, SITE, NFT))]
 async fn three_distant_sites_behind_nat_work_as_one_fleet() -> Result<()> {
-    if !super::lab::is_long_run() {
-        return Ok(());
-    }
-    if !Lab::is_possible() {
-        return skip(NEEDS);
-    }
     let mut stores = Box::pin(Stores::start()).await?;
     stores.each_site_downloads_once().await?;
     stores.commands_pass_each_manager().await?;

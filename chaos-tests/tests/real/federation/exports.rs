@@ -2,9 +2,9 @@
 
 use anyhow::{Context as _, Result, ensure};
 
-use super::lab::{Lab, NEEDS, Place};
+use super::lab::{Lab, Place};
 use crate::pages::{commands, page};
-use crate::support::{IDLE, LONG, skip};
+use crate::support::{IDLE, LONG};
 
 /// Serves its `WHO` on port 80 and on the loopback port 81, and echoes on port 7.
 const SERVER: &str = "mkdir /www; echo \"I am $WHO\" >/www/index.html; busybox httpd -p 80 -h /www
@@ -79,11 +79,8 @@ async fn a_withdrawal_ends_connections(lab: &Lab, shop: &Place) -> Result<()> {
     shop.shows(&get(TILL, "api.sites.internal"), "bad address").await.map(drop)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(SITE, NFT))]
 async fn exported_services_are_reached_by_name_and_only_by_their_callers() -> Result<()> {
-    if !Lab::is_possible() {
-        return skip(NEEDS);
-    }
     let mut lab = Lab::start(1, 0).await?;
     let (east, west) = (lab.site("east", "kind=dc").await?, lab.site("west", "kind=dc").await?);
     let mut shop = lab.cluster("shop", 1, 1).await?;
@@ -96,7 +93,7 @@ async fn exported_services_are_reached_by_name_and_only_by_their_callers() -> Re
         "swarm namespace create team --sites all; swarm -n team image import ../app-1.tar app:1
         swarm -n team fleet deploy guest -f pos.yaml --sites kind==store &
         swarm fleet deploy pos -f pos.yaml --sites kind==store; wait $!";
-    let export = commands(&page("docs/sites/site-services.md")?, "Export a service")?;
+    let export = commands(&page("docs/sites/site-access.md")?, "Export a service")?;
     tokio::try_join!(lab.hub.run(clients), lab.hub.run(&export[0]))?;
     for site in ["east", "west"] {
         shop.shows(&get(TILL, &format!("api.{site}.sites.internal")), &format!("I am {site}"))

@@ -3,9 +3,9 @@
 use anyhow::{Context as _, Result, ensure};
 use swarm_chaos::real::swarm;
 
-use super::lab::{Lab, NEEDS, Place};
+use super::lab::{Lab, Place};
 use crate::pages::{commands, page};
-use crate::support::{fails, skip};
+use crate::support::fails;
 
 const COMPOSE: &str = "services:
   web: {image: 'app:1', command: [/bin/app], stop_grace_period: 0s, volumes: ['data:/data']}
@@ -35,11 +35,8 @@ async fn section(hub: &Place, heading: &str) -> Result<String> {
     Ok(said)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(SITE, NFT))]
 async fn a_fleet_is_deployed_in_waves_and_removed_only_on_request() -> Result<()> {
-    if !Lab::is_possible() {
-        return skip(NEEDS);
-    }
     let lab = start().await?;
     let (hub, berlin) = (&lab.hub, lab.site("berlin-7", "kind=store region=de").await?);
     let paris = lab.site("paris-1", "kind=store").await?;
@@ -104,14 +101,8 @@ async fn bad_requests_are_refused(lab: &Lab) -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(LONG, SITE, NFT))]
 async fn rollouts_pause_halt_and_survive_a_restore_of_the_hub() -> Result<()> {
-    if !super::lab::is_long_run() {
-        return Ok(());
-    }
-    if !Lab::is_possible() {
-        return skip(NEEDS);
-    }
     let mut lab = start().await?;
     let berlin = lab.site("berlin-7", "kind=store region=de size=2").await?;
     let mut paris = lab.site("paris-1", "kind=store size=1").await?;
@@ -162,14 +153,8 @@ async fn rollouts_pause_halt_and_survive_a_restore_of_the_hub() -> Result<()> {
     )
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(LONG, SITE, NFT))]
 async fn a_job_deploys_from_git() -> Result<()> {
-    if !super::lab::is_long_run() {
-        return Ok(());
-    }
-    if !Lab::is_possible() {
-        return skip(NEEDS);
-    }
     let lab = start().await?;
     let (hub, site) = (&lab.hub, lab.site("berlin-7", "kind=store").await?);
     let lines = commands(&page("docs/sites/fleets.md")?, "Deploy from Git")?;

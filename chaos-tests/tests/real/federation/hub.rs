@@ -13,8 +13,8 @@ use swarm_fleet::{SiteFacts, Summary, Target};
 use swarm_link::{ClusterKey, Dialer, Kind, SiteToken, Stream};
 use tokio::time::{Instant, timeout};
 
-use super::lab::{Lab, NEEDS};
-use crate::support::{LONG, fails, skip};
+use super::lab::Lab;
+use crate::support::{LONG, fails};
 
 async fn run(hub: &Cluster, line: &str) -> Result<String> {
     crate::pages::run(&hub.nodes()[0].dir, &format!("cd {}; {line}", hub.scratch().display())).await
@@ -45,7 +45,7 @@ async fn next(control: &mut Stream) -> Result<Down> {
     Ok(timeout(LONG, control.receive(DOWN_BYTES_MAX)).await??)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn managers_share_and_save_summaries_without_writes() -> Result<()> {
     let mut hub = Cluster::start(2, 0).await?;
     let (link, _notices, _first) = join(&hub, "a").await?.link().await?;
@@ -93,7 +93,7 @@ fn secret(value: &str) -> String {
     format!("apiVersion: v1\nkind: Secret\nmetadata: {{name: pin}}\nstringData: {{pin: {value}}}\n")
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_site_gets_only_its_own_part_of_its_own_releases() -> Result<()> {
     let hub = Cluster::start(1, 0).await?;
     let (a, b) = (join(&hub, "a").await?.link().await?, join(&hub, "b").await?.link().await?);
@@ -133,11 +133,8 @@ async fn a_site_gets_only_its_own_part_of_its_own_releases() -> Result<()> {
     run(&hub, "cd $SWARM_DATA_DIR; grep -rq plain-note . && ! grep -rq all.yaml .").await.map(drop)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(SITE, NFT))]
 async fn a_fleet_gives_its_author_no_more_than_the_hub_does() -> Result<()> {
-    if !Lab::is_possible() {
-        return skip(NEEDS);
-    }
     let lab = Lab::start(1, 0).await?;
     let (hub, _site) = (&lab.hub, lab.site("a", "").await?);
     lab.file("pin.yaml", secret("s3cret"))?;

@@ -1,9 +1,9 @@
 //! The kinds Site and Fleet with kubectl, OpenTofu and Ansible: create, no change, update, drift and destroy.
 
 use anyhow::{Context as _, Result, ensure};
+use swarm_testing::needs::{ANSIBLE, OPENTOFU};
 
-use super::lab::{Lab, NEEDS, Place};
-use crate::support::skip;
+use super::lab::{Lab, Place};
 
 const PAGE: &str = include_str!("../../../../docs/reference/fleet-kinds.md");
 const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/fleet");
@@ -42,11 +42,8 @@ impl Hub {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(SITE, NFT))]
 async fn kubectl_manages_sites_and_fleets() -> Result<()> {
-    if !Lab::is_possible() {
-        return skip(NEEDS);
-    }
     let hub = Hub::start().await?;
     let example =
         PAGE.split("```").nth(1).and_then(|it| it.strip_prefix("yaml")).context("no example")?;
@@ -88,12 +85,9 @@ async fn kubectl_manages_sites_and_fleets() -> Result<()> {
         .map(drop)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(SITE, NFT, OPENTOFU))]
 async fn opentofu_converges() -> Result<()> {
-    if !super::lab::is_long_run() {
-        return Ok(());
-    }
-    let (tools, hub) = (std::env::var("SWARM_OPENTOFU")?, Hub::start().await?);
+    let (tools, hub) = (OPENTOFU.path().display().to_string(), Hub::start().await?);
     let tofu =
         |soak: &str, verb: &str| format!("TF_VAR_soak={soak} {tools}/bin/tofu {verb} -no-color");
     hub.says(&tofu("", &format!("init -plugin-dir={tools}/mirror")), "initialized").await?;
@@ -109,12 +103,9 @@ async fn opentofu_converges() -> Result<()> {
     hub.has_services(0).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(SITE, NFT, ANSIBLE))]
 async fn ansible_converges() -> Result<()> {
-    if !super::lab::is_long_run() {
-        return Ok(());
-    }
-    let (tools, hub) = (std::env::var("SWARM_ANSIBLE")?, Hub::start().await?);
+    let (tools, hub) = (ANSIBLE.path().display().to_string(), Hub::start().await?);
     let play = |value: &str| format!("{tools}/ansible-playbook playbook.yml -e {value}");
     for (before, soak, summary) in
         [(":", "100ms", "changed=2"), (":", "200ms", "changed=1"), (DRIFT, "200ms", "changed=1")]

@@ -6,7 +6,7 @@
 //! All sites have the same subnet. They can dial the hub, and nothing can dial them.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::pin::pin;
 use std::process::Stdio;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -15,21 +15,16 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::Value;
-use swarm_chaos::real::site::{Site as Lan, can_build, ip};
-use swarm_chaos::real::{Cluster, Output, busybox, can_partition, delay_in, swarm, wait_until};
+use swarm_chaos::real::site::{Site as Lan, ip};
+use swarm_chaos::real::{Cluster, Output, busybox, delay_in, swarm, wait_until};
 use swarm_model::node::Role;
 use swarm_network::control::{Client as DataPlane, Request};
 use swarm_runtime::process::DATA_PLANE;
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use crate::images::can_run;
 use crate::reboots::booted;
 use crate::support::{LONG, SOON};
-
-/// The reason for skipping a test if [`Lab::is_possible`] is false.
-pub(crate) const NEEDS: &str =
-    "a hub with sites needs root, ip, nft, /dev/net/tun and /bin/busybox";
 
 /// A hub, and the network that connects sites to it.
 pub(crate) struct Lab {
@@ -47,11 +42,6 @@ pub(crate) struct Place {
 }
 
 impl Lab {
-    /// Whether this machine can run a lab.
-    pub(crate) fn is_possible() -> bool {
-        can_run() && can_build() && can_partition() && Path::new("/dev/net/tun").exists()
-    }
-
     /// Starts the cluster that becomes the hub with its first site token.
     pub(crate) async fn start(managers: usize, workers: usize) -> Result<Self> {
         let hub = Place::start("hub", "192.0.2", managers, workers).await?;
@@ -282,9 +272,4 @@ impl Place {
         }
         self.restart().await
     }
-}
-
-/// Whether the slow tests and those with outside programs run. `.ci/run fleet` sets the variable.
-pub(crate) fn is_long_run() -> bool {
-    std::env::var_os("SWARM_LONG_FLEET").is_some()
 }

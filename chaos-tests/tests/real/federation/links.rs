@@ -11,9 +11,9 @@ use swarm_link::greeting::{BYTES_MAX, Notice};
 use swarm_link::{ClusterKey, Dialer, Kind, SiteToken};
 use tokio::time::{sleep, timeout};
 
-use super::lab::{Lab, NEEDS, Place};
+use super::lab::{Lab, Place};
 use crate::pages::{commands, page};
-use crate::support::{LONG, copy_dir, fails, skip};
+use crate::support::{LONG, copy_dir, fails};
 
 async fn refuses(place: &Place, line: &str, word: &str) -> Result<()> {
     let output = place.output(line).await?;
@@ -25,11 +25,8 @@ async fn answers(lab: &Lab, site: &str) -> Result<()> {
     lab.hub.shows(&format!("timeout 5 swarm --site {site} node ls"), "Leader").await.map(drop)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(SITE, NFT))]
 async fn a_cluster_joins_is_cloned_and_leaves() -> Result<()> {
-    if !Lab::is_possible() {
-        return skip(NEEDS);
-    }
     let lab = Lab::start(1, 0).await?;
     let (mut site, mut copy) = tokio::try_join!(lab.cluster("a", 1, 0), lab.cluster("b", 1, 0))?;
     let manual = page("docs/sites/sites.md")?;
@@ -164,7 +161,7 @@ async fn bad_joins(lab: &Lab, site: &Place, free: &Place) -> Result<()> {
     site.run("swarm hub join - --name berlin-7 --rights tenants <token").await.map(drop)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn only_the_approved_key_gets_a_target() -> Result<()> {
     let hub = Cluster::start(1, 0).await?;
     let node = &hub.nodes()[0];
@@ -210,14 +207,8 @@ async fn only_the_approved_key_gets_a_target() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(LONG, SITE, NFT))]
 async fn a_link_survives_changes_of_both_clusters() -> Result<()> {
-    if !super::lab::is_long_run() {
-        return Ok(());
-    }
-    if !Lab::is_possible() {
-        return skip(NEEDS);
-    }
     let mut lab = Lab::start(3, 0).await?;
     let mut site = lab.cluster("a", 3, 0).await?;
     lab.join(&site, "", "--rights admin").await?;

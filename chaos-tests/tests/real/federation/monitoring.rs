@@ -4,8 +4,8 @@ use std::fs;
 
 use anyhow::{Result, ensure};
 
-use super::lab::{Lab, NEEDS, Place};
-use crate::support::{copy_dir, skip};
+use super::lab::{Lab, Place};
+use crate::support::copy_dir;
 
 const RECEIVER: &str =
     "#!/bin/sh\necho \"$(head -c $CONTENT_LENGTH)\" >>../told\nprintf 'Status: 200 OK\\r\\n\\r\\n'";
@@ -40,11 +40,8 @@ async fn told_once(hub: &Place, text: &str) -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(SITE, NFT))]
 async fn each_trouble_of_sites_and_rollouts_gives_one_message_and_series() -> Result<()> {
-    if !Lab::is_possible() {
-        return skip(NEEDS);
-    }
     let mut lab = Lab::start(1, 0).await?;
     let (mut site, mut copy) = tokio::try_join!(lab.cluster("a", 1, 0), lab.cluster("b", 1, 0))?;
     let (hub, scrape) = (&lab.hub, &get("all", "/metrics/cluster"));

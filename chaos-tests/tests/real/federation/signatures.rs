@@ -6,9 +6,9 @@ use swarm_images::Digest;
 use swarm_signature::PrivateKey;
 use swarm_signature::image::{BUNDLE_TYPE, sign_bundle};
 
-use super::lab::{Lab, NEEDS};
+use super::lab::Lab;
 use super::layered::release;
-use crate::support::{fails, skip};
+use crate::support::fails;
 
 const DEPLOY: &str = "swarm fleet deploy nav -f compose.yaml --sites all --detach";
 
@@ -27,11 +27,8 @@ async fn sign(lab: &Lab, name: &str, key: &PrivateKey) -> Result<()> {
     lab.hub.run("tar cf signed.tar -C signed .; swarm image load -i signed.tar").await.map(drop)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(SITE, NFT))]
 async fn signatures_reach_the_nodes_of_a_site_by_link_and_by_stick() -> Result<()> {
-    if !Lab::is_possible() {
-        return skip(NEEDS);
-    }
     let (lab, keys) = (Lab::start(1, 0).await?, [PrivateKey::generate(), PrivateKey::generate()]);
     let (hub, ship) = (&lab.hub, lab.cluster("aurora", 1, 1).await?);
     lab.join(&ship, "kind=ship", "--rights admin").await?;

@@ -10,10 +10,10 @@ use swarm_link::{ClusterKey, Dialer, Kind, SiteToken};
 use tokio::io::AsyncReadExt as _;
 use tokio::time::{Instant, timeout};
 
-use super::lab::{Lab, NEEDS, Place};
+use super::lab::{Lab, Place};
 use super::layered::{MIB, release};
 use crate::pages::{commands, page};
-use crate::support::{LONG, fails, skip};
+use crate::support::{LONG, fails};
 use crate::upgrades::BROKEN;
 
 const DEPLOY: &str = "swarm fleet deploy pos -f compose.yaml --sites kind==store";
@@ -30,11 +30,8 @@ async fn has_downloaded(lab: &Lab, bytes: u64) -> Result<()> {
     lab.hub.shows(&line, "counted").await.map(drop)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(SITE, NFT))]
 async fn a_site_downloads_each_missing_layer_once_within_its_limits() -> Result<()> {
-    if !Lab::is_possible() {
-        return skip(NEEDS);
-    }
     let mut lab = Lab::start(1, 0).await?;
     let site = lab.cluster("berlin-7", 1, 1).await?;
     lab.join(&site, "kind=store", "--rights admin").await?;
@@ -42,9 +39,7 @@ async fn a_site_downloads_each_missing_layer_once_within_its_limits() -> Result<
     has_downloaded(&lab, first).await?;
     ensure!(site.bytes()?.0 < first * 3 / 2, "two nodes have downloaded");
 
-    lab.hub
-        .run(&commands(&page("docs/sites/site-transfers.md")?, "Limit downloads")?.join("\n"))
-        .await?;
+    lab.hub.run(&commands(&page("docs/sites/fleets.md")?, "Limit downloads")?.join("\n")).await?;
     lab.hub
         .run(&format!(
             "{UPDATE} --transfer-window $(date -d 3hours +%H:%M)-$(date -d 4hours +%H:%M)"
@@ -89,14 +84,8 @@ async fn from_a_registry(lab: &Lab, site: &Place) -> Result<u64> {
     Ok(base)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(LONG, SITE, NFT))]
 async fn a_full_disk_delays_a_release_and_says_so() -> Result<()> {
-    if !super::lab::is_long_run() {
-        return Ok(());
-    }
-    if !Lab::is_possible() {
-        return skip(NEEDS);
-    }
     let mut lab = Lab::start(3, 0).await?;
     let mut site = lab.site("berlin-7", "kind=store").await?;
     let network = site
@@ -143,14 +132,8 @@ async fn detach(site: &mut Place) -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn sites_upgrade_node_by_node_and_only_within_their_rights() -> Result<()> {
-    if !super::lab::is_long_run() {
-        return Ok(());
-    }
-    if !Lab::is_possible() {
-        return skip(NEEDS);
-    }
+#[test(needs(LONG, SITE, NFT))]
+async fn sites_replace_their_program_node_by_node_and_only_within_their_rights() -> Result<()> {
     let lab = Lab::start(1, 0).await?;
     let (hub, mut site, mut shop) =
         (&lab.hub, lab.cluster("berlin-7", 3, 0).await?, lab.cluster("shop", 1, 0).await?);
@@ -166,7 +149,7 @@ async fn sites_upgrade_node_by_node_and_only_within_their_rights() -> Result<()>
     hub.run("for n in 0 1 2; do cmp berlin-7-$n/swarm $(which swarm); done").await?;
 
     hub.run("cp $(which swarm) swarm-new; echo new >>swarm-new").await?;
-    let lines = commands(&page("docs/sites/site-transfers.md")?, "Upgrade sites")?;
+    let lines = commands(&page("docs/sites/fleets.md")?, "Upgrade sites")?;
     hub.run(&format!("{} --detach", lines[0])).await?;
     for count in 1..=3 {
         let upgraded = "for n in 0 1 2; do ! cmp -s berlin-7-$n/swarm swarm-new || printf +; done";
@@ -199,11 +182,8 @@ async fn sites_upgrade_node_by_node_and_only_within_their_rights() -> Result<()>
 }
 
 /// Also pins the messages, which sites of all versions need for their upgrade.
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(SITE, NFT))]
 async fn a_site_gets_no_blob_outside_its_target() -> Result<()> {
-    if !Lab::is_possible() {
-        return skip(NEEDS);
-    }
     let hub = Cluster::start(1, 0).await?;
     let (node, dir) = (&hub.nodes()[0], hub.scratch().display());
     let run = async |line: &str| crate::pages::run(&node.dir, &format!("cd {dir} && {line}")).await;
@@ -256,14 +236,8 @@ async fn a_site_gets_no_blob_outside_its_target() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(LONG, SITE, NFT))]
 async fn a_tenants_image_arrives_after_a_cut_on_a_stick_and_on_the_hub_itself() -> Result<()> {
-    if !super::lab::is_long_run() {
-        return Ok(());
-    }
-    if !Lab::is_possible() {
-        return skip(NEEDS);
-    }
     let lab = Lab::start(1, 0).await?;
     let (hub, site) = (&lab.hub, lab.site("berlin-7", "kind=store").await?);
     let ship = lab.cluster("ship", 2, 0).await?;

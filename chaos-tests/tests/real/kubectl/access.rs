@@ -12,9 +12,9 @@ use crate::support::SOON;
 const AS_MEMBER: &str = "chmod g+x . n0; setpriv --reuid 1234 --regid $(stat -c %g n0/kube.sock) \
     --clear-groups curl -sSi --unix-socket n0/kube.sock";
 
-#[test]
+#[test(needs(SITE, KUBECTL, CURL))]
 fn the_port_accepts_only_the_current_certificate_of_the_administrator() -> Result<()> {
-    with_closed_node(&["curl", "setpriv"], |node| {
+    with_closed_node(|node| {
         let anonymous = "curl -sSk https://127.0.0.1:6443/version";
         node.refuses(anonymous, "connect")?;
         node.run("swarm kubeconfig >.kube/config")?;
@@ -49,9 +49,9 @@ fn a_restart_ends_watches_and_opens_the_port_again(node: &mut Node) -> Result<()
     node.soon_says("kubectl get nodes", "Ready")
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL, CURL, HELM))]
 fn only_the_administrator_of_a_manager_reads_the_values_of_secrets() -> Result<()> {
-    with_node(&["curl", "setpriv", "helm"], |node| {
+    with_node(|node| {
         node.says("kubectl create secret generic mine --from-literal a=tuna-fish", "created")?;
         node.run("kubectl get secret mine -o yaml >stale.yaml")?;
         node.patch("secret mine", r#"{"stringData":{"b":"sardines"}}"#)?;
@@ -98,9 +98,9 @@ fn example<'a>(page: &'a str, heading: &str) -> Result<&'a str> {
     block.with_context(|| format!("no example below {heading}"))
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL))]
 fn the_page_on_kubernetes_shows_what_happens() -> Result<()> {
-    with_node(&[], |node| {
+    with_node(|node| {
         let page = page("docs/run/kubernetes.md")? + &page("docs/run/kubectl.md")?;
         node.stand_in("nginx:1.27")?;
         let print = "kubectl create deployment --image nginx:1.27 --dry-run=client -o yaml";

@@ -10,9 +10,9 @@ use super::shell::matches;
 
 const APPLY: &str = "application/apply-patch+yaml";
 
-#[test]
+#[test(needs(SITE, KUBECTL))]
 fn unsupported_input_is_explained_and_refused() -> Result<()> {
-    with_node(&[], |node| {
+    with_node(|node| {
         for (field, note) in [
             (
                 "deployment.spec.template.spec.runtimeClassName",

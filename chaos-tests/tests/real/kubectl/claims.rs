@@ -54,9 +54,9 @@ fn prune(node: &Node) -> Result<()> {
     Ok(())
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL, DOCKER))]
 fn a_claim_protects_its_volume_and_a_new_claim_is_empty() -> Result<()> {
-    with_node(&["docker"], |node| {
+    with_node(|node| {
         prepare(node)?;
         node.run("kubectl apply -f claim.yaml -f up.yaml")?;
         node.soon_says(FILES, "^up$")?;
@@ -90,9 +90,9 @@ fn a_claim_protects_its_volume_and_a_new_claim_is_empty() -> Result<()> {
     })
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL, DOCKER))]
 fn the_claims_of_a_stateful_set_are_deleted_one_by_one_and_outlive_it() -> Result<()> {
-    with_node(&["docker"], |node| {
+    with_node(|node| {
         prepare(node)?;
         let both_run =
             || node.soon_says(FILES, "^db-0 db-1$").and_then(|()| db_is_ready(node, "shop"));
@@ -134,9 +134,9 @@ fn the_claims_of_a_stateful_set_are_deleted_one_by_one_and_outlive_it() -> Resul
     })
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL))]
 fn deleting_a_namespace_frees_the_data_that_nothing_else_uses() -> Result<()> {
-    with_node(&[], |node| {
+    with_node(|node| {
         prepare(node)?;
         let unused = object("v1", "PersistentVolumeClaim", "kept, namespace: old", STORAGE);
         node.apply(&unused, "created")?;

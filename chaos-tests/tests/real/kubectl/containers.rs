@@ -33,9 +33,9 @@ fn exec(script: &str) -> String {
     format!("exec: {{command: [sh, -c, '{script}']}}")
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL))]
 fn containers_restart_in_their_pod() -> Result<()> {
-    with_node(&[], |node| {
+    with_node(|node| {
         let init = container(
             "init",
             "busybox mkdir -p /data/sub; echo init >>/data/sub/runs; echo set >/data/file",
@@ -173,9 +173,9 @@ fn a_native_pod_of_a_tenant_restarts_in_place(node: &Node) -> Result<()> {
     node.run("swarm -n shop service rm own able").map(drop)
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL))]
 fn each_container_has_its_own_probes_handlers_and_limits() -> Result<()> {
-    with_node(&[], |node| {
+    with_node(|node| {
         let _servers = probe_server::start(node)?;
         let never = "restartPolicy: Never";
         let limit = "resources: {limits: {memory: 16Mi}}";

@@ -4,13 +4,12 @@ use anyhow::Result;
 
 use super::manifests::{IDLE, object, pod, pod_spec, workload, workload_of};
 use super::node::Node;
-use super::tools::{directory, with_tools};
+use crate::kubectl::node::with_node;
 
 const NAMES: &str = "/items/*/metadata/name";
 
-#[test]
+#[test(needs(SITE, KUBECTL, KUBERNETES_TOOLS))]
 fn a_new_leader_finishes_the_deletions_of_the_old_one() -> Result<()> {
-    let Some(_) = directory() else { return Ok(()) };
     let mut node = Node::on_three_machines()?;
     node.soon_says("swarm node ls | grep -cE 'Leader|Reachable'", "^3$")?;
     node.says("swarm node ls", "one .*Leader")?;
@@ -55,9 +54,9 @@ fn a_new_leader_finishes_the_deletions_of_the_old_one() -> Result<()> {
     node.has("configmaps", "/items/*/metadata/ownerReferences", "")
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL, KUBERNETES_TOOLS))]
 fn pods_are_evicted_when_their_tolerations_end() -> Result<()> {
-    with_tools(|node| {
+    with_node(|node| {
         let tolerating = |seconds: u32| {
             format!(
                 "tolerations: [{{key: ill, operator: Exists, effect: NoExecute, tolerationSeconds: {seconds}}}]"
@@ -77,9 +76,9 @@ fn pods_are_evicted_when_their_tolerations_end() -> Result<()> {
     })
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL, KUBERNETES_TOOLS))]
 fn an_autoscaler_follows_memory_at_the_pace_of_its_policies() -> Result<()> {
-    with_tools(|node| {
+    with_node(|node| {
         let scaler = |target: &str| {
             let spec = format!(
                 "spec: {{scaleTargetRef: {{apiVersion: apps/v1, kind: Deployment, name: web}}, maxReplicas: 9,
@@ -104,9 +103,9 @@ fn an_autoscaler_follows_memory_at_the_pace_of_its_policies() -> Result<()> {
     })
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL, KUBERNETES_TOOLS))]
 fn a_new_ingress_gets_the_default_class() -> Result<()> {
-    with_tools(|node| {
+    with_node(|node| {
         node.run("kubectl create ingress early --rule a/=web:80")?;
         let name = "edge, annotations: {ingressclass.kubernetes.io/is-default-class: 'true'}";
         node.apply(

@@ -43,9 +43,9 @@ fn post(node: &Node, path: &str, body: &str, pattern: &str) -> Result<()> {
     matches(&node.send("POST", path, JSON, body.as_bytes())?, pattern)
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL, CURL))]
 fn custom_kinds_work_with_kubectl_and_stay_within_rights_and_limits() -> Result<()> {
-    with_node(&["curl"], |node| {
+    with_node(|node| {
         node.apply(&mice(), "created")?;
         node.apply(&object("zoo.test/v1", "Mouse", "a", "spec: {size: 2}"), "created")?;
         node.apply(&object("zoo.test/v1", "Mouse", "a", "spec: {}"), "configured")?;

@@ -3,8 +3,8 @@
 use anyhow::Result;
 
 use super::node::Node;
-use super::tools;
 use super::traffic::{pod, service};
+use crate::kubectl::samples;
 
 const ROUTES: &str = "---
 {apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: shop}, spec: {rules: [{host: ingress.test,
@@ -72,11 +72,8 @@ fn prometheus(node: &Node) -> Result<()> {
     node.soon_says(&format!("{TARGETS} | grep -c \":90'\" || true"), "^0$")
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL, KUBERNETES_TOOLS, samples::CHARTS, samples::GATEWAY_API))]
 fn traefik_serves_routes_and_prometheus_discovers_targets() -> Result<()> {
-    if tools::fetched("charts").and(tools::fetched("gateway-api")).is_none() {
-        return Ok(());
-    }
     let node = Node::on_three_machines()?;
     node.web_image()?;
     traefik(&node)?;

@@ -7,9 +7,9 @@ use super::node::{Node, with_node};
 
 const CRASH: &str = "args: [sh, -c, exit 3]";
 
-#[test]
+#[test(needs(SITE, KUBECTL, CURL))]
 fn a_running_workload_has_addresses_and_events() -> Result<()> {
-    with_node(&["curl"], |node| {
+    with_node(|node| {
         let container = format!("{SERVER}, ports: [{{name: http, containerPort: 8080}}]");
         node.apply(&workload("Deployment", "web", &container, ""), "created")?;
         node.rolled_out("deploy/web")?;
@@ -51,9 +51,9 @@ fn services_show_addresses_that_work(node: &Node) -> Result<()> {
     node.says("kubectl describe svc web", r"Endpoints: +10\..*:8080")
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL))]
 fn warnings_say_why_a_workload_does_not_run() -> Result<()> {
-    with_node(&[], |node| {
+    with_node(|node| {
         let idle = |name, more| workload("Deployment", name, &format!("{IDLE}, {more}"), "");
         let workloads = [
             idle("stuck", ""),

@@ -9,9 +9,9 @@ use super::node::{Node, with_node};
 
 const EVE: &str = "env -u SWARM_DATA_DIR HOME=$PWD/home swarm --context eve";
 
-#[test]
+#[test(needs(SITE, KUBECTL))]
 fn an_editor_cannot_change_the_files_of_a_pod_that_violates_the_policy() -> Result<()> {
-    with_node(&[], |node| {
+    with_node(|node| {
         let reader = format!("{IDLE}, envFrom: [{{configMapRef: {{name: script}}}}]");
         let all = [
             object("v1", "Namespace", "shop", ""),
@@ -41,9 +41,9 @@ fn an_editor_cannot_change_the_files_of_a_pod_that_violates_the_policy() -> Resu
     })
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL))]
 fn a_borrowed_mount_cannot_hide_behind_another_one() -> Result<()> {
-    with_node(&[], |node| {
+    with_node(|node| {
         let mounts = "--mount type=tmpfs,target=/a --mount type=bind,source=$PWD/app,target=/b";
         node.run(&format!("swarm service create --pod --name a {mounts} app:1 sleep 86400"))?;
         let spec = node.run("swarm service inspect a --format '{{json .Spec}}'")?;
@@ -58,9 +58,9 @@ fn a_borrowed_mount_cannot_hide_behind_another_one() -> Result<()> {
     })
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL))]
 fn side_doors_to_data_and_rights_are_closed() -> Result<()> {
-    with_node(&[], |node| {
+    with_node(|node| {
         a_copied_owner_deletes_no_data(node)?;
         a_status_sets_no_label_with_an_effect(node)?;
         node.run(
@@ -144,9 +144,9 @@ fn native_commands_respect_webhooks(node: &Node) -> Result<()> {
     Ok(())
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL))]
 fn a_closed_pipe_changes_neither_the_work_nor_the_exit_code() -> Result<()> {
-    with_node(&[], |node| {
+    with_node(|node| {
         node.says(
             "mkfifo pipe; exec 3<>pipe 4>pipe 3<&-
             swarm service create --name a --runtime process -- /bin/sh -c 'echo a; exec sleep 900' >&4

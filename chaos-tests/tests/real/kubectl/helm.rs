@@ -5,9 +5,9 @@ use anyhow::{Result, ensure};
 use super::node::with_node;
 use super::shell::matches;
 
-#[test]
+#[test(needs(SITE, KUBECTL, HELM))]
 fn a_chart_is_installed_upgraded_rolled_back_tested_and_uninstalled() -> Result<()> {
-    with_node(&["helm"], |node| {
+    with_node(|node| {
         node.stand_in("site:1")?;
         node.stand_in("site:2")?;
         node.run("helm create site")?;

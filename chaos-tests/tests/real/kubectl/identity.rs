@@ -1,15 +1,13 @@
 //! The identity of tasks: a tenant's pod on a worker uses the API with the real kubectl, while the port is closed.
 
-use anyhow::Result;
-use swarm_chaos::real::site::{Site, can_build};
+use anyhow::{Context as _, Result};
+use swarm_chaos::real::site::Site;
 use swarm_chaos::real::{ClockLeftovers, Cluster, busybox, wrong_clock};
 use swarm_model::node::Role;
 
 use super::shell::Shell;
-use crate::images::can_run;
-use crate::support::{IDLE, skip};
+use crate::support::IDLE;
 
-const NEEDS: &str = "the identity of tasks needs root, containers, kubectl, docker and curl";
 const WORKER: usize = 3;
 const IN_POD: &str = "swarm --data-dir n3 -n shop exec robot";
 const TOKEN_DIR: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
@@ -24,18 +22,12 @@ swarm -n shop kubeconfig >.kube/config; kubectl apply -f robot.yaml
 kubectl rollout status deployment/robot --timeout 30s || { swarm -n shop service ps --no-trunc robot; false; }
 "#;
 
-#[test]
+#[test(needs(CONTAINERS, MACHINES, KUBECTL, CURL, DOCKER, FAKETIME))]
 fn tasks_use_the_apis_with_the_rights_of_their_accounts() -> Result<()> {
-    if !can_build() || !can_run() {
-        return skip(NEEDS);
-    }
     let site = Site::build(4)?;
     let mut leftovers = ClockLeftovers::default();
     let mut cluster = Cluster::empty()?;
     let sh = Shell::new(cluster.scratch(), &site.network("0"))?;
-    if sh.run("type kubectl docker /usr/bin/curl").is_err() {
-        return skip(NEEDS);
-    }
     for role in [None, Some(Role::Manager), Some(Role::Manager), Some(Role::Worker)] {
         sh.block_on(site.start(&mut cluster, role))?;
     }
@@ -243,7 +235,7 @@ fn expiry_on_a_manager_whose_clock_is_behind(
     cluster: &mut Cluster,
     leftovers: &mut ClockLeftovers,
 ) -> Result<()> {
-    let Some(clock) = wrong_clock("-30") else { return skip("a wrong clock needs libfaketime") };
+    let clock = wrong_clock("-30").context("no libfaketime")?;
     let node = cluster.node(1);
     node.set_environment(clock);
     sh.block_on(async {

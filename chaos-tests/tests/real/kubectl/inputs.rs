@@ -114,9 +114,9 @@ impl Pod<'_> {
     }
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL))]
 fn files_change_in_place_and_new_containers_get_new_variables() -> Result<()> {
-    with_node(&[], |node| {
+    with_node(|node| {
         node.run("swarm namespace create shop; swarm -n shop image import app.tar app:1")?;
         ["default", "shop"].iter().try_for_each(|it| Pod(node, it).waits_and_starts())?;
         node.stop()?;
@@ -141,9 +141,9 @@ fn pod(name: &str, script: &str, container: &str, fields: &str) -> String {
     )
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL))]
 fn a_pod_waits_for_what_its_spec_needs() -> Result<()> {
-    with_node(&[], |node| {
+    with_node(|node| {
         const MOUNT: &str = "volumeMounts: [{name: v, mountPath: /v}]";
         let host = |name: &str, kind: &str| {
             pod(

@@ -11,9 +11,9 @@ fn report(fields: &str) -> String {
     object("batch/v1", "CronJob", "report", &spec)
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL))]
 fn jobs_run_once_and_only_when_they_are_due() -> Result<()> {
-    with_node(&[], |node| {
+    with_node(|node| {
         a_changed_config_map_leaves_a_running_job_alone(node)?;
         let spec = format!("spec: {{suspend: true, {JOB_TEMPLATE}}}");
         node.apply(&object("batch/v1", "Job", "later", &spec), "created")?;
@@ -64,9 +64,9 @@ fn a_suspended_cron_job_runs_on_request(node: &Node) -> Result<()> {
     node.has("jobs?fieldSelector=metadata.name=manual", "/items", "[]")
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL))]
 fn the_runs_of_a_cron_job_are_shown_as_jobs() -> Result<()> {
-    with_node(&[], |node| {
+    with_node(|node| {
         node.apply(&report("schedule: '0 0 29 2 *'"), "created")?;
         node.run("swarm service run report; swarm service run report")?;
         node.wait_for("complete", "job/report-1 job/report-2")?;

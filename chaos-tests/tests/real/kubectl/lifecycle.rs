@@ -6,9 +6,9 @@ use super::node::{Node, with_node};
 
 const SHOP: &str = include_str!("shop.yaml");
 
-#[test]
+#[test(needs(SITE, KUBECTL, CURL))]
 fn an_application_is_applied_shown_changed_and_deleted() -> Result<()> {
-    with_node(&["curl"], |node| {
+    with_node(|node| {
         node.write("shop.yaml", SHOP)?;
         node.says("kubectl apply -f shop.yaml", "deployment.apps/front created")?;
         for workload in ["deploy/front", "sts/db", "ds/agent"] {

@@ -8,9 +8,9 @@ use super::manifests::object;
 use super::node::{Node, with_node};
 use super::shell::matches;
 
-#[test]
+#[test(needs(SITE, KUBECTL))]
 fn pages_and_watches_continue_at_the_revision_of_their_list() -> Result<()> {
-    with_node(&[], |node| {
+    with_node(|node| {
         all_pages_show_the_objects_as_they_were_at_the_first(node)?;
         a_watch_gets_the_changes_since_its_list(node)?;
         node.delete("configmap --all")?;

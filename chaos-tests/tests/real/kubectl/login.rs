@@ -2,17 +2,15 @@
 
 use anyhow::{Context as _, Result};
 use swarm_chaos::real::Cluster;
-use swarm_chaos::real::site::{Site, can_build};
+use swarm_chaos::real::site::Site;
+use swarm_testing::Need;
 
 use super::shell::Shell;
 use crate::pages::{commands, page};
-use crate::support::skip;
 
-const NEEDS: &str =
-    "logins need root, kubectl, curl, openssl, and oidc-provider: see `.ci/run tools`";
-const SET_UP: &str = "type kubectl curl node; ln -s /usr/local/lib/swarm-tests/node_modules .
-    test -d node_modules/oidc-provider
-    openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout id.key -out id.pem \
+const NODE: Need = Need::Version("Node.js", [20, 0], "node --version");
+const PROVIDER: Need = Need::Installed("oidc/node_modules");
+const SET_UP: &str = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout id.key -out id.pem \
         -subj /CN=provider -addext subjectAltName=IP:10.66.0.1";
 
 /// Opens `url`, and submits each form as `user`. Returns the last page, followed by its address.
@@ -43,17 +41,12 @@ fn log_in(sh: &Shell, line: &str, user: &str) -> Result<()> {
     Ok(sh.block_on(login.wait()).map(drop)?)
 }
 
-#[test]
+#[test(needs(MACHINES, KUBECTL, CURL, OPENSSL, NODE, PROVIDER))]
 fn users_log_in_through_a_provider_and_get_the_grants_of_their_groups() -> Result<()> {
-    if !can_build() {
-        return skip(NEEDS);
-    }
     let site = Site::build(1)?;
     let mut cluster = Cluster::empty()?;
     let sh = Shell::new(cluster.scratch(), &site.network("0"))?;
-    if sh.run(SET_UP).is_err() {
-        return skip(NEEDS);
-    }
+    sh.run(&format!("ln -s {} .; {SET_UP}", PROVIDER.path().display()))?;
     sh.write("provider.mjs", include_str!("provider.mjs"))?;
     let mut provider = sh.spawn("node provider.mjs", "provider.out")?;
     sh.block_on(site.start(&mut cluster, None))?;

@@ -34,6 +34,7 @@ mod reboot;
 mod resources;
 mod revisions;
 mod rollouts;
+mod samples;
 mod shell;
 mod stateful_sets;
 mod storage;

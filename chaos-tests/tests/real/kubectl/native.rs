@@ -5,9 +5,9 @@ use anyhow::Result;
 use super::manifests::object;
 use super::node::{Node, with_node};
 
-#[test]
+#[test(needs(SITE, KUBECTL))]
 fn native_services_are_shown_and_scaled_but_not_changed() -> Result<()> {
-    with_node(&[], |node| {
+    with_node(|node| {
         for words in [
             "plain --env WORD=first --limit-memory 32MiB app:1 sh -c 'echo $WORD; exec sleep 999'",
             "everywhere --mode global app:1 sleep 86400",

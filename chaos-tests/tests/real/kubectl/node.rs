@@ -1,18 +1,12 @@
 //! The fixture: a manager named `one` with the images `app:1` and `app:2`, in a network without a way out.
 
 use std::ops::Deref;
-use std::path::Path;
-use std::process::Command;
-use std::sync::LazyLock;
 
 use anyhow::Result;
-use serde_json::Value;
-use swarm_chaos::real::site::{Site, can_build};
+use swarm_chaos::real::site::Site;
 use swarm_chaos::real::{Cluster, busybox};
 
 use super::shell::Shell;
-use crate::images::can_run;
-use crate::support::skip;
 
 /// A node and a shell on its machine. The data directory is `n0` in the shell's home directory.
 pub(super) struct Node {
@@ -23,40 +17,14 @@ pub(super) struct Node {
     _site: Site,
 }
 
-/// The minor version of kubectl. Some builds ask a server even with `--client`, so this call has no network.
-fn kubectl_minor() -> Option<u32> {
-    let arguments = ["--net", "kubectl", "version", "--client", "-o", "json"];
-    let output = Command::new("unshare").args(arguments).env("KUBECONFIG", "/dev/null").output();
-    let version: Value = serde_json::from_slice(&output.ok()?.stdout).ok()?;
-    version["clientVersion"]["minor"].as_str()?.trim_end_matches('+').parse().ok()
-}
-
-pub(super) fn is_installed(tool: &str) -> bool {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    std::env::split_paths(&path).any(|dir| dir.join(tool).is_file())
-}
-
-/// Runs a test on a new node whose port for kubectl is closed. Skips the test if kubectl or a tool is missing.
-pub(super) fn with_closed_node(
-    tools: &[&str],
-    test: impl FnOnce(&mut Node) -> Result<()>,
-) -> Result<()> {
-    static MINOR: LazyLock<Option<u32>> = LazyLock::new(kubectl_minor);
-    if !can_run() || !can_build() || !Path::new("/dev/net/tun").exists() {
-        return skip("pods need root, namespaces, /dev/net/tun and /bin/busybox");
-    }
-    if MINOR.is_none_or(|minor| minor < 30) {
-        return skip("the test needs kubectl 1.30 or later");
-    }
-    if let Some(tool) = tools.iter().find(|tool| !is_installed(tool)) {
-        return skip(&format!("the test needs {tool}"));
-    }
+/// Runs a test on a new node whose port for kubectl is closed.
+pub(super) fn with_closed_node(test: impl FnOnce(&mut Node) -> Result<()>) -> Result<()> {
     test(&mut Node::of_program(None)?)
 }
 
 /// The same as [`with_closed_node`], but kubectl can use the node.
-pub(super) fn with_node(tools: &[&str], test: fn(&mut Node) -> Result<()>) -> Result<()> {
-    with_closed_node(tools, |node| {
+pub(super) fn with_node(test: fn(&mut Node) -> Result<()>) -> Result<()> {
+    with_closed_node(|node| {
         node.run("umask 077; swarm kubeconfig >.kube/config")?;
         test(node)
     })

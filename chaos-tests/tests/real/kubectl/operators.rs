@@ -4,13 +4,13 @@ use anyhow::Result;
 
 use super::custom::mice;
 use super::manifests::object;
-use super::tools::with_tools;
+use crate::kubectl::node::with_node;
 
 const MOUSE: &str = "/apis/zoo.test/v1/namespaces/default/mice/a";
 
-#[test]
+#[test(needs(SITE, KUBECTL, KUBERNETES_TOOLS))]
 fn an_operator_keeps_finalizers_status_and_owned_objects() -> Result<()> {
-    with_tools(|node| {
+    with_node(|node| {
         let mouse = |size| object("zoo.test/v1", "Mouse", "a", &format!("spec: {{size: {size}}}"));
         node.python_image("python:1")?;
         node.apply(&mice(), "created")?;
@@ -43,9 +43,9 @@ fn an_operator_keeps_finalizers_status_and_owned_objects() -> Result<()> {
     })
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL, KUBERNETES_TOOLS))]
 fn opentofu_manages_definitions_custom_objects_and_workloads() -> Result<()> {
-    with_tools(|node| {
+    with_node(|node| {
         node.write("mice.json", mice())?;
         node.write("main.tf", include_str!("manifests.tf"))?;
         let tofu = |size, verb: &str| format!("TF_VAR_size={size} tofu {verb} -no-color");

@@ -37,9 +37,9 @@ fn add_dependent(node: &Node, owner: &str) -> Result<()> {
     matches(&node.send("POST", "configmaps", JSON, body.as_bytes())?, "resourceVersion")
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL, CURL))]
 fn controllers_and_manifests_share_objects() -> Result<()> {
-    with_node(&["curl"], |node| {
+    with_node(|node| {
         manifests_are_validated_and_keep_what_controllers_write(node)?;
         a_workload_goes_after_its_pods_and_its_finalizers(node)?;
         concurrent_patches_all_take_effect(node)?;

@@ -19,9 +19,9 @@ fn templates(node: &Node) -> Result<Vec<String>> {
     Ok(templates)
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL))]
 fn unchanged_objects_and_new_labels_replace_no_pod() -> Result<()> {
-    with_node(&[], |node| {
+    with_node(|node| {
         let objects = [
             workload("Deployment", "web", SERVER, "replicas: 2"),
             pod("bare, labels: {a: b}", IDLE, ""),
@@ -86,9 +86,9 @@ fn one_pod_of_a_workload_has_its_own_metadata(node: &Node) -> Result<()> {
     node.has(&one, metadata, "mine")
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL))]
 fn the_status_of_a_pod_says_why_it_is_not_ready() -> Result<()> {
-    with_node(&[], |node| {
+    with_node(|node| {
         let init = |script| {
             format!("initContainers: [{{name: init, image: 'app:1', args: [sh, -c, '{script}']}}]")
         };

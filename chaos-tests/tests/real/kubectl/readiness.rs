@@ -12,9 +12,9 @@ fn probe(kind: &str, script: &str) -> String {
     )
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL))]
 fn a_rollout_keeps_the_old_pod_until_the_live_new_one_is_ready() -> Result<()> {
-    with_node(&[], |node| {
+    with_node(|node| {
         let ready = probe("readiness", "test $WORD = one -o -e /ready");
         let container = format!("{SERVER}, {}, {ready}", probe("liveness", ":"));
         node.apply(&workload("Deployment", "warm", &container, ""), "created")?;
@@ -54,9 +54,9 @@ fn a_rollout_continues_by_itself_after_a_crash(node: &Node) -> Result<()> {
     node.delete("deploy/frail")
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL))]
 fn stateful_pods_find_unready_peers_and_their_rollout_stops_at_an_unready_pod() -> Result<()> {
-    with_node(&[], |node| {
+    with_node(|node| {
         let headless =
             "spec: {clusterIP: None, publishNotReadyAddresses: true, selector: {app: quorum}}";
         let lookup = "busybox nslookup -type=a quorum-1.quorum.default.svc.cluster.local";
@@ -76,9 +76,9 @@ const PAIR: &str = "spec: {terminationGracePeriodSeconds: 0, containers: [
     {name: main, image: 'app:1', args: [app]},
     {name: app, image: 'app:1', command: [sh, -c, 'until test -e /crash; do sleep 0.2; done']}]}";
 
-#[test]
+#[test(needs(SITE, KUBECTL))]
 fn a_crashing_second_container_holds_a_rollout_back() -> Result<()> {
-    with_node(&[], |node| {
+    with_node(|node| {
         node.apply(&workload_of("Deployment", "pair", PAIR, ""), "created")?;
         node.rolled_out("deploy/pair")?;
         let old = node.pods_of("pair")?;

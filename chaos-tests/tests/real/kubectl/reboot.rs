@@ -9,9 +9,9 @@ use super::shell::matches;
 
 const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
-#[test]
+#[test(needs(SITE, KUBECTL))]
 fn a_pod_needs_no_manager_to_restart_or_to_return_after_a_reboot() -> Result<()> {
-    with_node(&[], |node| {
+    with_node(|node| {
         node.add_worker()?;
         node.run("mkdir out; echo new >app/mark; tar -C app -cf new.tar .; swarm image import new.tar app:new")?;
         let out = node.path("out").display().to_string();

@@ -5,9 +5,9 @@ use anyhow::Result;
 use super::manifests::{object, workload};
 use super::node::with_node;
 
-#[test]
+#[test(needs(SITE, KUBECTL))]
 fn objects_are_resources_of_their_namespace_that_the_node_translates() -> Result<()> {
-    with_node(&[], |node| {
+    with_node(|node| {
         node.write("web.yaml", workload("Deployment", "web", "", "replicas: 0"))?;
         node.write("settings.yaml", object("v1", "ConfigMap", "settings", "data: {a: b}"))?;
         let create = "swarm service create -d --name web.shop --replicas 0 app:2";

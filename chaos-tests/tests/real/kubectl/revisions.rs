@@ -20,9 +20,9 @@ fn undo(node: &Node, workload: &str, options: &str, word: &str) -> Result<()> {
     node.soon_says(&format!("kubectl logs {workload}"), &format!("^{word}$"))
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL))]
 fn a_deployment_returns_to_any_of_its_revisions() -> Result<()> {
-    with_node(&[], |node| {
+    with_node(|node| {
         for word in ["one", "two", "three"] {
             deploy(node, "Deployment", "web", word)?;
         }
@@ -79,9 +79,9 @@ fn native_changes_are_shown_and_survive_a_patch(node: &Node) -> Result<()> {
     node.soon_says("kubectl logs deploy/web", "^two$")
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL))]
 fn stateful_sets_and_daemon_sets_return_to_their_last_revision() -> Result<()> {
-    with_node(&[], |node| {
+    with_node(|node| {
         for (kind, name) in [("StatefulSet", "db"), ("DaemonSet", "agent")] {
             deploy(node, kind, name, "one")?;
             deploy(node, kind, name, "two")?;

@@ -6,9 +6,9 @@ use serde_json::json;
 use super::manifests::{SERVER, WORDS, object, running, template_patch, workload};
 use super::node::{Node, with_node};
 
-#[test]
+#[test(needs(SITE, KUBECTL))]
 fn a_rollout_waits_for_its_resumption_and_for_a_node() -> Result<()> {
-    with_node(&[], |node| {
+    with_node(|node| {
         let web = workload("Deployment", "web", SERVER, "replicas: 2");
         node.apply(&(web + &workload("DaemonSet", "agent", SERVER, "")), "created")?;
         the_selector_is_immutable(node, "deploy/web")?;
@@ -19,9 +19,9 @@ fn a_rollout_waits_for_its_resumption_and_for_a_node() -> Result<()> {
     })
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL, CURL))]
 fn a_rollout_stops_at_its_partition_and_waits_for_a_key() -> Result<()> {
-    with_node(&["curl"], |node| {
+    with_node(|node| {
         let db =
             workload("StatefulSet", "db", SERVER, "replicas: 2, podManagementPolicy: Parallel");
         node.apply(&db, "created")?;

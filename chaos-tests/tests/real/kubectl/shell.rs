@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use swarm_chaos::real::{Stopwatch, swarm, wait_until};
+use swarm_testing::needs::KUBERNETES_TOOLS;
 use tokio::process::{Child, Command};
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::timeout;
@@ -79,7 +80,8 @@ impl Shell {
         let mut command = Command::new("/usr/bin/nsenter");
         command.args([&self.network, "bash", "-euo", "pipefail", "-c", line]);
         command.current_dir(&self.home).stdin(Stdio::null()).kill_on_drop(true).env_clear();
-        if let Ok(tools) = std::env::var("SWARM_KUBERNETES") {
+        if KUBERNETES_TOOLS.is_met() {
+            let tools = KUBERNETES_TOOLS.path().display().to_string();
             path = format!("{tools}/bin:{path}");
             command.env("SWARM_KUBERNETES", tools);
         }

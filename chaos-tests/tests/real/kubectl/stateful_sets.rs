@@ -4,7 +4,6 @@ use anyhow::Result;
 
 use super::node::{Node, with_node};
 use super::storage::{SIZE, volume, writer};
-use super::tools::directory;
 use super::traffic::object;
 
 const NAMES: &str = "/items/*/metadata/name";
@@ -18,9 +17,9 @@ fn set(spec: &str, claim: &str) -> String {
     writer("StatefulSet", "db", &format!("{spec}, {template}"), "")
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL))]
 fn a_stateful_set_deletes_surplus_claims_and_adopts_its_orphans() -> Result<()> {
-    with_node(&[], |node| {
+    with_node(|node| {
         node.web_image()?;
         node.deploy(&set("replicas: 4, podManagementPolicy: Parallel", ""))?;
         node.run("swarm service scale db=3")?;
@@ -63,9 +62,8 @@ fn a_stateful_set_deletes_surplus_claims_and_adopts_its_orphans() -> Result<()> 
     })
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL, KUBERNETES_TOOLS))]
 fn each_pod_of_a_stateful_set_runs_at_its_persistent_volume() -> Result<()> {
-    let Some(_) = directory() else { return Ok(()) };
     let node = Node::on_three_machines()?;
     node.web_image()?;
     let on = |name: &str, host: &str| {

@@ -3,8 +3,8 @@
 use anyhow::Result;
 
 use super::node::Node;
-use super::tools::with_tools;
 use super::traffic::object;
+use crate::kubectl::node::with_node;
 
 pub(super) const SIZE: &str = "accessModes: [ReadWriteOnce], resources: {requests: {storage: 2Gi}}";
 
@@ -40,9 +40,9 @@ pub(super) fn replicas_share_a_claim(node: &Node) -> Result<()> {
     node.soon_says("swarm exec shared.3 busybox ls /data | wc -w", "^3$")
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL, KUBERNETES_TOOLS))]
 fn claims_bind_volumes_and_keep_their_data() -> Result<()> {
-    with_tools(|node| {
+    with_node(|node| {
         node.web_image()?;
         let fixed = |name| claim(name, "storageClassName: ''");
         node.apply(&(fixed("files") + &user("files", 1)), "needs a free PersistentVolume")?;

@@ -2,13 +2,10 @@
 
 use anyhow::{Result, ensure};
 use swarm_chaos::real::Cluster;
-use swarm_chaos::real::site::{Site, can_build, ip};
+use swarm_chaos::real::site::{Site, ip};
 use swarm_model::node::Role;
 
-use super::node::is_installed;
 use super::shell::Shell;
-use crate::images::can_run;
-use crate::support::skip;
 
 /// `by TENANT COMMAND` runs a client as an editor of the tenant.
 const BY: &str = r#"#!/bin/bash
@@ -55,12 +52,8 @@ spec:
  spec: {type: LoadBalancer, selector: {app: web}, ports: [{port: 80}]}}";
 const CREATE: &str = "service create --detach --name";
 
-#[test]
+#[test(needs(SITE, KUBECTL, DOCKER, HELM))]
 fn tenants_have_their_own_networks_names_and_ports() -> Result<()> {
-    let has_clients = ["docker", "kubectl", "helm"].into_iter().all(is_installed);
-    if !can_run() || !can_build() || !has_clients || !std::fs::exists("/dev/net/tun")? {
-        return skip("the test needs root, /dev/net/tun, /bin/busybox, docker, kubectl and helm");
-    }
     let (site, mut cluster) = (Site::build(4)?, Cluster::empty()?);
     let shell = Shell::new(cluster.scratch(), &site.network("0"))?;
     for role in [None, Some(Role::Worker), Some(Role::Worker)] {

@@ -50,9 +50,9 @@ fn ids(tenant: u32) -> String {
     format!(" 0 +{} +65536", Tenant(tenant).first_id())
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL))]
 fn pod_without_host_users_has_one_user_namespace_for_all_containers() -> Result<()> {
-    with_node(&[], |node| {
+    with_node(|node| {
         node.apply(POD, "created")?;
         node.wait_for("Ready", "pod/own")?;
         node.says("kubectl exec own -c main -- cat /shared/map", &ids(0))?;
@@ -65,9 +65,9 @@ fn pod_without_host_users_has_one_user_namespace_for_all_containers() -> Result<
     })
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL))]
 fn root_of_a_tenant_is_root_only_in_its_container() -> Result<()> {
-    with_node(&[], |node| {
+    with_node(|node| {
         tenant(node, "shop", "--default-limit memory=64m,pids=77")?;
         node.run("echo word | swarm -n shop secret create key -")?;
         let map = "'cat /proc/self/uid_map'";
@@ -156,9 +156,9 @@ fn restricted_tenant_has_no_root(node: &Node) -> Result<()> {
     node.refuses(&format!("{create} --name bad --user toor app:1 sleep 999"), "its user is root")
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL))]
 fn allowed_bind_leads_nowhere_else_and_gets_no_set_user_id_files() -> Result<()> {
-    with_node(&[], |node| {
+    with_node(|node| {
         node.run("mkdir srv other; ln -s ../other srv/link")?;
         tenant(node, "shop", "--allow bind=$PWD")?;
         ends_up(node, "web", "-v $PWD/srv:/srv -v data:/data app:1 sleep 999", "Running +Running")?;
@@ -191,9 +191,9 @@ fn allowed_bind_leads_nowhere_else_and_gets_no_set_user_id_files() -> Result<()>
     })
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL))]
 fn storage_quota_stops_the_writer_and_the_tenant_can_recover() -> Result<()> {
-    with_node(&[], |node| {
+    with_node(|node| {
         tenant(node, "shop", "--quota storage=20m")?;
         ends_up(node, "quiet", "app:1 sleep 999", "Running +Running")?;
         ends_up(node, "web", "-v data:/data app:1 sleep 999", "Running +Running")?;

@@ -1,13 +1,14 @@
 //! Outside programs for the long tests, and images that are made from them.
 //!
-//! `.ci/run kubernetes` installs the programs into a directory, and names it in `SWARM_KUBERNETES`.
+//! `.ci/install kubernetes` installs the programs. The shell of a long test names their directory in
+//! `SWARM_KUBERNETES`.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::Result;
 
-use super::node::{Node, with_node};
+use super::node::Node;
 
 /// Begins the directory `root` with busybox and the files that most programs expect.
 const BASE: &str =
@@ -22,26 +23,6 @@ const LIBRARIES: &str = r#"for file in $(ldd "$@" /bin/sh 2>/dev/null | grep -oP
             *) cp -L --parents "$file" root/ ;;
         esac
     done"#;
-
-/// The directory of the tools, if the long tests are wanted.
-pub(super) fn directory() -> Option<PathBuf> {
-    std::env::var_os("SWARM_KUBERNETES").map(PathBuf::from)
-}
-
-/// A directory of other projects' files among the tools. These files are fetched by hand: see CONTRIBUTING.md.
-#[expect(clippy::print_stderr, reason = "a test without input says so where it is run")]
-pub(super) fn fetched(name: &str) -> Option<PathBuf> {
-    let path = directory()?.join(name);
-    if !path.is_dir() {
-        eprintln!("skipped: {} is missing", path.display());
-    }
-    path.is_dir().then_some(path)
-}
-
-/// Runs a long test on a new node. The tools are in the `PATH` of the node's shell.
-pub(super) fn with_tools(test: fn(&mut Node) -> Result<()>) -> Result<()> {
-    if directory().is_some() { with_node(&[], test) } else { Ok(()) }
-}
 
 /// The sorted names in a directory. `SWARM_ONLY` selects some by their beginnings, with commas between them.
 pub(super) fn selected(folder: &Path) -> Result<Vec<String>> {

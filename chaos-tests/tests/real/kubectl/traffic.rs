@@ -3,7 +3,7 @@
 use anyhow::{Context as _, Result};
 
 use super::node::{Node, with_node};
-use super::{storage, tools};
+use super::storage;
 
 /// `serve WORD PORT...` serves the word. `get ADDRESS...` prints one word for each address: the page, or `no`.
 const IMAGE: &str = r#"mkdir -p web/{bin,tmp}; cp /bin/busybox web/bin
@@ -250,9 +250,9 @@ fn tenants(node: &Node) -> Result<()> {
     node.refuses("kubectl -n shop replace -f big.yaml", "the policies of a tenant may have 512")
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL))]
 fn services_route_and_policies_isolate() -> Result<()> {
-    with_node(&[], |node| {
+    with_node(|node| {
         start(node, ["one"; 2])?;
         services(node)?;
         policies(node)?;
@@ -260,11 +260,8 @@ fn services_route_and_policies_isolate() -> Result<()> {
     })
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL, KUBERNETES_TOOLS))]
 fn policies_hold_for_outside_clients_and_ipv6() -> Result<()> {
-    if tools::directory().is_none() {
-        return Ok(());
-    }
     let node = Node::on_three_machines()?;
     node.run("swarm network create --ipv6 cluster.local")?;
     start(&node, ["two", "three"])?;
@@ -315,11 +312,8 @@ fn policies_hold_for_outside_clients_and_ipv6() -> Result<()> {
     Ok(())
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL, KUBERNETES_TOOLS))]
 fn three_nodes_route_and_isolate_also_without_a_leader() -> Result<()> {
-    if tools::directory().is_none() {
-        return Ok(());
-    }
     let mut node = Node::on_three_machines()?;
 
     start(&node, ["two", "three"])?;

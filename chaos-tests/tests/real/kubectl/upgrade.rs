@@ -1,7 +1,8 @@
-//! Upgrades two nodes of version 0.10.0, whose program `SWARM_RELEASED_0_10` names. They have stored settings that
-//! they ignore, and that would delete, evict or grant today.
+//! Upgrades two nodes of version 0.10.0. They have stored settings that they ignore, and that would delete, evict
+//! or grant today.
 
 use anyhow::Result;
+use swarm_testing::needs::RELEASED_0_10;
 
 use super::manifests::{IDLE, object, pod, workload};
 use super::node::Node;
@@ -50,9 +51,9 @@ fn manifest(node: &Node) -> String {
     .concat()
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL, RELEASED_0_10))]
 fn an_upgrade_from_0_10_restarts_deletes_and_grants_nothing() -> Result<()> {
-    let Ok(released) = std::env::var("SWARM_RELEASED_0_10") else { return Ok(()) };
+    let released = RELEASED_0_10.path().display().to_string();
     let mut node = Node::of_program(Some(released))?;
     node.add_worker()?;
     node.run("umask 077; swarm kubeconfig >.kube/config; kubectl taint node two ill:NoExecute")?;

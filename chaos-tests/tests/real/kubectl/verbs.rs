@@ -5,9 +5,9 @@ use anyhow::Result;
 use super::manifests::{IDLE, object, pod, workload};
 use super::node::{Node, with_node};
 
-#[test]
+#[test(needs(SITE, KUBECTL, CURL))]
 fn the_everyday_commands_read_objects_and_work_in_pods() -> Result<()> {
-    with_node(&["curl"], |node| {
+    with_node(|node| {
         discover(node)?;
         create(node)?;
         node.says("kubectl -n shpo create configmap a", "Warning: the namespace shpo is new")?;
@@ -18,9 +18,9 @@ fn the_everyday_commands_read_objects_and_work_in_pods() -> Result<()> {
     })
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL))]
 fn the_everyday_commands_change_workloads_and_nodes() -> Result<()> {
-    with_node(&[], |node| {
+    with_node(|node| {
         create(node)?;
         change(node)?;
         roll_out(node)?;
@@ -29,14 +29,9 @@ fn the_everyday_commands_change_workloads_and_nodes() -> Result<()> {
     })
 }
 
-/// `.ci/run kubectl` installs the Python package `kubernetes`, and sets `SWARM_PYTHON_CLIENT`. Without the
-/// variable, the test does nothing.
-#[test]
+#[test(needs(SITE, KUBECTL, KUBERNETES_TOOLS, CURL))]
 fn the_python_client_and_a_terminal_work() -> Result<()> {
-    if std::env::var_os("SWARM_PYTHON_CLIENT").is_none() {
-        return Ok(());
-    }
-    with_node(&["python3", "curl"], |node| {
+    with_node(|node| {
         create(node)?;
         work_in_pods(node)?;
         change(node)?;

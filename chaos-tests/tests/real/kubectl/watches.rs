@@ -9,7 +9,6 @@ use swarm_chaos::real::wait_until;
 
 use super::api::JSON;
 use super::node::{Node, with_node};
-use super::tools::with_tools;
 use crate::support::LONG;
 
 const WEB: &str = "{apiVersion: apps/v1, kind: Deployment, metadata: {name: web}, spec: {replicas: 2,
@@ -43,9 +42,9 @@ fn create(node: &Node, path: &str, object: &Value) -> Result<()> {
     Ok(())
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL, CURL))]
 fn watches_are_complete_and_separate() -> Result<()> {
-    with_node(&["curl"], |node| {
+    with_node(|node| {
         node.add_worker()?;
         node.run("swarm node update --availability drain two")?;
         derived_objects_have_the_same_history_on_each_node(node)?;
@@ -120,9 +119,9 @@ fn a_tenant_watches_only_its_own_until_its_grant_ends(node: &Node) -> Result<()>
     node.block_on(wait_until("the watch ends", LONG, async || watch.try_wait().ok()?)).map(drop)
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL, KUBERNETES_TOOLS))]
 fn a_slow_watcher_gets_410_and_the_others_miss_nothing() -> Result<()> {
-    with_tools(|node| {
+    with_node(|node| {
         let lease = json!({"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": {"name": "a"}});
         let since = format!("resourceVersion={}", node.field("secrets", VERSION)?);
         create(
@@ -154,9 +153,9 @@ fn a_slow_watcher_gets_410_and_the_others_miss_nothing() -> Result<()> {
     })
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL, KUBERNETES_TOOLS))]
 fn stern_k9s_and_lightkube_work() -> Result<()> {
-    with_tools(|node| {
+    with_node(|node| {
         let _stern = node.spawn("stern --color never web", "stern.log")?;
         node.apply(WEB, "created")?;
         node.soon_says("grep -c '^web-.* app hello' stern.log", "^2$")?;

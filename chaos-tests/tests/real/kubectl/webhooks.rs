@@ -23,9 +23,9 @@ fn configuration(
     object("admissionregistration.k8s.io/v1", &format!("{kind}WebhookConfiguration"), "own", &hook)
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL))]
 fn webhooks_in_pods_see_every_way_into_the_cluster() -> Result<()> {
-    with_node(&[], |node| {
+    with_node(|node| {
         let server = WebhookServer::start(node)?;
         let configure = |kind, path, operation, resource| {
             node.apply(&configuration(kind, &server.authority, path, operation, resource), "own")

@@ -10,7 +10,6 @@ use super::manifests::{
 };
 use super::node::{Node, with_node};
 use super::shell::matches;
-use super::tools::with_tools;
 
 const NAMES: &str = "/items/*/metadata/name";
 const GATE: &str = "readinessGates: [{conditionType: example.com/open}]";
@@ -53,9 +52,9 @@ fn job(name: &str, script: &str, pod: &str, fields: &str) -> String {
     object("batch/v1", "Job", name, &format!("spec: {{template: {{{pod}}}, {fields}}}"))
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL))]
 fn rollouts_follow_their_strategy_and_operators_change_running_pods() -> Result<()> {
-    with_node(&[], |node| {
+    with_node(|node| {
         let limits = "strategy: {rollingUpdate: {maxSurge: 1, maxUnavailable: 1}}";
         let web = format!("replicas: 2, minReadySeconds: 1, progressDeadlineSeconds: 2, {limits}");
         let db = format!(
@@ -249,9 +248,9 @@ fn ending_jobs(long: &str) -> String {
     all.concat()
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL))]
 fn jobs_end_by_their_rules() -> Result<()> {
-    with_node(&[], |node| {
+    with_node(|node| {
         let long = format!("{}-job", "release-of-a-chart-".repeat(3));
         node.apply(&ending_jobs(&long), "created")?;
         for (name, fields, expected) in [
@@ -290,9 +289,9 @@ fn jobs_end_by_their_rules() -> Result<()> {
     })
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL, KUBERNETES_TOOLS))]
 fn nodes_with_one_host_name_have_distinct_names() -> Result<()> {
-    with_tools(|node| {
+    with_node(|node| {
         node.add_worker_named("one")?;
         node.shows("/api/v1/nodes", "^one-[a-z0-9]+ Ready")?;
         let name = node.field("/api/v1/nodes", "/items/1/metadata/name")?;

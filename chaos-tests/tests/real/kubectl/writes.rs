@@ -8,9 +8,9 @@ use super::node::{Node, with_node};
 
 const WEB: &str = "deployments/web";
 
-#[test]
+#[test(needs(SITE, KUBECTL))]
 fn each_way_to_change_an_object_works_and_detects_conflicts() -> Result<()> {
-    with_node(&[], |node| {
+    with_node(|node| {
         server_side_apply_tracks_the_managers_of_fields(node)?;
         patches_and_edits_change_fields(node)?;
         node.says("kubectl expose deploy web --port 8080 --target-port 80", "exposed")?;
@@ -129,9 +129,9 @@ fn path_of(object: &Value) -> Option<String> {
     Some(format!("/{root}/{version}{scope}/{kind}{plural}/{name}"))
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL))]
 fn generated_objects_are_stored_as_kubectl_prints_them() -> Result<()> {
-    with_node(&[], |node| {
+    with_node(|node| {
         let container = format!("{IDLE}, resources: {{limits: {{cpu: 1}}}}");
         node.apply(&workload("Deployment", "web", &container, ""), "created")?;
         for words in GENERATORS {

@@ -12,8 +12,6 @@ use swarm_node::autolock::{self, UnlockKey};
 use crate::encryption::{MARKER, OFF, ON, ROTATE, revealing, run, secrets_in};
 use crate::support::SOON;
 
-const CUTS: u32 = 201;
-
 /// Creates configs, and collects the names of the acknowledged ones.
 async fn write(mut client: Client, round: u32, names: &mut Vec<String>) -> Result<()> {
     for number in 0..10 {
@@ -30,15 +28,21 @@ fn first_map(dir: &Path) -> Option<std::ffi::OsString> {
     dir.join("store/kv").read_dir().ok()?.flatten().map(|it| it.file_name()).max()
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(LONG, POWER_CUTS))]
 async fn power_cuts_during_conversions_lose_nothing() -> Result<()> {
-    if super::tools().is_none() {
-        return Ok(());
-    }
+    cut_conversions(201).await
+}
+
+#[test(needs(POWER_CUTS))]
+async fn a_power_cut_during_encryption_loses_nothing() -> Result<()> {
+    cut_conversions(1).await
+}
+
+async fn cut_conversions(cuts: u32) -> Result<()> {
     let mut cluster = Cluster::start_on(1, 0, &[], |at| Disk::ext4(at, 256).map(Some)).await?;
     let (dir, mut names) = (cluster.nodes()[0].dir.clone(), Vec::new());
     let (secrets, mut old_key) = (secrets_in(&dir)?, String::new());
-    for (round, line) in (0..CUTS).zip([ON, ROTATE, OFF].into_iter().cycle()) {
+    for (round, line) in (0..cuts).zip([ON, ROTATE, OFF].into_iter().cycle()) {
         let (client, before, watch) = (cluster.client(0), first_map(&dir), Stopwatch::start());
         let (mut admin, new_key) = (cluster.client(0), UnlockKey::generate().text());
         let request = match line == OFF {
@@ -80,11 +84,8 @@ async fn power_cuts_during_conversions_lose_nothing() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(LONG, POWER_CUTS))]
 async fn a_node_with_a_full_disk_is_converted() -> Result<()> {
-    if super::tools().is_none() {
-        return Ok(());
-    }
     let disk = |at: &Path| at.ends_with("n1").then(|| Disk::small(at, 96)).transpose();
     let mut cluster = Cluster::start_on(1, 1, &[], disk).await?;
     let [manager, full] = [0, 1].map(|it| cluster.nodes()[it].dir.clone());

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Result, ensure};
+use swarm_testing::needs::COSIGN;
 use tokio::process::Child;
 
 use crate::federation::lab::{Lab, Place};
@@ -85,9 +86,9 @@ impl Shop {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(SITE, NFT, COSIGN))]
 async fn only_images_that_cosign_has_signed_run() -> Result<()> {
-    let Some(tools) = super::tools() else { return Ok(()) };
+    let tools = COSIGN.path();
     let mut it = Shop::start(&tools).await?;
     let page = page("docs/secure/signatures.md")?;
     for block in [commands(&page, "Require signatures")?, commands(&page, "Replace a key")?] {

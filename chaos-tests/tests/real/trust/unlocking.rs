@@ -36,11 +36,8 @@ async fn connect(cluster: &mut Cluster) -> Result<()> {
     cluster.settled().await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(LONG, ROOT, SWTPM, POWER_CUTS))]
 async fn one_tpm_brings_back_all_nodes_and_tasks() -> Result<()> {
-    if super::tools().is_none() {
-        return Ok(());
-    }
     let cluster = &mut Cluster::start_on(3, 1, &[], |at| Disk::ext4(at, 256).map(Some)).await?;
     connect(cluster).await?;
     let mut tpm = swtpm(cluster.scratch(), "state").await?;
@@ -89,11 +86,8 @@ async fn one_tpm_brings_back_all_nodes_and_tasks() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(LONG, ROOT, SWTPM))]
 async fn a_missing_or_replaced_tpm_is_named_and_loses_nothing() -> Result<()> {
-    if super::tools().is_none() {
-        return Ok(());
-    }
     let cluster = &mut Cluster::start(1, 0).await?;
     connect(cluster).await?;
     fails(&swarm(cluster, 0, "update --autolock tpm:7", "").await?, 4, "tpm0")?;

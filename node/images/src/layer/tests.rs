@@ -8,7 +8,7 @@ use ::tar::{EntryType, GnuExtSparseHeader, GnuSparseHeader, Header};
 use proptest::prelude::*;
 
 use super::*;
-use crate::testing::{Tar, gzip, is_root};
+use crate::testing::{Tar, gzip};
 
 /// Unpacks a layer into a new directory. `below` lists the lower layers, the topmost first.
 fn unpacked(layer: &[u8], below: &[PathBuf]) -> Result<(tempfile::TempDir, Contents), Error> {
@@ -36,11 +36,8 @@ fn is_whiteout(path: &Path) -> bool {
     data.file_type().is_char_device() && data.rdev() == 0
 }
 
-#[test]
+#[test(needs(ROOT))]
 fn a_layer_may_end_within_its_last_padding() {
-    if !is_root() {
-        return;
-    }
     let whole = Tar::new().file("a", "12345").bytes();
     for end in [517, 600] {
         let (dir, _contents) = unpacked(&whole[..end], &[]).unwrap();
@@ -50,11 +47,8 @@ fn a_layer_may_end_within_its_last_padding() {
     assert!(unpacked(&whole[..516], &[]).is_err());
 }
 
-#[test]
+#[test(needs(ROOT))]
 fn a_layer_is_unpacked_in_the_form_for_overlayfs() {
-    if !is_root() {
-        return;
-    }
     // The value contains a line feed. The parser must not take that byte for the end of the PAX record.
     let capability =
         b"\x01\x00\x00\x02\x00\x0a\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00";
@@ -106,11 +100,8 @@ fn a_layer_is_unpacked_in_the_form_for_overlayfs() {
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 5);
 }
 
-#[test]
+#[test(needs(ROOT))]
 fn a_bad_entry_is_refused_and_changes_nothing_outside_the_layer() {
-    if !is_root() {
-        return;
-    }
     let deep = "d/".repeat(48);
     let mut nested = Tar::new();
     for at in 0..6 {
@@ -155,11 +146,8 @@ fn a_bad_entry_is_refused_and_changes_nothing_outside_the_layer() {
     }
 }
 
-#[test]
+#[test(needs(ROOT))]
 fn links_in_a_layer_never_lead_out_of_it() {
-    if !is_root() {
-        return;
-    }
     let layer = Tar::new()
         .symlink("a", "/etc")
         .file("a/passwd", "of the layer")
@@ -186,11 +174,8 @@ fn links_in_a_layer_never_lead_out_of_it() {
     assert!(!fs::read_to_string("/etc/passwd").unwrap().contains("of the layer"));
 }
 
-#[test]
+#[test(needs(ROOT))]
 fn the_last_entry_of_a_directory_sets_its_attributes() {
-    if !is_root() {
-        return;
-    }
     let archive = Tar::new()
         .owned(EntryType::Directory, "d/", 0o777, 5)
         .file("d/a", "")
@@ -209,11 +194,8 @@ fn the_last_entry_of_a_directory_sets_its_attributes() {
     }
 }
 
-#[test]
+#[test(needs(ROOT))]
 fn an_archive_inside_an_archive_stays_a_file() {
-    if !is_root() {
-        return;
-    }
     // If an entry's own header and its PAX header give different sizes, the PAX size takes precedence. That size
     // also determines where the next entry begins.
     let inner = Tar::new().file("smuggled", "x").bytes();
@@ -258,11 +240,8 @@ fn gnu_sparse(file: &[u8], offsets: &[usize]) -> Vec<u8> {
     entry
 }
 
-#[test]
+#[test(needs(ROOT))]
 fn a_sparse_file_in_the_old_form_of_gnu_tar_keeps_its_holes() {
-    if !is_root() {
-        return;
-    }
     // Files with 4, 5 and 30 parts need zero, one and two additional headers. The file begins and ends with a
     // hole.
     for count in [4_u8, 5, 30] {
@@ -283,11 +262,8 @@ fn a_sparse_file_in_the_old_form_of_gnu_tar_keeps_its_holes() {
     }
 }
 
-#[test]
+#[test(needs(ROOT))]
 fn only_the_files_of_a_volume_get_trusted_attributes() {
-    if !is_root() {
-        return;
-    }
     let records: &[(&str, &[u8])] = &[
         ("SCHILY.xattr.trusted.overlay.redirect", b"/etc"),
         ("SCHILY.xattr.trusted.SGI_ACL_FILE", b"x"),
@@ -301,11 +277,8 @@ fn only_the_files_of_a_volume_get_trusted_attributes() {
     assert_eq!(xattr(&kept, "trusted.SGI_ACL_FILE"), None);
 }
 
-#[test]
+#[test(needs(ROOT))]
 fn files_that_are_no_layer_have_no_whiteouts() {
-    if !is_root() {
-        return;
-    }
     let names = [".wh.old", ".wh..wh..opq", "d/.wh.", "d/new"];
     let archive = names.iter().fold(Tar::new(), |tar, name| tar.file(name, "kept"));
     let archive = archive
@@ -324,11 +297,8 @@ fn files_that_are_no_layer_have_no_whiteouts() {
     assert_eq!((root.mode() & 0o7777, root.uid(), root.mtime()), (0o1770, 7, 1_000_000));
 }
 
-#[test]
+#[test(needs(ROOT))]
 fn directories_that_a_layer_omits_come_from_the_layers_below() {
-    if !is_root() {
-        return;
-    }
     let base = Tar::new()
         .owned(EntryType::Directory, "home", 0o700, 5)
         .file("home/old", "content")
@@ -360,11 +330,8 @@ fn directories_that_a_layer_omits_come_from_the_layers_below() {
     assert!(error.contains("does not exist"), "{error}");
 }
 
-#[test]
+#[test(needs(ROOT))]
 fn a_damaged_or_different_layer_is_refused() {
-    if !is_root() {
-        return;
-    }
     let layer = Tar::new().file("a", &"content".repeat(10_000)).bytes();
     let (other, packed) = (Digest::of(b"other"), gzip(&layer));
     let try_with = |bytes: &[u8], digest| {
@@ -389,11 +356,8 @@ fn a_damaged_or_different_layer_is_refused() {
     }
 }
 
-#[test]
+#[test(needs(ROOT))]
 fn unpacking_ends_before_the_disk_is_full() {
-    if !is_root() {
-        return;
-    }
     // Directories and empty files also fill the disk.
     for layer in [Tar::new().file("a", "a"), Tar::new().dir("a"), Tar::new().file("a", "")] {
         let layer = layer.bytes();
@@ -407,11 +371,8 @@ fn unpacking_ends_before_the_disk_is_full() {
     }
 }
 
-#[test]
+#[test(needs(ROOT))]
 fn a_checksum_at_the_end_is_compared() {
-    if !is_root() {
-        return;
-    }
     let archive = Tar::new().file("a", "text").bytes();
     let level = ruzstd::encoding::CompressionLevel::Fastest;
     let zstd = ruzstd::encoding::compress_to_vec(archive.as_slice(), level);
@@ -535,13 +496,10 @@ proptest! {
         }
     }
 
-    #[test]
+    #[test(needs(ROOT))]
     fn an_archive_touches_nothing_but_its_own_directory(
         entries in prop::collection::vec((0_usize..8, paths(), paths()), 1..12),
     ) {
-        if !is_root() {
-            return Ok(());
-        }
         let home = tempfile::tempdir().unwrap();
         let [outside, base, inner, files] =
             ["outside", "base", "inner", "files"].map(|name| home.path().join(name));

@@ -481,13 +481,10 @@ pub(super) fn drain(mut rest: impl Read) -> io::Result<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{Tar, is_root};
+    use crate::testing::Tar;
 
-    #[test]
+    #[test(needs(ROOT))]
     fn only_a_layer_has_a_limit_for_its_entries() {
-        if !is_root() {
-            return;
-        }
         let archive = Tar::new().dir("a").file("b", "").file("last", "").bytes();
         let write = |form: Form, left: u64| {
             let dir = tempfile::tempdir().unwrap();

@@ -164,7 +164,7 @@ mod tests {
     use super::super::order::tests::{nodes, sources};
     use super::*;
 
-    #[tokio::test]
+    #[test(one_thread)]
     async fn many_sources_are_only_asked_until_one_has_the_blob() {
         let digest = Digest::of(b"layer");
         for (held, is_holder, questions) in [
@@ -180,7 +180,7 @@ mod tests {
         }
     }
 
-    #[tokio::test]
+    #[test(one_thread)]
     async fn the_search_of_all_nodes_for_a_missing_image_does_not_grow_with_the_square() {
         // A pod runs while it pulls the next image of a container.
         for (count, is_pulling) in [(50, true), (200, true), (200, false)] {

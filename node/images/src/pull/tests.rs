@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::*;
 use crate::testing::registry::{Registry, Reply, Request};
-use crate::testing::{Layout, Tar, is_root, settings};
+use crate::testing::{Layout, Tar, settings};
 use crate::{Credentials, Mirrors, Proxies};
 
 /// An image with a small layer, and a large one that compresses poorly. Also returns the image's digest, and the
@@ -52,11 +52,8 @@ fn is_whole(images: &Images, digest: Digest) -> bool {
     image.layers.len() == 2 && image.layers[1].join("large").metadata().unwrap().len() >= 600_000
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(ROOT))]
 async fn concurrent_pulls_download_an_image_once() {
-    if !is_root() {
-        return;
-    }
     let (layout, digest, blob) = layout();
     let registry = Registry::new(&layout, honest);
     let (_dir, images) = node();
@@ -91,11 +88,8 @@ async fn concurrent_pulls_download_an_image_once() {
     assert_eq!(platforms, [Platform { variant: None, ..Platform::here() }]);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(ROOT))]
 async fn an_interrupted_download_continues_from_its_end() {
-    if !is_root() {
-        return;
-    }
     let (layout, digest, blob) = layout();
     for takes_ranges in [true, false] {
         let cuts = AtomicUsize::new(0);
@@ -119,11 +113,8 @@ async fn an_interrupted_download_continues_from_its_end() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(ROOT))]
 async fn the_next_pull_continues_after_a_failure_and_a_restart() {
-    if !is_root() {
-        return;
-    }
     let (layout, digest, blob) = layout();
     let is_well = Arc::new(AtomicBool::new(false));
     let registry = Registry::new(&layout, {
@@ -195,7 +186,7 @@ fn faults(elsewhere: String) -> Vec<(Fault, &'static str)> {
     replies.into_iter().map(fault).collect()
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn each_failure_of_a_registry_has_its_own_message() {
     let (layout, _digest, blob) = layout();
     let elsewhere = Registry::new(&layout, honest);
@@ -221,11 +212,8 @@ async fn each_failure_of_a_registry_has_its_own_message() {
     assert!(error.contains("cannot be reached: Connection refused"), "{error}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(ROOT))]
 async fn a_token_is_fetched_with_the_login_and_sent_to_no_other_server() {
-    if !is_root() {
-        return;
-    }
     let (layout, digest, blob) = layout();
     let bytes = layout.blobs[&blob].clone();
     let files = Registry::new(&layout, move |_request| Some(Reply::new(200, bytes.clone())));
@@ -297,11 +285,8 @@ fn node_with_mirror(
     (dir, images)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(ROOT))]
 async fn the_registry_answers_for_a_mirror_that_is_overloaded_or_sends_a_web_page() {
-    if !is_root() {
-        return;
-    }
     let (layout, digest, _blob) = layout();
     for reply in [Reply::new(503, "").with("retry-after", "20"), Reply::new(200, "<html>")] {
         let registry = Registry::new(&layout, honest);
@@ -315,7 +300,7 @@ async fn the_registry_answers_for_a_mirror_that_is_overloaded_or_sends_a_web_pag
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_slow_mirror_is_awaited_if_the_registry_fails() {
     let (layout, digest, _blob) = layout();
     let registry_asked = Arc::new(OnceLock::new());
@@ -335,11 +320,8 @@ async fn a_slow_mirror_is_awaited_if_the_registry_fails() {
     assert_eq!(resolved, digest);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(ROOT))]
 async fn a_mirror_is_asked_first_and_the_registry_if_it_fails() {
-    if !is_root() {
-        return;
-    }
     let (layout, digest, blob) = layout();
     let registry = Registry::new(&layout, honest);
     let mirror = Registry::new(&layout, move |request| {
@@ -377,11 +359,8 @@ impl Source for Peer {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(ROOT))]
 async fn ten_nodes_need_one_download() {
-    if !is_root() {
-        return;
-    }
     let (layout, digest, blob) = layout();
     let registry = Registry::new(&layout, honest);
     let nodes: Vec<_> = (0..10).map(|_at| node()).collect();
@@ -407,11 +386,8 @@ async fn ten_nodes_need_one_download() {
     assert_eq!(registry.seen("").len(), 4, "a manifest, a configuration, two layers");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(ROOT))]
 async fn an_image_that_was_loaded_on_one_node_is_enough_for_all() {
-    if !is_root() {
-        return;
-    }
     let (mut layout, digest, _blob) = layout();
     // No program listens on this address.
     let down = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
@@ -476,11 +452,8 @@ impl Source for DistantPeer {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(ROOT))]
 async fn an_image_is_copied_over_a_slow_link() {
-    if !is_root() {
-        return;
-    }
     let (mut layout, digest, _blob) = layout();
     // No program listens on this address.
     let down = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
@@ -496,11 +469,8 @@ async fn an_image_is_copied_over_a_slow_link() {
     assert!(is_whole(&other, digest));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(ROOT))]
 async fn a_pull_stores_the_blobs_of_layers_that_are_already_unpacked() {
-    if !is_root() {
-        return;
-    }
     let (layout, digest, blob) = layout();
     let is_gone = Arc::new(AtomicBool::new(false));
     let registry = Registry::new(&layout, {
@@ -527,7 +497,7 @@ async fn a_pull_stores_the_blobs_of_layers_that_are_already_unpacked() {
     assert_eq!(has_all_after(&images, &by_user).await, None);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn an_image_that_is_larger_than_the_disk_is_not_begun() {
     let (mut layout, digest, blob) = layout();
     let manifest = String::from_utf8(layout.blobs[&digest].clone()).unwrap();
@@ -543,7 +513,7 @@ async fn an_image_that_is_larger_than_the_disk_is_not_begun() {
     assert!(registry.seen(&blob.to_string()).is_empty());
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_pull_frees_space_even_if_the_manifest_does_not_fit() {
     let (layout, _digest, _blob) = layout();
     let registry = Registry::new(&layout, honest);
@@ -558,7 +528,7 @@ async fn a_pull_frees_space_even_if_the_manifest_does_not_fit() {
     assert_eq!(images.blobs().size(unneeded), None);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_pull_uses_the_proxy_with_its_login() {
     let (layout, digest, _blob) = layout();
     // For plain HTTP, clients send the whole URL to the proxy. This server is both the proxy and the registry

@@ -268,7 +268,7 @@ mod tests {
         assert!(!format!("{:?}", find("host:5000")).contains("\"p\""));
     }
 
-    #[tokio::test]
+    #[test(one_thread)]
     async fn the_file_of_docker_is_decoded_like_other_text_files() {
         let dir = tempfile::tempdir().expect("a directory");
         let config = dir.path().join("config.json");

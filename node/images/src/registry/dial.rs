@@ -119,7 +119,7 @@ mod tests {
         all.iter().map(|address| SocketAddr::new(address.parse().unwrap(), 443)).collect()
     }
 
-    #[tokio::test]
+    #[test(one_thread)]
     async fn ipv4_is_second_even_if_many_ipv6_addresses_never_answer() {
         let tried = Mutex::new(Vec::new());
         let connect = |address: SocketAddr| {
@@ -136,7 +136,7 @@ mod tests {
         assert_eq!(*tried.lock().unwrap(), [all[0], all[3]]);
     }
 
-    #[tokio::test]
+    #[test(one_thread)]
     async fn a_refusal_is_reported_rather_than_a_missing_route() {
         let connect = |address: SocketAddr| async move {
             Err::<(), _>(io::Error::from(match address {

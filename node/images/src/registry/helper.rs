@@ -92,7 +92,7 @@ mod tests {
 
     use super::*;
 
-    #[tokio::test]
+    #[test(one_thread)]
     async fn a_program_is_asked_for_the_login_of_one_registry() {
         let dir = tempfile::tempdir().unwrap();
         let program = dir.path().join("docker-credential-test");

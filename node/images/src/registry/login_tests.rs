@@ -8,7 +8,7 @@ use serde_json::json;
 use super::{Credentials, Login};
 use crate::testing::profiles::LOGIN;
 use crate::testing::registry::{Registry, Reply};
-use crate::testing::{Layout, Tar, images, is_root};
+use crate::testing::{Layout, Tar, images};
 use crate::{Digest, Error, Pull, Push};
 
 fn login(password: &str) -> Credentials {
@@ -50,7 +50,7 @@ fn with_tokens(layout: &Layout) -> Registry {
     })
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_registry_is_asked_whether_it_accepts_a_login() {
     let (_dir, images) = images();
     let (layout, _digest) = layout();
@@ -69,11 +69,8 @@ async fn a_registry_is_asked_whether_it_accepts_a_login() {
     images.check_login(&open.address.to_string(), login("any")).await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(ROOT))]
 async fn an_expired_token_is_renewed_and_a_missing_permission_is_no_wrong_password() {
-    if !is_root() {
-        return;
-    }
     let (_dir, images) = images();
     let (layout, digest) = layout();
     let registry = with_tokens(&layout);

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::testing::profiles::{LOGIN, Profile, mirror_below_path, redirect, vanity};
 use crate::testing::registry::{Registry, Reply};
-use crate::testing::{Layout, Tar, images, is_root, settings};
+use crate::testing::{Layout, Tar, images, settings};
 use crate::{Credentials, Digest, Error, Images, Login, Mirrors, Platform, Pull, Push, Reference};
 
 fn login(password: &str) -> Credentials {
@@ -52,11 +52,8 @@ fn has_seen_login(server: &Registry) -> bool {
     })
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(ROOT))]
 async fn all_platforms_of_an_image_go_from_each_registry_to_a_new_repository() {
-    if !is_root() {
-        return;
-    }
     let (layout, digest, _manifests) = layout();
     for profile in Profile::ALL {
         let (from, to) = (profile.start(&layout), profile.start(&Layout::default()));
@@ -79,11 +76,8 @@ async fn all_platforms_of_an_image_go_from_each_registry_to_a_new_repository() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(ROOT))]
 async fn a_push_names_the_platforms_that_cannot_be_had() {
-    if !is_root() {
-        return;
-    }
     let (layout, _digest, manifests) = layout();
     for (gone, named) in
         [(&manifests[2..], "linux/mips"), (&manifests[1..], "linux/s390x, linux/mips")]
@@ -107,7 +101,7 @@ async fn a_push_names_the_platforms_that_cannot_be_had() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn lookups_share_their_documents_their_token_and_their_connection() {
     let (layout, digest, _manifests) = layout();
     let hub = Profile::DockerHub(2).start(&layout);
@@ -127,7 +121,7 @@ async fn lookups_share_their_documents_their_token_and_their_connection() {
     assert!(matches!(images.find(&pinned), Err(Error::Unknown { .. })), "it has no layers");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_connection_that_the_server_has_closed_is_replaced() {
     let (layout, digest, _manifests) = layout();
     let reply = Reply::new(200, "").with("docker-content-digest", digest.to_string());
@@ -139,7 +133,7 @@ async fn a_connection_that_the_server_has_closed_is_replaced() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn the_pull_limit_pauses_all_pulls_of_a_node_until_it_has_a_login() {
     let (layout, digest, _manifests) = layout();
     let hub = Profile::DockerHub(0).start(&layout);
@@ -156,7 +150,7 @@ async fn the_pull_limit_pauses_all_pulls_of_a_node_until_it_has_a_login() {
     images.defaults(&name.pinned(digest), &pull_as("secret")).await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn the_login_of_the_node_replaces_an_expired_one() {
     let (layout, digest, _manifests) = layout();
     for profile in [Profile::Ecr, Profile::Ghcr] {
@@ -193,7 +187,7 @@ async fn refused_push(images: &Images, name: &Reference) -> Error {
     images.push(name, &push()).await.unwrap_err()
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_push_to_a_missing_repository_says_so() {
     let ecr = Profile::Ecr.start(&Layout::default());
     let (_dir, images) = images();
@@ -202,7 +196,7 @@ async fn a_push_to_a_missing_repository_says_so() {
     assert!(told.contains("does not exist in the registry): check the name, or create"), "{told}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_vanity_domain_leads_to_public_images_and_passes_on_no_login() {
     let (layout, digest, _manifests) = layout();
     for profile in Profile::ALL {
@@ -225,7 +219,7 @@ async fn a_vanity_domain_leads_to_public_images_and_passes_on_no_login() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_login_follows_the_redirect_of_a_token_server_only_to_the_same_server() {
     let (layout, digest, _manifests) = layout();
     let token = || Reply::new(200, r#"{"token":"t"}"#);
@@ -252,7 +246,7 @@ async fn a_login_follows_the_redirect_of_a_token_server_only_to_the_same_server(
     assert!(other.seen("").len() == 1 && !has_seen_login(&other));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_mirror_is_served_below_a_path() {
     let (layout, digest, _manifests) = layout();
     let mirror = mirror_below_path(&layout);
@@ -271,11 +265,8 @@ async fn a_mirror_is_served_below_a_path() {
     assert!(!has_seen_login(&mirror));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(ROOT))]
 async fn an_image_with_a_wrong_label_runs_if_its_programs_fit() {
-    if !is_root() {
-        return;
-    }
     let own = fs::read(std::env::current_exe().unwrap()).unwrap()[..20].to_vec();
     let foreign = [&own[..18], &[8, 0]].concat();
     for (program, fits) in [(own, true), (foreign, false)] {

@@ -74,7 +74,7 @@ async fn asked(name: &str, is_authority: bool) -> [Result<(), String>; 2] {
     [refused, ask(true).await]
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_registry_needs_a_trusted_certificate_for_its_name() {
     for is_authority in [false, true] {
         let [unknown, known] = asked("localhost", is_authority).await;
@@ -85,7 +85,7 @@ async fn a_registry_needs_a_trusted_certificate_for_its_name() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn the_login_for_a_registry_with_tls_never_goes_over_plain_http() {
     let (config, pem) = certified("localhost", false);
     let tokens = Registry::new(&Layout::default(), |_request| None);
@@ -124,7 +124,7 @@ fn head(stream: &mut TcpStream) -> Option<String> {
     String::from_utf8(head).ok()
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_proxy_forwards_tls_and_sees_only_the_name_of_the_server() {
     let (config, pem) = certified("registry.invalid", false);
     let mut layout = Layout::default();

@@ -69,7 +69,7 @@ async fn stored_verdict(images: &Images, image: Digest, key: &str) -> String {
     verdict(images, &registry(image, &[]).name("v0"), image, key).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn both_formats_are_accepted_and_each_refusal_has_its_reason() {
     let (own, other) = (image(), Digest::of(b"other"));
     let stranger = PrivateKey::generate().public().to_pem();
@@ -98,7 +98,7 @@ async fn both_formats_are_accepted_and_each_refusal_has_its_reason() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_failure_is_not_taken_for_an_unsigned_image_and_hides_no_signature() {
     let (_dir, images) = images();
     let broken = Registry::new(&layout(), |_| Some(Reply::new(500, "")));
@@ -115,7 +115,7 @@ async fn a_failure_is_not_taken_for_an_unsigned_image_and_hides_no_signature() {
     assert_eq!(verdict(&images, &paged.name("v0"), image(), KEY).await, "accepted");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn signatures_stay_with_their_image_and_travel_in_archives_and_pushes() {
     let ((dir, first), how) = (images(), Pull::default());
     let source = registry(image(), &[("sha256-#", REFERRERS), ("sha256-#.sig", PAYLOADS)]);
@@ -151,7 +151,7 @@ async fn signatures_stay_with_their_image_and_travel_in_archives_and_pushes() {
     assert_eq!(pushed.iter().filter(|it| it.verify(&keys, image()).is_ok()).count(), 2);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn an_archive_of_cosign_signs_an_image_that_was_refused_before() {
     let ((_dir, images), mut layout) = (images(), layout());
     images.load(layout.tar().as_slice()).unwrap();
@@ -183,7 +183,7 @@ fn bundles(image: Digest, contents: Vec<Vec<u8>>) -> Vec<u8> {
     SignatureSet::of(image, contents.into_iter().map(one).collect()).encode()
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_flood_of_signatures_neither_blocks_nor_displaces_a_valid_one() {
     let ((_dir, images), source) = (images(), registry(image(), &[("sha256-#", REFERRERS)]));
     let flood = |round: u8| bundles(image(), (0..100).map(|it| vec![round, it]).collect());
@@ -193,7 +193,7 @@ async fn a_flood_of_signatures_neither_blocks_nor_displaces_a_valid_one() {
     assert_eq!(stored_verdict(&images, image(), KEY).await, "accepted");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn a_signed_index_covers_no_manifest_that_it_does_not_list() {
     let ((_dir, images), mut layout, key) = (images(), Layout::default(), PrivateKey::generate());
     let (entry, listed) = layout.manifest(&Platform::here(), &[], json!({"Cmd": ["listed"]}));

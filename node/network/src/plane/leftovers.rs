@@ -49,27 +49,11 @@ fn remove_namespace(name: &str) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use std::io::Write as _;
-
     use super::*;
     use crate::kernel::in_new_namespace;
-    use crate::requirements::missing;
 
-    fn skip() {
-        let line = "removing a network needs root, /dev/net/tun and nftables\n";
-        print!("skipped: {line}");
-        if let Some(path) = std::env::var_os("SWARM_SKIPPED") {
-            let mut file =
-                std::fs::OpenOptions::new().create(true).append(true).open(path).unwrap();
-            file.write_all(line.as_bytes()).unwrap();
-        }
-    }
-
-    #[test]
+    #[test(needs(NETWORKS))]
     fn a_network_is_removed_after_a_failed_first_start_and_without_a_data_plane() {
-        if !missing().is_ok_and(|missing| missing.is_empty()) {
-            return skip();
-        }
         let id = NodeId::from_raw(u128::from(std::process::id()) << 104);
         let (node, name) = (id.to_string(), interface(&id.to_string()));
         let open = || ContainerNetwork::open(&node).map(drop);

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use swarm_network::requirements::closed_firewalls;
 
 use super::PATIENCE;
-use super::host::{Host, has, is_able};
+use super::host::{Host};
 use super::machine::{Machine, OTHER};
 
 pub(super) const NFT: &str = "/usr/sbin/nft";
@@ -44,11 +44,8 @@ fn run(host: &Host, script: &str, input: &str) {
     assert!(child.wait().unwrap().success(), "{script}");
 }
 
-#[test]
+#[test(needs(NETWORKS, MACHINES, NFT, Program("iptables-legacy")))]
 fn the_command_for_a_closed_firewall_lets_containers_connect() {
-    if !is_able() || !has(Path::new(NFT)) {
-        return;
-    }
     let host = Host::new("f");
     let machine = Machine::beside(&host);
     let _server = machine.within(|| TcpListener::bind((Ipv4Addr::UNSPECIFIED, PORT)).unwrap());
@@ -79,9 +76,7 @@ fn the_command_for_a_closed_firewall_lets_containers_connect() {
     assert!(closed().is_empty() && connects(PATIENCE));
 
     // The rules of iptables-legacy are outside of nftables. Many kernels have no support for them.
-    if Path::new("/proc/net/ip_tables_names").exists()
-        && has(Path::new("/usr/sbin/iptables-legacy"))
-    {
+    if Path::new("/proc/net/ip_tables_names").exists() {
         run(&host, "iptables-legacy -A FORWARD -p udp --dport 9 -j DROP", "");
         assert!(closed().is_empty() && connects(PATIENCE));
         run(&host, "iptables-legacy -P FORWARD DROP", "");
@@ -114,11 +109,8 @@ table ip filter {
 }
 ";
 
-#[test]
+#[test(needs(NETWORKS, MACHINES, NFT))]
 fn beside_docker_the_node_overrules_only_the_policy() {
-    if !is_able() || !has(Path::new(NFT)) {
-        return;
-    }
     let host = Host::new("k");
     let machine = Machine::beside(&host);
     let _server = machine.within(|| TcpListener::bind((Ipv4Addr::UNSPECIFIED, PORT)).unwrap());

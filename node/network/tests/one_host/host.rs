@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{BufRead as _, BufReader, Write as _};
+use std::io::{BufRead as _, BufReader};
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::os::fd::AsFd as _;
 use std::path::{Path, PathBuf};
@@ -265,27 +265,4 @@ fn topology() -> Topology {
     let known = [MESH, FRAMES].map(|port| SocketAddrV4::new(OTHER, port)).into();
     let closed = Closed { own: [MESH].into(), known, tunnels: None };
     Topology { networks, closed, ..Topology::default() }
-}
-
-/// Whether this machine meets the requirements of the tests. If not, prints what is missing.
-pub(super) fn is_able() -> bool {
-    match rustix::process::geteuid().is_root() {
-        true => has(Path::new("/dev/net/tun")),
-        false => skip("root"),
-    }
-}
-
-/// Whether this machine has a file that a test needs.
-pub(super) fn has(path: &Path) -> bool {
-    path.exists() || skip(&path.display().to_string())
-}
-
-fn skip(missing: &str) -> bool {
-    let line = format!("containers of one host need {missing}\n");
-    print!("skipped: {line}");
-    if let Some(path) = std::env::var_os("SWARM_SKIPPED") {
-        let mut file = std::fs::OpenOptions::new().create(true).append(true).open(path).unwrap();
-        file.write_all(line.as_bytes()).unwrap();
-    }
-    false
 }

@@ -5,7 +5,6 @@
 
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
-use std::path::Path;
 use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -15,7 +14,7 @@ use swarm_network::topology::LocalTask;
 
 use super::PATIENCE;
 use super::firewall::NFT;
-use super::host::{BACK, Container, Host, SHOP, has, id, is_able};
+use super::host::{BACK, Container, Host, SHOP, id};
 use super::names::ask;
 use super::servers::{Behaviour, answers};
 
@@ -65,11 +64,8 @@ fn receives(socket: &UdpSocket, from: &str, to: &str) {
     assert_eq!((source.ip().to_string().as_str(), &*text), (from, to));
 }
 
-#[test]
+#[test(needs(NETWORKS, MACHINES))]
 fn multicast_and_broadcast_reach_the_lan_and_nothing_else() {
-    if !is_able() {
-        return;
-    }
     let mut host = host("b");
     let [sender, one, two] = [(); 3].map(|()| host.container_in(SHOP, &[]));
     let [other, beside_other] = [(); 2].map(|()| host.container_in(BACK, &[]));
@@ -107,11 +103,8 @@ fn multicast_and_broadcast_reach_the_lan_and_nothing_else() {
     receives(&at_one, "10.77.1.1", "10.77.1.2");
 }
 
-#[test]
+#[test(needs(NETWORKS, MACHINES))]
 fn a_router_connects_its_lan_with_a_network_behind_it() {
-    if !is_able() {
-        return;
-    }
     let host = host("v");
     let (client, vpn) = (host.container_in(BACK, &[]), router(&host, BACK));
     // The far end of a tunnel, which fits smaller packets than the LAN.
@@ -135,11 +128,8 @@ fn a_router_connects_its_lan_with_a_network_behind_it() {
     accepted.read_exact(&mut [0; 1300]).unwrap();
 }
 
-#[test]
+#[test(needs(NETWORKS, MACHINES))]
 fn routes_through_containers_open_no_other_network_and_no_loopback_address() {
-    if !is_able() {
-        return;
-    }
     let host = host("w");
     let (client, vpn) = (host.container_in(SHOP, &[]), router(&host, SHOP));
     let plain = host.container_in(SHOP, &[]);
@@ -179,15 +169,12 @@ fn routes_through_containers_open_no_other_network_and_no_loopback_address() {
     receives(&at_other_vpn, "10.78.1.4", "10.78.1.5");
 }
 
-#[test]
+#[test(needs(NETWORKS, MACHINES))]
 fn only_a_router_of_the_same_lan_can_answer_for_an_outside_dns_server() {
     const SERVER: &str = "10.5.1.1";
     /// The last bytes of the addresses in the two answers.
     const TRUE: u8 = 9;
     const FORGED: u8 = 66;
-    if !is_able() {
-        return;
-    }
     let host = host("d");
     let add = ["-n", host.name(), "address", "add", SERVER, "dev", "lo"];
     assert!(Command::new("ip").args(add).status().unwrap().success());
@@ -223,11 +210,8 @@ fn wait_until(is_done: impl Fn() -> bool) {
     }
 }
 
-#[test]
+#[test(needs(NETWORKS, MACHINES, NFT))]
 fn a_lan_works_after_the_kernel_has_refused_its_table_for_a_while() {
-    if !is_able() || !has(Path::new(NFT)) {
-        return;
-    }
     let (host, home) = (host("e"), tempfile::tempdir().unwrap());
     let nft = |line: &str| {
         let mut command = Command::new("nsenter");

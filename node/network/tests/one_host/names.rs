@@ -4,7 +4,7 @@ use std::io::{Read as _, Write as _};
 use std::net::{TcpStream, UdpSocket};
 
 use super::PATIENCE;
-use super::host::{BACK, Container, Host, SHOP, is_able};
+use super::host::{BACK, Container, Host, SHOP};
 use super::servers::{Behaviour, Upstream};
 
 const SERVER: (&str, u16) = ("127.0.0.11", 53);
@@ -34,11 +34,8 @@ pub(super) fn ask(container: &Container, name: &str) -> (u8, u8) {
     })
 }
 
-#[test]
+#[test(needs(NETWORKS, MACHINES))]
 fn a_question_is_always_answered_whatever_other_servers_do() {
-    if !is_able() {
-        return;
-    }
     let host = Host::new("s");
     let [good, silent, failing, lying] =
         [Behaviour::Good, Behaviour::Silent, Behaviour::Failing, Behaviour::Lying]
@@ -62,12 +59,9 @@ fn a_question_is_always_answered_whatever_other_servers_do() {
     }
 }
 
-#[test]
+#[test(needs(NETWORKS, MACHINES))]
 fn named_servers_are_asked_from_the_network_of_the_container() {
     const FAILED: u8 = 2;
-    if !is_able() {
-        return;
-    }
     let mut host = Host::new("c");
     let in_shop = host.container_in(SHOP, &["127.0.0.1"]);
     let in_back = host.container_in(BACK, &[]);
@@ -103,11 +97,8 @@ fn named_servers_are_asked_from_the_network_of_the_container() {
     assert_eq!(ask(&in_shop, "example.test"), (0, 9), "a new data plane finds the namespace");
 }
 
-#[test]
+#[test(needs(NETWORKS, MACHINES))]
 fn one_container_does_not_take_the_answers_of_others() {
-    if !is_able() {
-        return;
-    }
     let host = Host::new("l");
     let [good, silent] =
         [Behaviour::Good, Behaviour::Silent].map(|behaviour| Upstream::start(&host, behaviour));
@@ -135,11 +126,8 @@ fn one_container_does_not_take_the_answers_of_others() {
     drop(connections);
 }
 
-#[test]
+#[test(needs(NETWORKS, MACHINES))]
 fn a_connection_serves_several_questions_and_no_endless_one() {
-    if !is_able() {
-        return;
-    }
     let host = Host::new("t");
     let good = Upstream::start(&host, Behaviour::Good);
     let container = host.container(&[&good]);

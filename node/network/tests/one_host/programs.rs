@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use super::host::{Host, MANY, is_able};
+use super::host::{Host, MANY};
 use super::servers::{Behaviour, Upstream};
 
 /// The directory with the source code of the test programs. Each program resolves the name that it gets as its
@@ -53,11 +53,8 @@ fn resolvers(dir: &Path) -> Vec<Resolver> {
     all
 }
 
-#[test]
+#[test(needs(NETWORKS, MACHINES))]
 fn all_resolvers_find_names_without_delay() {
-    if !is_able() {
-        return;
-    }
     let (host, dir) = (Host::new("p"), tempfile::tempdir().unwrap());
     let good = Upstream::start(&host, Behaviour::Good);
     let container = host.container(&[&good]);

@@ -8,7 +8,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use swarm_model::container::{GATEWAY_ADDRESS, NODE_ADDRESS};
 
 use super::PATIENCE;
-use super::host::{FRAMES, Host, MESH, is_able};
+use super::host::{FRAMES, Host, MESH};
 use super::machine::{HOST, Machine, OTHER, UNKNOWN};
 
 const ANY: Ipv4Addr = Ipv4Addr::UNSPECIFIED;
@@ -58,11 +58,8 @@ fn arrives(client: &UdpSocket, to: (Ipv4Addr, u16), server: &UdpSocket, number: 
     panic!("{to:?}: the datagram is lost");
 }
 
-#[test]
+#[test(needs(NETWORKS, MACHINES))]
 fn containers_reach_their_node_and_other_machines_unless_their_networks_are_internal() {
-    if !is_able() {
-        return;
-    }
     let host = Host::new("r");
     let machine = Machine::beside(&host);
     let program = host.within(|| server(ANY, PROGRAM));
@@ -84,11 +81,8 @@ fn containers_reach_their_node_and_other_machines_unless_their_networks_are_inte
     assert_eq!(refused.recv(&mut [0]).unwrap_err().kind(), ErrorKind::ConnectionRefused);
 }
 
-#[test]
+#[test(needs(NETWORKS, MACHINES))]
 fn only_nodes_reach_the_ports_of_nodes() {
-    if !is_able() {
-        return;
-    }
     let host = Host::new("n");
     let machine = Machine::beside(&host);
     // The test can bind the data plane's port `FRAMES` on `HOST`, because the data plane listens on a different

@@ -7,8 +7,7 @@ use swarm_model::id::TaskId;
 use swarm_network::control::Request;
 
 use crate::hosts::{
-    BUSYBOX, Host, PATIENCE, Plan, eventually, exchange_keys, is_able, network, on, program,
-    two_hosts,
+    BUSYBOX, Host, PATIENCE, Plan, eventually, exchange_keys, network, on, program, two_hosts,
 };
 use crate::ipv6::prints;
 use crate::sockets::Place;
@@ -24,11 +23,8 @@ fn refuses_interface(host: &Host, client: (TaskId, Ipv4Addr)) {
     assert!(!output.status.success() && why.contains("namespace of its own"), "{why}");
 }
 
-#[test]
+#[test(needs(SITE))]
 fn containers_of_two_hosts_reach_each_other_by_name() {
-    if !is_able() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let [mut a, mut b] = two_hosts(home.path());
     let plan = Plan::new();
@@ -110,11 +106,8 @@ fn containers_of_two_hosts_reach_each_other_by_name() {
     assert_eq!(in_network("cat /proc/net/if_inet6"), "", "no interface has an IPv6 address");
 }
 
-#[test]
+#[test(needs(SITE))]
 fn an_interface_is_removed_with_or_without_the_data_plane() {
-    if !is_able() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let [mut a, b] = two_hosts(home.path());
     let mut plan = Plan::new();

@@ -7,15 +7,12 @@ use std::process::Stdio;
 
 use swarm_network::control::{Request, Response};
 
-use crate::hosts::{Host, PATIENCE, Plan, eventually, exchange_keys, is_able, on, run, two_hosts};
+use crate::hosts::{Host, PATIENCE, Plan, eventually, exchange_keys, on, run, two_hosts};
 use crate::outsider::Outsider;
 use crate::sockets::{Place, ip, receives};
 
-#[test]
+#[test(needs(SITE))]
 fn containers_reach_no_loopback_address_of_their_host_and_no_closed_port_by_broadcast() {
-    if !is_able() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let [mut a, b] = two_hosts(home.path());
     let plan = Plan::new();
@@ -36,11 +33,8 @@ fn containers_reach_no_loopback_address_of_their_host_and_no_closed_port_by_broa
     receives(&mesh, "from a node");
 }
 
-#[test]
+#[test(needs(SITE))]
 fn programs_of_other_hosts_are_reached_through_the_hosts_network_and_never_through_the_overlay() {
-    if !is_able() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let [mut a, mut b] = two_hosts(home.path());
     let plan = Plan::new();
@@ -72,11 +66,8 @@ fn programs_of_other_hosts_are_reached_through_the_hosts_network_and_never_throu
     receives(&program, "from a node");
 }
 
-#[test]
+#[test(needs(SITE))]
 fn neighbours_reach_containers_only_through_ports_of_the_host_from_the_moment_they_exist() {
-    if !is_able() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let [mut a, b] = two_hosts(home.path());
     let plan = Plan::new();
@@ -109,11 +100,8 @@ fn neighbours_reach_containers_only_through_ports_of_the_host_from_the_moment_th
     to_program("afterwards");
 }
 
-#[test]
+#[test(needs(SITE))]
 fn a_port_that_is_bound_to_an_address_answers_at_no_other() {
-    if !is_able() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let [mut a, b] = two_hosts(home.path());
     let plan = Plan::new();
@@ -137,11 +125,8 @@ fn a_port_that_is_bound_to_an_address_answers_at_no_other() {
     receives(&server, "own");
 }
 
-#[test]
+#[test(needs(SITE))]
 fn the_port_for_frames_is_never_published() {
-    if !is_able() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let [mut a, mut b] = two_hosts(home.path());
     let plan = Plan::new();
@@ -157,11 +142,8 @@ fn the_port_for_frames_is_never_published() {
     assert_eq!(b.status().taken_ports.iter().map(|it| it.port).collect::<Vec<_>>(), [2378]);
 }
 
-#[test]
+#[test(needs(SITE, NFT))]
 fn no_container_starts_without_the_rules_that_isolate_it() {
-    if !is_able() || !Path::new("/usr/sbin/nft").exists() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let [a, b] = two_hosts(home.path());
     let plan = Plan::new();
@@ -188,11 +170,8 @@ fn no_container_starts_without_the_rules_that_isolate_it() {
     });
 }
 
-#[test]
+#[test(needs(SITE))]
 fn a_data_plane_without_tun_devices_names_the_missing_feature() {
-    if !is_able() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let [mut a, _b] = two_hosts(home.path());
     a.client.ask(&Request::End, PATIENCE).unwrap();
@@ -212,11 +191,8 @@ fn a_data_plane_without_tun_devices_names_the_missing_feature() {
     a.wait_for_plane();
 }
 
-#[test]
+#[test(needs(SITE))]
 fn a_second_data_plane_does_not_wait_forever_and_ends_on_sigterm() {
-    if !is_able() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let [mut a, _b] = two_hosts(home.path());
     assert!(swarm_network::is_running(&a.dir));

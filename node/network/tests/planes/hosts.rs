@@ -1,7 +1,6 @@
 //! Hosts with real data planes, each in a network namespace, and containers on them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::Write as _;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
@@ -306,24 +305,4 @@ impl Plan {
             host.set(self.topology(host, other, serving));
         }
     }
-}
-
-/// Whether this machine meets the requirements of the tests. If not, prints what is missing.
-pub(crate) fn is_able() -> bool {
-    let missing = if !rustix::process::geteuid().is_root() {
-        "root"
-    } else if !Path::new(BUSYBOX).exists() {
-        BUSYBOX
-    } else if !Path::new("/dev/net/tun").exists() {
-        "/dev/net/tun"
-    } else {
-        return true;
-    };
-    let line = format!("networks of containers need {missing}\n");
-    print!("skipped: {line}");
-    if let Some(path) = std::env::var_os("SWARM_SKIPPED") {
-        let mut file = std::fs::OpenOptions::new().create(true).append(true).open(path).unwrap();
-        file.write_all(line.as_bytes()).unwrap();
-    }
-    false
 }

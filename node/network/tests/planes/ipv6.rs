@@ -14,8 +14,7 @@ use swarm_network::ipv6::{Ipv6, Prefix};
 use swarm_network::topology::{LocalTask, Network, PublishedPort, Topology, numbered};
 
 use crate::hosts::{
-    BUSYBOX, Host, PATIENCE, Plan, eventually, exchange_keys, is_able, network, on, program,
-    two_hosts,
+    BUSYBOX, Host, PATIENCE, Plan, eventually, exchange_keys, network, on, program, two_hosts,
 };
 use crate::sockets::{Place, ip, receives};
 
@@ -108,11 +107,8 @@ pub(crate) fn prints(place: &Place, line: &str) -> String {
     String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
 }
 
-#[test]
+#[test(needs(SITE))]
 fn containers_reach_tasks_and_virtual_addresses_with_ipv6() {
-    if !is_able() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let [mut a, mut b] = hosts(home.path(), &[2]);
     let [client, near] = [1, 2].map(|number| Place::container(&mut a, task(SHOP, number)));
@@ -169,11 +165,8 @@ fn containers_reach_tasks_and_virtual_addresses_with_ipv6() {
     });
 }
 
-#[test]
+#[test(needs(SITE))]
 fn ipv6_leads_to_no_other_network_and_not_to_the_host() {
-    if !is_able() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let [mut a, mut b] = hosts(home.path(), &[2]);
     let [near, stranger, plain] =
@@ -244,11 +237,8 @@ fn ipv6_leads_to_no_other_network_and_not_to_the_host() {
     assert_eq!(prints(&host, &format!("ip -6 address show dev {}", a.inside())), "");
 }
 
-#[test]
+#[test(needs(SITE))]
 fn large_ipv6_packets_pass_a_path_with_an_mtu_of_1280() {
-    if !is_able() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let [mut a, mut b] = two_hosts(home.path());
     for host in [&a, &b] {
@@ -290,11 +280,8 @@ fn large_ipv6_packets_pass_a_path_with_an_mtu_of_1280() {
     assert_eq!(fragmented(), before, "all frames fit into the path");
 }
 
-#[test]
+#[test(needs(SITE))]
 fn ipv6_can_be_turned_on_and_off_while_containers_run() {
-    if !is_able() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let [mut a, mut b] = two_hosts(home.path());
     let router = Place::named(&a.inside());
@@ -319,11 +306,8 @@ fn ipv6_can_be_turned_on_and_off_while_containers_run() {
     reaches_with_ipv4();
 }
 
-#[test]
+#[test(needs(SITE))]
 fn a_running_container_gains_and_loses_ipv6_with_a_network() {
-    if !is_able() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let [mut a, b] = hosts(home.path(), &[2]);
     let [moving, near] =
@@ -365,11 +349,8 @@ fn a_running_container_gains_and_loses_ipv6_with_a_network() {
     assert_eq!(prints(&moving, "ip -6 route show default"), "");
 }
 
-#[test]
+#[test(needs(SITE))]
 fn a_kernel_without_ipv6_only_affects_the_networks_that_need_it() {
-    if !is_able() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let [mut a, b] = two_hosts(home.path());
     a.client.ask(&Request::End, PATIENCE).unwrap();

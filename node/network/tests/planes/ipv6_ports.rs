@@ -8,8 +8,9 @@ use swarm_model::endpoint::Balance;
 use swarm_network::Change;
 use swarm_network::control::{Request, Response};
 use swarm_network::topology::Topology;
+use swarm_testing::Need;
 
-use crate::hosts::{Host, PATIENCE, Plan, eventually, exchange_keys, is_able, two_hosts};
+use crate::hosts::{Host, PATIENCE, Plan, eventually, exchange_keys, two_hosts};
 use crate::ipv6::{
     PLAIN, SHOP, address, connect, listen, prefix, prints, set, task, topology, transfer,
 };
@@ -28,10 +29,9 @@ struct Site {
     _outsider: Outsider,
 }
 
-/// Whether the kernel can turn IPv6 forwarding on for individual interfaces.
-fn can_force() -> bool {
-    Path::new("/proc/sys/net/ipv6/conf/all/force_forwarding").exists()
-}
+/// Only newer kernels have this setting.
+const FORCED_FORWARDING: Need =
+    Need::Optional(&Need::File("/proc/sys/net/ipv6/conf/all/force_forwarding"));
 
 fn site(home: &Path) -> Site {
     let [a, b] = two_hosts(home);
@@ -40,7 +40,7 @@ fn site(home: &Path) -> Site {
         ip(at, &format!("address add {address}/64 dev door nodad"));
     }
     ip(&name, &format!("route add default via {DOOR}"));
-    let forwards = u8::from(!can_force());
+    let forwards = u8::from(!FORCED_FORWARDING.is_met());
     let line = format!("echo {forwards} >/proc/sys/net/ipv6/conf/all/forwarding");
     assert_eq!(prints(&Place::named(&a.name), &line), "");
     Site { hosts: [a, b], client: Place::named(&name), _outsider: outsider }
@@ -63,11 +63,8 @@ fn reaches(client: &Place, server: &TcpListener) -> (TcpStream, TcpStream) {
     (stream, accepted)
 }
 
-#[test]
+#[test(needs(SITE))]
 fn a_port_leads_to_tasks_on_all_hosts_which_see_the_ipv6_client() {
-    if !is_able() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let Site { hosts: [a, b], client, .. } = &mut site(home.path());
     let mut plan = Plan::new();
@@ -126,11 +123,8 @@ fn a_port_leads_to_tasks_on_all_hosts_which_see_the_ipv6_client() {
     });
 }
 
-#[test]
+#[test(needs(SITE))]
 fn ipv6_clients_reach_nothing_but_published_ports() {
-    if !is_able() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let Site { hosts: [a, b], client, .. } = &mut site(home.path());
     for (host, last) in [(&*a, 1), (&*b, 2)] {
@@ -182,18 +176,15 @@ fn ipv6_clients_reach_nothing_but_published_ports() {
     server.send_to(b"reply", receives(&server, "last")).unwrap();
     receives(&asking, "reply");
     // Without `force_forwarding`, the first host forwards all packets, so the second host's socket is not checked.
-    for socket in others.iter().enumerate().filter(|(at, _)| *at != 1 || can_force()).map(|it| it.1)
+    for socket in others.iter().enumerate().filter(|(at, _)| *at != 1 || FORCED_FORWARDING.is_met()).map(|it| it.1)
     {
         socket.set_nonblocking(true).unwrap();
         assert_eq!(socket.recv(&mut [0; 64]).unwrap_err().kind(), ErrorKind::WouldBlock);
     }
 }
 
-#[test]
+#[test(needs(SITE))]
 fn ipv6_ports_of_other_programs_are_left_alone_and_nothing_remains() {
-    if !is_able() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let Site { hosts: [a, b], client, .. } = &mut site(home.path());
     let host = Place::named(&a.name);
@@ -224,11 +215,8 @@ fn ipv6_ports_of_other_programs_are_left_alone_and_nothing_remains() {
     assert_eq!(connect(client, DOOR, 81).unwrap_err().kind(), ErrorKind::ConnectionRefused);
 }
 
-#[test]
+#[test(needs(SITE))]
 fn a_port_without_a_reservation_is_not_taken_from_an_ipv6_program() {
-    if !is_able() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let Site { hosts: [a, b], client, .. } = &mut site(home.path());
     let program = Place::named(&a.name).run(|| TcpListener::bind((DOOR, 81)).unwrap());
@@ -240,11 +228,8 @@ fn a_port_without_a_reservation_is_not_taken_from_an_ipv6_program() {
     Place::named(&a.name).socket("[::]:81");
 }
 
-#[test]
+#[test(needs(SITE, FORCED_FORWARDING))]
 fn ipv6_forwarding_returns_after_a_reload_of_the_sysctls() {
-    if !is_able() || !can_force() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let Site { hosts: [a, b], client, .. } = &mut site(home.path());
     set([a, b], &[1]);
@@ -258,11 +243,8 @@ fn ipv6_forwarding_returns_after_a_reload_of_the_sysctls() {
     reaches(client, &server);
 }
 
-#[test]
+#[test(needs(SITE, NFT))]
 fn nft_loads_the_saved_rules_of_a_host_and_the_copy_does_not_remain() {
-    if !is_able() || !Path::new("/usr/sbin/nft").exists() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let Site { hosts: [a, b], client, .. } = &mut site(home.path());
     set([a, b], &[1]);

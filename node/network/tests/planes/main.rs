@@ -7,6 +7,10 @@
     reason = "tests end at the first surprise, and real processes need real time"
 )]
 
+#[macro_use]
+extern crate swarm_testing;
+use swarm_testing::main;
+
 mod containers;
 mod guards;
 mod hosts;

@@ -2,17 +2,12 @@
 
 use swarm_network::control::Request;
 
-use crate::hosts::{
-    Host, PATIENCE, Plan, eventually, exchange_keys, is_able, third_host, two_hosts,
-};
+use crate::hosts::{Host, PATIENCE, Plan, eventually, exchange_keys, third_host, two_hosts};
 use crate::outsider::Outsider;
 use crate::sockets::{Place, ip, receives};
 
-#[test]
+#[test(needs(SITE))]
 fn a_member_cannot_answer_for_the_outside_or_use_addresses_of_networks() {
-    if !is_able() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let [mut a, b] = two_hosts(home.path());
     let outsider = Outsider::new(&a);
@@ -44,11 +39,8 @@ fn a_member_cannot_answer_for_the_outside_or_use_addresses_of_networks() {
     receives(&outside, "it still leads here");
 }
 
-#[test]
+#[test(needs(SITE))]
 fn a_client_can_use_one_port_for_two_nodes() {
-    if !is_able() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let [a, mut b] = two_hosts(home.path());
     let c = third_host(&b, home.path());
@@ -76,11 +68,8 @@ fn a_client_can_use_one_port_for_two_nodes() {
     }
 }
 
-#[test]
+#[test(needs(SITE))]
 fn answers_return_through_their_node_after_the_data_plane_was_replaced() {
-    if !is_able() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let [a, mut b] = two_hosts(home.path());
     let outsider = Outsider::new(&a);

@@ -7,7 +7,7 @@ use std::thread;
 use swarm_network::control::{PeerStatus, Request, Response};
 
 use crate::hosts::{
-    BUSYBOX, Host, PATIENCE, Plan, eventually, exchange_keys, is_able, on, program, run, two_hosts,
+    BUSYBOX, Host, PATIENCE, Plan, eventually, exchange_keys, on, program, run, two_hosts,
 };
 use crate::outsider::Outsider;
 use crate::sockets::{Place, ip, receives};
@@ -26,11 +26,8 @@ fn narrow(host: &Host, mtu: &str) {
     run("ip", &["-n", &host.name, "link", "set", "wire", "mtu", mtu]);
 }
 
-#[test]
+#[test(needs(SITE))]
 fn large_packets_pass_a_path_that_only_takes_smaller_ones() {
-    if !is_able() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let [mut a, mut b] = two_hosts(home.path());
     // Without this setting, offloading would merge the packets of one connection into one large packet on the
@@ -72,11 +69,8 @@ fn large_packets_pass_a_path_that_only_takes_smaller_ones() {
     });
 }
 
-#[test]
+#[test(needs(SITE))]
 fn a_host_that_does_not_answer_gets_no_new_connections() {
-    if !is_able() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let [mut a, mut b] = two_hosts(home.path());
     let plan = Plan::new();
@@ -101,11 +95,8 @@ fn a_host_that_does_not_answer_gets_no_new_connections() {
     assert!(!path(&a, &b).is_silent);
 }
 
-#[test]
+#[test(needs(SITE))]
 fn a_measurement_without_an_answer_has_no_round_trip() {
-    if !is_able() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let [a, b] = two_hosts(home.path());
     Plan::new().set([&a, &b], &[]);
@@ -115,11 +106,8 @@ fn a_measurement_without_an_answer_has_no_round_trip() {
     assert_eq!(path(&a, &b).round_trip_us, None);
 }
 
-#[test]
+#[test(needs(SITE))]
 fn connection_attempts_to_a_dead_host_move_to_another_task() {
-    if !is_able() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let [mut a, b] = two_hosts(home.path());
     let plan = Plan::new();
@@ -135,11 +123,8 @@ fn connection_attempts_to_a_dead_host_move_to_another_task() {
     assert!(path(&a, &b).is_silent);
 }
 
-#[test]
+#[test(needs(SITE))]
 fn a_host_routes_for_containers_and_otherwise_only_if_its_owner_wants_that() {
-    if !is_able() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let [mut a, b] = two_hosts(home.path());
     let sysctl = |script: &str| {
@@ -180,11 +165,8 @@ fn a_host_routes_for_containers_and_otherwise_only_if_its_owner_wants_that() {
     assert_eq!(sysctl("cat /proc/sys/net/ipv4/conf/wire/forwarding"), "0");
 }
 
-#[test]
+#[test(needs(SITE))]
 fn a_data_plane_ends_when_its_interface_is_removed() {
-    if !is_able() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let [mut a, _b] = two_hosts(home.path());
     let watch = a.client.watch(PATIENCE).unwrap();
@@ -199,11 +181,8 @@ fn a_data_plane_ends_when_its_interface_is_removed() {
     a.wait_for_plane();
 }
 
-#[test]
+#[test(needs(SITE))]
 fn interfaces_get_their_state_addresses_and_routes_back() {
-    if !is_able() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let [a, mut b] = two_hosts(home.path());
     let (outsider, plan, inside) = (Outsider::new(&a), Plan::new(), a.inside());
@@ -223,11 +202,8 @@ fn interfaces_get_their_state_addresses_and_routes_back() {
     }
 }
 
-#[test]
+#[test(needs(SITE))]
 fn a_flow_to_a_published_port_continues_after_the_link_to_the_host_is_removed() {
-    if !is_able() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let [mut a, b] = two_hosts(home.path());
     let (outsider, plan) = (Outsider::new(&a), Plan::new());

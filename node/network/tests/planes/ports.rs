@@ -12,17 +12,12 @@ use swarm_network::Change;
 use swarm_network::control::{Request, Response};
 use swarm_network::topology::{Network, PublishedPort};
 
-use crate::hosts::{
-    PATIENCE, Plan, eventually, exchange_keys, is_able, network, on, program, two_hosts,
-};
+use crate::hosts::{PATIENCE, Plan, eventually, exchange_keys, network, on, program, two_hosts};
 use crate::outsider::Outsider;
 use crate::sockets::{Place, receives};
 
-#[test]
+#[test(needs(SITE))]
 fn a_port_of_each_host_leads_to_all_tasks_which_see_the_client() {
-    if !is_able() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let [mut a, mut b] = two_hosts(home.path());
     let outsider = Outsider::new(&a);
@@ -55,11 +50,8 @@ fn a_port_of_each_host_leads_to_all_tasks_which_see_the_client() {
     assert_eq!(outsider.asks("ask", "10.98.0.1:81"), "", "the port has no tasks");
 }
 
-#[test]
+#[test(needs(SITE))]
 fn each_way_of_balancing_chooses_its_task() {
-    if !is_able() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let [mut a, mut b] = two_hosts(home.path());
     let outsider = Outsider::new(&a);
@@ -107,11 +99,8 @@ fn each_way_of_balancing_chooses_its_task() {
     asking.kill().and_then(|()| asking.wait()).unwrap();
 }
 
-#[test]
+#[test(needs(SITE))]
 fn a_change_that_overfills_a_map_replaces_the_table() {
-    if !is_able() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let [mut a, b] = two_hosts(home.path());
     let outsider = Outsider::new(&a);
@@ -134,11 +123,8 @@ fn a_change_that_overfills_a_map_replaces_the_table() {
     assert!(outsider.asks("ask", "10.98.0.1:82").starts_with("one"));
 }
 
-#[test]
+#[test(needs(SITE))]
 fn rules_come_back_and_ports_of_other_programs_are_left_alone() {
-    if !is_able() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let [mut a, b] = two_hosts(home.path());
     let outsider = Outsider::new(&a);
@@ -188,11 +174,8 @@ fn rules_come_back_and_ports_of_other_programs_are_left_alone() {
     }
 }
 
-#[test]
+#[test(needs(SITE))]
 fn a_task_reaches_itself_through_its_service() {
-    if !is_able() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let [mut a, b] = two_hosts(home.path());
     let plan = Plan::new();
@@ -204,11 +187,8 @@ fn a_task_reaches_itself_through_its_service() {
     assert_eq!(receives(&client, "answer").ip(), plan.virtual_address);
 }
 
-#[test]
+#[test(needs(SITE))]
 fn two_hundred_services_leave_nothing_behind() {
-    if !is_able() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let [a, b] = two_hosts(home.path());
     let plan = Plan::new();

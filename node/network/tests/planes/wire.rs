@@ -2,7 +2,7 @@
 
 use std::net::UdpSocket;
 
-use crate::hosts::{Plan, exchange_keys, is_able, two_hosts};
+use crate::hosts::{Plan, exchange_keys, two_hosts};
 use crate::sockets::{Place, ip, receives};
 
 const SECRET: &str = "the password of the database is swordfish";
@@ -24,11 +24,8 @@ fn capture(wire: &UdpSocket, text: &str) -> Vec<u8> {
     }
 }
 
-#[test]
+#[test(needs(SITE))]
 fn frames_show_nothing_and_changed_or_repeated_ones_have_no_effect() {
-    if !is_able() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let [mut a, mut b] = two_hosts(home.path());
     let plan = Plan::new();
@@ -66,11 +63,8 @@ fn frames_show_nothing_and_changed_or_repeated_ones_have_no_effect() {
     assert_eq!(b.status().peers[&a.node].address, other.local_addr().ok(), "the host has moved");
 }
 
-#[test]
+#[test(needs(SITE))]
 fn packets_of_a_network_without_its_route_do_not_leave_through_the_host() {
-    if !is_able() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let [mut a, b] = two_hosts(home.path());
     let plan = Plan::new();

@@ -243,16 +243,13 @@ mod tests {
     use super::super::{Assembler, Register};
     use super::*;
 
-    #[test]
+    #[test(needs(ROOT))]
     fn an_error_contains_the_log_of_the_verifier() {
         assert_eq!(
             last_lines(b"0: (95) exit\nR0 !read_ok\nprocessed 1 insns\n\0\0"),
             "0: (95) exit / R0 !read_ok"
         );
         assert_eq!(last_lines(&[0; 8]), "");
-        if !crate::testing::has_root() {
-            return;
-        }
         let mut program = Assembler::default();
         program.load(Register::Answer, Register::A, 0);
         program.answer(1);

@@ -163,18 +163,19 @@ mod tests {
         check("/sys/fs/cgroup/system.slice/swarm.service/main", false);
     }
 
-    #[test]
+    /// A group directly below the root group, and any controller. Below another group, the process that runs the
+    /// tests would be moved. On hybrid machines, v2 has only the controllers that v1 does not use.
+    fn top_group() -> Option<(std::path::PathBuf, String)> {
+        let tests = Cgroups::probe("swarm-unit-test").unified?;
+        let above = tests.parent().filter(|above| !above.join("cgroup.type").exists())?;
+        let all = fs::read_to_string(above.join("cgroup.controllers")).ok()?;
+        Some((tests, all.split_whitespace().last()?.to_owned()))
+    }
+
+    #[test(needs(Optional(&Probe("the root group of cgroup v2", || top_group().is_some()))))]
     fn processes_leave_a_group_before_its_subgroups_get_limits() {
-        let Some(tests) = Cgroups::probe("swarm-unit-test").unified else { return };
-        let above = tests.parent().unwrap();
-        // Run only directly below the root group. In any other group, the process that runs the tests would be
-        // moved.
-        if above.join("cgroup.type").exists() {
-            return;
-        }
-        let all = fs::read_to_string(above.join("cgroup.controllers")).unwrap();
-        // Any available controller will do. On hybrid machines, v2 has only the controllers that v1 does not use.
-        let Some(controller) = all.split_whitespace().last() else { return };
+        let (tests, controller) = top_group().unwrap();
+        let (above, controller) = (tests.parent().unwrap(), controller.as_str());
         hand_down(above, controller).unwrap();
         hand_down(&tests, controller).unwrap();
 

@@ -160,11 +160,8 @@ mod tests {
         }
     }
 
-    #[test]
+    #[test(needs(ROOT))]
     fn invalid_settings_of_a_container_are_refused_with_the_reason() {
-        if !crate::testing::has_root() {
-            return;
-        }
         let check = |change: &dyn Fn(&mut Container), expect: &str| {
             let mut spec = Container::new(["/usr"]);
             change(&mut spec);

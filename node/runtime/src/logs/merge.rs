@@ -117,7 +117,7 @@ mod tests {
         }
     }
 
-    #[tokio::test(start_paused = true)]
+    #[test(paused)]
     async fn a_silent_stream_holds_the_others_back_for_one_window_only() {
         let window = Duration::from_millis(200);
         let streams = vec![stamped(vec![1, 2]), stream::pending().boxed()];

@@ -193,7 +193,7 @@ mod tests {
         }
     }
 
-    #[tokio::test]
+    #[test(one_thread)]
     async fn only_a_status_from_200_to_399_is_well() {
         let failed = |answer: Answer, word: &str| match answer {
             Answer::Failed(why) => assert!(why.contains(word), "{why}"),
@@ -210,7 +210,7 @@ mod tests {
         failed(asked(b"").await, "does not answer with HTTP");
     }
 
-    #[tokio::test]
+    #[test(one_thread)]
     async fn a_task_that_does_not_listen_or_answer_is_unhealthy() {
         // Test refused connections first, before the socket listens. Testing them after closing a listener would
         // be unreliable for two reasons. A child process of another test could still hold the listener's

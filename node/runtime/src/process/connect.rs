@@ -167,7 +167,7 @@ fn inside(network: File, ways: Vec<SocketAddr>) -> io::Result<Vec<Way>> {
 mod tests {
     use super::*;
 
-    #[tokio::test]
+    #[test(one_thread)]
     async fn a_connection_to_itself_is_refused() {
         let socket = TcpSocket::new_v4().unwrap();
         socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();

@@ -160,12 +160,9 @@ mod tests {
 
     use super::*;
 
-    #[test]
+    #[test(needs(ROOT))]
     fn another_program_of_the_tasks_user_cannot_redirect_written_files() {
         const USER: u32 = 65534;
-        if !crate::testing::has_root() {
-            return;
-        }
         let home = tempfile::tempdir().unwrap();
         let (dir, kept) = (home.path().join("configs"), home.path().join("kept"));
         let passable = fs::Permissions::from_mode(0o711);

@@ -90,11 +90,8 @@ fn close(entry: &DirEntry) -> io::Result<()> {
 mod tests {
     use super::*;
 
-    #[test]
+    #[test(needs(ROOT))]
     fn a_directory_of_another_user_is_refused_and_a_shared_one_stays_as_it_is() {
-        if !crate::testing::has_root() {
-            return;
-        }
         let home = tempfile::tempdir().unwrap();
         let [foreign, shared, own] = ["foreign", "shared", "own"].map(|it| home.path().join(it));
         for (dir, mode) in [(&foreign, 0o777), (&shared, 0o1777), (&own, 0o700)] {

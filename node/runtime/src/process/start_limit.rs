@@ -40,7 +40,7 @@ mod tests {
 
     use super::*;
 
-    #[tokio::test(start_paused = true)]
+    #[test(paused)]
     async fn starts_that_hang_delay_another_by_one_turn() {
         let (limit, began) = (StartLimit::new(), Instant::now());
         let hanging = join_all((0..CONCURRENT).map(|_| limit.run(sleep(TURN * 100))));

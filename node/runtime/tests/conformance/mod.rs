@@ -239,8 +239,8 @@ pub(crate) async fn a_failed_post_hook_is_reported_with_the_exit(bench: impl Ben
 /// Generates one test for each rule; `$bench` is an expression that creates a new [`Bench`].
 #[macro_export]
 macro_rules! conformance {
-    ($bench:expr) => {
-        $crate::conformance!(@ $bench;
+    ($bench:expr $(, $need:expr)*) => {
+        $crate::conformance!(@ $bench; All(&[$($need),*]);
             a_program_that_ends_tells_its_code_to_everyone_who_waits
             a_stopped_program_ends_by_the_signal_within_its_grace
             a_stubborn_program_is_killed_after_its_grace
@@ -254,8 +254,8 @@ macro_rules! conformance {
             a_failed_post_hook_is_reported_with_the_exit
         );
     };
-    (@ $bench:expr; $($rule:ident)*) => {$(
-        #[tokio::test]
+    (@ $bench:expr; $needs:expr; $($rule:ident)*) => {$(
+        #[test(one_thread, needs($needs))]
         async fn $rule() {
             conformance::$rule($bench).await;
         }

@@ -15,7 +15,7 @@ use swarm_runtime::archive::{Naming, Owners, Transfer, pack};
 
 use super::conformance::within;
 use super::probes::{ends, long_sleep, sleepers, stays};
-use super::{ProcessBench, draw, groups, has_root, is_root, isolation, wait_until};
+use super::{ProcessBench, draw, groups, is_root, isolation, wait_until};
 
 /// Runs a script in the task. Returns its result and the beginning of its output.
 pub(super) async fn told(bench: &ProcessBench, task: TaskId, script: &str) -> (Ended, String) {
@@ -61,35 +61,29 @@ async fn leaves_nothing(bench: ProcessBench, namespaces: &[Namespace]) {
     ends(&bench, task).await;
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn processes_that_a_program_leaves_end_with_it() {
     leaves_nothing(ProcessBench::new(), &[]).await;
     leaves_nothing(ProcessBench::without_cgroup(), &[]).await;
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn processes_that_a_program_leaves_in_a_private_pid_namespace_end_with_it() {
     if is_root() {
         leaves_nothing(ProcessBench::new(), &[Namespace::Pid]).await;
     }
 }
 
-#[tokio::test]
+#[test(one_thread, needs(ROOT))]
 async fn without_a_cgroup_a_detached_process_in_a_pid_namespace_does_not_delay_the_end() {
-    if !has_root() {
-        return;
-    }
     let bench = ProcessBench::without_cgroup();
     let task = stays(&bench, &[Namespace::Pid]).await;
     assert_eq!(told(&bench, task, "(setsid yes &); exit 0").await.0, well());
     ends(&bench, task).await;
 }
 
-#[tokio::test]
+#[test(one_thread, needs(ROOT))]
 async fn an_additional_program_has_the_namespaces_of_the_task() {
-    if !has_root() {
-        return;
-    }
     let bench = ProcessBench::new();
     let (task, own) = isolation::alone(&bench).await;
     assert_eq!(told(&bench, task, isolation::KINDS).await, (well(), own));
@@ -128,7 +122,7 @@ async fn transferred(
     (ended, String::from_utf8(said).unwrap())
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn owners_and_links_are_not_restored_on_the_host() {
     let bench = ProcessBench::new();
     let task = stays(&bench, &[]).await;
@@ -138,7 +132,7 @@ async fn owners_and_links_are_not_restored_on_the_host() {
     ends(&bench, task).await;
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn an_archive_that_ends_early_is_reported_at_once() {
     let bench = ProcessBench::new();
     let task = stays(&bench, &[]).await;
@@ -171,7 +165,7 @@ async fn process(bench: &ProcessBench, task: TaskId, command: &str) -> u32 {
     .await
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn additional_programs_are_listed_as_processes_of_the_task() {
     for bench in [ProcessBench::new(), ProcessBench::without_cgroup()] {
         let task = stays(&bench, &[]).await;
@@ -190,7 +184,7 @@ async fn additional_programs_are_listed_as_processes_of_the_task() {
     }
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn the_copying_process_has_no_descriptor_of_its_keeper() {
     let bench = ProcessBench::new();
     let task = stays(&bench, &[]).await;

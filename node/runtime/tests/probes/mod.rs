@@ -13,7 +13,7 @@ use swarm_runtime::{Answer, Launch, TaskRuntime};
 use tokio::time::Instant;
 
 use super::conformance::{DEADLINE, begin, within};
-use super::{GRACE, ProcessBench, draw, has_root, is_root, isolation, shell, wait_until};
+use super::{GRACE, ProcessBench, draw, is_root, isolation, shell, wait_until};
 
 /// Starts a task that keeps running, and returns its id.
 pub(super) async fn stays(bench: &ProcessBench, namespaces: &[Namespace]) -> TaskId {
@@ -99,20 +99,20 @@ async fn answers_for_itself(bench: ProcessBench, namespaces: &[Namespace]) {
     assert!(matches!(answer, Answer::Unknown(_)), "{answer:?}");
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn network_probes_only_reach_sockets_of_the_task_itself() {
     answers_for_itself(ProcessBench::new(), &[]).await;
     answers_for_itself(ProcessBench::without_cgroup(), &[]).await;
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn a_task_with_a_private_network_is_probed_there() {
     if is_root() {
         answers_for_itself(ProcessBench::new(), &[Namespace::Net]).await;
     }
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn a_command_probe_reports_its_exit_code_and_the_start_of_its_output() {
     let bench = ProcessBench::new();
     let task = stays(&bench, &[]).await;
@@ -131,7 +131,7 @@ async fn a_command_probe_reports_its_exit_code_and_the_start_of_its_output() {
     ends(&bench, task).await;
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn a_command_runs_as_a_part_of_its_task() {
     let bench = ProcessBench::new();
     let mut launch = shell("touch here; exec sleep 1000");
@@ -169,28 +169,25 @@ async fn leaves_nothing(bench: ProcessBench, namespaces: &[Namespace]) {
     ends(&bench, task).await;
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn a_command_that_hangs_is_killed_with_all_that_it_started() {
     leaves_nothing(ProcessBench::new(), &[]).await;
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn a_command_that_hangs_is_killed_without_cgroups() {
     leaves_nothing(ProcessBench::without_cgroup(), &[]).await;
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn a_command_that_hangs_is_killed_in_a_private_pid_namespace() {
     if is_root() {
         leaves_nothing(ProcessBench::new(), &[Namespace::Pid]).await;
     }
 }
 
-#[tokio::test]
+#[test(one_thread, needs(ROOT))]
 async fn a_command_joins_the_namespaces_of_its_task() {
-    if !has_root() {
-        return;
-    }
     let bench = ProcessBench::new();
     let (task, _own) = isolation::alone(&bench).await;
     let same = format!("[ \"$({})\" = \"$(cat ns)\" ]", isolation::KINDS);
@@ -198,7 +195,7 @@ async fn a_command_joins_the_namespaces_of_its_task() {
     ends(&bench, task).await;
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn a_cancelled_probe_ends_and_does_not_delay_the_end_of_the_task() {
     for bench in [ProcessBench::new(), ProcessBench::without_cgroup()] {
         let task = stays(&bench, &[]).await;
@@ -213,7 +210,7 @@ async fn a_cancelled_probe_ends_and_does_not_delay_the_end_of_the_task() {
     }
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn a_probe_ends_with_its_task() {
     let bench = ProcessBench::new();
     let task = stays(&bench, &[]).await;

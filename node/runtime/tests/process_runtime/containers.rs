@@ -16,7 +16,7 @@ mod traps;
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use conformance::{Bench, begin, within};
@@ -25,30 +25,9 @@ use swarm_model::runtime::Signal;
 use swarm_runtime::logs::LogStream;
 use swarm_runtime::{Container, Launch, TaskRuntime};
 
-use super::{GRACE, ProcessBench, conformance, draw, is_root};
+use super::{GRACE, ProcessBench, conformance, draw};
 
 const BUSYBOX: &str = "/bin/busybox";
-
-/// Whether this machine can run these tests. If not, the test reports that it is skipped.
-pub(super) fn can_run() -> bool {
-    let can = is_root() && Path::new(BUSYBOX).exists();
-    if !can {
-        skip(&format!("containers need root, and {BUSYBOX} for their image"));
-    }
-    can
-}
-
-/// Says that a test is skipped, and why.
-#[expect(clippy::print_stderr, reason = "a skipped test must not pass unseen")]
-pub(super) fn skip(why: &str) {
-    let test = std::thread::current().name().unwrap_or("a test").to_owned();
-    let said = format!("{test}: {why}\n");
-    eprint!("skipped: {said}");
-    if let Some(path) = std::env::var_os("SWARM_SKIPPED") {
-        let mut file = fs::File::options().create(true).append(true).open(path).unwrap();
-        std::io::Write::write_all(&mut file, said.as_bytes()).unwrap();
-    }
-}
 
 /// An image with one layer: busybox under all its names, and the lists of users and groups.
 pub(super) struct Image {
@@ -144,19 +123,11 @@ mod rules {
     use super::super::conformance;
     use super::*;
 
-    conformance!({
-        if !can_run() {
-            return;
-        }
-        Contained { processes: ProcessBench::new(), image: Image::new() }
-    });
+    conformance!(Contained { processes: ProcessBench::new(), image: Image::new() }, CONTAINERS);
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn a_program_runs_in_its_image_with_its_output_and_exit_code() {
-    if !can_run() {
-        return;
-    }
     let (bench, image) = (ProcessBench::new(), Image::new());
     let launch = image.shell("echo $$ $(pwd) $(id -u) $HOME; ls -d /*; exit 3");
     let task = launch.task;
@@ -168,11 +139,8 @@ async fn a_program_runs_in_its_image_with_its_output_and_exit_code() {
     assert_eq!(fs::read_dir(bench.home.path().join("tasks")).unwrap().count(), 0);
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn the_first_process_hears_the_signals_that_it_handles_and_is_killed_otherwise() {
-    if !can_run() {
-        return;
-    }
     let (bench, image) = (ProcessBench::new(), Image::new());
     let launch = image.shell("trap 'exit 5' TERM; echo up; while :; do sleep 0.01; done");
     let task = launch.task;
@@ -182,11 +150,8 @@ async fn the_first_process_hears_the_signals_that_it_handles_and_is_killed_other
     assert_eq!(within(bench.runtime.wait(task)).await.code, Some(5));
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn resolv_conf_follows_the_host_unless_the_container_has_edited_it() {
-    if !can_run() {
-        return;
-    }
     let (mut bench, image) = (ProcessBench::new(), Image::new());
     let show = "trap 'cat /etc/resolv.conf; exit' TERM; echo up; while :; do sleep 0.01; done";
     let edit = format!("echo nameserver 192.0.2.7 >/etc/resolv.conf; {show}");

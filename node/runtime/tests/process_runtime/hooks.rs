@@ -1,7 +1,7 @@
 //! Tests of the hooks before and after a task's program, including cases in which one of the processes is killed.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use super::probes::{long_sleep, sleepers};
 use super::{
-    GRACE, ProcessBench, config, conformance, has_root, is_root, isolation, kill, shell, wait_until,
+    GRACE, ProcessBench, config, conformance, is_root, isolation, kill, shell, wait_until,
 };
 
 /// A time limit that is long enough for every hook that ends by itself.
@@ -69,7 +69,7 @@ fn told(say: &str) -> Launch {
     launch
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn hooks_run_before_and_after_the_program_as_parts_of_the_task() {
     let bench = ProcessBench::new();
     let mut launch = told("echo $COLOUR $(id -u) $(basename $PWD); ls");
@@ -87,11 +87,8 @@ async fn hooks_run_before_and_after_the_program_as_parts_of_the_task() {
     within(bench.runtime.remove(task)).await.unwrap();
 }
 
-#[tokio::test]
+#[test(one_thread, needs(ROOT))]
 async fn hooks_share_the_cgroup_and_the_private_namespaces_of_the_task() {
-    if !has_root() {
-        return;
-    }
     let bench = ProcessBench::new();
     for namespaces in [&Namespace::ALL[..], &[Namespace::Net], &[]] {
         let say = format!("{}; grep -c $SWARM_TASK_ID /proc/self/cgroup", isolation::KINDS);
@@ -109,7 +106,7 @@ async fn hooks_share_the_cgroup_and_the_private_namespaces_of_the_task() {
     }
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn a_hook_that_fails_ends_the_start_and_is_named() {
     let bench = ProcessBench::new();
     for (script, timeout, end) in [
@@ -129,7 +126,7 @@ async fn a_hook_that_fails_ends_the_start_and_is_named() {
     }
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn a_missing_hook_is_refused_permanently() {
     let bench = ProcessBench::new();
     let missing = || Some(Companion::hook(vec!["/no/such/hook".to_owned()], 1000));
@@ -152,7 +149,7 @@ fn script(bench: &ProcessBench, name: &str, text: &str) -> PathBuf {
     path
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn the_pre_hook_may_create_the_program() {
     let bench = ProcessBench::new();
     let make = "echo '#!/bin/sh\necho made' > app; chmod +x app";
@@ -162,11 +159,8 @@ async fn the_pre_hook_may_create_the_program() {
     assert!(failure.is_permanent() && failure.to_line().contains("./app not found"), "{failure}");
 }
 
-#[tokio::test]
+#[test(one_thread, needs(ROOT))]
 async fn the_pre_hook_may_create_the_program_where_only_the_task_sees_it() {
-    if !has_root() {
-        return;
-    }
     let bench = ProcessBench::new();
     let make = "mkdir own; mount -t tmpfs own own; echo '#!/bin/sh\necho made' > own/app; chmod +x own/app";
     let app = |pre: &str| Launch {
@@ -179,7 +173,7 @@ async fn the_pre_hook_may_create_the_program_where_only_the_task_sees_it() {
     assert!(failure.to_line().contains("./own/app not found"), "{failure}");
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn a_stop_ends_the_hook_and_no_program_follows() {
     let bench = ProcessBench::new();
     for (script, grace, at_least) in [
@@ -207,7 +201,7 @@ async fn a_stop_ends_the_hook_and_no_program_follows() {
     }
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn a_post_hook_gets_the_result_of_the_program_and_does_not_change_it() {
     let bench = ProcessBench::new();
     let mut launch = shell("echo up; exec sleep 1000");
@@ -225,7 +219,7 @@ async fn a_post_hook_gets_the_result_of_the_program_and_does_not_change_it() {
     assert_eq!((exit.code, exit.post), (Some(0), Some(HookEnd::Late(200))));
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn no_stage_leaves_a_process() {
     for bench in [ProcessBench::new(), ProcessBench::without_cgroup()] {
         for namespaces in [&[][..], &[Namespace::Pid]] {
@@ -266,7 +260,7 @@ fn hangs(stage: usize, seconds: &str) -> (Launch, usize) {
     (launch, 3)
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn a_supervisor_that_is_killed_at_any_stage_leaves_no_process() {
     for bench in [ProcessBench::new(), ProcessBench::without_cgroup()] {
         for stage in 0..3 {
@@ -298,7 +292,7 @@ async fn a_supervisor_that_is_killed_at_any_stage_leaves_no_process() {
     }
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn a_restarted_daemon_completes_a_start() {
     let bench = ProcessBench::new();
     let again = || ProcessRuntime::new(config(bench.home.path(), &bench.logs, bench.cgroup));
@@ -332,7 +326,7 @@ async fn a_restarted_daemon_completes_a_start() {
     }
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn the_result_of_the_program_is_known_while_its_post_hook_runs() {
     let bench = ProcessBench::new();
     let go = bench.home.path().join("go");
@@ -360,7 +354,7 @@ async fn the_result_of_the_program_is_known_while_its_post_hook_runs() {
     within(next.remove(task)).await.unwrap();
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn slow_hooks_do_not_delay_other_starts() {
     let bench = ProcessBench::new();
     let slow = |_| Launch { pre: hook("exec sleep 1000", LONG), ..shell("true") };
@@ -380,13 +374,10 @@ async fn slow_hooks_do_not_delay_other_starts() {
     }
 }
 
-#[tokio::test]
+#[test(one_thread, needs(NOT_ROOT, File("/proc/self/ns/user")))]
 async fn hooks_share_private_namespaces_without_root_too() {
     // Skip the test for root, which another test covers, and on machines without user namespaces. Sandboxes may
     // forbid them.
-    if is_root() || !Path::new("/proc/self/ns/user").exists() {
-        return;
-    }
     let bench = ProcessBench::new();
     let mut launch = told(&format!("({}) | md5sum", isolation::KINDS));
     launch.namespaces = [Namespace::Mount, Namespace::Net, Namespace::Ipc].into();

@@ -9,9 +9,7 @@ use swarm_model::runtime::{Namespace, Signal};
 use swarm_runtime::logs::LogStream;
 use swarm_runtime::{Failure, Launch, TaskRuntime};
 
-use super::{
-    GRACE, ProcessBench, conformance, has_root, is_alive, is_root, kill, shell, wait_until,
-};
+use super::{GRACE, ProcessBench, conformance, is_alive, kill, shell, wait_until};
 
 pub(super) fn apart(namespaces: impl IntoIterator<Item = Namespace>, script: &str) -> Launch {
     Launch { namespaces: namespaces.into_iter().collect(), ..shell(script) }
@@ -37,11 +35,8 @@ pub(super) async fn alone(bench: &ProcessBench) -> (TaskId, String) {
     (task, own())
 }
 
-#[tokio::test]
+#[test(one_thread, needs(ROOT))]
 async fn a_task_has_exactly_the_requested_private_namespaces() {
-    if !has_root() {
-        return;
-    }
     let bench = ProcessBench::new();
     let shared = ["mnt", "pid", "net", "ipc"].map(own);
     assert_eq!(bench.script(shell(KINDS)).await, shared);
@@ -51,22 +46,16 @@ async fn a_task_has_exactly_the_requested_private_namespaces() {
     assert_eq!((&net[..2], &net[3], net[2] != shared[2]), (&shared[..2], &shared[3], true));
 }
 
-#[tokio::test]
+#[test(one_thread, needs(ROOT))]
 async fn a_private_network_has_a_working_loopback_interface() {
-    if !has_root() {
-        return;
-    }
     let bench = ProcessBench::new();
     let script =
         "grep -c : /proc/self/net/dev; grep -q 127.0.0.1 /proc/self/net/fib_trie && echo up";
     assert_eq!(bench.script(apart([Namespace::Net], script)).await, ["1", "up"]);
 }
 
-#[tokio::test]
+#[test(one_thread, needs(ROOT))]
 async fn mounts_in_a_task_do_not_appear_on_the_machine() {
-    if !has_root() {
-        return;
-    }
     let bench = ProcessBench::new();
     // The script first checks that it has its own mount namespace, so that it can never mount anything on the
     // machine.
@@ -81,11 +70,8 @@ async fn mounts_in_a_task_do_not_appear_on_the_machine() {
     assert_eq!(bench.output(task, LogStream::Stdout).await, ["1", "0"]);
 }
 
-#[tokio::test]
+#[test(one_thread, needs(ROOT))]
 async fn a_task_in_a_private_pid_namespace_sees_only_its_processes_and_gets_signals() {
-    if !has_root() {
-        return;
-    }
     let bench = ProcessBench::new();
     let few = "ls /proc | grep -c '^[0-9]'; cat /proc/1/comm; kill -0 $$ && echo self";
     let lines = bench.script(apart([Namespace::Pid], few)).await;
@@ -111,11 +97,8 @@ fn asleep(argument: &str) -> Option<String> {
     })
 }
 
-#[tokio::test]
+#[test(one_thread, needs(ROOT))]
 async fn all_processes_of_a_private_namespace_end_with_its_program_or_its_supervisor() {
-    if !has_root() {
-        return;
-    }
     for (number, bench) in
         [ProcessBench::new(), ProcessBench::without_cgroup()].into_iter().enumerate()
     {
@@ -150,11 +133,8 @@ fn supervisor_of(bench: &ProcessBench, task: TaskId) -> String {
     after.chars().take_while(char::is_ascii_digit).collect()
 }
 
-#[tokio::test]
+#[test(one_thread, needs(NOT_ROOT))]
 async fn without_root_a_pid_namespace_is_refused_with_the_reason() {
-    if is_root() {
-        return;
-    }
     let bench = ProcessBench::new();
     let launch = Arc::new(apart([Namespace::Pid], "true"));
     let failure = within(bench.runtime.prepare(launch)).await.unwrap_err();

@@ -9,10 +9,11 @@ use swarm_model::id::TaskId;
 use swarm_model::port::{Port, Protocol, PublishMode};
 use swarm_model::probe::Check;
 use swarm_runtime::{Answer, Launch, TaskRuntime};
+use swarm_testing::Need;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use super::containers::{Image, can_run, skip};
+use super::containers::Image;
 use super::execs::{told, well};
 use super::probes::{ends, started};
 use super::{ProcessBench, conformance, draw, groups};
@@ -35,10 +36,11 @@ const DATAGRAMS: &str = r#"use Socket; $| = 1; my $port = shift;
     my ($own) = sockaddr_in(getsockname $server);
     print "$own $seen $answer\n"; sleep 1000"#;
 
-/// Whether this machine translates ports. If not, the test says that it is skipped.
-async fn can_translate(bench: &ProcessBench) -> bool {
-    let obstacle = bench.runtime.port_obstacle().await;
-    obstacle.as_deref().map(skip).is_none()
+const PORT_TRANSLATION: Need = Need::Probe("root, and BPF programs for cgroups", can_translate);
+
+#[tokio::main(flavor = "current_thread")]
+async fn can_translate() -> bool {
+    ProcessBench::new().runtime.port_obstacle().await.is_none()
 }
 
 /// A free port.
@@ -70,12 +72,9 @@ async fn reaches(bench: &ProcessBench, task: TaskId, ip: &str, port: u16) -> boo
     told(bench, task, &script).await.0 == well()
 }
 
-#[tokio::test]
+#[test(one_thread, needs(PORT_TRANSLATION))]
 async fn a_program_that_listens_on_its_target_is_reached_at_the_published_port() {
     let bench = ProcessBench::new();
-    if !can_translate(&bench).await {
-        return;
-    }
     let mut hosts = vec![("0.0.0.0", vec!["127.0.0.1"])];
     if TcpListener::bind("[::1]:0").is_ok() {
         hosts.push(("::1", vec!["::1"]));
@@ -101,12 +100,9 @@ async fn a_program_that_listens_on_its_target_is_reached_at_the_published_port()
     }
 }
 
-#[tokio::test]
+#[test(one_thread, needs(PORT_TRANSLATION))]
 async fn a_program_that_listens_on_the_published_port_itself_is_left_alone() {
     let bench = ProcessBench::new();
-    if !can_translate(&bench).await {
-        return;
-    }
     let (published, other) = (free(), TcpListener::bind("127.0.0.1:0").unwrap());
     let target = other.local_addr().unwrap().port();
     let launch = server("0.0.0.0", published, port(Protocol::Tcp, published, target));
@@ -120,12 +116,9 @@ async fn a_program_that_listens_on_the_published_port_itself_is_left_alone() {
     ends(&bench, task).await;
 }
 
-#[tokio::test]
+#[test(one_thread, needs(PORT_TRANSLATION))]
 async fn datagrams_are_exchanged_at_the_target() {
     let bench = ProcessBench::new();
-    if !can_translate(&bench).await {
-        return;
-    }
     let (published, target) = (free(), free());
     let command = ["/usr/bin/perl", "-e", DATAGRAMS, &target.to_string()];
     let ports = vec![port(Protocol::Udp, published, target)];
@@ -136,7 +129,7 @@ async fn datagrams_are_exchanged_at_the_target() {
     ends(&bench, task).await;
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn without_a_cgroup_a_program_has_the_port_that_it_takes() {
     let bench = ProcessBench::without_cgroup();
     let obstacle = bench.runtime.port_obstacle().await.unwrap();
@@ -169,12 +162,9 @@ async fn page(port: u16) -> String {
     within(answered).await
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS, PORT_TRANSLATION))]
 async fn two_containers_on_one_node_both_listen_on_port_80() {
     let (mut bench, image) = (ProcessBench::new(), Image::new());
-    if !can_run() || !can_translate(&bench).await {
-        return;
-    }
     let mut tasks = Vec::new();
     for name in ["one", "two"] {
         let dir = image.layer().join(name);

@@ -11,7 +11,7 @@ use swarm_runtime::{
     Companion, CompanionContainer, ConfigFile, Launch, Mount, Propagation, Source, TaskRuntime,
 };
 
-use super::containers::{Image, can_run};
+use super::containers::Image;
 use super::execs::{told, well};
 use super::{GRACE, ProcessBench, conformance, is_root, isolation, shell};
 
@@ -75,7 +75,7 @@ async fn follows(bench: &mut ProcessBench, launch: Launch, read: &str) {
     super::probes::ends(bench, task).await;
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn a_running_program_gets_new_files_and_then_a_signal() {
     let read = "cat $SWARM_CONFIGS_DIR/conf $SWARM_SECRETS_DIR/key";
     let script = format!("CONF=$SWARM_CONFIGS_DIR/conf KEY=$SWARM_SECRETS_DIR/key; {SERVER}");
@@ -87,21 +87,15 @@ async fn a_running_program_gets_new_files_and_then_a_signal() {
     }
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn a_running_container_gets_new_files_and_then_a_signal() {
-    if !can_run() {
-        return;
-    }
     let (read, image) = ("cat /conf /run/secrets/key", Image::new());
     let script = format!("CONF=/conf KEY=/run/secrets/key; {SERVER}");
     follows(&mut ProcessBench::new(), image.shell(&script), read).await;
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn an_executable_config_stays_executable_when_it_is_replaced() {
-    if !can_run() {
-        return;
-    }
     let (bench, image) = (ProcessBench::new(), Image::new());
     let launch = image.shell("trap /tool HUP; /tool; while :; do sleep 0.01; done");
     let with_tool = |version: u32| {
@@ -116,11 +110,8 @@ async fn an_executable_config_stays_executable_when_it_is_replaced() {
     super::probes::ends(&bench, launch.task).await;
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn hooks_and_sidecars_with_an_image_of_their_own_have_the_same_files() {
-    if !can_run() {
-        return;
-    }
     let (bench, image, other) = (ProcessBench::new(), Image::new(), Image::new());
     let tell = "cat /conf /run/secrets/key; stat -c '%u %g %a' /conf /run/secrets/key | sort -u";
     let words = |script: &str| ["sh", "-c", script].map(str::to_owned).to_vec();
@@ -160,14 +151,11 @@ async fn hooks_and_sidecars_with_an_image_of_their_own_have_the_same_files() {
 const RESTARTED: &str = "[ -e /shared/go ] || { until [ -e /shared/go ]; do sleep 0.01; done; exit; }; \
     until [ -e /shared/replaced ]; do sleep 0.01; done; cat /run/secrets/key; exec sleep 1000";
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn a_sidecar_that_starts_while_files_are_replaced_has_the_new_ones() {
     // Number of mounts that precede the secret's mount. A starting sidecar first looks up the secret's file, then
     // makes these mounts, and then mounts the file. The delay lets the test replace the secret in between.
     const MOUNTS: usize = 1_500;
-    if !can_run() {
-        return;
-    }
     let (bench, image, other) = (ProcessBench::new(), Image::new(), Image::new());
     let shared = tempfile::tempdir().unwrap();
     let name: swarm_model::name::Name = "side".parse().unwrap();

@@ -10,7 +10,7 @@ use swarm_runtime::{ConfigFile, Failure, Launch, TaskRuntime};
 
 use super::execs::{told, well};
 use super::hooks::hook;
-use super::{ProcessBench, conformance, has_root, is_root, isolation, shell, wait_until};
+use super::{ProcessBench, conformance, is_root, isolation, shell, wait_until};
 
 const SECRET: &str = "swordfish-4711";
 /// The secret in base64, without padding.
@@ -42,7 +42,7 @@ fn a_leaked_secret_is_found_in_every_form() {
     }
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn a_secret_is_a_file_of_the_task_and_on_no_disk() {
     let bench = ProcessBench::new();
     let mut launch = shell(
@@ -76,7 +76,7 @@ async fn a_secret_is_a_file_of_the_task_and_on_no_disk() {
     assert!(!Path::new(&said[0]).exists());
 }
 
-#[tokio::test]
+#[test(one_thread, needs(ROOT))]
 async fn hooks_sidecars_and_private_namespaces_share_the_secret() {
     let bench = ProcessBench::new();
     let show = "cat $SWARM_SECRETS_DIR/key; echo";
@@ -88,15 +88,12 @@ async fn hooks_sidecars_and_private_namespaces_share_the_secret() {
         ..shell(show)
     };
     assert_eq!(bench.script(launch).await, [SECRET; 3]);
-    if !has_root() {
-        return;
-    }
     let launch = isolation::apart(Namespace::ALL, show);
     let launch = Launch { secrets: vec![secret("key", None)], ..launch };
     assert_eq!(bench.script(launch).await, [SECRET]);
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn a_secret_outside_of_its_directory_is_refused() {
     let bench = ProcessBench::new();
     let launch = Launch { secrets: vec![secret("../key", None)], ..shell("true") };

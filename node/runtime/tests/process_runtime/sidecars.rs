@@ -17,8 +17,7 @@ use tokio::time::Instant;
 use super::hooks::{hook, pid_of};
 use super::probes::{long_sleep, sleepers};
 use super::{
-    GRACE, ProcessBench, conformance, has_root, is_alive, is_root, isolation, kill, shell,
-    wait_until,
+    GRACE, ProcessBench, conformance, is_alive, is_root, isolation, kill, shell, wait_until,
 };
 
 fn sidecar(name: &str, script: &str) -> Companion {
@@ -47,7 +46,7 @@ async fn writes(bench: &ProcessBench, task: TaskId, expect: &[&str]) -> Vec<Stri
     seen
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn a_sidecar_is_a_part_of_its_task_and_its_lines_are_marked() {
     let bench = ProcessBench::new();
     let say =
@@ -76,11 +75,8 @@ async fn a_sidecar_is_a_part_of_its_task_and_its_lines_are_marked() {
     within(bench.runtime.remove(task)).await.unwrap();
 }
 
-#[tokio::test]
+#[test(one_thread, needs(ROOT))]
 async fn a_sidecar_shares_private_namespaces_also_when_it_is_started_again() {
-    if !has_root() {
-        return;
-    }
     let bench = ProcessBench::new();
     let say = format!("({}; cat /proc/sys/kernel/hostname) | md5sum", isolation::KINDS);
     for namespaces in [&Namespace::ALL[..], &[Namespace::Net], &[]] {
@@ -107,7 +103,7 @@ async fn a_sidecar_shares_private_namespaces_also_when_it_is_started_again() {
     }
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn a_sidecar_that_crashes_for_ever_is_started_later_and_later_and_is_seen_in_the_log() {
     let bench = ProcessBench::new();
     let mut launch = beside("exec sleep 1000", &[("bad", "printf dying; exit 3")]);
@@ -134,7 +130,7 @@ async fn a_sidecar_that_crashes_for_ever_is_started_later_and_later_and_is_seen_
     within(bench.runtime.stop(task, Signal::TERM, GRACE)).await.unwrap();
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn programs_that_a_sidecar_leaves_behind_do_not_accumulate() {
     for bench in [ProcessBench::new(), ProcessBench::without_cgroup()] {
         let seconds = long_sleep();
@@ -151,7 +147,7 @@ async fn programs_that_a_sidecar_leaves_behind_do_not_accumulate() {
     }
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn sidecars_end_after_the_program_and_the_task_ends_with_them() {
     for bench in [ProcessBench::new(), ProcessBench::without_cgroup()] {
         let polite = "trap 'echo told; exit 0' TERM; echo up; while :; do sleep 0.05; done";
@@ -171,7 +167,7 @@ async fn sidecars_end_after_the_program_and_the_task_ends_with_them() {
     }
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn no_sidecar_outlives_its_task_whichever_process_is_killed() {
     for bench in [ProcessBench::new(), ProcessBench::without_cgroup()] {
         for namespaces in [&[][..], &[Namespace::Pid]] {
@@ -196,7 +192,7 @@ async fn no_sidecar_outlives_its_task_whichever_process_is_killed() {
     }
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn a_killed_sidecar_is_started_again_and_the_program_never_notices() {
     let bench = ProcessBench::new();
     let launch = beside("exec sleep 1000", &[("s", "echo $$; exec sleep 1000")]);
@@ -226,11 +222,8 @@ async fn a_killed_sidecar_is_started_again_and_the_program_never_notices() {
     within(bench.runtime.stop(task, Signal::TERM, GRACE)).await.unwrap();
 }
 
-#[tokio::test]
+#[test(one_thread, needs(ROOT))]
 async fn sidecars_count_towards_the_limits_of_their_task() {
-    if !has_root() {
-        return;
-    }
     let bench = ProcessBench::new();
     let fork = "for i in $(seq 50); do sleep 5 & done; wait";
     let mut launch = beside("sleep 1", &[("s", fork)]);
@@ -244,11 +237,8 @@ async fn sidecars_count_towards_the_limits_of_their_task() {
     );
 }
 
-#[tokio::test]
+#[test(one_thread, needs(ROOT))]
 async fn a_sidecar_killed_for_its_memory_does_not_change_the_program_s_result() {
-    if !has_root() {
-        return;
-    }
     let bench = ProcessBench::new();
     // The kernel kills a process of the sidecar for lack of memory, and counts that kill in the task's cgroups.
     // Only then does the task's program exit by itself.
@@ -300,7 +290,7 @@ async fn goes_on_without_its_writer(bench: ProcessBench, namespaces: &[Namespace
     assert_eq!(within(bench.runtime.wait(task)).await.signal, Some(15));
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn a_task_continues_if_the_process_that_writes_its_log_is_killed() {
     goes_on_without_its_writer(ProcessBench::new(), &[]).await;
     if is_root() {

@@ -21,7 +21,7 @@ fn micros(text: &str) -> u64 {
     (minutes.parse::<u64>().unwrap() * 60 + seconds) * 1_000_000 + part
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn ended_processes_count_towards_the_cpu_time_of_a_task() {
     for bench in [ProcessBench::new(), ProcessBench::without_cgroup()] {
         let launch = shell(SCRIPT);

@@ -41,7 +41,7 @@ fn stat(pid: &str, field: usize) -> String {
     stat.rsplit_once(") ").unwrap().1.split(' ').nth(field).unwrap().to_owned()
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn a_forked_supervisor_is_like_an_executed_one() {
     let bench = ProcessBench::new();
     let tasks = [shell(SLEEP), shell(SLEEP)].map(|launch| (launch.task, launch));
@@ -72,7 +72,7 @@ async fn a_forked_supervisor_is_like_an_executed_one() {
     assert!(open[1].1 == null && open[2].1 == null, "{open:?}");
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn a_program_gets_no_open_files_and_no_blocked_signals() {
     let bench = ProcessBench::new();
     let files = "ls -l /proc/$$/fd | sed -n 's/.* -> //p' | cut -d: -f1 | sort -u";
@@ -85,7 +85,7 @@ async fn a_program_gets_no_open_files_and_no_blocked_signals() {
     assert_eq!(usual.collect::<Vec<_>>(), [0, 0], "{masks:?}");
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn a_killed_zygote_ends_no_task_and_prevents_no_start() {
     let bench = ProcessBench::new();
     let launch = shell(SLEEP);
@@ -106,7 +106,7 @@ async fn a_killed_zygote_ends_no_task_and_prevents_no_start() {
     assert_eq!(exit.signal, Some(Signal::TERM.number()), "its supervisor has recorded the end");
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn a_stopped_zygote_prevents_no_start() {
     let bench = ProcessBench::new();
     assert_eq!(bench.script(shell("echo up")).await, ["up"]);
@@ -119,7 +119,7 @@ async fn a_stopped_zygote_prevents_no_start() {
     assert!(!is_alive(&stopped));
 }
 
-#[tokio::test]
+#[test(one_thread)]
 async fn supervisors_outlive_the_zygote_of_their_daemon() {
     let mut bench = ProcessBench::new();
     let launch = shell(SLEEP);

@@ -338,7 +338,7 @@ mod tests {
         }
     }
 
-    #[tokio::test]
+    #[test(one_thread)]
     async fn a_volume_that_was_mounted_before_may_still_be_filled() {
         let home = tempfile::tempdir().unwrap();
         let disk = disk(home.path());
@@ -350,7 +350,7 @@ mod tests {
         }
     }
 
-    #[tokio::test]
+    #[test(one_thread)]
     async fn a_missing_subpath_is_created_only_if_it_is_a_template() {
         let home = tempfile::tempdir().unwrap();
         let disk = disk(home.path());

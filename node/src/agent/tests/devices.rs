@@ -44,7 +44,7 @@ fn needs_cameras(task: u128, count: u64, desired: DesiredState) -> Assignment {
     assignment
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn a_device_belongs_to_one_task_until_the_task_ends() {
     let lab = Lab::new(&["a", "b"]);
     let mut daemon = lab.machine.boot().await;
@@ -64,7 +64,7 @@ async fn a_device_belongs_to_one_task_until_the_task_ends() {
     assert_eq!(lab.told(4), Some(lab.path("a")));
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn assigned_devices_and_refusals_survive_a_restart() {
     let mut lab = Lab::new(&["a", "b"]);
     let mut daemon = lab.machine.boot().await;
@@ -85,7 +85,7 @@ async fn assigned_devices_and_refusals_survive_a_restart() {
     assert_eq!(lab.machine.starts(2), 0);
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn an_unplugged_device_is_not_given_to_a_task() {
     let lab = Lab::new(&["a", "b"]);
     lab.unplug("a");
@@ -103,7 +103,7 @@ async fn an_unplugged_device_is_not_given_to_a_task() {
     assert_eq!(lab.told(3), Some(lab.path("a")));
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn after_a_reboot_a_task_gets_its_previous_devices() {
     let lab = Lab::new(&["a", "b"]);
     let mut daemon = lab.machine.boot().await;

@@ -53,7 +53,7 @@ fn assert_unreported(daemon: &Daemon) {
     assert!(status.message.contains("its disk is full or broken"), "{status:?}");
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn an_end_is_not_reported_after_a_failed_sync() {
     let (machine, mut daemon) = running().await;
     machine.disk.inject(Fault { kind: FaultKind::Sync, after: 0 });
@@ -63,7 +63,7 @@ async fn an_end_is_not_reported_after_a_failed_sync() {
     assert_unreported(&daemon);
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn on_a_full_disk_an_end_is_reported_once_it_is_stored_or_the_task_is_removed() {
     for is_removed in [false, true] {
         let (machine, mut daemon) = running().await;

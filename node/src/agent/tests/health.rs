@@ -60,7 +60,7 @@ fn signals(machine: &Machine) -> usize {
     machine.runtime.events().iter().filter(is_signal).count()
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn a_task_counts_as_running_after_its_first_successful_probe() {
     let machine = Machine::new();
     machine.runtime.condition("web", Condition::WellAfter(Duration::from_secs(2)));
@@ -80,7 +80,7 @@ async fn a_task_counts_as_running_after_its_first_successful_probe() {
     assert!(running.since >= Timestamp::default().after(Duration::from_secs(2)));
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn a_task_that_never_becomes_healthy_fails_and_is_stopped() {
     let machine = Machine::new();
     machine.runtime.condition("web", Condition::Ill);
@@ -94,7 +94,7 @@ async fn a_task_that_never_becomes_healthy_fails_and_is_stopped() {
     assert!(machine.runtime.running().is_empty(), "the unhealthy task is stopped");
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn a_program_that_succeeds_before_its_first_probe_does_is_complete() {
     let machine = Machine::new();
     let half_a_second = Duration::from_millis(500);
@@ -106,7 +106,7 @@ async fn a_program_that_succeeds_before_its_first_probe_does_is_complete() {
     assert_eq!((end.error.as_str(), end.health), ("", None));
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn with_dockers_timing_the_first_probe_waits_for_one_interval() {
     let machine = Machine::new();
     let mut daemon = machine.boot().await;
@@ -118,7 +118,7 @@ async fn with_dockers_timing_the_first_probe_waits_for_one_interval() {
     assert_eq!(machine.runtime.probes(id(1)), 1);
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn with_dockers_timing_the_interval_counts_from_the_end_of_a_probe() {
     let machine = Machine::new();
     machine.runtime.condition("web", Condition::Hangs);
@@ -132,7 +132,7 @@ async fn with_dockers_timing_the_interval_counts_from_the_end_of_a_probe() {
     assert_eq!(machine.runtime.probes(id(1)), 3);
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn failures_in_the_start_period_do_not_count() {
     let machine = Machine::new();
     machine.runtime.condition("web", Condition::WellAfter(Duration::from_secs(50)));
@@ -144,7 +144,7 @@ async fn failures_in_the_start_period_do_not_count() {
     daemon.until(1, RUNNING).await;
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn an_unhealthy_task_is_stopped_and_killed_after_its_grace_period() {
     let machine = Machine::new();
     machine.runtime.program("web", Behaviour::Stubborn);
@@ -161,7 +161,7 @@ async fn an_unhealthy_task_is_stopped_and_killed_after_its_grace_period() {
     assert_eq!(signals(&machine), 2, "the stop signal, and a kill after the grace period");
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn a_probe_that_hangs_counts_as_a_failure_and_one_that_cannot_run_does_not() {
     let machine = Machine::new();
     let mut daemon = machine.boot().await;
@@ -175,7 +175,7 @@ async fn a_probe_that_hangs_counts_as_a_failure_and_one_that_cannot_run_does_not
     assert_eq!(end.error, "unhealthy: no answer within 500ms (3 times in a row)");
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn readiness_only_affects_traffic() {
     let machine = Machine::new();
     machine.runtime.condition("web", Condition::Ill);
@@ -196,7 +196,7 @@ async fn readiness_only_affects_traffic() {
     assert_eq!(machine.starts(1), 1);
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn task_that_waits_for_readiness_runs_from_its_first_success_on() {
     let machine = Machine::new();
     machine.runtime.condition("web", Condition::Ill);
@@ -216,7 +216,7 @@ async fn task_that_waits_for_readiness_runs_from_its_first_success_on() {
     assert_eq!(machine.starts(1), 1);
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn only_a_ready_task_is_drained_before_its_stop_signal() {
     let drained = |template: &mut TaskTemplate| template.drain_delay_ms = 5000;
     let machine = Machine::new();
@@ -246,7 +246,7 @@ async fn only_a_ready_task_is_drained_before_its_stop_signal() {
     assert!(began.elapsed() < Duration::from_secs(1), "a task that is not ready stops at once");
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn an_unhealthy_task_is_drained_before_its_stop_signal() {
     for is_adopted in [false, true] {
         let drained = |template: &mut TaskTemplate| {
@@ -270,7 +270,7 @@ async fn an_unhealthy_task_is_drained_before_its_stop_signal() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn the_drain_delay_counts_from_the_last_moment_of_readiness() {
     let drained = |template: &mut TaskTemplate| {
         (template.ready, template.drain_delay_ms) = (Some(probe()), 5000);
@@ -288,7 +288,7 @@ async fn the_drain_delay_counts_from_the_last_moment_of_readiness() {
     assert!((4900..5200).contains(&began.elapsed().as_millis()), "{:?}", began.elapsed());
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn a_crash_during_the_drain_delay_is_reported_at_once() {
     let drained = |template: &mut TaskTemplate| template.drain_delay_ms = 60_000;
     let machine = Machine::new();
@@ -303,7 +303,7 @@ async fn a_crash_during_the_drain_delay_is_reported_at_once() {
     assert!(began.elapsed() < Duration::from_secs(1));
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn a_stop_does_not_wait_for_a_probe_nor_for_a_first_success() {
     let machine = Machine::new();
     machine.runtime.condition("web", Condition::Hangs);
@@ -320,7 +320,7 @@ async fn a_stop_does_not_wait_for_a_probe_nor_for_a_first_success() {
     assert_eq!(machine.runtime.probes(id(1)), 1, "an ended task is not probed");
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn a_crash_during_a_probe_does_not_count_as_unhealthy() {
     let machine = Machine::new();
     machine.runtime.condition("web", Condition::Hangs);
@@ -333,7 +333,7 @@ async fn a_crash_during_a_probe_does_not_count_as_unhealthy() {
     assert_eq!((end.error.as_str(), end.health), ("exit code 7", None));
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn an_adopted_task_is_probed_again_with_a_new_start_period() {
     let machine = Machine::new();
     let mut daemon = machine.boot().await;
@@ -383,7 +383,7 @@ fn on_record(status: TaskStatus) -> Task {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn an_adopted_task_keeps_the_time_since_which_it_runs() {
     for is_on_record in [true, false] {
         let machine = Machine::new();
@@ -419,7 +419,7 @@ async fn started_again(machine: &Machine, change: impl Fn(&mut TaskTemplate)) ->
     machine.boot().await
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn an_adopted_task_stays_ready_until_its_first_probe() {
     let ready_only = |template: &mut TaskTemplate| template.ready = Some(probe());
     let both = |template: &mut TaskTemplate| {
@@ -446,7 +446,7 @@ async fn an_adopted_task_stays_ready_until_its_first_probe() {
     assert_eq!((first.state, first.is_ready()), (ObservedState::Running, false));
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn an_adopted_task_is_drained_even_before_its_first_probe() {
     let drained = |template: &mut TaskTemplate| {
         template.ready = Some(probe());
@@ -460,7 +460,7 @@ async fn an_adopted_task_is_drained_even_before_its_first_probe() {
     assert!(began.elapsed() >= Duration::from_secs(5), "{:?}", began.elapsed());
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn repeated_answers_cause_no_new_status() {
     let machine = Machine::new();
     let mut daemon = machine.boot().await;

@@ -36,7 +36,7 @@ fn machine() -> Machine {
     machine
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn a_task_counts_as_running_after_its_pre_hook_has_ended() {
     let machine = machine();
     let mut daemon = machine.boot().await;
@@ -51,7 +51,7 @@ async fn a_task_counts_as_running_after_its_pre_hook_has_ended() {
     daemon.until(1, RUNNING).await;
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn a_hook_that_fails_is_a_failed_start() {
     let machine = machine();
     let mut daemon = machine.boot().await;
@@ -61,7 +61,7 @@ async fn a_hook_that_fails_is_a_failed_start() {
     assert_eq!((machine.starts(1), end.exit), (0, None));
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn a_stop_does_not_wait_for_the_end_of_the_hook() {
     for (program, at_least) in [("slow", 0), ("never", 100)] {
         let machine = machine();
@@ -78,7 +78,7 @@ async fn a_stop_does_not_wait_for_the_end_of_the_hook() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn a_restarted_daemon_waits_for_the_hook_or_stops_it() {
     for last in [DesiredState::Running, DesiredState::Shutdown] {
         let machine = machine();
@@ -100,7 +100,7 @@ async fn a_restarted_daemon_waits_for_the_hook_or_stops_it() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn a_hook_that_failed_without_a_daemon_is_reported_by_the_next_one() {
     let machine = machine();
     let after = Duration::from_secs(60);
@@ -117,7 +117,7 @@ async fn a_hook_that_failed_without_a_daemon_is_reported_by_the_next_one() {
     assert_eq!(machine.starts(1), 0);
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn a_failed_post_hook_is_reported_and_does_not_change_the_result() {
     let machine = machine();
     let after = Duration::from_secs(1);
@@ -129,7 +129,7 @@ async fn a_failed_post_hook_is_reported_and_does_not_change_the_result() {
     assert_eq!(end.error, "");
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn a_task_whose_program_has_ended_does_not_count_as_running() {
     let machine = machine();
     let after = Duration::from_secs(1);
@@ -152,7 +152,7 @@ async fn a_task_whose_program_has_ended_does_not_count_as_running() {
     assert_eq!((end.error.as_str(), end.since), ("exit code 1", runs.since.after(after)));
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn a_stop_after_the_end_does_not_change_the_result() {
     let machine = machine();
     let after = Duration::from_secs(1);

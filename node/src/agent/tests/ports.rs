@@ -26,7 +26,7 @@ async fn told(machine: &Machine, daemon: &Daemon, task: u128) -> HostPort {
     status.ports[0].host()
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn each_task_has_its_own_port_until_it_has_ended() {
     let machine = Machine::new();
     let mut daemon = machine.boot().await;
@@ -49,7 +49,7 @@ async fn each_task_has_its_own_port_until_it_has_ended() {
     assert_eq!(told(&machine, &daemon, 5).await, first);
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn a_task_keeps_its_port_unless_another_program_takes_it_during_a_reboot() {
     let machine = Machine::new();
     let mut daemon = machine.boot().await;
@@ -76,7 +76,7 @@ async fn a_task_keeps_its_port_unless_another_program_takes_it_during_a_reboot()
     assert_eq!(told(&machine, &daemon, 1).await, moved, "the new port is stored");
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn a_port_that_another_program_takes_before_the_start_is_replaced() {
     let machine = Machine::new();
     let mut daemon = machine.boot().await;
@@ -94,7 +94,7 @@ async fn a_port_that_another_program_takes_before_the_start_is_replaced() {
     assert_eq!(told(&machine, &daemon, 1).await, second, "the new port is stored");
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn a_port_that_another_program_takes_during_the_start_is_replaced_without_a_failed_task() {
     let machine = Machine::new();
     let mut daemon = machine.boot().await;
@@ -127,7 +127,7 @@ async fn a_port_that_another_program_takes_during_the_start_is_replaced_without_
     daemon.until(2, FAILED).await;
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn a_node_where_another_program_has_a_fixed_port_rejects_the_task() {
     let machine = Machine::new();
     let mut daemon = machine.boot().await;
@@ -148,7 +148,7 @@ async fn a_node_where_another_program_has_a_fixed_port_rejects_the_task() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn a_task_in_a_network_is_rejected_if_another_program_has_its_host_port() {
     let foreign = std::net::TcpListener::bind("127.0.0.1:0").expect("there is a free port");
     let taken = port(80, foreign.local_addr().expect("the listener is bound").port());
@@ -175,7 +175,7 @@ async fn a_task_in_a_network_is_rejected_if_another_program_has_its_host_port() 
     daemon.until(3, RUNNING).await;
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn a_replacement_gets_the_port_that_the_cluster_has_recorded() {
     let machine = Machine::new();
     let mut daemon = machine.boot().await;

@@ -49,7 +49,7 @@ impl Machine {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn each_new_version_causes_one_signal_even_if_it_arrives_during_a_restart() {
     let machine = Machine::new();
     machine.learn(7);
@@ -77,7 +77,7 @@ async fn each_new_version_causes_one_signal_even_if_it_arrives_during_a_restart(
     assert_eq!((machine.signals().await, machine.starts(1)), (3, 1));
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn other_tasks_keep_their_version() {
     let machine = Machine::new();
     machine.learn(7);

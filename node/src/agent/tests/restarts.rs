@@ -42,7 +42,7 @@ fn record_running(machine: &Machine, attempts: u32) {
     machine.views.send_modify(|view| Arc::make_mut(view).put_task(task));
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn a_crashed_program_runs_again_within_a_second_and_stays_when_the_leader_returns() {
     let (machine, mut daemon) = cut_off(with(RestartPolicy::default())).await;
     machine.runtime.crash(id(1), 3);
@@ -59,7 +59,7 @@ async fn a_crashed_program_runs_again_within_a_second_and_stays_when_the_leader_
     assert_eq!(end.restarts.map(|it| (it.count, it.record.attempts)), Some((1, 1)));
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn during_its_delay_a_task_does_not_count_as_running_even_for_a_new_daemon() {
     let policy = RestartPolicy { delay_ms: Some(20_000), ..RestartPolicy::default() };
     let (machine, daemon) = cut_off(with(policy)).await;
@@ -79,7 +79,7 @@ async fn during_its_delay_a_task_does_not_count_as_running_even_for_a_new_daemon
     assert_eq!((machine.starts(1), count(&daemon), status(&daemon).runs()), (2, 1, true));
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn a_stop_ends_the_delay_without_another_start() {
     let policy = RestartPolicy { delay_ms: Some(600_000), ..RestartPolicy::default() };
     let (machine, mut daemon) = cut_off(with(policy)).await;
@@ -90,7 +90,7 @@ async fn a_stop_ends_the_delay_without_another_start() {
     assert_eq!(machine.starts(1), 1);
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn a_crash_loop_backs_off() {
     let (machine, daemon) = cut_off(with(RestartPolicy::default())).await;
     machine.runtime.program("web", Behaviour::Exits { after: Duration::ZERO, code: 1 });
@@ -99,7 +99,7 @@ async fn a_crash_loop_backs_off() {
     assert!((10..=15).contains(&count(&daemon)), "{} restarts", count(&daemon));
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn the_attempts_of_earlier_tasks_count_and_the_leader_learns_of_the_rest() {
     let policy = RestartPolicy { max_attempts: Some(3), ..RestartPolicy::default() };
     let (machine, daemon) = cut_off(with(policy)).await;
@@ -112,7 +112,7 @@ async fn the_attempts_of_earlier_tasks_count_and_the_leader_learns_of_the_rest()
     assert_eq!(seen.tasks[&id(1)].restart.attempts, 3);
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn attempts_outside_the_window_do_not_count() {
     let policy =
         RestartPolicy { max_attempts: Some(1), window_ms: Some(5000), ..RestartPolicy::default() };
@@ -124,7 +124,7 @@ async fn attempts_outside_the_window_do_not_count() {
     assert_eq!((count(&daemon), status(&daemon).runs()), (3, true));
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn the_condition_decides_and_a_completed_job_never_runs_again() {
     let job = Slot::Job { run: 1, index: 1 };
     for (condition, slot, code, starts) in [
@@ -146,7 +146,7 @@ async fn the_condition_decides_and_a_completed_job_never_runs_again() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn an_unhealthy_program_is_restarted_and_gets_no_traffic_until_it_is_healthy() {
     let mut task = with(RestartPolicy::default());
     let probe = Probe { interval_ms: 1000, timeout_ms: 500, ..Probe::new(Check::Tcp { port: 80 }) };
@@ -160,7 +160,7 @@ async fn an_unhealthy_program_is_restarted_and_gets_no_traffic_until_it_is_healt
     assert!(status(&daemon).is_ready(), "{:?}", status(&daemon));
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn a_crash_without_a_daemon_and_a_failed_start_after_a_reboot_are_mended_locally() {
     let (machine, daemon) = cut_off(with(RestartPolicy::default())).await;
     daemon.stop().await;
@@ -179,7 +179,7 @@ async fn a_crash_without_a_daemon_and_a_failed_start_after_a_reboot_are_mended_l
     assert_eq!(machine.starts(1), 3);
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn the_node_ends_the_delay_of_a_replacement_only_if_no_leader_answers() {
     for (is_cut, has_delay, starts) in [(true, true, 1), (false, true, 0), (true, false, 0)] {
         let machine = Machine::new();
@@ -201,7 +201,7 @@ async fn the_node_ends_the_delay_of_a_replacement_only_if_no_leader_answers() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn a_task_that_has_run_is_restarted_although_its_stored_assignment_only_prepares_it() {
     let (machine, mut daemon) = cut_off(with(RestartPolicy::default())).await;
     // This is the stored assignment if the disk has refused the order to run.

@@ -57,7 +57,7 @@ fn with_rules(desired: DesiredState, trust: TrustRules) -> Assignment {
     made
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn a_prepared_task_does_not_start_if_new_rules_refuse_its_image() {
     let mut machine = Machine::new();
     machine.images = Arc::new(Unsigned(Arc::new(TrustRules::new)));

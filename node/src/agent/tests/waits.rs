@@ -21,7 +21,7 @@ fn publishes(task: u128, published: u16, desired: DesiredState) -> Assignment {
     made
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn a_task_waits_for_its_node_and_uses_up_no_attempt() {
     let full = Failure::DiskFull { what: "create run directory".to_owned() };
     for (behaviour, state, word) in [
@@ -47,7 +47,7 @@ async fn a_task_waits_for_its_node_and_uses_up_no_attempt() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn after_a_reboot_the_leader_learns_that_a_task_waits() {
     let machine = runs_two_without_a_daemon().await;
     let mut recorded = crate::dispatch::assignments::testing::task(1, "web");
@@ -67,7 +67,7 @@ async fn after_a_reboot_the_leader_learns_that_a_task_waits() {
     assert!(runs.runs() && runs.restarts.is_none(), "{runs:?}");
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn a_task_without_a_run_directory_does_not_count_as_running_while_it_waits() {
     let machine = runs_two_without_a_daemon().await;
     let mut recorded = crate::dispatch::assignments::testing::task(1, "web");
@@ -83,7 +83,7 @@ async fn a_task_without_a_run_directory_does_not_count_as_running_while_it_waits
     assert!(!waits.runs() && waits.error.contains("data plane"), "{waits:?}");
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn a_task_counts_as_running_once_it_listens() {
     let machine = Machine::new();
     machine.runtime.condition("web", Condition::WellAfter(Duration::from_secs(2)));
@@ -95,7 +95,7 @@ async fn a_task_counts_as_running_once_it_listens() {
     assert!(runs.is_ready() && runs.error.is_empty() && runs.health.is_none(), "{runs:?}");
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn a_task_that_does_not_listen_runs_with_a_warning_until_it_does() {
     let machine = Machine::new();
     machine.runtime.condition("web", Condition::WellAfter(MINUTE));
@@ -107,7 +107,7 @@ async fn a_task_that_does_not_listen_runs_with_a_warning_until_it_does() {
     assert_eq!(daemon.board.status(id(1)).expect("a status").error, "");
 }
 
-#[tokio::test(start_paused = true)]
+#[test(paused)]
 async fn a_ready_task_beside_its_predecessor_starts_nothing_and_inherits_the_chosen_port() {
     let machine = Machine::new();
     let mut daemon = machine.boot().await;

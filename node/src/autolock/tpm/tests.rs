@@ -1,4 +1,4 @@
-//! The client against swtpm. The tests that start it run only if `SWARM_TRUST` is set.
+//! The client against swtpm.
 
 use std::fs;
 use std::os::unix::net::UnixStream;
@@ -44,10 +44,6 @@ impl Drop for Emulator {
     }
 }
 
-fn home() -> Option<tempfile::TempDir> {
-    std::env::var_os("SWARM_TRUST").map(|_| tempfile::tempdir().unwrap())
-}
-
 #[test]
 fn a_file_that_is_no_tpm_is_left_alone() {
     let file = tempfile::NamedTempFile::new().unwrap();
@@ -57,9 +53,9 @@ fn a_file_that_is_no_tpm_is_left_alone() {
     assert!(fs::read(file.path()).unwrap().is_empty());
 }
 
-#[test]
+#[test(needs(LONG, SWTPM))]
 fn a_key_survives_power_cuts_and_never_crosses_the_wires_in_the_clear() {
-    let Some(home) = home() else { return };
+    let home = tempfile::tempdir().unwrap();
     let blobs = [0, 0x81].map(|it| seal(&Emulator::start(home.path()).1, &SECRET, it).unwrap());
     // swtpm locks after three failures.
     for _cut in 0..8 {
@@ -71,9 +67,9 @@ fn a_key_survives_power_cuts_and_never_crosses_the_wires_in_the_clear() {
     assert!(matches!(unseal(&home.path().join("socket"), &blobs[0]), Err(Error::Missing(_))));
 }
 
-#[test]
+#[test(needs(LONG, SWTPM))]
 fn each_failure_has_its_reason() {
-    let Some(home) = home() else { return };
+    let home = tempfile::tempdir().unwrap();
     let tpm = Emulator::start(home.path());
     let [free, bound] = [0, 0x81].map(|it| seal(&tpm.1, &SECRET, it).unwrap());
     assert!(matches!(seal(&tpm.1, &SECRET, 1 << 24), Err(Error::NoPcr(24))));
@@ -97,10 +93,10 @@ fn each_failure_has_its_reason() {
     assert!(matches!(seal(&tpm.1, &SECRET, 0), Err(Error::Owned)));
 }
 
-#[test]
+#[test(needs(LONG, SWTPM))]
 fn no_handle_is_left_and_those_of_a_killed_client_are_freed() {
     use std::io::Write as _;
-    let Some(home) = home() else { return };
+    let home = tempfile::tempdir().unwrap();
     let tpm = Emulator::start(home.path());
     let mut device = Device::open(&tpm.1).unwrap();
     let start_hash = 0x186;

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use swarm_chaos::real::{Cluster, Disk};
+use swarm_testing::needs::EDGE_TOOLS;
 
 use super::rig::{Rig, restic};
 
@@ -55,7 +56,7 @@ check() {
 }"#;
 
 async fn check(script: &str, copies: usize, disk: fn(&Path) -> Result<Option<Disk>>) -> Result<()> {
-    let Some(tools) = crate::edge::tools() else { return Ok(()) };
+    let tools = EDGE_TOOLS.path();
     let rig = Rig::on(Cluster::start_on(1, 0, &[], disk).await?).await?;
     let copies: usize = std::env::var("SWARM_SNAPSHOTS").map_or(Ok(copies), |it| it.parse())?;
     let tools = tools.display().to_string();
@@ -110,17 +111,17 @@ async fn check(script: &str, copies: usize, disk: fn(&Path) -> Result<Option<Dis
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS, EDGE_TOOLS))]
 async fn each_copy_of_postgres_under_load_is_consistent() -> Result<()> {
     check(POSTGRES, 50, |_| Ok(None)).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS, EDGE_TOOLS))]
 async fn each_copy_of_sqlite_under_load_is_consistent() -> Result<()> {
     check(SQLITE, 50, |_| Ok(None)).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS, EDGE_TOOLS, Program("mkfs.btrfs")))]
 async fn copies_that_share_blocks_on_btrfs_are_consistent() -> Result<()> {
     for script in [POSTGRES, SQLITE] {
         check(script, 4, |at| Disk::btrfs(at, 2048).map(Some)).await?;

@@ -11,9 +11,9 @@ use tokio::time::sleep;
 use super::rig::{Rig, noise, restic, walk};
 use crate::support::LONG;
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(LONG, CONTAINERS, RESTIC))]
 async fn bad_target_costs_neither_the_last_backup_nor_the_data_in_service() -> Result<()> {
-    let Some(rig) = Rig::long(0).await? else { return Ok(()) };
+    let rig = Rig::start(0).await?;
     let _disk = Disk::small(&rig.path("target"), 8)?;
     rig.serve("").await?;
     rig.ok(&noise("small", 1)).await?;
@@ -78,9 +78,9 @@ fn is_frozen(pid: i32) -> bool {
     })
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(LONG, CONTAINERS, RESTIC))]
 async fn freeze_ends_without_the_daemon_and_fails_no_probe() -> Result<()> {
-    let Some(mut rig) = Rig::long(0).await? else { return Ok(()) };
+    let mut rig = Rig::start(0).await?;
     rig.serve(
         "--health-cmd 'sleep 2' --health-interval 10s --health-timeout 10s --health-retries 1",
     )
@@ -123,11 +123,8 @@ async fn freeze_ends_without_the_daemon_and_fails_no_probe() -> Result<()> {
 }
 
 /// Each run is cut off after one more change of the repository's files, until a run completes.
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(LONG, SITE, NFT, POWER_CUTS))]
 async fn power_cut_at_each_step_of_backup_and_prune_leaves_a_good_backup() -> Result<()> {
-    if crate::edge::tools().is_none() {
-        return Ok(());
-    }
     let mut rig =
         Rig::on(Cluster::start_on(1, 1, &[], |at| Disk::ext4(at, 700).map(Some)).await?).await?;
     rig.serve("").await?;

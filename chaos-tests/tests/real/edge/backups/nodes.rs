@@ -8,9 +8,9 @@ use swarm_chaos::real::wait_until;
 use super::rig::{Rig, noise, restic, walk};
 use crate::support::LONG;
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(LONG, CONTAINERS, RESTIC))]
 async fn peer_stores_ciphertext_within_its_quota_and_outlives_the_node() -> Result<()> {
-    let Some(mut rig) = Rig::long(2).await? else { return Ok(()) };
+    let mut rig = Rig::start(2).await?;
     rig.serve("").await?;
     rig.write("db", "confidential").await?;
     rig.protect("data", "--backup-to $0 --backup-quota 1m --backup-keep 1").await?;
@@ -40,9 +40,9 @@ async fn peer_stores_ciphertext_within_its_quota_and_outlives_the_node() -> Resu
     rig.fails("volume backup data --check", "same node as the data").await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(LONG, CONTAINERS, RESTIC))]
 async fn worker_without_a_leader_makes_backups_but_removes_none() -> Result<()> {
-    let Some(mut rig) = Rig::long(1).await? else { return Ok(()) };
+    let mut rig = Rig::start(1).await?;
     rig.serve("").await?;
     rig.protect("data", "--backup-to $S/target --backup-keep 1").await?;
     let snapshots = rig.path("target").join(rig.repository("data").await?).join("snapshots");
@@ -59,9 +59,9 @@ async fn worker_without_a_leader_makes_backups_but_removes_none() -> Result<()> 
     wait_until("they are pruned", LONG, async || (walk(&snapshots).len() == 1).then_some(())).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(LONG, CONTAINERS, RESTIC))]
 async fn slots_are_restored_one_by_one() -> Result<()> {
-    let Some(mut rig) = Rig::long(1).await? else { return Ok(()) };
+    let mut rig = Rig::start(1).await?;
     let mount = "--mount source=data,target=/data,volume-subpath={{.Task.Index}}";
     rig.ok(&format!("service create --name db --monitor 0s --replicas 4 {mount} app:1 /bin/app"))
         .await?;

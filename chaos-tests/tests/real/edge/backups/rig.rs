@@ -22,12 +22,9 @@ pub(super) struct Rig {
 }
 
 impl Rig {
-    /// A manager and `workers`; `None` unless the long tests are wanted.
-    pub(super) async fn long(workers: usize) -> Result<Option<Self>> {
-        if crate::edge::tools().is_none() {
-            return Ok(None);
-        }
-        Self::on(Cluster::start(1, workers).await?).await.map(Some)
+    /// A manager and `workers`.
+    pub(super) async fn start(workers: usize) -> Result<Self> {
+        Self::on(Cluster::start(1, workers).await?).await
     }
 
     pub(super) async fn on(cluster: Cluster) -> Result<Self> {
@@ -141,7 +138,7 @@ impl Rig {
 }
 
 pub(super) async fn restic(repository: &Path, line: &str) -> Result<String> {
-    let mut command = Command::new(crate::edge::tools().context("no tools")?.join("bin/restic"));
+    let mut command = Command::new("restic");
     command
         .env("RESTIC_PASSWORD", PASSWORD)
         .args(["--no-cache", "--no-lock", "-r"])

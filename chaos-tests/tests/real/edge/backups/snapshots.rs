@@ -29,9 +29,8 @@ async fn interrupt(rig: &mut Rig, line: &str, dir: &Path, step: usize) -> Result
     Ok(status.is_some())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(LONG, SITE, NFT, POWER_CUTS))]
 async fn power_cut_at_each_step_of_snapshot_and_restore_leaves_whole_data() -> Result<()> {
-    let Some(_tools) = crate::edge::tools() else { return Ok(()) };
     let mut rig =
         Rig::on(Cluster::start_on(1, 0, &[], |at| Disk::ext4(at, 700).map(Some)).await?).await?;
     rig.serve("--stop-signal KILL").await?;
@@ -69,9 +68,9 @@ async fn power_cut_at_each_step_of_snapshot_and_restore_leaves_whole_data() -> R
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(LONG, CONTAINERS, RESTIC))]
 async fn tenant_hides_no_data_from_its_quota_in_snapshots() -> Result<()> {
-    let Some(rig) = Rig::long(1).await? else { return Ok(()) };
+    let rig = Rig::start(1).await?;
     let shop = async |line: &str| rig.ok(&format!("-n shop {line}")).await;
     let is_full = async || {
         wait_until("the quota is used up", LONG, async || {
@@ -104,9 +103,9 @@ async fn tenant_hides_no_data_from_its_quota_in_snapshots() -> Result<()> {
     rig.says("-n shop volume snapshot third", "").await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(LONG, CONTAINERS, RESTIC))]
 async fn restore_restarts_a_container_once_and_deletes_none() -> Result<()> {
-    let Some(rig) = Rig::long(0).await? else { return Ok(()) };
+    let rig = Rig::start(0).await?;
     let docker = async |line: &str| {
         let mut command = Command::new("docker");
         command.arg(format!("--host=unix://{}/docker.sock", rig.dir.display()));

@@ -22,12 +22,9 @@ const CLAIM: &str = "
     {name: busy, image: 'app:1', volumeMounts: [{name: v, mountPath: /other}],
      command: [sh, -c, 'trap exit TERM; while echo x >>/other/busy; do busybox usleep 1000; done']}]}}}}";
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS))]
 async fn volume_returns_to_a_backup_to_a_snapshot_and_to_the_data_before_the_restore() -> Result<()>
 {
-    if !crate::images::can_run() {
-        return crate::support::skip("containers need root, and their image /bin/busybox");
-    }
     let rig = Rig::on(Cluster::start(1, 0).await?).await?;
     rig.serve("").await?;
     rig.fails("volume restore data", "no snapshot or backup").await?;
@@ -60,9 +57,9 @@ async fn volume_returns_to_a_backup_to_a_snapshot_and_to_the_data_before_the_res
     rig.fails("volume snapshot data --rm two", "no reachable node has").await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(LONG, CONTAINERS, RESTIC))]
 async fn volumes_of_files_keep_their_policy_and_share_one_instant() -> Result<()> {
-    let Some(rig) = Rig::long(0).await? else { return Ok(()) };
+    let rig = Rig::start(0).await?;
     for (text, deploy, volume, task) in [
         (COMPOSE, "stack deploy -c $S/file.yaml shop", "shop_data", "shop_db"),
         (CLAIM, "apply -f $S/file.yaml", "files", "web"),
@@ -90,9 +87,9 @@ async fn volumes_of_files_keep_their_policy_and_share_one_instant() -> Result<()
     rig.ok("volume restore shop_data shop_wal --from both").await.map(drop)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(LONG, CONTAINERS, RESTIC))]
 async fn tasks_are_stopped_or_left_alone_and_backups_outlive_their_volume() -> Result<()> {
-    let Some(rig) = Rig::long(1).await? else { return Ok(()) };
+    let rig = Rig::start(1).await?;
     rig.serve("--restart-condition on-failure").await?;
     rig.protect("data", "--backup-to $S/target --backup-stop").await?;
     let repository = rig.path("target").join(rig.repository("data").await?);
@@ -116,9 +113,9 @@ async fn tasks_are_stopped_or_left_alone_and_backups_outlive_their_volume() -> R
     rig.has("db", "first").await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(LONG, CONTAINERS, RESTIC))]
 async fn the_page_works() -> Result<()> {
-    let Some(rig) = Rig::long(1).await? else { return Ok(()) };
+    let rig = Rig::start(1).await?;
     rig.serve("-v uploads:/uploads").await?;
     let page = page("docs/operate/backups.md")?
         .replace("pgdata", "data")

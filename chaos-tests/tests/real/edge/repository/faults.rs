@@ -6,9 +6,9 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use swarm_chaos::real::{Disk, Stopwatch};
 use swarm_repository::{Backend as _, Control, Error, Repository};
+use swarm_testing::needs::LONG;
 
 use super::rig::{PASSWORD, Rig, refused, same};
-use crate::edge::tools;
 
 /// Moves the target to a disk of its own.
 fn on_disk(rig: &Rig, make: fn(&std::path::Path, u64) -> Result<Disk>, mib: u64) -> Result<Disk> {
@@ -17,11 +17,11 @@ fn on_disk(rig: &Rig, make: fn(&std::path::Path, u64) -> Result<Disk>, mib: u64)
     rig.sh("mv moved target/r").map(|_| disk)
 }
 
-/// With the tools, the target is an ext4 that loses all that was not synced.
+/// Among the long tests, the target is an ext4 that loses all that was not synced.
 #[test]
 fn a_power_cut_at_each_step_of_backup_and_prune_loses_no_backup() -> Result<()> {
     let rig = Rig::new()?;
-    let mut disk = tools().map(|_| on_disk(&rig, Disk::ext4, 64)).transpose()?;
+    let mut disk = LONG.is_met().then(|| on_disk(&rig, Disk::ext4, 64)).transpose()?;
     rig.random("stays", 20)?;
     let (mut old, mut states) = (Vec::new(), Vec::new());
     for second in 0..3 {
@@ -154,9 +154,8 @@ fn a_wrong_password_and_a_vanished_target_are_named() -> Result<()> {
     refused(rig.backup(1), "target: No such file")
 }
 
-#[test]
+#[test(needs(LONG, ROOT, RESTIC))]
 fn a_slow_backup_keeps_its_rate_can_be_cancelled_and_resumes() -> Result<()> {
-    let Some(_tools) = tools() else { return Ok(()) };
     let mut rig = Rig::new()?;
     rig.random("file", 3000)?;
     let (control, mut packs) = (Control::new(100_000), 0);
@@ -178,9 +177,8 @@ fn a_slow_backup_keeps_its_rate_can_be_cancelled_and_resumes() -> Result<()> {
     rig.judge(&rig.source()?)
 }
 
-#[test]
+#[test(needs(LONG, ROOT, RESTIC))]
 fn a_prune_makes_room_on_a_full_disk() -> Result<()> {
-    let Some(_tools) = tools() else { return Ok(()) };
     let rig = Rig::new()?;
     let disk = on_disk(&rig, Disk::small, 8)?;
     let next = |second| {
@@ -195,9 +193,8 @@ fn a_prune_makes_room_on_a_full_disk() -> Result<()> {
     rig.judge(&next(3)?.1)
 }
 
-#[test]
+#[test(needs(LONG, ROOT, RESTIC))]
 fn a_backup_and_restics_prune_exclude_each_other() -> Result<()> {
-    let Some(_tools) = tools() else { return Ok(()) };
     let rig = Rig::new()?;
     rig.hook(
         |verb, _| if verb == "remove" { Err(ErrorKind::PermissionDenied.into()) } else { Ok(()) },

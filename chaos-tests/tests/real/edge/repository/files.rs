@@ -7,9 +7,9 @@ use anyhow::{Result, ensure};
 use rustix::fs::{CWD, RenameFlags, XattrFlags, renameat_with, setxattr};
 use swarm_chaos::real::Disk;
 use swarm_repository::{Control, Repository};
+use swarm_testing::needs::LONG;
 
 use super::rig::{PASSWORD, Rig, listing, refused, same};
-use crate::edge::tools;
 
 const FILES: &str = r#"cd source; mkdir -p a/b empty; seq 100000 >a/text; : >none; ln a/text a/b/again
     head -c 5M /dev/urandom >random; ln -s ../nowhere a/link; ln -s "$(printf 'x\377')" raw; mkfifo pipe
@@ -55,9 +55,16 @@ fn each_kind_of_file_survives_and_only_changes_are_sent() -> Result<()> {
     Ok(())
 }
 
-#[test]
+#[test(needs(RESTIC))]
+fn restic_checks_and_restores_a_backup() -> Result<()> {
+    let rig = furnished()?;
+    rig.backup(1)?;
+    rig.judge_with_restic(&rig.source()?)
+}
+
+#[test(needs(LONG, RESTIC))]
 fn what_restic_has_written_or_pruned_is_read_and_continued() -> Result<()> {
-    for version in [1, 2].into_iter().filter(|_| tools().is_some()) {
+    for version in [1, 2] {
         let mut rig = furnished()?;
         rig.sh(&format!(
             "rm -r target/r; restic init --repository-version {version}; restic backup $PWD/source"
@@ -84,7 +91,7 @@ fn data_of_any_shape_are_compressed_correctly() -> Result<()> {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
         (state >> 33) as usize % end
     };
-    for number in 0..if tools().is_some() { 3000 } else { 20 } {
+    for number in 0..if LONG.is_met() { 3000 } else { 20 } {
         let [size, letters, fresh, repeated] = [20, 9, 12, 14].map(|bits| 1 << below(bits));
         let (size, letters, first, mut data) =
             (512 + below(size), 1 + below(letters), below(256), Vec::new());
@@ -101,9 +108,8 @@ fn data_of_any_shape_are_compressed_correctly() -> Result<()> {
     rig.judge(&rig.source()?)
 }
 
-#[test]
+#[test(needs(LONG, ROOT, RESTIC))]
 fn a_tree_that_changes_never_leads_a_backup_outside() -> Result<()> {
-    let Some(_tools) = tools() else { return Ok(()) };
     let (rig, is_done) = (Rig::new()?, AtomicBool::new(false));
     rig.sh("mkdir outside source/a; echo secret >outside/f; cd source; echo own | tee a/f c
         ln -s ../outside b; ln -s ../outside/f d; mkfifo e")?;
@@ -131,9 +137,8 @@ fn a_tree_that_changes_never_leads_a_backup_outside() -> Result<()> {
     Ok(())
 }
 
-#[test]
+#[test(needs(LONG, ROOT, RESTIC))]
 fn mounts_and_sockets_stay_out_and_extreme_trees_meet_limits() -> Result<()> {
-    let Some(_tools) = tools() else { return Ok(()) };
     let rig = Rig::new()?;
     let _disk = Disk::small(&rig.path("source/mount"), 1)?;
     let _socket = std::os::unix::net::UnixListener::bind(rig.path("source/socket"))?;

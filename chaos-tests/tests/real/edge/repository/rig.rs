@@ -12,8 +12,7 @@ use ring::digest::{SHA256, digest};
 use swarm_repository::{
     Backend, Bytes, Control, Description, Directory, Entry, Error, Repository, Snapshot,
 };
-
-use crate::edge::tools;
+use swarm_testing::needs::LONG;
 
 pub(super) const PASSWORD: &str = "correct horse";
 
@@ -77,9 +76,8 @@ impl Rig {
 
     /// Runs a script in the scratch directory. `restic` there uses the repository.
     pub(super) fn sh(&self, script: &str) -> Result<String> {
-        let restic = std::path::absolute(tools().unwrap_or_default().join("bin/restic"))?;
         let mut sh = Command::new("sh");
-        sh.args(["-ec", &format!("restic() {{ {restic:?} --no-cache \"$@\"; }}; {script}")])
+        sh.args(["-ec", &format!("restic() {{ command restic --no-cache \"$@\"; }}; {script}")])
             .current_dir(&self.dir);
         let done = sh
             .env("RESTIC_PASSWORD", PASSWORD)
@@ -114,12 +112,17 @@ impl Rig {
         listing(&self.path("out"))
     }
 
-    /// Both programs accept the repository, and restore `expected` from its newest backup.
+    /// restic accepts the repository, and restores `expected` from its newest backup.
+    pub(super) fn judge_with_restic(&self, expected: &Listing) -> Result<()> {
+        self.sh("rm -rf out; restic --no-lock check --read-data")?;
+        self.sh("restic --no-lock restore latest --sparse -t out")?;
+        same(&listing(&self.path("out/data"))?, expected).context("restic")
+    }
+
+    /// The repository is intact, and its newest backup has `expected`. Among the long tests, restic has to agree.
     pub(super) fn judge(&self, expected: &Listing) -> Result<()> {
-        if tools().is_some() {
-            self.sh("rm -rf out; restic --no-lock check --read-data")?;
-            self.sh("restic --no-lock restore latest --sparse -t out")?;
-            same(&listing(&self.path("out/data"))?, expected).context("restic")?;
+        if LONG.is_met() {
+            self.judge_with_restic(expected)?;
         }
         self.repository.check(0, 1)?;
         same(&self.restored(self.repository.snapshots()?.last().context("no backup")?)?, expected)

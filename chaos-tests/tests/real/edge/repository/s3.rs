@@ -9,14 +9,14 @@ use rustix::process::Signal;
 use swarm_chaos::real::processes::signal;
 use swarm_chaos::real::site::Site;
 use swarm_repository::{Backend as _, Control, Error, Repository, S3, S3Settings};
+use swarm_testing::needs::EDGE_TOOLS;
 
 use super::rig::{PASSWORD, Rig, listing, refused, same};
 use crate::edge::seaweed::{BUCKET, KEY, Seaweed};
-use crate::edge::tools;
 
-#[test]
+#[test(needs(SITE, NFT, EDGE_TOOLS))]
 fn a_bucket_holds_a_repository_and_its_faults_are_named() -> Result<()> {
-    let Some(tools) = tools() else { return Ok(()) };
+    let tools = EDGE_TOOLS.path();
     let site = Site::build(1)?;
     let inside = move || {
         let network = std::fs::File::open(format!("/run/netns/{}", site.network("0")))?;

@@ -3,14 +3,13 @@
 use std::fs;
 
 use anyhow::{Context as _, Result, ensure};
-use swarm_chaos::real::site::{Site, can_build, ip};
+use swarm_chaos::real::site::{Site, ip};
 use swarm_chaos::real::{Cluster, Output, Swarm, busybox, wait_until};
+use swarm_testing::needs::EDGE_TOOLS;
 
 use crate::edge::seaweed::Seaweed;
-use crate::edge::tools;
-use crate::images::can_run;
 use crate::pages::{commands, page};
-use crate::support::{LONG, fails, skip};
+use crate::support::{LONG, fails};
 use crate::volumes::says;
 
 /// Prints what it finds at its start.
@@ -115,9 +114,9 @@ impl Machines {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(SITE, NFT, EDGE_TOOLS))]
 async fn one_command_brings_a_site_back_from_a_bucket() -> Result<()> {
-    let Some(tools) = tools() else { return Ok(()) };
+    let tools = EDGE_TOOLS.path();
     let mut site = Machines::new().await?;
     let weed = Seaweed::start(&tools, &site.site, 4).await?;
     site.join("box2").await?;
@@ -157,11 +156,8 @@ async fn one_command_brings_a_site_back_from_a_bucket() -> Result<()> {
     site.ok("volume backup db").await.map(drop)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CONTAINERS, MACHINES))]
 async fn a_restore_from_a_moved_directory_continues_after_a_failure() -> Result<()> {
-    if !can_run() || !can_build() {
-        return skip("containers and network namespaces need root");
-    }
     let mut site = Machines::new().await?;
     let home = site.cluster.scratch().to_owned();
     fs::create_dir(home.join("usb"))?;
@@ -192,9 +188,8 @@ async fn a_restore_from_a_moved_directory_continues_after_a_failure() -> Result<
     site.ok("image inspect app:1").await.map(drop)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(LONG, SITE, NFT))]
 async fn a_volume_that_got_its_first_data_after_the_clusters_backup_is_restored() -> Result<()> {
-    let Some(_tools) = tools() else { return Ok(()) };
     let mut site = Machines::new().await?;
     fs::create_dir(site.cluster.scratch().join("usb"))?;
     for words in [
@@ -215,9 +210,8 @@ async fn a_volume_that_got_its_first_data_after_the_clusters_backup_is_restored(
     site.has_data("db", &["late"]).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(LONG, SITE, NFT))]
 async fn a_restored_copy_of_a_running_site_never_passes_for_the_site() -> Result<()> {
-    let Some(_tools) = tools() else { return Ok(()) };
     let mut site = Machines::new().await?;
     let usb = site.cluster.scratch().join("usb");
     fs::create_dir(&usb)?;

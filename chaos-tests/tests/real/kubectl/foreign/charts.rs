@@ -9,7 +9,8 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 
 use crate::kubectl::api::select;
 use crate::kubectl::node::{Node, with_closed_node};
-use crate::kubectl::tools::{fetched, python_without, selected};
+use crate::kubectl::samples;
+use crate::kubectl::tools::{python_without, selected};
 
 /// Most of the time goes into the initial delays of probes, so several clusters share the charts.
 const CLUSTERS: usize = 5;
@@ -81,9 +82,9 @@ fn release(node: &Node, chart: &str) -> Result<()> {
     node.delete(&format!("namespace/{chart}"))
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL, KUBERNETES_TOOLS, samples::CHARTS))]
 fn common_charts_are_installed_upgraded_and_uninstalled() -> Result<()> {
-    let Some(folder) = fetched("charts") else { return Ok(()) };
+    let folder = samples::CHARTS.path();
     let (charts, next, passed) = (selected(&folder)?, AtomicUsize::new(0), AtomicUsize::new(0));
     let until_failure = |node: &mut Node| {
         prepare(node)?;
@@ -105,7 +106,7 @@ fn common_charts_are_installed_upgraded_and_uninstalled() -> Result<()> {
     // A chart that has failed leaves objects behind, so the next chart gets a new cluster.
     let work = || {
         let mut rounds = charts.iter().take_while(|_| next.load(Ordering::Relaxed) < charts.len());
-        rounds.try_for_each(|_| with_closed_node(&[], until_failure))
+        rounds.try_for_each(|_| with_closed_node(until_failure))
     };
     thread::scope(|scope| {
         let all: Vec<_> = (0..CLUSTERS.min(charts.len())).map(|_| scope.spawn(work)).collect();

@@ -9,7 +9,8 @@ use anyhow::{Result, ensure};
 
 use crate::kubectl::api::JSON;
 use crate::kubectl::node::{Node, with_closed_node};
-use crate::kubectl::tools::{fetched, selected};
+use crate::kubectl::samples;
+use crate::kubectl::tools::selected;
 
 /// Parts of the warnings which do not say that something is ignored. Any other warning counts as a failure.
 const REMARKS: &[&str] = &[
@@ -49,10 +50,10 @@ fn complaints(node: &Node, manifest: &str) -> Result<Vec<String>> {
     Ok(found)
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL, KUBERNETES_TOOLS, samples::MANIFESTS))]
 fn valid_manifests_are_applied_with_nothing_refused_or_ignored() -> Result<()> {
-    let Some(folder) = fetched("manifests") else { return Ok(()) };
-    with_closed_node(&[], |node| {
+    let folder = samples::MANIFESTS.path();
+    with_closed_node(|node| {
         node.run("umask 077; swarm kubeconfig >.kube/config; kubectl cordon one")?;
         let (files, mut passed) = (selected(&folder)?, 0);
         for file in &files {

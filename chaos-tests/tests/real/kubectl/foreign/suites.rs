@@ -5,7 +5,9 @@
 use anyhow::{Result, ensure};
 
 use crate::kubectl::node::Node;
-use crate::kubectl::tools::{fetched, python_without, with_tools};
+use crate::kubectl::node::with_node;
+use crate::kubectl::samples;
+use crate::kubectl::tools::python_without;
 
 const PAGE: &str = "mkdir -p root/usr/share/nginx/html
     echo '<h1>Welcome to nginx!</h1>' >root/usr/share/nginx/html/index.html";
@@ -40,10 +42,9 @@ fn pytest(node: &Node, suite: &str, words: &str, wanted: usize) -> Result<()> {
     Ok(())
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL, KUBERNETES_TOOLS, samples::SUITE_PYTHON))]
 fn the_tests_of_the_python_client_pass() -> Result<()> {
-    let Some(_) = fetched("suites/python") else { return Ok(()) };
-    with_tools(|node| {
+    with_node(|node| {
         add_images(node)?;
         node.image_with("python", &python_without("site-packages"), "")?;
         let files = "kubernetes/e2e_test/test_{apps,batch,client,informer,utils,watch}.py";
@@ -51,10 +52,9 @@ fn the_tests_of_the_python_client_pass() -> Result<()> {
     })
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL, KUBERNETES_TOOLS, samples::SUITE_KR8S))]
 fn the_tests_of_kr8s_pass() -> Result<()> {
-    let Some(_) = fetched("suites/kr8s") else { return Ok(()) };
-    with_tools(|node| {
+    with_node(|node| {
         add_images(node)?;
         node.run("mkdir pytest_kind")?;
         node.write("pytest_kind/cluster.py", KIND)?;

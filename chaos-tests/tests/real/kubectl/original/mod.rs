@@ -12,6 +12,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use swarm_chaos::real::KubeApiserver;
+use swarm_testing::needs::KUBERNETES_TOOLS;
 use tokio::process::Child;
 
 use self::session::Session;
@@ -65,20 +66,28 @@ async fn findings(node: &Node, file: &str, authority: &str, compares: bool) -> R
     Ok(found)
 }
 
-#[test]
+#[test(needs(SITE, KUBECTL))]
+fn a_node_gives_the_answers_that_the_scripts_expect() -> Result<()> {
+    with_node(|node| run_scripts(node, false))
+}
+
+#[test(needs(SITE, KUBECTL, KUBERNETES_TOOLS, OPENSSL))]
 fn a_node_answers_as_kube_apiserver_does() -> Result<()> {
-    with_node(&[], |node| {
-        let original = tools::directory().map(|it| start_original(node, &it));
-        let original = original.transpose().context("start Kubernetes")?;
-        let mut found = Vec::new();
-        let hooks = WebhookServer::start(node)?;
-        let names = tools::selected(Path::new(FOLDER))?;
-        for file in names.iter().filter_map(|it| it.strip_suffix(".txt")) {
-            let run =
-                node.block_on(Box::pin(findings(node, file, &hooks.authority, original.is_some())));
-            found.extend(run.unwrap_or_else(|error| vec![format!("{file}: {error:#}")]));
-        }
-        ensure!(found.is_empty(), "{} findings:\n{}", found.len(), found.join("\n"));
-        Ok(())
+    with_node(|node| {
+        let _original =
+            start_original(node, &KUBERNETES_TOOLS.path()).context("start Kubernetes")?;
+        run_scripts(node, true)
     })
+}
+
+fn run_scripts(node: &Node, compares: bool) -> Result<()> {
+    let mut found = Vec::new();
+    let hooks = WebhookServer::start(node)?;
+    let names = tools::selected(Path::new(FOLDER))?;
+    for file in names.iter().filter_map(|it| it.strip_suffix(".txt")) {
+        let run = node.block_on(Box::pin(findings(node, file, &hooks.authority, compares)));
+        found.extend(run.unwrap_or_else(|error| vec![format!("{file}: {error:#}")]));
+    }
+    ensure!(found.is_empty(), "{} findings:\n{}", found.len(), found.join("\n"));
+    Ok(())
 }

@@ -6,7 +6,6 @@ use tar::EntryType::{self, Char, Directory, Link, Regular, Symlink};
 
 use super::hostile::of;
 use super::*;
-use crate::testing::has_root;
 
 /// The owner of the test's own files.
 fn own() -> Ownership {
@@ -66,11 +65,8 @@ fn nothing_outside_of_the_root_gets_a_link_or_a_mode() {
     assert!(matches!(restore(&root, "/", own(), &cut[..512]), Err(ArchiveError::Damaged(_))));
 }
 
-#[test]
+#[test(needs(ROOT))]
 fn owners_and_modes_are_restored() {
-    if !has_root() {
-        return;
-    }
     let entries: [(EntryType, &str, u32); 3] =
         [(Directory, "d", 0o1570), (Regular, "d/f", 0o4766), (Symlink, "l", 0o777)];
     let archive = |uid| {
@@ -106,11 +102,8 @@ fn owners_and_modes_are_restored() {
     }
 }
 
-#[test]
+#[test(needs(ROOT))]
 fn a_link_of_another_user_is_never_followed() {
-    if !has_root() {
-        return;
-    }
     let (home, root) = dir();
     let (private, planted) = (home.path().join("private"), home.path().join("conf"));
     fs::create_dir(&private).unwrap();

@@ -97,7 +97,8 @@ pub(super) fn syscalls(arch: Arch) -> impl Iterator<Item = Syscall> {
 mod tests {
     use std::collections::BTreeMap;
     use std::fs;
-    use std::io::Write as _;
+
+    use swarm_testing::Need;
 
     use super::*;
 
@@ -127,27 +128,27 @@ mod tests {
         Some(defined)
     }
 
-    fn skip(header: &str) {
-        eprintln!("skipped: {header} is missing");
-        if let Some(path) = std::env::var_os("SWARM_SKIPPED") {
-            let mut file = fs::File::options().create(true).append(true).open(path).unwrap();
-            writeln!(file, "system calls: {header} is missing").unwrap();
-        }
-    }
+    const X86_64_HEADER: &str = "/usr/include/x86_64-linux-gnu/asm/unistd_64.h";
+    const AARCH64_HEADER: &str = "/usr/aarch64-linux-gnu/include/asm-generic/unistd.h";
+    const ARM_HEADER: &str = "/usr/arm-linux-gnueabihf/include/asm/unistd-eabi.h";
+    const X86_HEADER: &str = "/usr/include/x86_64-linux-gnu/asm/unistd_32.h";
+    const HEADERS: Need = Need::All(&[
+        Need::File(X86_64_HEADER),
+        Need::File(AARCH64_HEADER),
+        Need::File(ARM_HEADER),
+        Need::File(X86_HEADER),
+    ]);
 
-    #[test]
+    #[test(needs(X86_64, HEADERS))]
     fn names_and_numbers_are_those_of_the_kernel() {
         let headers = [
-            (Arch::X86_64, "/usr/include/x86_64-linux-gnu/asm/unistd_64.h"),
-            (Arch::Aarch64, "/usr/aarch64-linux-gnu/include/asm-generic/unistd.h"),
-            (Arch::Arm, "/usr/arm-linux-gnueabihf/include/asm/unistd-eabi.h"),
-            (Arch::X86, "/usr/include/x86_64-linux-gnu/asm/unistd_32.h"),
+            (Arch::X86_64, X86_64_HEADER),
+            (Arch::Aarch64, AARCH64_HEADER),
+            (Arch::Arm, ARM_HEADER),
+            (Arch::X86, X86_HEADER),
         ];
         for (arch, header) in headers {
-            let Some(theirs) = read(header) else {
-                skip(header);
-                continue;
-            };
+            let theirs = read(header).unwrap();
             let ours = table(arch);
             for (name, number) in &theirs {
                 // The table may list a call under another name than the header does. The generic header, which

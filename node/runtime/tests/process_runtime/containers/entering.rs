@@ -17,8 +17,8 @@ use swarm_runtime::{
 use super::super::execs::told;
 use super::super::probes::ends;
 use super::super::{ProcessBench, conformance};
+use super::Image;
 use super::parts::{WALLS, result};
-use super::{Image, can_run};
 
 /// The result of a script in a companion, or the reason why it was not started.
 async fn inside(
@@ -32,11 +32,8 @@ async fn inside(
     Ok(result(session.map_err(|failure| failure.to_line())?).await)
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn a_program_in_a_companion_has_the_isolation_of_that_companion() {
-    if !can_run() {
-        return;
-    }
     let (bench, image) = (ProcessBench::new(), Image::new());
     let name: Name = "side".parse().unwrap();
     let script =
@@ -68,11 +65,8 @@ async fn a_program_in_a_companion_has_the_isolation_of_that_companion() {
     ends(&bench, task).await;
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn a_companion_has_the_grace_period_of_its_task() {
-    if !can_run() {
-        return;
-    }
     let (bench, image) = (ProcessBench::new(), Image::new());
     let (name, grace): (Name, _) = ("side".parse().unwrap(), Duration::from_secs(60));
     // The companion needs more time than a plain sidecar has.
@@ -100,11 +94,8 @@ async fn a_companion_has_the_grace_period_of_its_task() {
     within(bench.runtime.remove(task)).await.unwrap();
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn the_first_client_gets_the_early_output_and_ends_the_input() {
-    if !can_run() {
-        return;
-    }
     let (bench, image) = (ProcessBench::new(), Image::new());
     // Test with and without an init process, because the supervisor uses different code (`process/staged/`) for a
     // task with an init process.

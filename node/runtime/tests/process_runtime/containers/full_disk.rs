@@ -5,15 +5,12 @@ use std::sync::Arc;
 
 use swarm_runtime::{Fallback, Mount, ProcessConfig, ProcessRuntime, Source, TaskRuntime as _};
 
-use super::{Image, can_run};
+use super::Image;
 use crate::conformance::{begin, within};
 use crate::{ProcessBench, config};
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn a_task_that_restarts_in_memory_keeps_its_unnamed_volumes() {
-    if !can_run() {
-        return;
-    }
     let (disk, memory, image) = (ProcessBench::new(), ProcessBench::new(), Image::new());
     let volume = Mount { target: "/data".to_owned(), source: Source::Own {} };
     let launch = image.with("echo run >>/data/runs", |it| it.mounts = vec![volume]);

@@ -9,10 +9,11 @@ use swarm_runtime::{
     Access, ConfigFile, Container, Content, Device, Failure, Launch, Mount, Network, Propagation,
     Seccomp, Source, Ulimit,
 };
+use swarm_testing::Need;
 
 use super::super::hooks::refused;
 use super::super::{ProcessBench, is_root};
-use super::{Image, can_run};
+use super::Image;
 
 fn mount(target: &str, source: Source) -> Mount {
     Mount { target: target.to_owned(), source }
@@ -31,6 +32,10 @@ pub(super) fn secret() -> Mount {
     mount("/run/secret", Source::File { content, uid: 0, gid: 0, mode: 0o444 })
 }
 
+const MERGED_USR: Need = Need::Optional(&Need::Script("/lib as a link", "test -L /lib"));
+/// The setting exists only in a kernel that runs 32-bit programs.
+const IA32: Need = Need::Optional(&Need::File("/proc/sys/abi/vsyscall32"));
+
 /// Runs `script` in a container, and returns the lines of its output. The callback `change` adjusts the
 /// container's settings first.
 async fn said(script: &str, change: impl FnOnce(&mut Container)) -> Vec<String> {
@@ -38,11 +43,8 @@ async fn said(script: &str, change: impl FnOnce(&mut Container)) -> Vec<String> 
     bench.script(image.with(script, change)).await
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn users_and_groups_are_those_of_the_image() {
-    if !can_run() {
-        return;
-    }
     let (bench, image) = (ProcessBench::new(), Image::new());
     let check = async |user: &str, expect: &str| {
         let launch = image.shell("echo $(id -u) $(id -g) $(id -G) $HOME");
@@ -71,22 +73,16 @@ async fn users_and_groups_are_those_of_the_image() {
     assert_eq!(bench.script(launch).await, ["0000000000000000"]);
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn a_program_starts_without_ignored_signals() {
-    if !can_run() {
-        return;
-    }
     let (bench, image) = (ProcessBench::new(), Image::new());
     // A shell would ignore signals of its own.
     let command = ["grep", "-c", "^SigIgn:.0*$", "/proc/self/status"].map(str::to_owned).to_vec();
     assert_eq!(bench.script(Launch { command, ..image.shell("") }).await, ["1"]);
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn capabilities_are_the_default_ones_with_changes() {
-    if !can_run() {
-        return;
-    }
     let held = "grep CapEff /proc/self/status | cut -f2; grep -E 'NoNew|Seccomp:' /proc/self/status | cut -f2";
     assert_eq!(said(held, |_| ()).await, ["00000000a80425fb", "1", "2"]);
     let changed = said(held, |it| {
@@ -103,12 +99,9 @@ async fn capabilities_are_the_default_ones_with_changes() {
     assert!(own.contains(&format!("CapEff:\t{}\n", all[0])), "{all:?} {own}");
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS, X86_64, IA32))]
 async fn a_32_bit_program_runs_but_creates_no_socket_through_socketcall() {
     use std::os::unix::fs::PermissionsExt as _;
-    if !can_run() || !cfg!(target_arch = "x86_64") {
-        return;
-    }
     // The header of an x86 ELF file, its one segment, and code for `exit(-socketcall(SYS_SOCKET, NULL))`.
     let header: [u32; 13] =
         [0x464C_457F, 0x1_0101, 0, 0, 0x3_0002, 1, 0x804_8054, 52, 0, 0, 0x20_0034, 1, 0];
@@ -123,25 +116,17 @@ async fn a_32_bit_program_runs_but_creates_no_socket_through_socketcall() {
     fs::set_permissions(&file, fs::Permissions::from_mode(0o755)).unwrap();
     let (script, efault, enosys) = ("/old; echo $?", "14", "38");
     let unfiltered = bench.script(image.with(script, |it| it.seccomp = Seccomp::Unconfined)).await;
-    if unfiltered != [efault] {
-        return super::skip("this kernel runs no 32-bit programs");
-    }
+    assert_eq!(unfiltered, [efault]);
     assert_eq!(bench.script(image.shell(script)).await, [enosys]);
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn dev_allows_execution() {
-    if !can_run() {
-        return;
-    }
     assert_eq!(said("cp /bin/busybox /dev/echo && /dev/echo ran", |_| ()).await, ["ran"]);
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn a_custom_profile_decides_about_system_calls() {
-    if !can_run() {
-        return;
-    }
     let profile = r#"{"defaultAction": "SCMP_ACT_ALLOW", "syscalls": [
         {"names": ["mkdir", "mkdirat"], "action": "SCMP_ACT_ERRNO", "errnoRet": 28}]}"#;
     let lines = said("mkdir /x 2>&1; unshare -m echo allowed", |it| {
@@ -152,13 +137,10 @@ async fn a_custom_profile_decides_about_system_calls() {
     assert!(lines[0].contains("No space left") && lines[1] == "allowed", "{lines:?}");
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS, MERGED_USR))]
 async fn programs_with_threads_run_behind_the_default_filter() {
     // The test mounts this machine's /usr into the container, so it needs a machine that keeps all its binaries
     // and libraries in /usr.
-    if !can_run() || !std::path::Path::new("/lib").is_symlink() {
-        return;
-    }
     let (bench, image) = (ProcessBench::new(), Image::new());
     for name in ["lib", "lib64"] {
         std::os::unix::fs::symlink(format!("usr/{name}"), image.layer().join(name)).unwrap();
@@ -170,11 +152,8 @@ async fn programs_with_threads_run_behind_the_default_filter() {
     assert_eq!(bench.script(launch).await, ["300000"]);
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn a_read_only_root_is_writable_only_at_requested_mounts() {
-    if !can_run() {
-        return;
-    }
     let script = "touch /x 2>&1; touch /etc/hosts 2>&1; touch /data/x /dev/shm/x && echo ok; \
         stat -c %a /data; df -k /dev/shm | tail -n 1 | tr -s ' ' | cut -d' ' -f2";
     let lines = said(script, |it| {
@@ -187,11 +166,8 @@ async fn a_read_only_root_is_writable_only_at_requested_mounts() {
     assert_eq!(lines[2..], ["ok", "1777", "2048"]);
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn a_root_in_memory_leaves_nothing_on_the_disk_and_has_a_limit() {
-    if !can_run() {
-        return;
-    }
     let (bench, image) = (ProcessBench::new(), Image::new());
     let script = "echo kept >/file; chmod 700 /etc; cat /file; stat -c %a / /etc; \
         dd if=/dev/zero of=/large bs=64k count=32 2>&1 | grep -o 'No space left'";
@@ -204,11 +180,8 @@ async fn a_root_in_memory_leaves_nothing_on_the_disk_and_has_a_limit() {
     assert!(!layer.exists());
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn directories_of_the_host_are_mounted_as_requested() {
-    if !can_run() {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     fs::create_dir_all(home.path().join("part")).unwrap();
     fs::write(home.path().join("part/file"), "from the host\n").unwrap();
@@ -239,11 +212,8 @@ async fn directories_of_the_host_are_mounted_as_requested() {
     assert!(failure.to_line().contains("out at /x"), "{failure}");
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn a_new_volume_gets_the_files_of_the_image() {
-    if !can_run() {
-        return;
-    }
     let (bench, image, home) = (ProcessBench::new(), Image::new(), tempfile::tempdir().unwrap());
     fs::create_dir_all(image.layer().join("data/sub")).unwrap();
     image.write("data/sub/file", "of the image\n");
@@ -257,11 +227,8 @@ async fn a_new_volume_gets_the_files_of_the_image() {
     assert_eq!(bench.script(launch()).await, ["changed", "33:34"]);
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn a_volume_below_another_mount_gets_the_files_of_the_image() {
-    if !can_run() {
-        return;
-    }
     let (bench, image, home) = (ProcessBench::new(), Image::new(), tempfile::tempdir().unwrap());
     fs::create_dir_all(image.layer().join("app/modules")).unwrap();
     image.write("app/modules/of-image", "");
@@ -274,11 +241,8 @@ async fn a_volume_below_another_mount_gets_the_files_of_the_image() {
     assert_eq!(bench.script(launch).await, ["of-image"]);
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn a_link_in_the_image_does_not_fill_a_volume_from_another_file_system() {
-    if !can_run() {
-        return;
-    }
     let (bench, image) = (ProcessBench::new(), Image::new());
     std::os::unix::fs::symlink("/dev/pts", image.layer().join("linked")).unwrap();
     let mounts = vec![mount("/linked", Source::Own {})];
@@ -286,11 +250,8 @@ async fn a_link_in_the_image_does_not_fill_a_volume_from_another_file_system() {
     assert_eq!(bench.script(launch).await, ["end"]);
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn secrets_and_configs_are_files_in_memory_only() {
-    if !can_run() {
-        return;
-    }
     let (bench, image) = (ProcessBench::new(), Image::new());
     let secret = "not for any disk";
     let source = Source::File { content: Content(secret.into()), uid: 33, gid: 34, mode: 0o400 };
@@ -325,11 +286,8 @@ fn log_file(bench: &ProcessBench, task: TaskId) -> std::path::PathBuf {
     bench.home.path().join("logs").join(task.to_string()).join("00000001.log")
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn names_limits_and_settings_are_as_requested() {
-    if !can_run() {
-        return;
-    }
     let (bench, image) = (ProcessBench::new(), Image::new());
     let script = "hostname; cat /etc/hostname; echo $HOSTNAME; grep -E 'db|web' /etc/hosts; cat /etc/resolv.conf; \
         ulimit -Sn; ulimit -Hn; cat /proc/sys/kernel/shmmax; pwd; ls /sys/class/net; \
@@ -356,11 +314,8 @@ async fn names_limits_and_settings_are_as_requested() {
 const PORTS_AND_PING: [&str; 2] =
     ["/proc/sys/net/ipv4/ip_unprivileged_port_start", "/proc/sys/net/ipv4/ping_group_range"];
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn every_user_may_listen_on_low_ports_in_a_network_of_the_container_s_own() {
-    if !can_run() {
-        return;
-    }
     let (bench, image) = (ProcessBench::new(), Image::new());
     let files = PORTS_AND_PING.join(" ");
     let script = format!("echo $(cat {files}); httpd -p 80 2>/dev/null && echo yes || echo no");
@@ -377,11 +332,8 @@ async fn every_user_may_listen_on_low_ports_in_a_network_of_the_container_s_own(
     check(&[("net.ipv4.ping_group_range", "5 6")], ["0 5 6", "yes"]).await;
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn the_network_defaults_of_containers_do_not_change_the_host() {
-    if !can_run() {
-        return;
-    }
     let of_host = || PORTS_AND_PING.map(|path| fs::read_to_string(path).unwrap());
     let before = of_host();
     for network in [Network::Host, Network::None] {
@@ -390,11 +342,8 @@ async fn the_network_defaults_of_containers_do_not_change_the_host() {
     }
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn a_requested_device_has_the_requested_access() {
-    if !can_run() {
-        return;
-    }
     let device = |target: &str, permissions: &str| Device {
         path: "/dev/null".into(),
         target: target.to_owned(),
@@ -404,19 +353,13 @@ async fn a_requested_device_has_the_requested_access() {
     assert_eq!(said(script, |it| it.devices = vec![device("/dev/a/b", "rwm")]).await, ["ok"]);
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn a_program_can_tell_that_it_runs_in_a_container() {
-    if !can_run() {
-        return;
-    }
     assert_eq!(said("test -f /.dockerenv && echo yes", |it| it.read_only = true).await, ["yes"]);
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn a_terminal_is_the_program_s_own() {
-    if !can_run() {
-        return;
-    }
     for init in [false, true] {
         let script =
             "test -t 0 && test -t 1 && test -t 2 && tty && stty size && echo $TERM >/dev/tty";
@@ -426,8 +369,8 @@ async fn a_terminal_is_the_program_s_own() {
     }
 }
 
-#[tokio::test]
-async fn invalid_containers_are_refused_before_anything_is_created() {
+#[test(one_thread)]
+async fn a_container_without_its_layer_or_root_is_refused() {
     let (bench, home) = (ProcessBench::new(), tempfile::tempdir().unwrap());
     let mut launch = Launch::new(super::draw(), ["true"]);
     launch.container = Some(Container::new([home.path().join("no-layer")]));
@@ -435,10 +378,11 @@ async fn invalid_containers_are_refused_before_anything_is_created() {
     let expect = if is_root() { "pull the image again" } else { "run the daemon as root" };
     assert!(matches!(failure, Failure::Container { .. }) && failure.is_permanent());
     assert!(failure.to_line().contains(expect), "{failure}");
-    if !can_run() {
-        return;
-    }
-    let image = Image::new();
+}
+
+#[test(one_thread, needs(CONTAINERS))]
+async fn invalid_containers_are_refused_before_anything_is_created() {
+    let (bench, image) = (ProcessBench::new(), Image::new());
     let mut launch = image.shell("true");
     launch.command = vec!["nowhere".to_owned()];
     let failure = refused(&bench, launch.clone()).await;
@@ -455,11 +399,8 @@ async fn invalid_containers_are_refused_before_anything_is_created() {
 }
 
 /// Only a kernel with `spec_store_bypass_disable=seccomp`, the default before Linux 5.16, can fail this test.
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn the_filter_forces_no_mitigation_of_speculation() {
-    if !can_run() {
-        return;
-    }
     let script = "grep Speculation /proc/self/status || true";
     let unfiltered = said(script, |it| it.seccomp = Seccomp::Unconfined).await;
     assert_eq!(said(script, |_| ()).await, unfiltered);

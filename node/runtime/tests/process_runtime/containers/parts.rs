@@ -22,18 +22,15 @@ use super::super::execs::{copied, told, well};
 use super::super::hooks::refused;
 use super::super::probes::ends;
 use super::super::{GRACE, ProcessBench, conformance};
-use super::{Image, can_run};
+use super::Image;
 
 /// A script that prints how it is isolated: its ids, capabilities, cgroup, limits and namespaces.
 pub(super) const WALLS: &str = "grep -E '^(Uid|Gid|Groups|Cap|NoNew|Seccomp)' /proc/self/status; \
     grep ^0:: /proc/self/cgroup; umask; ulimit -Sn; \
     for kind in mnt pid net ipc uts; do readlink /proc/self/ns/$kind; done; echo $HOME";
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn programs_and_probes_have_the_isolation_of_the_container() {
-    if !can_run() {
-        return;
-    }
     let (bench, image) = (ProcessBench::new(), Image::new());
     for init in [false, true] {
         let script = format!("({WALLS}) >/srv/new; mv /srv/new /srv/walls; exec sleep 1000");
@@ -67,11 +64,8 @@ pub(super) async fn result(mut session: ExecSession) -> (u8, String) {
     }
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn a_program_beside_the_container_s_own_may_have_another_user_and_a_terminal() {
-    if !can_run() {
-        return;
-    }
     let (bench, image) = (ProcessBench::new(), Image::new());
     let launch = begin(&*bench.runtime, image.shell("exec sleep 1000")).await;
     let script = "echo $(id -u) $HOME $TERM $(pwd); test -t 0 && echo terminal >/dev/tty; exit 4";
@@ -91,11 +85,8 @@ async fn a_program_beside_the_container_s_own_may_have_another_user_and_a_termin
     ends(&bench, launch.task).await;
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn files_are_copied_from_and_to_anywhere_in_the_container() {
-    if !can_run() {
-        return;
-    }
     let (bench, image) = (ProcessBench::new(), Image::new());
     let launch = begin(&*bench.runtime, image.shell("exec sleep 1000")).await;
     let asked = ExecRequest::copy(Transfer::Pack { path: "/etc/passwd".to_owned() });
@@ -112,11 +103,8 @@ fn words(script: &str) -> Vec<String> {
     ["sh", "-c", script].map(str::to_owned).to_vec()
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn hooks_and_sidecars_share_files_network_and_memory_of_the_container() {
-    if !can_run() {
-        return;
-    }
     let (bench, image) = (ProcessBench::new(), Image::new());
     let tell = "echo $$ $(readlink /proc/self/ns/net) $(readlink /proc/self/ns/ipc)";
     let hook = |script: String| Some(Companion::hook(words(&script), 20_000));
@@ -136,11 +124,8 @@ async fn hooks_and_sidecars_share_files_network_and_memory_of_the_container() {
     within(bench.runtime.remove(task)).await.unwrap();
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn a_failed_init_container_is_not_called_a_hook() {
-    if !can_run() {
-        return;
-    }
     let (bench, image) = (ProcessBench::new(), Image::new());
     let companion =
         CompanionContainer { layers: vec![image.layer()], ..CompanionContainer::default() };
@@ -153,11 +138,8 @@ async fn a_failed_init_container_is_not_called_a_hook() {
     assert!(line.starts_with("init container ") && line.ends_with("exit code 3"), "{line}");
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn hooks_and_sidecars_with_an_image_of_their_own_share_network_memory_and_volumes() {
-    if !can_run() {
-        return;
-    }
     let (bench, image, other) = (ProcessBench::new(), Image::new(), Image::new());
     other.write("other", "of the other");
     let shared = tempfile::tempdir().unwrap();
@@ -198,11 +180,8 @@ async fn hooks_and_sidecars_with_an_image_of_their_own_share_network_memory_and_
     within(bench.runtime.remove(task)).await.unwrap();
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn a_hook_with_its_own_image_shares_unnamed_volumes_and_shared_memory_but_no_tmpfs() {
-    if !can_run() {
-        return;
-    }
     let (bench, image) = (ProcessBench::new(), Image::new());
     let mount = |target: &str, source| Mount { target: target.to_owned(), source };
     let memory = Source::Tmpfs { size: None, mode: 0o1777, noexec: false, owner: (0, 0) };
@@ -220,11 +199,8 @@ async fn a_hook_with_its_own_image_shares_unnamed_volumes_and_shared_memory_but_
 }
 
 /// The cgroup of a privileged task allows all devices, so its unprivileged containers must not have `CAP_MKNOD`.
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn an_unprivileged_container_in_a_privileged_task_cannot_create_devices() {
-    if !can_run() {
-        return;
-    }
     let (bench, image) = (ProcessBench::new(), Image::new());
     let own = Some(Box::new(swarm_runtime::Container::new([image.layer()])));
     let companion =
@@ -242,11 +218,8 @@ async fn an_unprivileged_container_in_a_privileged_task_cannot_create_devices() 
     assert_eq!(exit.code, Some(0), "{exit:?}");
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn hooks_and_sidecars_with_an_image_of_their_own_have_the_task_s_configs_and_secrets() {
-    if !can_run() {
-        return;
-    }
     let (bench, image, other) = (ProcessBench::new(), Image::new(), Image::new());
     let file = |path: &str, uid| ConfigFile {
         path: path.to_owned(),
@@ -279,11 +252,8 @@ async fn hooks_and_sidecars_with_an_image_of_their_own_have_the_task_s_configs_a
     within(bench.runtime.remove(task)).await.unwrap();
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn a_container_sees_its_memory_limit_and_is_ended_by_it() {
-    if !can_run() {
-        return;
-    }
     let (bench, image) = (ProcessBench::new(), Image::new());
     let limits = Limits { memory: Some(Bytes(32 << 20)), ..Limits::default() };
     // The files in which programs look for their memory limit, with cgroup v2 and with v1.
@@ -296,11 +266,8 @@ async fn a_container_sees_its_memory_limit_and_is_ended_by_it() {
     assert_eq!(bench.output(task, LogStream::Stdout).await, ["33554432"]);
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn a_container_with_a_memory_limit_sees_the_controllers_that_java_needs() {
-    if !can_run() {
-        return;
-    }
     let (bench, image) = (ProcessBench::new(), Image::new());
     let limits = Limits { memory: Some(Bytes(32 << 20)), ..Limits::default() };
     let script = "cd /sys/fs/cgroup; ls cpu.max memory.max || \
@@ -308,11 +275,8 @@ async fn a_container_with_a_memory_limit_sees_the_controllers_that_java_needs() 
     assert!(bench.script(Launch { limits, ..image.shell(script) }).await.len() >= 2);
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn a_container_keeps_running_when_its_daemon_is_restarted() {
-    if !can_run() {
-        return;
-    }
     use conformance::Bench as _;
     let (mut bench, image) = (ProcessBench::new(), Image::new());
     let launch = image.with("trap 'echo bye; exit 0' TERM; while :; do sleep 0.01; done", |it| {
@@ -328,11 +292,8 @@ async fn a_container_keeps_running_when_its_daemon_is_restarted() {
     assert_eq!(bench.output(task, LogStream::Stdout).await, ["bye"]);
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn run_directories_name_the_layers_and_an_interrupted_removal_can_be_repeated() {
-    if !can_run() {
-        return;
-    }
     use conformance::Bench as _;
     let (mut bench, image) = (ProcessBench::new(), Image::new());
     let tasks = bench.home.path().join("tasks");

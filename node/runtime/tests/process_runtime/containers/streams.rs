@@ -10,16 +10,13 @@ use swarm_runtime::{Answer, ExecRequest, Launch, TaskRuntime};
 
 use super::super::probes::ends;
 use super::super::{ProcessBench, conformance, shell};
+use super::Image;
 use super::parts::result;
-use super::{Image, can_run};
 
 const REOPEN: &str = "cat /dev/stdin && echo out >/dev/stdout && echo err >/proc/self/fd/2";
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn a_program_of_another_user_opens_its_streams_by_name() {
-    if !can_run() {
-        return;
-    }
     let (bench, image) = (ProcessBench::new(), Image::new());
     for launch in [image.shell(REOPEN), image.with(REOPEN, |it| it.init = true), shell(REOPEN)] {
         let launch = Launch { user: Some("1234:1234".to_owned()), ..launch };
@@ -31,11 +28,8 @@ async fn a_program_of_another_user_opens_its_streams_by_name() {
     }
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn probes_and_programs_of_exec_own_their_pipes_and_nothing_else() {
-    if !can_run() {
-        return;
-    }
     let (bench, image) = (ProcessBench::new(), Image::new());
     let launch = Launch { user: Some("web".to_owned()), ..image.shell("exec sleep 1000") };
     let task = launch.task;
@@ -54,11 +48,8 @@ async fn probes_and_programs_of_exec_own_their_pipes_and_nothing_else() {
     ends(&bench, task).await;
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn the_terminal_of_exec_has_a_name_in_the_container() {
-    if !can_run() {
-        return;
-    }
     let (bench, image) = (ProcessBench::new(), Image::new());
     for init in [false, true] {
         let launch = image.with("exec sleep 1000", |it| it.init = init);

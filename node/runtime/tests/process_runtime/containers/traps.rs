@@ -19,17 +19,14 @@ use super::super::hooks::{pid_of, refused};
 use super::super::{
     GRACE, ProcessBench, config, conformance, draw, is_alive, kill, supervisor, wait_until,
 };
-use super::{Image, can_run};
+use super::Image;
 
 fn entries(dir: &Path) -> usize {
     fs::read_dir(dir).unwrap().count()
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn an_image_whose_own_directories_are_links_does_not_start() {
-    if !can_run() {
-        return;
-    }
     let bench = ProcessBench::new();
     for name in ["proc", "dev", "sys"] {
         let (image, victim) = (Image::new(), tempfile::tempdir().unwrap());
@@ -44,11 +41,8 @@ async fn an_image_whose_own_directories_are_links_does_not_start() {
     }
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn links_in_mount_targets_lead_to_places_in_the_container() {
-    if !can_run() {
-        return;
-    }
     let (bench, image, victim) = (ProcessBench::new(), Image::new(), tempfile::tempdir().unwrap());
     let out = Path::new("../../../../../../../..").join(victim.path().strip_prefix("/").unwrap());
     for (name, to) in [("absolute", victim.path()), ("relative", &out)] {
@@ -67,11 +61,8 @@ async fn links_in_mount_targets_lead_to_places_in_the_container() {
     assert_eq!(entries(victim.path()), 0, "no file may be created on the host");
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn users_of_the_host_cannot_enter_directories_that_a_container_writes_to() {
-    if !can_run() {
-        return;
-    }
     let (bench, image) = (ProcessBench::new(), Image::new());
     let own = Mount { target: "/data".to_owned(), source: Source::Own {} };
     let script = "cp /bin/sh /data/root && chmod 4755 /data/root && echo made";
@@ -82,11 +73,8 @@ async fn users_of_the_host_cannot_enter_directories_that_a_container_writes_to()
     assert_eq!(run_dir.mode() & 0o077, 0, "other users must not enter the run directory");
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn no_link_moves_a_mount_to_where_proc_will_be() {
-    if !can_run() {
-        return;
-    }
     let (bench, image) = (ProcessBench::new(), Image::new());
     symlink("/proc", image.layer().join("data")).unwrap();
     let tmpfs = |target: &str| Mount {
@@ -100,11 +88,8 @@ async fn no_link_moves_a_mount_to_where_proc_will_be() {
     }
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn a_program_is_a_file_of_the_image() {
-    if !can_run() {
-        return;
-    }
     let (bench, image) = (ProcessBench::new(), Image::new());
     symlink("/proc/self/exe", image.layer().join("bin/own")).unwrap();
     for program in ["/proc/self/exe", "own", "/bin/own"] {
@@ -116,11 +101,8 @@ async fn a_program_is_a_file_of_the_image() {
     }
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn nobody_can_write_to_the_binary_that_starts_containers() {
-    if !can_run() {
-        return;
-    }
     let (mut bench, image) = (ProcessBench::new(), Image::new());
     // Use a copy that no other process executes, because the kernel refuses writes to a program while it is being
     // executed.
@@ -143,11 +125,8 @@ async fn nobody_can_write_to_the_binary_that_starts_containers() {
     assert_eq!(refused.kind(), std::io::ErrorKind::ReadOnlyFilesystem);
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn no_working_directory_leads_to_open_files_of_the_host() {
-    if !can_run() {
-        return;
-    }
     let (bench, image) = (ProcessBench::new(), Image::new());
     symlink("/proc/self/fd", image.layer().join("open")).unwrap();
     for fd in 0..12 {
@@ -176,11 +155,8 @@ async fn no_working_directory_leads_to_open_files_of_the_host() {
     within(bench.runtime.stop(task, Signal::KILL, GRACE)).await.unwrap();
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn a_program_has_no_open_files_of_the_host() {
-    if !can_run() {
-        return;
-    }
     let (bench, image) = (ProcessBench::new(), Image::new());
     let list = "ls -l /proc/$$/fd >/tmp/open; \
         sed -n '/->/{s/.* -> //; s/:.*//; p}' /tmp/open | grep -v /tmp/open | sort -u";
@@ -193,11 +169,8 @@ async fn a_program_has_no_open_files_of_the_host() {
     within(bench.runtime.stop(task, Signal::KILL, GRACE)).await.unwrap();
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn files_that_reveal_or_change_the_host_are_not_accessible() {
-    if !can_run() {
-        return;
-    }
     let (bench, image) = (ProcessBench::new(), Image::new());
     let script = "cat /proc/kcore /proc/timer_list /proc/interrupts | wc -c; ls /sys/firmware | wc -l; \
         grep -cE '^proc /proc/(sys|irq) proc ro' /proc/mounts; \
@@ -212,11 +185,8 @@ async fn files_that_reveal_or_change_the_host_are_not_accessible() {
     assert!(said[7].parse::<u32>().unwrap() < 5, "{said:?}");
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn device_nodes_that_a_container_creates_cannot_be_opened() {
-    if !can_run() {
-        return;
-    }
     let (bench, image) = (ProcessBench::new(), Image::new());
     // 10 and 200 are the device numbers of /dev/net/tun, which is harmless.
     let script = "mknod /dev/x c 10 200 && cat /dev/x; mknod /etc/x c 10 200 && cat /etc/x; \
@@ -229,11 +199,8 @@ async fn device_nodes_that_a_container_creates_cannot_be_opened() {
     assert!(errors.len() == 2 && errors.iter().all(denied), "{errors:?}");
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn endless_lists_of_users_do_not_block_a_start() {
-    if !can_run() {
-        return;
-    }
     let (bench, image) = (ProcessBench::new(), Image::new());
     let passwd = image.layer().join("etc/passwd");
     fs::remove_file(&passwd).unwrap();
@@ -254,11 +221,8 @@ fn starting(task: TaskId) -> Option<String> {
     })
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn a_start_that_is_killed_at_any_moment_leaves_no_process() {
-    if !can_run() {
-        return;
-    }
     let (bench, image) = (ProcessBench::new(), Image::new());
     for moment in 0..24 {
         let launch = image.with("exec sleep 1000", |it| it.init = moment % 2 == 0);
@@ -286,11 +250,8 @@ async fn a_start_that_is_killed_at_any_moment_leaves_no_process() {
     }
 }
 
-#[tokio::test]
+#[test(one_thread, needs(CONTAINERS))]
 async fn a_killed_supervisor_leaves_no_mount_and_no_process() {
-    if !can_run() {
-        return;
-    }
     let (bench, image) = (ProcessBench::new(), Image::new());
     for init in [false, true] {
         let name = draw();
