@@ -7,7 +7,9 @@ mod documents;
 mod examples;
 mod manifests;
 mod scans;
+mod schemas;
 mod sources;
+mod tests;
 mod tree;
 
 /// Fails with a list of all findings.
