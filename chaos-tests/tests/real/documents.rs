@@ -1,4 +1,5 @@
-//! Runs the commands in the documents.
+//! Runs shell scripts that start their own cluster: the `console` blocks of the manual, and the scenarios in
+//! `documents/`. A scenario checks more of a topic than its guide shows; `shown_session.rs` runs the guides.
 
 use std::fs;
 use std::path::Path;
@@ -10,10 +11,9 @@ use swarm_chaos::real::{Block, processes};
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use crate::images::can_run;
-use crate::support::skip;
+use crate::pages::page;
 
-/// Time for all commands of a page on a busy machine.
+/// Time for all commands of a script on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(300);
 
 /// The lines in the console blocks of a page.
@@ -31,8 +31,8 @@ fn commands(page: &str) -> String {
     script
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_page_on_placement_shows_what_happens() -> Result<()> {
+#[test]
+async fn the_scenario_of_placement_passes() -> Result<()> {
     let expected = [
         r#"{"device/camera":1,"licence":2}"#,
         "insufficient licence, needs 1",
@@ -43,11 +43,11 @@ async fn the_page_on_placement_shows_what_happens() -> Result<()> {
         "made room for vital.1, which has a higher priority",
         "; it was preempted by vital.1",
     ];
-    page_says("run/placement", &expected).await
+    scenario_says("placement", &expected).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_page_on_updates_shows_what_happens() -> Result<()> {
+#[test]
+async fn the_scenario_of_updates_passes() -> Result<()> {
     let expected = [
         "service web was rolled back: ",
         " of 3 tasks failed; slot ",
@@ -67,11 +67,11 @@ async fn the_page_on_updates_shows_what_happens() -> Result<()> {
         "exit 3: the history has no such version",
         "I am task 1 of member\n",
     ];
-    page_says("run/updates", &expected).await
+    scenario_says("updates", &expected).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_page_on_health_shows_what_happens() -> Result<()> {
+#[test]
+async fn the_scenario_of_health_passes() -> Result<()> {
     let expected = [
         "not restarted: its restarts are used up (at most 2)",
         "not healthy yet on ",
@@ -79,11 +79,11 @@ async fn the_page_on_health_shows_what_happens() -> Result<()> {
         "the task does not listen on port 1",
         "unhealthy: exit code 1 (3 times in a row)",
     ];
-    page_says("run/health", &expected).await
+    scenario_says("health", &expected).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_page_on_hooks_shows_what_happens() -> Result<()> {
+#[test]
+async fn the_scenario_of_hooks_passes() -> Result<()> {
     let expected = [
         "pre hook \"/bin/sh -c exit 3\" failed: exit code 3",
         "exit 1: the old version goes on",
@@ -92,33 +92,33 @@ async fn the_page_on_hooks_shows_what_happens() -> Result<()> {
         "[swarm] sidecar bad ended with exit code 7; it is started again in 200ms",
         "/bin/sleep 33000",
     ];
-    page_says("run/hooks", &expected).await
+    scenario_says("hooks", &expected).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 async fn the_page_on_log_shipping_shows_what_happens() -> Result<()> {
     page_says("operate/log-shipping", &["Connection refused", ":3101\"", "\"LostLines\": 0"]).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_page_on_secrets_shows_what_happens() -> Result<()> {
+#[test]
+async fn the_scenario_of_secrets_passes() -> Result<()> {
     let expected = ["it has 9 bytes\n", "it has 8 bytes\n", "exit 4: a service uses it"];
-    page_says("run/secrets", &expected).await
+    scenario_says("secrets", &expected).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_page_on_scaling_shows_what_happens() -> Result<()> {
+#[test]
+async fn the_scenario_of_scaling_passes() -> Result<()> {
     let expected = [
         "scaling of worker: 3 tasks (1 to 3, at 50% of their CPU) since ",
         "% of their CPU, the target is 50%",
         "no more than 1 needed in 3 s",
         "exit 2: the bounds are still there",
     ];
-    page_says("run/scaling", &expected).await
+    scenario_says("scaling", &expected).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_page_on_services_shows_what_happens() -> Result<()> {
+#[test]
+async fn the_scenario_of_services_passes() -> Result<()> {
     let expected = [
         "I would listen at 8080\n",
         "*:8080->80/tcp",
@@ -132,11 +132,11 @@ async fn the_page_on_services_shows_what_happens() -> Result<()> {
         "never start: db → front → db",
         ": neither could start",
     ];
-    page_says("run/services", &expected).await
+    scenario_says("services", &expected).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_page_on_tasks_shows_what_happens() -> Result<()> {
+#[test]
+async fn the_scenario_of_tasks_passes() -> Result<()> {
     let expected = [
         "web 1 is red\n",
         "/usr\nblue\n",
@@ -153,11 +153,11 @@ async fn the_page_on_tasks_shows_what_happens() -> Result<()> {
         "site/link was left out: it is a link to /etc/passwd",
         "etc/passwd: no such file",
     ];
-    page_says("run/tasks", &expected).await
+    scenario_says("tasks", &expected).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_page_on_plans_shows_what_happens() -> Result<()> {
+#[test]
+async fn the_scenario_of_plans_passes() -> Result<()> {
     let expected = [
         "service web: 4 replaced, in 2 batches, 0 unchanged; update: completed",
         "To make exactly this change:\nswarm service update --if-revision ",
@@ -170,11 +170,11 @@ async fn the_page_on_plans_shows_what_happens() -> Result<()> {
         "4 of its tasks on the old node, 0 on the new one",
         "moving 2 tasks: see",
     ];
-    page_says("run/plan", &expected).await
+    scenario_says("plan", &expected).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_page_on_files_shows_what_happens() -> Result<()> {
+#[test]
+async fn the_scenario_of_files_passes() -> Result<()> {
     let expected = [
         "config shop.conf created\nservice shop created\n",
         "config shop.conf unchanged\nservice shop unchanged\n",
@@ -192,16 +192,11 @@ async fn the_page_on_files_shows_what_happens() -> Result<()> {
         "secret door updated\nservice door updated\n8 bytes\n",
         " mine   replicated   ",
     ];
-    page_says("run/apply", &expected).await
+    scenario_says("apply", &expected).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_page_on_compose_files_shows_what_happens() -> Result<()> {
-    if !can_run() || !Path::new("/dev/net/tun").exists() {
-        return skip(
-            "networks of containers need root, /dev/net/tun, and their image /bin/busybox",
-        );
-    }
+#[test(needs(CONTAINERS, NETWORKS))]
+async fn the_scenario_of_compose_files_passes() -> Result<()> {
     let expected = [
         "service shop_web created",
         "hello from the shop\nswordfish",
@@ -214,20 +209,16 @@ async fn the_page_on_compose_files_shows_what_happens() -> Result<()> {
         "service shop_web removed",
         "shop_data",
     ];
-    page_says("run/compose", &expected).await
+    scenario_says("compose", &expected).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(BUSYBOX))]
 async fn the_page_on_networks_without_root_shows_what_happens() -> Result<()> {
-    let lacks_tun = rustix::process::geteuid().is_root() && !Path::new("/dev/net/tun").exists();
-    if lacks_tun || !Path::new(swarm_chaos::real::BUSYBOX).exists() {
-        return skip("the page needs /bin/busybox, and as root /dev/net/tun");
-    }
     page_says("operate/rootless", &["hello from the shop\n"]).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_page_on_jobs_shows_what_happens() -> Result<()> {
+#[test]
+async fn the_scenario_of_jobs_passes() -> Result<()> {
     let expected = [
         "20/20",
         "batch.run1.7",
@@ -248,14 +239,11 @@ async fn the_page_on_jobs_shows_what_happens() -> Result<()> {
         "no time zone \"Europe/Berln\"; similar names: Europe/Berlin",
         ": no such zone",
     ];
-    page_says("run/jobs", &expected).await
+    scenario_says("jobs", &expected).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_page_on_images_shows_what_happens() -> Result<()> {
-    if !can_run() {
-        return skip("containers need root, and their image /bin/busybox");
-    }
+#[test(needs(CONTAINERS))]
+async fn the_scenario_of_images_passes() -> Result<()> {
     let expected = [
         "REPOSITORY   TAG   IMAGE ID",
         "hello from app 1\n",
@@ -264,14 +252,11 @@ async fn the_page_on_images_shows_what_happens() -> Result<()> {
         "Loaded image: team/app:1\n",
         "Total reclaimed space: ",
     ];
-    page_says("run/images", &expected).await
+    scenario_says("images", &expected).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_page_on_builds_shows_what_happens() -> Result<()> {
-    if !can_run() {
-        return skip("containers need root, and their image /bin/busybox");
-    }
+#[test(needs(CONTAINERS))]
+async fn the_scenario_of_builds_passes() -> Result<()> {
     let expected = [
         "HELLO FROM THE BUILD 1\n",
         "stdin:2: RUN cat /missing: exit code 1",
@@ -281,14 +266,11 @@ async fn the_page_on_builds_shows_what_happens() -> Result<()> {
         "HELLO FROM THE BUILD 3\n",
         "service shop_web unchanged",
     ];
-    page_says("run/build", &expected).await
+    scenario_says("build", &expected).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_page_on_containers_shows_what_happens() -> Result<()> {
-    if !can_run() {
-        return skip("containers need root, and their image /bin/busybox");
-    }
+#[test(needs(CONTAINERS))]
+async fn the_scenario_of_containers_passes() -> Result<()> {
     let expected = [
         "hello from port 80\nhello from port 80\n",
         "kept\n",
@@ -296,24 +278,16 @@ async fn the_page_on_containers_shows_what_happens() -> Result<()> {
         "uid=1000",
         "\nlo\n",
     ];
-    page_says("run/containers", &expected).await
+    scenario_says("containers", &expected).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_page_on_networks_shows_what_happens() -> Result<()> {
-    if !can_run() || !Path::new("/dev/net/tun").exists() {
-        return skip(
-            "networks of containers need root, /dev/net/tun, and their image /bin/busybox",
-        );
-    }
-    page_says("run/networks", &["hello from the shop\n", "exit 4", "shop"]).await
+#[test(needs(CONTAINERS, NETWORKS))]
+async fn the_scenario_of_networks_passes() -> Result<()> {
+    scenario_says("networks", &["hello from the shop\n", "exit 4", "shop"]).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_page_on_volumes_shows_what_happens() -> Result<()> {
-    if !can_run() {
-        return skip("containers need root, and their image /bin/busybox");
-    }
+#[test(needs(CONTAINERS))]
+async fn the_scenario_of_volumes_passes() -> Result<()> {
     let expected = [
         " 999 ",
         "of the image\nstart\nstart\n",
@@ -322,25 +296,17 @@ async fn the_page_on_volumes_shows_what_happens() -> Result<()> {
         "exit 4: a task uses it",
         "exit 4: it is in use",
     ];
-    page_says("run/volumes", &expected).await
+    scenario_says("volumes", &expected).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(CURL))]
 async fn the_page_on_the_api_shows_what_happens() -> Result<()> {
-    if !Path::new("/usr/bin/curl").exists() {
-        return skip("the page uses curl");
-    }
     page_says("reference/api", &[r#""Name":"motd""#, r#""Revision":"#, r#""Action":"create""#])
         .await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test(needs(SITE))]
 async fn the_examples_with_real_images_work_with_stand_ins() -> Result<()> {
-    let isolated = Command::new("unshare").args(["--net", "--", "true"]).output().await;
-    let may_isolate = isolated.is_ok_and(|done| done.status.success());
-    if !can_run() || !may_isolate || !Path::new("/dev/net/tun").exists() {
-        return skip("the examples need root, namespaces, /dev/net/tun and /bin/busybox");
-    }
     let scratch = tempfile::Builder::new().prefix("swarm-").tempdir()?;
     let mut script = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("../.ci/examples"));
     script.arg(swarm_chaos::real::swarm()?).env("TMPDIR", scratch.path());
@@ -350,22 +316,29 @@ async fn the_examples_with_real_images_work_with_stand_ins() -> Result<()> {
 
 /// Runs the commands of a page. Their output has to contain all of `expected`.
 async fn page_says(name: &str, expected: &[&str]) -> Result<()> {
-    let said = run_page(name).await?;
+    let topic = name.rsplit('/').next().unwrap_or(name);
+    script_says(topic, &commands(&page(&format!("docs/{name}.md"))?), expected).await
+}
+
+/// Runs a scenario of `documents/`. Its output has to contain all of `expected`.
+async fn scenario_says(topic: &str, expected: &[&str]) -> Result<()> {
+    let path = format!("{}/tests/real/documents/{topic}.sh", env!("CARGO_MANIFEST_DIR"));
+    script_says(topic, &fs::read_to_string(&path).context(path)?, expected).await
+}
+
+async fn script_says(topic: &str, script: &str, expected: &[&str]) -> Result<()> {
+    let said = run_script(topic, script).await?;
     let missing = expected.iter().find(|expected| !said.contains(**expected));
     ensure!(missing.is_none(), "the output lacks {missing:?}: {said}");
     Ok(())
 }
 
-/// Runs the commands of a page and returns their output. The page's addresses and directories are replaced with
-/// ones that no other test uses.
-async fn run_page(name: &str) -> Result<String> {
+/// Runs a script and returns its output. Its addresses and its directory `/tmp/TOPIC` are replaced with ones that no
+/// other test uses.
+async fn run_script(topic: &str, script: &str) -> Result<String> {
     let scratch = tempfile::Builder::new().prefix("swarm-").tempdir()?;
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../docs/{name}.md"));
-    let page = fs::read_to_string(&page).with_context(|| page.display().to_string())?;
     let block = Block::take();
-    let mut script = commands(&page);
-    let topic = name.rsplit('/').next().unwrap_or(name);
-    script = script.replace(&format!("/tmp/{topic}"), &scratch.path().to_string_lossy());
+    let mut script = script.replace(&format!("/tmp/{topic}"), &scratch.path().to_string_lossy());
     for number in 0..3 {
         let own = block.ip(number)?.to_string();
         script = script.replace(&format!("127.0.0.{}", number + 1), &own);
@@ -385,7 +358,7 @@ async fn output_of(script: &mut Command, scratch: &Path) -> Result<String> {
     let run = script.stdin(Stdio::null()).kill_on_drop(true).output();
     let ended = timeout(PATIENCE, run).await;
     let left = processes::kill_all(scratch);
-    let output = ended.context("the page takes too long")??;
+    let output = ended.context("the script takes too long")??;
     left?;
     let said = [output.stdout, output.stderr].concat();
     let said = String::from_utf8_lossy(&said);
