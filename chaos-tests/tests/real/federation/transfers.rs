@@ -132,7 +132,7 @@ async fn detach(site: &mut Place) -> Result<()> {
     Ok(())
 }
 
-#[test(needs(LONG, SITE, NFT))]
+#[test(needs(LONG, SITE, NFT, OPENSSL))]
 async fn sites_replace_their_program_node_by_node_and_only_within_their_rights() -> Result<()> {
     let lab = Lab::start(1, 0).await?;
     let (hub, mut site, mut shop) =
