@@ -99,7 +99,7 @@ pub(super) fn check(need: Requirement) -> Result<()> {
             .then(|| "libfaketime is needed (apt-get install faketime)".to_owned()),
         Requirement::Networks => (!crate::traffic::can_run())
             .then(|| "root, ip (iproute2) and /dev/net/tun are needed".to_owned()),
-        Requirement::Servers => super::unattended::postgres_version().is_none().then(|| {
+        Requirement::Servers => crate::real::servers::postgres_version().is_none().then(|| {
             "servers are needed (apt-get install nginx-light postgresql busybox-static)".to_owned()
         }),
         Requirement::Containers => (!is_root() || !Path::new(BUSYBOX).exists())

@@ -4,8 +4,6 @@ mod image;
 mod rows;
 mod store;
 
-pub(super) use image::postgres_version;
-
 use std::collections::BTreeSet;
 use std::time::Duration;
 
