@@ -1,9 +1,9 @@
 //! Checks that the code blocks of the manual are tested. If a block calls one of the [`PROGRAMS`], a test must run
 //! it.
 //!
-//! `real/documents.rs` runs the blocks that are marked `console`. Any other block counts as tested if a test or a
-//! script in `.ci` names the block's page and heading. The rule does not check that the test runs every line of
-//! the block.
+//! `real/documents.rs` runs the blocks that are marked `console`, and `real/tutorial.rs` all blocks of the
+//! tutorial. Any other block counts as tested if a test or a script in `.ci` names the block's page and
+//! heading. The rule does not check that the test runs every line of the block.
 
 use super::expect_none;
 use super::tree::{Text, files};
@@ -59,6 +59,8 @@ fn runs(runner: &Text, page: &str, block: &Block<'_>) -> bool {
     if block.language == "console" {
         let name = page.trim_start_matches("docs/").trim_end_matches(".md");
         has(format!("page_says(\"{name}\""))
+    } else if page == "docs/tutorial.md" {
+        runner.path.ends_with("/tutorial.rs") && has(format!("page(\"{page}\")"))
     } else if SCRIPTS.contains(&runner.path.as_str()) {
         block.language.is_empty() && has(format!("example {page} \"{heading}\""))
     } else if block.lines.first().is_some_and(|line| line.starts_with("$ ")) {
