@@ -77,7 +77,7 @@ pub enum WaitReason {
 
 /// How one run of a container has ended.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = ContainerRunEnd))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ContainerEnd {
     /// The result; `None` if the program could not be started.

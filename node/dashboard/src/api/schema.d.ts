@@ -278,20 +278,20 @@ export interface components {
             Namespace?: components["schemas"]["Namespace"];
         };
         Consequence: "count" | "ignore" | "fail-slot" | "fail-run";
-        ContainerEnd: {
-            EndedAt?: components["schemas"]["Timestamp"];
-            Exit?: components["schemas"]["ExitStatus"] | null;
-            Message?: string;
-            StartedAt?: components["schemas"]["Timestamp"];
-        };
         ContainerPhase: {
             Waiting: components["schemas"]["WaitReason"];
         } | {
             Running: components["schemas"]["Timestamp"];
         } | {
-            Ended: components["schemas"]["ContainerEnd"];
+            Ended: components["schemas"]["ContainerRunEnd"];
         };
         ContainerRole: "main" | "init" | "sidecar" | "post" | "ephemeral";
+        ContainerRunEnd: {
+            EndedAt?: components["schemas"]["Timestamp"];
+            Exit?: components["schemas"]["ExitStatus"] | null;
+            Message?: string;
+            StartedAt?: components["schemas"]["Timestamp"];
+        };
         ContainerSpec: {
             AppArmorProfile?: string | null;
             CapabilityAdd?: string[];
@@ -332,7 +332,7 @@ export interface components {
         };
         ContainerStatus: {
             ImageID: string;
-            Last?: components["schemas"]["ContainerEnd"] | null;
+            Last?: components["schemas"]["ContainerRunEnd"] | null;
             Message: string;
             Name: string;
             NewImage?: string | null;
