@@ -5,7 +5,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use swarm_model::lifecycle::AWAITS_IMAGE;
+use swarm_model::lifecycle::{AWAITS_IMAGE, AWAITS_NODE};
 use swarm_model::task::TaskStatus;
 use swarm_model::task_state::ObservedState;
 use swarm_model::units::Timestamp;
@@ -31,6 +31,8 @@ pub enum Awaited {
     Files,
     /// Another part of the node: the data plane, a config or secret, or time on a slow machine.
     Node,
+    /// Something on the node that a user has to bring back, such as a vanished folder or volume.
+    Repair,
 }
 
 impl Awaited {
@@ -40,7 +42,8 @@ impl Awaited {
             Self::Image => AWAITS_IMAGE,
             Self::Disk => "waiting for disk space",
             Self::Files => "waiting for the files of a volume",
-            Self::Node => "waiting for its node",
+            Self::Node => AWAITS_NODE,
+            Self::Repair => "waiting for a repair on its node",
         };
         TaskStatus { error: why, ..TaskStatus::new(ObservedState::Preparing, since, message) }
     }
@@ -50,7 +53,7 @@ impl Awaited {
         let (first_ms, longest_ms) = match self {
             Self::Image => (1000, 30_000),
             Self::Disk | Self::Files => (1000, 10_000),
-            Self::Node => (50, 1000),
+            Self::Node | Self::Repair => (50, 1000),
         };
         Duration::from_millis(u64::min(first_ms << earlier.min(16), longest_ms))
     }
@@ -59,7 +62,7 @@ impl Awaited {
     pub(super) fn patience(self) -> Duration {
         match self {
             Self::Image | Self::Disk => Duration::ZERO,
-            Self::Files | Self::Node => Duration::from_secs(30),
+            Self::Files | Self::Node | Self::Repair => Duration::from_secs(30),
         }
     }
 }

@@ -300,7 +300,7 @@ impl TaskActor {
         let view = self.views.borrow().clone();
         match crate::folders::missing(&view, task, work).await {
             None => Ok(true),
-            Some(Missing::Vanished(why)) => Err(Hindrance::Waits(Awaited::Node, why)),
+            Some(Missing::Vanished(why)) => Err(Hindrance::Waits(Awaited::Repair, why)),
             Some(Missing::Moved(why)) => Err(Hindrance::Rejects(why)),
         }
     }
@@ -352,7 +352,7 @@ impl TaskActor {
         let recorded = self.volume_gate.recorded(&self.views.borrow());
         if let Some(volume) = order.volumes.first_missing(&order.spec, recorded).await {
             let why = crate::lost_data::vanished(&volume, &self.launch.service_name);
-            return Err(Hindrance::Waits(Awaited::Node, why));
+            return Err(Hindrance::Waits(Awaited::Repair, why));
         }
         let progress: Progress = {
             let (board, since, task) = (self.board.clone(), self.clock.now(), self.launch.task);

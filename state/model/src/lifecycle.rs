@@ -15,6 +15,8 @@ pub const PRE_RUNS: &str = "its pre hook runs";
 pub const PULLS: &str = "pulling ";
 /// The message of a task whose node cannot get an image at the moment, and tries again.
 pub const AWAITS_IMAGE: &str = "waiting for its image";
+/// The message of a task that waits for a part of its node that gets ready by itself, such as the data plane.
+pub const AWAITS_NODE: &str = "waiting for its node";
 /// The message of a task that counts as running although it listens on none of its published TCP ports.
 pub const NOT_LISTENING: &str = "started, but does not listen";
 /// The prefix of an ended task's status message if its post hook failed; the details follow.

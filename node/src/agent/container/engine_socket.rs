@@ -39,7 +39,7 @@ pub(super) fn choose(
         let why = format!(
             "Docker is installed ({engine}), but does not listen at {asked}: start it, remove it, or mount {own}"
         );
-        return Err(Hindrance::Waits(Awaited::Node, why));
+        return Err(Hindrance::Waits(Awaited::Repair, why));
     }
     if own.exists() {
         return Ok(own);

@@ -14,9 +14,10 @@ use swarm_model::runtime::Signal;
 use swarm_model::service::{Service, ServiceSpec};
 use swarm_model::view::View;
 use swarm_state::readers::all_read;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::find;
+use super::obstacle::Obstacle;
 use super::target::Target;
 use crate::errors::ApiError;
 use crate::replace;
@@ -31,6 +32,9 @@ const PORT_CHECKS: (u32, Duration) = (40, Duration::from_millis(25));
 
 /// How long to wait until the cluster shows the exit of a task that has ended.
 const EXIT_SHOWN: Duration = Duration::from_secs(5);
+
+/// How long a start waits for a passing obstacle before it fails with that obstacle as the reason.
+const OBSTACLE_PATIENCE: Duration = Duration::from_secs(30);
 
 /// How many times a start is proposed again because another container has taken the selected address. Containers
 /// that start together compete for the lowest address, and each round has one winner. The second half of the
@@ -56,6 +60,12 @@ fn start_spec(view: &View, node: NodeId, service: &Service, order: Order) -> Box
 /// The value of the event's attribute `name`.
 pub(super) fn attribute<'a>(event: &'a Event, name: &str) -> Option<&'a str> {
     event.attributes.get(name).map(String::as_str)
+}
+
+/// The error of the event's task, if that task has failed for good.
+fn failure(event: &Event) -> Option<&str> {
+    let has_failed = matches!(attribute(event, "state"), Some("Failed" | "Rejected" | "Orphaned"));
+    attribute(event, "error").filter(|_error| has_failed)
 }
 
 impl Target {
@@ -275,13 +285,14 @@ impl Target {
     ) -> Result<Option<String>, ApiError> {
         let run = self.view.newest_run(self.found.service.id).map_or(1, |run| run.number + 1);
         let mut events = Box::pin(self.propose_run(write, stop)).await?;
+        let mut hindered_since: Option<Instant> = None;
         loop {
             for event in events.iter().filter(|event| event.name.ends_with(&format!(".run{run}.1")))
             {
                 if attribute(event, "started").is_some() {
                     return Ok(None);
                 }
-                if let Some(error) = attribute(event, "error") {
+                if let Some(error) = failure(event) {
                     return Ok(Some(error.to_owned()));
                 }
             }
@@ -291,8 +302,30 @@ impl Target {
             if !self.state().is_active() {
                 return Ok(Some("it was stopped before its program started".to_owned()));
             }
-            events = self.advance().await?;
+            let obstacle = self.obstacle(run);
+            events = match obstacle {
+                None => {
+                    hindered_since = None;
+                    self.advance().await?
+                }
+                Some((Obstacle::Lasting, why)) => return Ok(Some(why)),
+                Some((Obstacle::Passing, why)) => {
+                    let since = *hindered_since.get_or_insert_with(Instant::now);
+                    match timeout_at(since + OBSTACLE_PATIENCE, self.advance()).await {
+                        Ok(events) => events?,
+                        Err(_elapsed) => return Ok(Some(why)),
+                    }
+                }
+            };
         }
+    }
+
+    /// What keeps the task of `run` from starting, and the reason for the user.
+    fn obstacle(&self, run: u64) -> Option<(Obstacle, String)> {
+        let mut open = self.found.tasks.iter().filter(|task| !task.status.state.is_terminal());
+        let task = open.find(|task| task.slot.run() == Some(run))?;
+        let node = self.view.nodes.get(&self.node).map(AsRef::as_ref);
+        Some((Obstacle::of(task, node)?, task.status.error.clone()))
     }
 }
 

@@ -12,6 +12,7 @@ mod changes;
 mod find;
 pub(super) mod layer;
 pub(super) mod lifecycle;
+mod obstacle;
 mod target;
 
 use axum::extract::State;
