@@ -2,24 +2,31 @@
 //!
 //! The options of one command are in its own file under `commands/`.
 
+use std::ffi::OsString;
+
 use clap::{Parser, Subcommand};
 
 use crate::commands;
 pub(crate) use crate::global::Global;
+use crate::help::Grouped as _;
 
 /// Run services on a cluster of machines.
 ///
-/// The same program is the daemon of a node, the scheduler, and this command line. Any node answers any command.
+/// The same program is the daemon of a node, the scheduler, and this command line. By default, only managers
+/// accept changes.
 #[derive(Debug, Parser)]
 #[command(
     name = "swarm",
     version,
+    grouped(),
     after_help = "Examples:\n  \
         swarm init                                  # start a cluster on this machine\n  \
         swarm join --token SWMTKN-1-... 10.0.0.1    # join it from another\n  \
-        swarm service create --name web --replicas 3 --runtime process -- /usr/bin/web\n  \
+        swarm stack deploy -c compose.yaml shop     # run a Compose file\n  \
+        swarm service create --name web --replicas 3 --publish 8080:80 nginx\n  \
         swarm service ps web\n  \
         swarm dev                                   # try a whole cluster on this machine\n\n\
+        `swarm help COMMAND` shows the options of a command.\n\n\
         Exit codes: 0 done, 1 failed, 2 wrong usage, 3 not found, 4 conflict, 5 no quorum or\n\
         unreachable, 124 time-out."
 )]
@@ -30,6 +37,24 @@ pub(crate) struct Cli {
     /// The command.
     #[command(subcommand)]
     pub(crate) command: Command,
+}
+
+impl Cli {
+    /// Parses a command line, whose first word is the program.
+    ///
+    /// # Errors
+    /// When the line is wrong, or asks for help.
+    pub(crate) fn from_words(mut words: Vec<OsString>) -> Result<Self, clap::Error> {
+        let error = match Self::try_parse_from(&words) {
+            Err(error) if error.use_stderr() => error,
+            parsed => return parsed,
+        };
+        // `volume backup VOLUME` is short for `volume backup now VOLUME`, also if the volume is named like a verb.
+        let mut rest = words.iter().enumerate().skip_while(|(_, word)| *word != "volume");
+        let Some((at, _)) = rest.find(|(_, word)| *word == "backup") else { return Err(error) };
+        words.insert(at + 1, "now".into());
+        Self::try_parse_from(words).or(Err(error))
+    }
 }
 
 /// The command.

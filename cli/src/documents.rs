@@ -1,7 +1,7 @@
 //! Checks that the commands that the documentation shows exist, and have the options that are shown.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use clap::{CommandFactory as _, Parser as _};
 use swarm_net::ca::JoinToken;
@@ -39,10 +39,12 @@ fn mistake(root: &clap::Command, words: &[String]) -> Option<String> {
         if word == "--" || (command.has_subcommands() && (is_placeholder || word == "help")) {
             return None;
         }
-        let Some(name) = word.strip_prefix('-') else {
+        let Some(name) = word.strip_prefix('-').filter(|name| !name.is_empty()) else {
             match command.find_subcommand(word) {
                 Some(inner) => command = inner,
-                None if command.has_subcommands() => return Some(format!("no command {word}")),
+                None if command.has_subcommands() && command.get_positionals().next().is_none() => {
+                    return Some(format!("no command {word}"));
+                }
                 None => arguments += 1,
             }
             // All further words belong to the program that is run.
@@ -55,8 +57,17 @@ fn mistake(root: &clap::Command, words: &[String]) -> Option<String> {
         let (name, has_value) =
             name.split_once('=').map_or((name, false), |(name, _)| (name, true));
         let has_name = |option: &&clap::Arg| match name.strip_prefix('-') {
-            Some(long) => option.get_long() == Some(long),
-            None => option.get_short() == name.chars().next(),
+            Some(long) => option
+                .get_all_aliases()
+                .into_iter()
+                .flatten()
+                .chain(option.get_long())
+                .any(|it| it == long),
+            None => option
+                .get_short_and_visible_aliases()
+                .into_iter()
+                .flatten()
+                .any(|it| name.starts_with(it)),
         };
         let option = command.get_arguments().chain(root.get_arguments()).find(has_name);
         match option {
@@ -80,11 +91,19 @@ fn commands(line: &str) -> impl Iterator<Item = &str> {
     })
 }
 
+/// The files in `folder` and below it.
+fn files(folder: &Path) -> Vec<PathBuf> {
+    let paths =
+        fs::read_dir(folder).expect("is a folder").map(|entry| entry.expect("is readable").path());
+    paths.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
+}
+
 #[test]
 fn documents_show_only_commands_and_options_that_exist() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let folder = fs::read_dir(root.join("docs")).expect("the documents");
-    let mut pages: Vec<_> = folder.map(|entry| entry.expect("is readable").path()).collect();
+    let mut pages = files(&root.join("docs"));
+    // The design pages quote labels of file formats that begin with `swarm`.
+    pages.retain(|page| !page.starts_with(root.join("docs/design")));
     pages.push(root.join("README.md"));
     let mut cli = Cli::command();
     cli.build();

@@ -5,11 +5,14 @@ mod client;
 mod clock;
 mod commands;
 mod context;
+#[cfg(test)]
+mod conventions;
 mod data_dir;
 #[cfg(test)]
 mod documents;
 mod exit;
 mod global;
+mod help;
 mod hosting;
 mod interrupt;
 mod log;
@@ -21,7 +24,6 @@ mod usage;
 
 use std::process::ExitCode;
 
-use clap::Parser as _;
 use swarm_runtime::process;
 
 #[global_allocator]
@@ -42,7 +44,7 @@ fn main() -> ExitCode {
     if let Some(code) = swarm_native::run_if_asked(std::env::args_os()) {
         return code;
     }
-    let cli = args::Cli::try_parse().unwrap_or_else(|error| {
+    let cli = args::Cli::from_words(std::env::args_os().collect()).unwrap_or_else(|error| {
         let words = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned());
         usage::explain(error, &words.collect::<Vec<_>>()).exit()
     });

@@ -57,6 +57,13 @@ fn row(argument: &Arg) -> String {
     if !defaults.is_empty() && defaults != ["false"] {
         help = format!("{help} [default: {}]", defaults.join(" "));
     }
+    let shorts =
+        argument.get_visible_short_aliases().into_iter().flatten().map(|it| format!("-{it}"));
+    let longs = argument.get_visible_aliases().into_iter().flatten().map(|it| format!("--{it}"));
+    let aliases = Vec::from_iter(shorts.chain(longs));
+    if !aliases.is_empty() {
+        help = format!("{help} [also: {}]", aliases.join(", "));
+    }
     format!("| `{}` | {} |\n", cell(&name(argument)), cell(&help))
 }
 

@@ -1,4 +1,4 @@
-//! Improves command line errors: adds a short usage line, and advice for Docker commands and options that swarm
+//! Improves command line errors: adds a short usage line, and advice for commands and options that swarm
 //! lacks or names differently.
 
 use clap::builder::StyledStr;
@@ -7,7 +7,7 @@ use clap::{Command, CommandFactory as _, Error};
 
 use crate::args::Cli;
 
-/// Docker commands that swarm lacks. Each entry has the parent command, the names of the missing commands, and
+/// Commands that swarm lacks. Each entry has the parent command, the names of the missing commands, and
 /// what to use instead.
 const COMMANDS: &[(&str, &[&str], &str)] = &[
     ("swarm", &["swarm"], "leave out the second word, as in `swarm init`"),
@@ -55,9 +55,47 @@ const COMMANDS: &[(&str, &[&str], &str)] = &[
         &["exec", "cp", "top"],
         "the command is `swarm exec`, `swarm cp` or `swarm top`",
     ),
-    ("swarm node", &["add"], "`swarm join-token worker` shows the command for a new machine"),
+    (
+        "swarm node",
+        &["add", "create"],
+        "`swarm join-token worker` shows the command for a new machine",
+    ),
     ("swarm registry", &["ls", "list"], "`swarm secret ls` shows the logins as registry-NAME"),
+    (
+        "swarm",
+        &["tenant", "tenants", "ns"],
+        "a tenant is a namespace with limits: see `swarm namespace create --help`",
+    ),
+    (
+        "swarm",
+        &["job", "cron"],
+        "a job is a service: `swarm service create --mode replicated-job IMAGE`",
+    ),
+    ("swarm", &["token"], "`swarm join-token` is for nodes, `swarm access-token` for programs"),
+    (
+        "swarm",
+        &["restore"],
+        "`swarm backup restore` for the cluster, or `swarm volume backup restore`",
+    ),
+    ("swarm site", &["add", "create"], "`swarm site token` shows the command for a new site"),
+    (
+        "swarm stack",
+        &["inspect", "status"],
+        "`swarm stack services STACK`, or `swarm stack ps STACK`",
+    ),
+    ("swarm plan node", &["drain"], DRAIN_ADVICE),
 ];
+
+/// Verbs with the same meaning, and the verbs to suggest for them. The first one that the noun has is suggested.
+const VERBS: &[(&[&str], &[&str])] = &[
+    (&["create", "add", "new"], &["create", "add", "invite", "deploy"]),
+    (&["rm", "remove", "delete", "del", "revoke"], &["rm", "reset", "logout", "leave"]),
+    (&["ls", "list", "get"], &["ls", "status"]),
+    (&["inspect", "show", "describe", "status"], &["inspect", "status", "ls"]),
+    (&["update", "set", "edit"], &["update", "set", "deploy"]),
+];
+
+const DRAIN_ADVICE: &str = "`swarm plan node update --availability drain NODE` previews a drain";
 
 /// The options of `docker service logs` that change the prefix of each line.
 const LOG_OPTIONS: &[&str] = &["--no-resolve", "--no-task-ids", "--details"];
@@ -84,6 +122,7 @@ const OPTIONS: &[(&str, &[&str], &str)] = &[
         &["--no-resolve-image"],
         "leave it out: every image is looked up once, for all nodes",
     ),
+    ("swarm node drain", &["--dry-run"], DRAIN_ADVICE),
     ("swarm service logs", LOG_OPTIONS, LOG_ADVICE),
     ("swarm stack logs", LOG_OPTIONS, LOG_ADVICE),
     (
@@ -125,7 +164,8 @@ pub(crate) fn explain(mut error: Error, words: &[String]) -> Error {
         ErrorKind::InvalidSubcommand => COMMANDS
             .iter()
             .find(|(of, names, _)| *of == place && names.contains(&unknown.as_str()))
-            .map(|(_, _, advice)| (*advice).to_owned()),
+            .map(|(_, _, advice)| (*advice).to_owned())
+            .or_else(|| own_verb(command, &unknown).map(|verb| format!("use `{place} {verb}`"))),
         ErrorKind::UnknownArgument => OPTIONS
             .iter()
             .find(|(of, names, _)| place.starts_with(of) && names.contains(&option.as_str()))
@@ -140,6 +180,16 @@ pub(crate) fn explain(mut error: Error, words: &[String]) -> Error {
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(advice));
     }
     error
+}
+
+/// The verb of `noun` that means the same as `unknown`.
+fn own_verb(noun: &Command, unknown: &str) -> Option<&'static str> {
+    // The commands at the top are no verbs of one noun: `swarm delete` does not mean `swarm leave`.
+    if noun.get_name() == "swarm" {
+        return None;
+    }
+    let (_, verbs) = VERBS.iter().find(|(synonyms, _)| synonyms.contains(&unknown))?;
+    verbs.iter().copied().find(|verb| noun.find_subcommand(verb).is_some())
 }
 
 /// Advice for an `option` that `command` has only with the suffix `-add`, like `--env` in `service update`.
@@ -179,9 +229,14 @@ mod tests {
     }
 
     #[test]
-    fn commands_of_docker_cause_advice() {
+    fn commands_of_other_tools_cause_advice() {
         for (line, advice) in [
             ("swarm init", "leave out the second word"),
+            ("user create alice", "`swarm user invite`"),
+            ("tenant create shop", "`swarm namespace create"),
+            ("service delete web", "`swarm service rm`"),
+            ("alert channel delete mail", "`swarm alert channel rm`"),
+            ("grant create view", "`swarm grant add`"),
             ("ps", "`swarm service ps SERVICE`"),
             ("compose up -d", "`swarm stack deploy -c compose.yaml NAME`"),
             ("service restart web", "update --force"),

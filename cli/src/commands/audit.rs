@@ -73,7 +73,7 @@ impl Audit {
         let query: Vec<_> =
             given.iter().filter_map(|(key, value)| Some((*key, value.as_deref()?))).collect();
         let answer: AuditAnswer = global.client()?.get("/v1/audit", &query).await?;
-        let show = ShowOptions { format: self.format, quiet: false, no_trunc: false };
+        let show = ShowOptions { format: self.format, ..ShowOptions::default() };
         list::show(&answer.entries, &COLUMNS, &show)?;
         answer.warnings.iter().for_each(|it| output::warning(it));
         if let Some(first) = answer.entries.first().filter(|_| answer.entries.len() >= ENTRIES_MAX)

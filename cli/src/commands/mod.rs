@@ -196,11 +196,39 @@ fn settled(global: Global, command: &Command) -> Result<Global, Failure> {
     global.require_local().map(|()| global)
 }
 
+/// Turns a change of a service or a node into its `swarm plan`, if it has `--dry-run`.
+fn as_plan(command: Command) -> Command {
+    use plan::{Plan, PlanOf, Service as Planned};
+    use service::Service::{Create, Rm, Rollback, Scale, Update};
+
+    Command::Plan(match command {
+        Command::Service(Create(it)) if it.dry_run.is_set => {
+            Plan::Service(Planned::Create(Box::new(PlanOf::new(it.options, it.dry_run))))
+        }
+        Command::Service(Update(it)) if it.dry_run.is_set => {
+            Plan::Service(Planned::Update(Box::new(PlanOf::new(it.options, it.dry_run))))
+        }
+        Command::Service(Scale(it)) if it.dry_run.is_set => {
+            Plan::Service(Planned::Scale(PlanOf::new(it.options, it.dry_run)))
+        }
+        Command::Service(Rollback(it)) if it.dry_run.is_set => {
+            Plan::Service(Planned::Rollback(PlanOf::new(it.options, it.dry_run)))
+        }
+        Command::Service(Rm(it)) if it.dry_run.is_set => {
+            Plan::Service(Planned::Rm(PlanOf::new(it.options, it.dry_run)))
+        }
+        Command::Node(node::Node::Update(it)) if it.dry_run.is_set => {
+            Plan::Node(plan::Node::Update(PlanOf::new(it.options, it.dry_run)))
+        }
+        other => return other,
+    })
+}
+
 async fn dispatch(global: &Global, command: Command) -> Result<(), Failure> {
     if let Some(selector) = &global.sites {
         return Box::pin(each_site::run(global, selector)).await;
     }
-    match command {
+    match as_plan(command) {
         Command::Completion(command) => command.run(&mut Cli::command()),
         Command::Man(command) => command.run(Cli::command()),
         Command::Init(command) => Box::pin(command.run(&global.data_dir()?)).await,

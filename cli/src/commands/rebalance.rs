@@ -35,7 +35,7 @@ const NO_REST: &str = "nothing was changed";
 pub(crate) struct Rebalance {
     /// Only show what would move
     #[arg(long)]
-    dry_run: bool,
+    pub(crate) dry_run: bool,
     /// Maximum number of moves, 1 to 100
     #[arg(long, value_name = "N", default_value_t = 10)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=100))]

@@ -10,10 +10,11 @@ use swarm_native::types::{TaskUsage, UsageReport};
 use swarm_native::{TopEntry, TopProcess};
 
 use crate::client::{Client, encode};
+use crate::commands::shared::scope::Scope;
 use crate::commands::{list_query, stale_query};
 use crate::exit::Failure;
 use crate::output;
-use crate::output::list::{self, Column, Cut, ListOptions, Row};
+use crate::output::list::{Column, Cut, ListOptions, Row};
 use crate::output::secret;
 
 /// Show the processes of running tasks and their resource use
@@ -32,11 +33,13 @@ use crate::output::secret;
     swarm top web.1 --format '{{.PID}} {{.CPUPerc}} {{.Command}}'")]
 pub(crate) struct Top {
     /// Name or id of a service, or of a task (web.3) [default: all]
-    #[arg(value_name = "SERVICE|TASK", conflicts_with = "filters")]
+    #[arg(value_name = "SERVICE|TASK", conflicts_with_all = ["filters", "all_namespaces"])]
     reference: Option<String>,
     /// Show one row for each task, with its samples of the last 10 seconds as in the dashboard
     #[arg(long)]
     tasks: bool,
+    #[command(flatten)]
+    scope: Scope,
     #[command(flatten)]
     list: ListOptions,
 }
@@ -74,6 +77,8 @@ struct ProcessRow {
 }
 
 impl Row for ProcessRow {
+    const IS_FILTERED: bool = true;
+
     fn cell(&self, field: &str) -> Option<String> {
         (field == "Command").then(|| secret::command(&self.process.command))
     }
@@ -91,7 +96,9 @@ struct TaskRow {
     usage: TaskUsage,
 }
 
-impl Row for TaskRow {}
+impl Row for TaskRow {
+    const IS_FILTERED: bool = true;
+}
 
 fn percent(cpu_milli: u64) -> String {
     format!("{}.{}%", cpu_milli / 10, cpu_milli % 10)
@@ -128,6 +135,7 @@ impl Top {
     /// # Errors
     /// When no service or task has this name, or the node does not answer.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
+        let client = &self.scope.client(client);
         let names_only: &[(&str, &str)] = if self.tasks { &[("processes", "false")] } else { &[] };
         let query = &[stale_query(self.list.stale), names_only].concat();
         let entries: Vec<TopEntry> = match &self.reference {
@@ -151,9 +159,13 @@ impl Top {
                 }
             }
         };
+        let of_task = self.scope.of_tasks(client, self.list.stale).await?;
+        let namespace = |task: &str| of_task.get(task).cloned().unwrap_or_default();
         if self.tasks {
             let columns = [0, 1, 4, 5].map(|at| COLUMNS[at]);
-            return list::show(&task_rows(client, entries).await?, &columns, &self.list.show);
+            let rows = task_rows(client, entries).await?.into_iter();
+            let rows = rows.map(|row| (namespace(&row.usage.task.to_string()), row));
+            return self.scope.show(rows, &columns, &self.list.show);
         }
         let mut rows = Vec::new();
         for entry in entries {
@@ -162,7 +174,8 @@ impl Top {
             }
             rows.extend(rows_of(entry));
         }
-        list::show(&rows, &COLUMNS, &self.list.show)
+        let rows = rows.into_iter().map(|row| (namespace(&row.id), row));
+        self.scope.show(rows, &COLUMNS, &self.list.show)
     }
 }
 
@@ -183,6 +196,7 @@ fn rows_of(entry: TopEntry) -> impl Iterator<Item = ProcessRow> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::output::list;
     use swarm_model::id::{NodeId, TaskId};
 
     #[test]

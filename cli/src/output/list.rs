@@ -5,6 +5,7 @@ use serde::Serialize;
 use serde_json::Value;
 use swarm_options::{key_value, template};
 
+use super::filter::Filter;
 use super::format::Format;
 use super::{escape, exact, table};
 use crate::exit::Failure;
@@ -16,12 +17,9 @@ const SHORT_TEXT: usize = 70;
 /// Maximum length of commands in tables, in characters. It is short because other columns need the space.
 const SHORT_COMMAND: usize = 30;
 
-/// The options of all lists.
+/// The options of the lists that the node filters.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct ListOptions {
-    /// Show only items that match KEY=VALUE; may be repeated (same key: any value matches)
-    #[arg(short, long = "filter", value_name = "KEY=VALUE", value_parser = key_value::filter)]
-    pub(crate) filters: Vec<(String, String)>,
     #[command(flatten)]
     pub(crate) show: ShowOptions,
     /// Read this node's own copy, without asking the leader
@@ -29,9 +27,12 @@ pub(crate) struct ListOptions {
     pub(crate) stale: bool,
 }
 
-/// Options for the format of rows.
+/// The options of all lists.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct ShowOptions {
+    /// Show only items that match KEY=VALUE; may be repeated (same key: any value matches)
+    #[arg(short, long = "filter", value_name = "KEY=VALUE", value_parser = key_value::filter)]
+    pub(crate) filters: Vec<(String, String)>,
     /// table, json (one object per line) or a template like '{{.ID}} {{.Name}}'
     #[arg(long, value_name = "FORMAT")]
     pub(crate) format: Option<Format>,
@@ -67,6 +68,8 @@ pub(crate) enum Cut {
 pub(crate) trait Row: Serialize {
     /// The field that identifies the row, which `--quiet` prints.
     const KEY: &str = "ID";
+    /// Whether the node has applied `--filter`. Otherwise the rows are filtered by their columns.
+    const IS_FILTERED: bool = false;
 
     /// The text that the default table shows for a field; `None` to show the field's JSON value.
     fn cell(&self, _field: &str) -> Option<String> {
@@ -80,7 +83,7 @@ pub(crate) type Column = (&'static str, &'static str, Cut);
 impl ListOptions {
     /// The filters in the form of the API; `None` if there are none.
     pub(crate) fn query(&self) -> Option<String> {
-        filters_json(&self.filters)
+        filters_json(&self.show.filters)
     }
 }
 
@@ -97,7 +100,7 @@ pub(crate) fn filters_json(filters: &[(String, String)]) -> Option<String> {
 /// The text of a whole list; empty if there is nothing to print.
 ///
 /// # Errors
-/// When the template names a field that the rows do not have.
+/// When the template names a field that the rows do not have, or a filter names no column.
 pub(crate) fn render<R: Row>(
     rows: &[R],
     columns: &[Column],
@@ -108,6 +111,10 @@ pub(crate) fn render<R: Row>(
         .map(serde_json::to_value)
         .collect::<Result<_, _>>()
         .map_err(|error| Failure::failed(format!("cannot show the answer: {error}")))?;
+    let filter = Filter::new(if R::IS_FILTERED { &[] } else { &options.filters }, columns)?;
+    let (rows, objects): (Vec<&R>, Vec<Value>) =
+        rows.iter().zip(objects).filter(|(row, object)| filter.admits(*row, object)).unzip();
+
     if options.quiet {
         let ids: Vec<_> = objects.iter().map(|object| template::plain(&object[R::KEY])).collect();
         return Ok(ids.join("\n"));
@@ -122,7 +129,7 @@ pub(crate) fn render<R: Row>(
                 };
                 columns.iter().map(|(field, _, cut)| cut.apply(text(field), options)).collect()
             };
-            let cells: Vec<_> = rows.iter().zip(&objects).map(cells).collect();
+            let cells: Vec<_> = rows.into_iter().zip(&objects).map(cells).collect();
             Ok(table::render(&headers, &cells))
         }
         Format::Json => {

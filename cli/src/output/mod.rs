@@ -1,6 +1,7 @@
 //! The output of commands. Commands print their results and messages only through this module.
 
 pub(crate) mod escape;
+mod filter;
 pub(crate) mod format;
 pub(crate) mod inspect;
 pub(crate) mod list;

@@ -143,7 +143,7 @@ pub(crate) fn of_backups(table: &Alerts, now: Timestamp) -> Option<AlertProblem>
         summary,
         &cause,
         "Make a backup on a manager.",
-        "swarm backup create --passphrase-file FILE",
+        "swarm backup create --password-file FILE",
     ];
     Some(new(rule, AlertTarget::Cluster, "cluster", texts))
 }

@@ -135,7 +135,7 @@ pub enum BackupError {
         what: String,
     },
     /// The backup is encrypted, and no passphrase was given.
-    #[error("the backup is encrypted: give its passphrase with --passphrase-file")]
+    #[error("the backup is encrypted: give its passphrase with --password-file")]
     Locked,
     /// The passphrase is wrong.
     #[error("the passphrase is wrong")]

@@ -9,6 +9,7 @@ use swarm_native::types::{GrantEntry, GrantRequest, Written};
 
 use super::shared::{remove, report, scope, subject};
 use crate::client::Client;
+use crate::commands::shared::scope::Scope;
 use crate::exit::Failure;
 use crate::output::list::{self, Column, Cut, Row, ShowOptions};
 
@@ -50,6 +51,8 @@ pub(crate) enum Grant {
         /// Show the grants that allow an action, written as for `swarm can-i`
         #[arg(long, num_args = 1..=2, value_names = ["VERB", "RESOURCE"], action = clap::ArgAction::Set)]
         who_can: Vec<String>,
+        #[command(flatten)]
+        scope: Scope,
         #[command(flatten)]
         show: ShowOptions,
     },
@@ -111,7 +114,8 @@ impl Grant {
                 let written: Written = client.post("/v1/grants", &[], &request).await?;
                 report(&written, &written.id)
             }
-            Self::Ls { to, who_can, show } => {
+            Self::Ls { to, who_can, scope, show } => {
+                let (client, namespace) = (scope.client(client), scope.limit(namespace));
                 let (mut query, name) = (Vec::new(), namespace.as_ref().map(ToString::to_string));
                 if let Some(verb) = who_can.first() {
                     query = super::review::action(verb, who_can.get(1).map(String::as_str))?;

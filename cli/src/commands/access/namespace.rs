@@ -64,7 +64,7 @@ pub(crate) enum Namespace {
         /// The namespace
         name: Name,
         /// table, json, or a template like '{{json .Used}}'
-        #[arg(long, value_name = "FORMAT")]
+        #[arg(short, long, value_name = "FORMAT")]
         format: Option<Format>,
     },
     /// Remove namespaces with their accounts, grants and images

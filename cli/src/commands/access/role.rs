@@ -8,6 +8,7 @@ use swarm_native::types::{RoleEntry, RoleRequest};
 
 use super::shared::{remove, report, scope};
 use crate::client::Client;
+use crate::commands::shared::scope::Scope;
 use crate::exit::{Exit, Failure};
 use crate::output::format::Format;
 use crate::output::list::{self, Column, Cut, Row, ShowOptions};
@@ -37,6 +38,8 @@ pub(crate) enum Role {
     #[command(visible_alias = "list", after_help = "Examples:\n  swarm role ls")]
     Ls {
         #[command(flatten)]
+        scope: Scope,
+        #[command(flatten)]
         show: ShowOptions,
     },
     /// Show the rules of a role
@@ -45,7 +48,7 @@ pub(crate) enum Role {
         /// The role
         name: String,
         /// table, json, or a template like '{{json .Rules}}'
-        #[arg(long, value_name = "FORMAT")]
+        #[arg(short, long, value_name = "FORMAT")]
         format: Option<Format>,
     },
     /// Remove roles
@@ -96,8 +99,9 @@ impl Role {
                 let request = RoleRequest { name, namespace, rules };
                 report(&client.post("/v1/roles", &[], &request).await?, &request.name)
             }
-            Self::Ls { show } => {
-                let mut all = all.await?;
+            Self::Ls { scope, show } => {
+                let namespace = scope.limit(namespace);
+                let mut all: Vec<RoleEntry> = scope.client(client).get("/v1/roles", &[]).await?;
                 all.retain(|it| {
                     namespace.is_none() || it.namespace.is_none() || it.namespace == namespace
                 });

@@ -11,6 +11,7 @@ use swarm_node::gate::digest;
 
 use super::shared::{remove, subject};
 use crate::client::Client;
+use crate::commands::shared::scope::Scope;
 use crate::context::{Code, new_secret};
 use crate::exit::Failure;
 use crate::output::list::{self, Column, Cut, Row, ShowOptions};
@@ -55,6 +56,8 @@ pub(crate) enum Token {
         /// Also show the last use, to within an hour; needs the right to read the audit log
         #[arg(long)]
         last_use: bool,
+        #[command(flatten)]
+        scope: Scope,
         #[command(flatten)]
         show: ShowOptions,
     },
@@ -124,7 +127,8 @@ impl Token {
                     None => output::line(&secret),
                 }
             }
-            Self::Ls { subject, last_use, show } => {
+            Self::Ls { subject, last_use, scope, show } => {
+                let client = &scope.client(client);
                 let mut all: Vec<CredentialEntry> = client.get("/v1/credentials", &[]).await?;
                 all.retain(|it| subject.as_ref().is_none_or(|subject| *subject == it.subject));
                 all.sort_by(|a, b| (&a.subject, a.created_at).cmp(&(&b.subject, b.created_at)));

@@ -11,6 +11,7 @@ use swarm_node::gate::digest;
 
 use super::shared::{remove, subject};
 use crate::client::Client;
+use crate::commands::shared::scope::Scope;
 use crate::context::{Code, new_secret};
 use crate::exit::Failure;
 use crate::output::list::{self, Column, Cut, Row, ShowOptions};
@@ -40,6 +41,8 @@ pub(crate) enum User {
     /// List users and service accounts
     #[command(visible_alias = "list", after_help = "Examples:\n  swarm user ls")]
     Ls {
+        #[command(flatten)]
+        scope: Scope,
         #[command(flatten)]
         show: ShowOptions,
     },
@@ -92,7 +95,8 @@ impl User {
                 ));
                 output::line(&Code::new(secret, &port).to_string())
             }
-            Self::Ls { show } => {
+            Self::Ls { scope, show } => {
+                let client = scope.client(client);
                 let mut all: Vec<AccountEntry> = client.get("/v1/accounts", &[]).await?;
                 all.sort_by(|a, b| a.subject.cmp(&b.subject));
                 list::show(&all, &COLUMNS, &show)

@@ -5,6 +5,7 @@ use swarm_native::types::{AlertEntry, AlertState};
 
 use crate::client::Client;
 use crate::clock;
+use crate::commands::shared::scope::Scope;
 use crate::exit::Failure;
 use crate::output::list::{self, Column, Cut, Row, ShowOptions};
 
@@ -18,6 +19,8 @@ pub(crate) struct Ls {
     /// Also list the last 100 resolved alerts
     #[arg(short, long)]
     all: bool,
+    #[command(flatten)]
+    scope: Scope,
     #[command(flatten)]
     show: ShowOptions,
 }
@@ -53,6 +56,7 @@ impl Row for AlertEntry {
 
 impl Ls {
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
+        let client = &self.scope.client(client);
         let query = [("resolved", if self.all { "true" } else { "false" }), ("stale", "true")];
         let all: Vec<AlertEntry> = client.get("/v1/alerts", &query).await?;
         list::show(&all, &COLUMNS, &self.show)

@@ -9,6 +9,7 @@ use swarm_model::units::millis;
 use swarm_native::types::{SilenceEntry, SilenceRequest, Written};
 
 use crate::client::Client;
+use crate::commands::shared::scope::Scope;
 use crate::exit::Failure;
 use crate::output::list::{self, Column, Cut, Row, ShowOptions};
 
@@ -44,6 +45,8 @@ pub(crate) struct Silence {
     #[arg(long, requires = "scope", conflicts_with_all = ["span", "comment"])]
     end: bool,
     #[command(flatten)]
+    scope: Scope,
+    #[command(flatten)]
     show: ShowOptions,
 }
 
@@ -78,14 +81,14 @@ impl Silence {
     /// `wide` sees the namespaces that are listed.
     pub(super) async fn run(self, client: &Client, wide: &Client) -> Result<(), Failure> {
         const PATH: &str = "/v1/alerts/silences";
-        let Self { service, node, rule, all, span, comment, end, show } = self;
+        let Self { service, node, rule, all, span, comment, end, scope, show } = self;
         if all || service.is_some() || node.is_some() || rule.is_some() {
             let (duration_ms, comment) =
                 (if end { 0 } else { millis(span) }, comment.unwrap_or_default());
             let request = SilenceRequest { service, node, rule, duration_ms, comment };
             client.post::<_, Written>(PATH, &[], &request).await?;
         }
-        let all: Vec<SilenceEntry> = wide.get(PATH, &[("stale", "true")]).await?;
+        let all: Vec<SilenceEntry> = scope.client(wide).get(PATH, &[("stale", "true")]).await?;
         list::show(&all, &COLUMNS, &show)
     }
 }

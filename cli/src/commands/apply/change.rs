@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use clap::Args;
 use serde_json::Value;
-use swarm_model::meta::Revision;
 use swarm_model::service::ServiceSpec;
 use swarm_native::json;
 use swarm_native::types::ManifestRequest;
@@ -50,8 +49,6 @@ pub(crate) struct Change<'a> {
     pub(crate) guard: &'a Guard,
     pub(crate) format: &'a Format,
     pub(crate) wait: &'a WaitOptions,
-    /// Builds the command line that applies a plan, given the revision of the plan.
-    pub(crate) again: fn(Revision) -> String,
 }
 
 /// What is sent to the node.
@@ -167,7 +164,7 @@ impl Change<'_> {
         forecast: &plan::Forecast,
         mut object: Value,
     ) -> Result<(), Failure> {
-        let again = (self.again)(forecast.revision);
+        let again = plan::planned(forecast.revision);
         match self.format {
             Format::Table if answer.objects.is_empty() => {}
             Format::Table => {

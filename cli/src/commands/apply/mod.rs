@@ -13,7 +13,6 @@ use swarm_model::config::Data;
 use swarm_model::name::Name;
 
 use self::sources::{Content, Sources};
-use super::plan;
 use crate::args::Global;
 use crate::exit::Failure;
 use crate::manifest::kube;
@@ -69,7 +68,7 @@ pub(crate) struct Apply {
     #[arg(long)]
     pull: bool,
     #[command(flatten)]
-    change: ChangeOptions,
+    pub(crate) change: ChangeOptions,
 }
 
 impl Apply {
@@ -111,7 +110,6 @@ impl Apply {
             guard: &self.change.guard,
             format: &self.change.format,
             wait: &self.change.wait,
-            again: plan::without_dry_run,
         };
         change.make(&client, global).await
     }

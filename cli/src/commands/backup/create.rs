@@ -37,8 +37,8 @@ const EXTENSION: &str = "swarmbak";
 /// scheduled backups with the images, see `swarm backup update`.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
-    swarm backup create --passphrase-file ./secret cluster.swarmbak\n  \
-    swarm backup create --passphrase-file ./secret /mnt/usb/    # chooses the file name\n  \
+    swarm backup create --password-file ./secret cluster.swarmbak\n  \
+    swarm backup create --password-file ./secret /mnt/usb/    # chooses the file name\n  \
     swarm backup create --plain --stale                         # not encrypted, without quorum")]
 pub(crate) struct Create {
     /// File to write, or a directory for a file named after cluster and revision; - is stdout [default: .]
@@ -66,7 +66,7 @@ impl Create {
         let passphrase = self.passphrase.read()?.map(|passphrase| passphrase.words);
         if passphrase.is_none() && !self.plain {
             return Err(Failure::usage(
-                "a backup holds the cluster's keys: encrypt it with --passphrase-file FILE, or add \
+                "a backup holds the cluster's keys: encrypt it with --password-file FILE, or add \
                  --plain",
             ));
         }

@@ -1,4 +1,4 @@
-//! `swarm backup`: saves the whole cluster to a file and restores it.
+//! `swarm backup`: backs up the cluster, and restores it.
 
 mod create;
 mod omissions;
@@ -13,11 +13,12 @@ use crate::args::Global;
 use crate::exit::Failure;
 pub(crate) use passphrase::PassphraseFile;
 
-/// Save the cluster's state and keys to a file, and restore them
+/// Back up the cluster to a file or on a schedule, and restore it or a lost site
 #[derive(Debug, Subcommand)]
 #[command(after_help = "Examples:\n  \
-    swarm backup create --passphrase-file ./secret /mnt/usb/\n  \
-    swarm backup restore --passphrase-file ./secret --data-dir /var/lib/swarm /mnt/usb/x.swarmbak")]
+    swarm backup update --backup-to s3://bucket/site7\n  \
+    swarm backup create --password-file ./secret /mnt/usb/\n  \
+    swarm backup restore --password-file ./secret --data-dir /var/lib/swarm /mnt/usb/x.swarmbak")]
 pub(crate) enum Backup {
     Create(create::Create),
     Restore(Box<restore::Restore>),

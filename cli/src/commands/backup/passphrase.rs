@@ -12,8 +12,8 @@ use crate::exit::Failure;
 /// Options for the passphrase.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct PassphraseFile {
-    /// File whose first line is the passphrase; - is stdin
-    #[arg(long, value_name = "FILE")]
+    /// File whose first line is the password of the backup; - is stdin
+    #[arg(long = "password-file", alias = "passphrase-file", value_name = "FILE")]
     passphrase_file: Option<PathBuf>,
 }
 

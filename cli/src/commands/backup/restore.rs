@@ -38,8 +38,8 @@ use crate::output::{inspect, line, note, warning};
 /// To try out a backup, restore it on a machine that cannot reach the cluster. For a target, add --drill.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
-    swarm backup restore --passphrase-file ./secret /mnt/usb/cluster.swarmbak\n  \
-    swarm backup restore --passphrase-file ./secret --all-lost --nodes 2 s3://bucket/site7\n  \
+    swarm backup restore --password-file ./secret /mnt/usb/cluster.swarmbak\n  \
+    swarm backup restore --password-file ./secret --all-lost --nodes 2 s3://bucket/site7\n  \
     swarm backup restore --data-dir /tmp/a --advertise-addr 127.0.0.1 plain.swarmbak")]
 pub(crate) struct Restore {
     /// The backup file, where - is stdin; or the directory or s3://BUCKET/PATH of scheduled backups

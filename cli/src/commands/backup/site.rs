@@ -79,7 +79,7 @@ impl SiteOptions {
         let place = place.to_string_lossy();
         let target = target::parse(&place, self.s3.endpoint.as_deref(), self.s3.region.as_deref());
         let missing =
-            || Failure::usage("give the password of the cluster's backups with --passphrase-file");
+            || Failure::usage("give the password of the cluster's backups with --password-file");
         let mut keys = BackupKeys {
             password: password.read()?.ok_or_else(missing)?.words.trim().to_owned(),
             ..BackupKeys::default()

@@ -13,6 +13,7 @@ use swarm_native::types::FleetRequest;
 
 use super::rollout::{self, Rollout};
 use crate::client::Client;
+use crate::commands::shared::dry_run::DryRun;
 use crate::commands::shared::fleet_files::FleetFiles;
 use crate::exit::Failure;
 
@@ -26,7 +27,9 @@ use crate::exit::Failure;
     swarm fleet deploy api -f api.yaml --sites kind==dc --split api=12 --export api --to kind==store")]
 pub(crate) struct Deploy {
     #[command(flatten)]
-    declaration: Declaration,
+    pub(super) declaration: Declaration,
+    #[command(flatten)]
+    pub(super) dry_run: DryRun,
 }
 
 #[derive(Debug, Args)]

@@ -5,6 +5,7 @@ use swarm_native::types::FleetEntry;
 
 use super::text;
 use crate::client::Client;
+use crate::commands::shared::scope::Scope;
 use crate::exit::Failure;
 use crate::output::list::{self, Column, Cut, Row, ShowOptions};
 
@@ -12,9 +13,8 @@ use crate::output::list::{self, Column, Cut, Row, ShowOptions};
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  swarm fleet ls\n  swarm fleet ls --format json")]
 pub(crate) struct Ls {
-    /// List the fleets of all namespaces
-    #[arg(short = 'A', long)]
-    all_namespaces: bool,
+    #[command(flatten)]
+    scope: Scope,
     #[command(flatten)]
     show: ShowOptions,
 }
@@ -43,8 +43,8 @@ impl Row for FleetEntry {
 }
 
 impl Ls {
-    pub(super) async fn run(self, client: Client) -> Result<(), Failure> {
-        let client = if self.all_namespaces { client.everywhere() } else { client };
+    pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
+        let client = &self.scope.client(client);
         let all: Vec<FleetEntry> = client.get("/v1/fleets", &[]).await?;
         if all.is_empty()
             && self.show.is_for_people()
@@ -53,6 +53,6 @@ impl Ls {
         {
             crate::output::note("this cluster is a site: `swarm hub status` shows its fleets");
         }
-        list::show(&all, &COLUMNS[usize::from(!self.all_namespaces)..], &self.show)
+        list::show(&all, &COLUMNS[usize::from(!self.scope.all_namespaces)..], &self.show)
     }
 }

@@ -1,8 +1,9 @@
 //! `swarm fleet`: what runs on the sites of this hub.
 
 mod deploy;
+mod inspect;
 mod ls;
-mod plan;
+pub(crate) mod plan;
 mod render;
 mod rollout;
 mod status;
@@ -25,6 +26,7 @@ pub(crate) enum Fleet {
     Plan(Box<plan::Plan>),
     #[command(visible_alias = "list")]
     Ls(ls::Ls),
+    Inspect(inspect::Inspect),
     Status(status::Status),
     History(status::History),
     Render(render::Render),
@@ -43,9 +45,13 @@ impl Fleet {
     /// Runs the command on the hub of this client.
     pub(crate) async fn run_with(self, client: crate::client::Client) -> Result<(), Failure> {
         match self {
+            Self::Deploy(command) if command.dry_run.is_set => {
+                Box::pin(plan::Plan::from(*command).run(&client)).await
+            }
             Self::Deploy(command) => Box::pin(command.run(&client)).await,
             Self::Plan(command) => Box::pin(command.run(&client)).await,
-            Self::Ls(command) => command.run(client).await,
+            Self::Ls(command) => command.run(&client).await,
+            Self::Inspect(command) => command.run(&client).await,
             Self::Status(command) => command.run(&client).await,
             Self::History(command) => command.run(&client).await,
             Self::Render(command) => command.run(&client).await,

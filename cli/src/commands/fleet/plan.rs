@@ -3,7 +3,7 @@
 use clap::Args;
 use swarm_native::types::{Difference, FleetChange, SiteGroup};
 
-use super::deploy::Declaration;
+use super::deploy::{Declaration, Deploy};
 use super::{rollout, text};
 use crate::client::Client;
 use crate::commands::service::difference_lines;
@@ -28,8 +28,14 @@ pub(crate) struct Plan {
     format: Option<Format>,
 }
 
+impl From<Deploy> for Plan {
+    fn from(deploy: Deploy) -> Self {
+        Self { declaration: deploy.declaration, format: deploy.dry_run.format }
+    }
+}
+
 impl Plan {
-    pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
+    pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let (mut request, content) = self.declaration.read(client).await?;
         request.content = content.encode().into();
         let mut plan = rollout::send(client, &self.declaration.name, &request, true).await?;

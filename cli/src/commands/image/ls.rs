@@ -4,7 +4,6 @@ use clap::Args;
 use serde::Serialize;
 use swarm_model::units::{Bytes, Timestamp};
 use swarm_native::types::ImageEntry;
-use swarm_options::key_value;
 
 use crate::client::Client;
 use crate::clock::ago;
@@ -26,9 +25,6 @@ pub(crate) struct Ls {
     /// Show only images with this name
     #[arg(value_name = "REPOSITORY[:TAG]")]
     name: Option<String>,
-    /// Show only images that match KEY=VALUE; may be repeated (same key: any value matches)
-    #[arg(short, long = "filter", value_name = "KEY=VALUE", value_parser = key_value::filter)]
-    filters: Vec<(String, String)>,
     /// Show the digests
     #[arg(long)]
     digests: bool,
@@ -69,6 +65,8 @@ struct ImageRow {
 }
 
 impl Row for ImageRow {
+    const IS_FILTERED: bool = true;
+
     fn cell(&self, field: &str) -> Option<String> {
         match field {
             "ID" => Some(self.id.trim_start_matches("sha256:").to_owned()),
@@ -114,8 +112,8 @@ impl Ls {
     /// # Errors
     /// When no node answers or a filter is unknown.
     pub(super) async fn run(mut self, client: &Client) -> Result<(), Failure> {
-        self.filters.extend(self.name.map(|name| ("reference".to_owned(), name)));
-        let filters = filters_json(&self.filters);
+        self.show.filters.extend(self.name.map(|name| ("reference".to_owned(), name)));
+        let filters = filters_json(&self.show.filters);
         let query = list_query(filters.as_deref(), false);
         let images: Vec<ImageEntry> = client.get("/v1/images", &query).await?;
         let mut rows: Vec<_> = images.into_iter().flat_map(rows).collect();

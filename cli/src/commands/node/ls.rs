@@ -58,6 +58,8 @@ struct NodeRow {
 }
 
 impl Row for NodeRow {
+    const IS_FILTERED: bool = true;
+
     fn cell(&self, field: &str) -> Option<String> {
         match field {
             "ID" if self.is_self => Some(format!("{} *", self.id)),

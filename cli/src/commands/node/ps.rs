@@ -5,6 +5,7 @@ use swarm_native::types::NodeEntry;
 
 use super::path;
 use crate::client::Client;
+use crate::commands::shared::scope::Scope;
 use crate::commands::{stale_query, tasks};
 use crate::exit::Failure;
 use crate::output::list::ListOptions;
@@ -21,6 +22,8 @@ pub(crate) struct Ps {
     #[arg(value_name = "NODE", default_value = "self")]
     nodes: Vec<String>,
     #[command(flatten)]
+    scope: Scope,
+    #[command(flatten)]
     list: ListOptions,
 }
 
@@ -30,12 +33,12 @@ impl Ps {
     /// # Errors
     /// When a node does not exist, or no node answers.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let mut filters = self.list.filters.clone();
+        let mut filters = self.list.show.filters.clone();
         for reference in &self.nodes {
             let stale = stale_query(self.list.stale);
             let node: NodeEntry = client.get(&path(reference), stale).await?;
             filters.push(("node".to_owned(), node.node.id.to_string()));
         }
-        tasks::show(client, &filters, &self.list).await
+        tasks::show(client, self.scope, &filters, &self.list).await
     }
 }

@@ -11,6 +11,7 @@ use super::change;
 use crate::client::Client;
 use crate::commands::guard::Guard;
 use crate::commands::label_changes::LabelChanges;
+use crate::commands::shared::dry_run::DryRun;
 use crate::exit::Failure;
 use crate::output::{line, note};
 
@@ -25,9 +26,11 @@ use crate::output::{line, note};
     swarm node update --label-add zone=a --label-rm old NODE")]
 pub(crate) struct Update {
     #[command(flatten)]
-    options: NodeChanges,
+    pub(crate) options: NodeChanges,
     #[command(flatten)]
     guard: Guard,
+    #[command(flatten)]
+    pub(crate) dry_run: DryRun,
 }
 
 // The changes to a node.

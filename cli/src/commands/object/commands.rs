@@ -14,6 +14,7 @@ use super::network_status::NetworkStatus;
 use super::write::{Create, Update};
 use super::{Inspect, Rm, list};
 use crate::client::Client;
+use crate::commands::shared::scope::Scope;
 use crate::exit::Failure;
 use crate::output::list::ListOptions;
 
@@ -40,7 +41,12 @@ enum Verb {
     /// Filters: id, name, label.
     #[command(visible_alias = "list")]
     #[command(after_help = "Examples:\n  swarm KIND ls\n  swarm KIND ls -q --filter label=team=a")]
-    Ls(ListOptions),
+    Ls {
+        #[command(flatten)]
+        scope: Scope,
+        #[command(flatten)]
+        options: ListOptions,
+    },
     /// Remove KINDs that no service uses
     #[command(visible_alias = "remove", after_help = "Example:\n  swarm KIND rm my-KIND")]
     Rm(Rm),
@@ -57,7 +63,7 @@ impl Verb {
         match self {
             Self::Create(command) => command.run::<S>(client).await,
             Self::Inspect(command) => command.run(client, S::KIND).await,
-            Self::Ls(options) => list::<S>(client, options).await,
+            Self::Ls { scope, options } => list::<S>(client, scope, options).await,
             Self::Rm(command) => command.run(client, S::KIND).await,
             Self::Update(command) => command.run::<S>(client).await,
         }

@@ -17,11 +17,12 @@ use swarm_model::units::Timestamp;
 use crate::client::{Client, encode};
 use crate::clock::ago;
 use crate::commands::guard::Guard;
+use crate::commands::shared::scope::Scope;
 use crate::commands::{inspect_all, list_query};
 use crate::exit::{Failure, for_each};
 use crate::output::inspect::InspectOptions;
 use crate::output::line;
-use crate::output::list::{self, Column, Cut, ListOptions, Row};
+use crate::output::list::{Column, Cut, ListOptions, Row};
 
 pub(crate) use commands::ObjectCommand;
 use fields::Fields;
@@ -62,6 +63,8 @@ struct ObjectRow {
 }
 
 impl Row for ObjectRow {
+    const IS_FILTERED: bool = true;
+
     fn cell(&self, field: &str) -> Option<String> {
         match field {
             "CreatedAt" => Some(ago(self.created_at)),
@@ -126,7 +129,12 @@ fn content_size(spec: ObjectSpec) -> Option<usize> {
 ///
 /// # Errors
 /// When no node answers or a filter is unknown.
-async fn list<S: Declaration>(client: &Client, options: ListOptions) -> Result<(), Failure> {
+async fn list<S: Declaration>(
+    client: &Client,
+    scope: Scope,
+    options: ListOptions,
+) -> Result<(), Failure> {
+    let client = &scope.client(client);
     let filters = options.query();
     let query = list_query(filters.as_deref(), options.stale);
     let mut objects: Vec<Entry<S>> = client.get(&format!("/v1/{}s", S::KIND), &query).await?;
@@ -139,8 +147,11 @@ async fn list<S: Declaration>(client: &Client, options: ListOptions) -> Result<(
         labels: object.spec.all_labels().into_owned(),
         bytes: content_size(object.spec.into()),
     };
-    let rows: Vec<_> = objects.into_iter().map(row).collect();
-    list::show(&rows, &COLUMNS, &options.show)
+    let scoped = |object: Entry<S>| {
+        let spec: ObjectSpec = object.spec.clone().into();
+        (spec.namespace().to_string(), row(object))
+    };
+    scope.show(objects.into_iter().map(scoped), &COLUMNS, &options.show)
 }
 
 /// Shows objects as JSON.

@@ -1,4 +1,4 @@
-//! Builds the command that applies a plan: the arguments of `swarm plan`, without the word `plan` and the
+//! Builds the command that applies a plan: the arguments of the preview, without the word `plan` and the
 //! plan-only options, and with `--if-revision`.
 //!
 //! The arguments are handled as text, so this module does not need to know the options of the planned command.
@@ -6,10 +6,11 @@
 use swarm_manifest::words::quote;
 use swarm_model::meta::Revision;
 
-/// Options that only a plan has, and whether they take a value.
-const OWN: [(&str, bool); 2] = [("--format", true), ("--stale", false)];
+/// Options that are not passed on, and whether they take a value.
+const OWN: [(&str, bool); 4] =
+    [("--format", true), ("--stale", false), ("--dry-run", false), ("--if-revision", true)];
 /// Global options that take a value.
-const GLOBAL: [&str; 2] = ["--data-dir", "--host"];
+const GLOBAL: [&str; 6] = ["--data-dir", "--host", "--context", "--namespace", "-n", "--site"];
 
 /// The arguments of this process.
 pub(super) fn own_words() -> Vec<String> {
@@ -21,9 +22,8 @@ pub(super) fn own_words() -> Vec<String> {
 /// service, and is added to the command unless the user gave a name.
 pub(super) fn command(words: &[String], revision: Revision, name: Option<&str>) -> String {
     let mut out = vec!["swarm".to_owned()];
-    // Counts the subcommand words seen so far: `plan`, the noun and the verb. New options are inserted after the
-    // verb.
-    let mut seen = 0;
+    // The words that name the command: a noun and a verb, or `apply` alone. New options are inserted after them.
+    let mut missing = 2;
     let mut words = words.iter();
     while let Some(word) = words.next() {
         if word == "--" {
@@ -38,11 +38,12 @@ pub(super) fn command(words: &[String], revision: Revision, name: Option<&str>) 
             None if global || word == "--args" => {
                 out.extend([word.clone()].into_iter().chain(words.next().cloned()));
             }
-            None if word.starts_with('-') || seen == 3 => out.push(word.clone()),
+            None if word.starts_with('-') || missing == 0 => out.push(word.clone()),
+            None if word == "plan" => {}
             None => {
-                seen += 1;
-                out.extend((seen > 1).then(|| word.clone()));
-                if seen == 3 {
+                missing = if word == "apply" { 0 } else { missing - 1 };
+                out.push(word.clone());
+                if missing == 0 {
                     out.extend(["--if-revision".to_owned(), revision.to_string()]);
                     let name = name.filter(|_| !has_name(words.as_slice()));
                     out.extend(name.into_iter().flat_map(|name| ["--name".into(), name.into()]));
@@ -54,42 +55,10 @@ pub(super) fn command(words: &[String], revision: Revision, name: Option<&str>) 
     quoted.join(" ")
 }
 
-/// The command line of this process without `plan`, guarded so that it fails if the state changed after
-/// `revision`.
+/// The command line of this process without `plan` and `--dry-run`, guarded so that it fails if the state changed
+/// after `revision`.
 pub(crate) fn planned(revision: Revision) -> String {
     command(&own_words(), revision, None)
-}
-
-/// The command line of this process without `--dry-run`, guarded so that it fails if the state changed after
-/// `revision`.
-pub(crate) fn without_dry_run(revision: Revision) -> String {
-    applied(&own_words(), revision)
-}
-
-/// The command line `words` without `--dry-run`, guarded so that it fails if the state changed after `revision`.
-fn applied(words: &[String], revision: Revision) -> String {
-    let mut out = vec!["swarm".to_owned()];
-    let mut is_named = false;
-    let mut words = words.iter();
-    while let Some(word) = words.next() {
-        match option(word) {
-            "--dry-run" => {}
-            "--format" if word.contains('=') => {}
-            "--format" => drop(words.next()),
-            _ if GLOBAL.contains(&word.as_str()) => {
-                out.extend([word.clone()].into_iter().chain(words.next().cloned()));
-            }
-            _ => {
-                out.push(word.clone());
-                if matches!(word.as_str(), "apply" | "deploy") && !is_named {
-                    is_named = true;
-                    out.extend(["--if-revision".to_owned(), revision.to_string()]);
-                }
-            }
-        }
-    }
-    let quoted: Vec<_> = out.iter().map(|word| quote(word)).collect();
-    quoted.join(" ")
 }
 
 /// The name of an option without its value.
@@ -171,7 +140,18 @@ mod tests {
         let line = "--data-dir apply apply --dry-run --set shop --format json apply";
         let words: Vec<_> = line.split(' ').map(str::to_owned).collect();
         let expect = "swarm --data-dir apply apply --if-revision 42 --set shop apply";
-        assert_eq!(applied(&words, Revision(42)), expect);
+        assert_eq!(command(&words, Revision(42), None), expect);
+    }
+
+    #[test]
+    fn the_namespace_and_the_context_are_kept() {
+        for line in [
+            "-n shop --context a plan service rm web",
+            "-n shop --context a service rm --dry-run web",
+        ] {
+            let expect = "swarm -n shop --context a service rm --if-revision 42 web";
+            check(&Vec::from_iter(line.split(' ')), None, expect);
+        }
     }
 
     #[test]

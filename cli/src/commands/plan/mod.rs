@@ -9,22 +9,27 @@ mod show;
 
 use clap::{Args, Subcommand};
 use serde_json::Value;
+use swarm_manifest::words::quote;
 use swarm_model::meta::Version;
 use swarm_native::json;
 pub(crate) use swarm_native::types::Forecast;
 use swarm_native::types::{PlanRequest, Planned};
 
-pub(crate) use apply::{planned, without_dry_run};
+pub(crate) use apply::planned;
 pub(crate) use show::{judge, text};
 
+use super::apply::Apply;
 use super::node::update::NodeChanges;
+use super::rebalance::Rebalance;
 use super::service::create::CreateOptions;
 use super::service::rm::RmOptions;
 use super::service::rollback::RollbackOptions;
 use super::service::scale::{ScaleOptions, scaled};
 use super::service::update::ChangeOptions;
+use super::shared::dry_run::DryRun;
 use super::stack::DeployOptions;
 use super::stale_query;
+use super::volume::move_to::Move;
 use crate::args::Global;
 use crate::client::Client;
 use crate::exit::Failure;
@@ -38,6 +43,9 @@ use crate::output::{inspect, line, warning};
 /// this change; that command fails if a spec, node or config has changed in the meantime. `swarm plan` exits with
 /// 1 if something would not run.
 ///
+/// `swarm plan COMMAND` is the same as `swarm COMMAND --dry-run`. The previews of fleets, moves and `rebalance`
+/// have their own output.
+///
 /// JSON fields: Revision Finished LastsMs LeftOut Services Steps Warnings Apply.
 #[derive(Debug, Subcommand)]
 #[command(after_help = "Examples:\n  \
@@ -50,6 +58,34 @@ pub(crate) enum Plan {
     Node(Node),
     #[command(subcommand)]
     Stack(Stack),
+    #[command(subcommand)]
+    Fleet(Fleet),
+    #[command(subcommand)]
+    Volume(Volume),
+    /// What `swarm apply` would do
+    #[command(after_help = "Example:\n  swarm plan apply -f shop.yaml")]
+    Apply(Box<Apply>),
+    /// What `swarm rebalance` would do
+    #[command(after_help = "Example:\n  swarm plan rebalance")]
+    Rebalance(Rebalance),
+}
+
+/// Changes of fleets
+#[derive(Debug, Subcommand)]
+#[command(after_help = "Example:\n  swarm plan fleet deploy -c compose.yaml pos")]
+pub(crate) enum Fleet {
+    /// What `swarm fleet deploy` would do
+    #[command(after_help = "Example:\n  swarm plan fleet deploy -c compose.yaml --sites all pos")]
+    Deploy(Box<super::fleet::plan::Plan>),
+}
+
+/// Changes of volumes
+#[derive(Debug, Subcommand)]
+#[command(after_help = "Example:\n  swarm plan volume move pgdata")]
+pub(crate) enum Volume {
+    /// What `swarm volume move` would do
+    #[command(after_help = "Example:\n  swarm plan volume move pgdata --to box2")]
+    Move(Move),
 }
 
 /// Changes of services
@@ -113,6 +149,16 @@ pub(crate) struct PlanOf<T: Args> {
     show: PlanOptions,
 }
 
+impl<T: Args> PlanOf<T> {
+    /// The plan of a command that was given `--dry-run`.
+    pub(crate) fn new(options: T, dry_run: DryRun) -> Self {
+        Self {
+            options,
+            show: PlanOptions { format: dry_run.format.unwrap_or_default(), stale: false },
+        }
+    }
+}
+
 // Options of a plan: where the state is read from, and how the plan is printed.
 #[derive(Debug, Clone, Args)]
 struct PlanOptions {
@@ -131,12 +177,24 @@ impl Plan {
     /// When the change would be refused, or a task would not run.
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
         let client = &global.client()?;
+        let mut program_words = 0;
         let (changes, show) = match self {
+            Self::Fleet(Fleet::Deploy(plan)) => return Box::pin(plan.run(client)).await,
+            Self::Volume(Volume::Move(command)) => return Box::pin(command.plan(client)).await,
+            Self::Apply(mut command) => {
+                command.change.dry_run = true;
+                return Box::pin(command.run(global)).await;
+            }
+            Self::Rebalance(mut command) => {
+                command.dry_run = true;
+                return command.run(client).await;
+            }
             Self::Stack(Stack::Deploy(StackPlan { options, format })) => {
-                return options.plan(client, global, &format, planned).await;
+                return options.plan(client, global, &format).await;
             }
             Self::Service(Service::Create(of)) => {
                 let PlanOf { options, show } = *of;
+                program_words = options.words.len();
                 let spec = Box::new(options.declared(client).await?);
                 (vec![Planned::CreateService { spec }], show)
             }
@@ -168,12 +226,18 @@ impl Plan {
                 (vec![Planned::UpdateNode { node, update }], show)
             }
         };
-        show.ask(client, PlanRequest { changes }).await
+        show.ask(client, PlanRequest { changes }, program_words).await
     }
 }
 
 impl PlanOptions {
-    async fn ask(self, client: &Client, request: PlanRequest) -> Result<(), Failure> {
+    /// The last `program_words` words of the command line belong to the service's program.
+    async fn ask(
+        self,
+        client: &Client,
+        request: PlanRequest,
+        program_words: usize,
+    ) -> Result<(), Failure> {
         let query = stale_query(self.stale);
         let mut object: Value = client.ask("/v1/plan", query, &request).await?;
         let forecast: Forecast = json::from_value(&object).map_err(|error| {
@@ -187,7 +251,10 @@ impl PlanOptions {
             | Planned::RemoveService { .. }
             | Planned::UpdateNode { .. } => None,
         });
-        let apply = apply::command(&apply::own_words(), forecast.revision, name);
+        let words = apply::own_words();
+        let (own, program) = words.split_at(words.len().saturating_sub(program_words));
+        let apply = apply::command(own, forecast.revision, name);
+        let apply = program.iter().fold(apply, |line, word| format!("{line} {}", quote(word)));
         match &self.format {
             Format::Table => line(&text(&forecast, &apply))?,
             Format::Json | Format::Template(_) | Format::TemplateTable(_) => {

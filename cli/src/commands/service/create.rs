@@ -17,6 +17,7 @@ use super::{WaitOptions, wait_until_running};
 use crate::args::Global;
 use crate::client::Client;
 use crate::commands::guard::Guard;
+use crate::commands::shared::dry_run::DryRun;
 use crate::exit::Failure;
 use crate::output;
 
@@ -113,11 +114,13 @@ impl Mode {
     --reserve-memory 64m --limit-memory 128m --env MODE=fast --runtime process -- /bin/runner")]
 pub(crate) struct Create {
     #[command(flatten)]
-    options: CreateOptions,
+    pub(crate) options: CreateOptions,
     #[command(flatten)]
     wait: WaitOptions,
     #[command(flatten)]
     guard: Guard,
+    #[command(flatten)]
+    pub(crate) dry_run: DryRun,
 }
 
 // The options of a new service.
@@ -139,7 +142,7 @@ pub(crate) struct CreateOptions {
     lists: Lists,
     /// Image, and a command that replaces the image's command; with --runtime process, a program and its arguments
     #[arg(required = true, trailing_var_arg = true, value_name = "IMAGE [CMD]")]
-    words: Vec<String>,
+    pub(crate) words: Vec<String>,
 }
 
 impl Create {

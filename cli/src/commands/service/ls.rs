@@ -12,8 +12,9 @@ use swarm_node::standalone_options::StandaloneOptions;
 use crate::client::Client;
 use crate::clock::now;
 use crate::commands::list_query;
+use crate::commands::shared::scope::Scope;
 use crate::exit::Failure;
-use crate::output::list::{self, Column, Cut, ListOptions, Row};
+use crate::output::list::{Column, Cut, ListOptions, Row};
 use crate::output::secret;
 
 /// List the services
@@ -27,6 +28,8 @@ use crate::output::secret;
     swarm service ls\n  \
     swarm service ls --filter label=team=a --format '{{.Name}} {{.Replicas}}'")]
 pub(crate) struct Ls {
+    #[command(flatten)]
+    pub(crate) scope: Scope,
     #[command(flatten)]
     pub(crate) list: ListOptions,
 }
@@ -58,6 +61,8 @@ struct ServiceRow {
 }
 
 impl Row for ServiceRow {
+    const IS_FILTERED: bool = true;
+
     fn cell(&self, field: &str) -> Option<String> {
         (field == "Command").then(|| secret::command(&self.command))
     }
@@ -152,12 +157,15 @@ impl Ls {
     /// # Errors
     /// When no node answers or a filter is unknown.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
+        let client = &self.scope.client(client);
         let filters = self.list.query();
         let query = list_query(filters.as_deref(), self.list.stale);
         let mut services: Vec<ServiceEntry> = client.get("/v1/services", &query).await?;
         services.sort_by(|a, b| a.service.spec.name.cmp(&b.service.spec.name));
-        let rows: Vec<_> = services.into_iter().map(ServiceRow::from).collect();
-        list::show(&rows, &COLUMNS, &self.list.show)
+        let row = |entry: ServiceEntry| {
+            (entry.service.spec.namespace.to_string(), ServiceRow::from(entry))
+        };
+        self.scope.show(services.into_iter().map(row), &COLUMNS, &self.list.show)
     }
 }
 

@@ -40,7 +40,7 @@ impl Ps {
     /// # Errors
     /// When a service does not exist, or no node answers.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let mut filters = self.list.filters.clone();
+        let mut filters = self.list.show.filters.clone();
         let mut failed = None;
         let mut any = false;
         let mut updates = Vec::new();
@@ -60,7 +60,7 @@ impl Ps {
             }
         }
         if any {
-            tasks::show(client, &filters, &self.list).await?;
+            tasks::show(client, Default::default(), &filters, &self.list).await?;
             updates.iter().for_each(|update| output::note(&one_line(update)));
         }
         failed.map_or(Ok(()), Err)

@@ -8,6 +8,7 @@ use swarm_manifest::duration;
 use super::{WaitOptions, path, wait_until_removed};
 use crate::client::Client;
 use crate::commands::guard::Guard;
+use crate::commands::shared::dry_run::DryRun;
 use crate::exit::{Failure, for_each};
 use crate::output::line;
 
@@ -19,7 +20,7 @@ use crate::output::line;
 #[command(after_help = "Example:\n  swarm service rm web api")]
 pub(crate) struct Rm {
     #[command(flatten)]
-    options: RmOptions,
+    pub(crate) options: RmOptions,
     /// Return at once instead of waiting until the tasks have stopped
     #[arg(short, long)]
     detach: bool,
@@ -28,6 +29,8 @@ pub(crate) struct Rm {
     timeout: Option<Duration>,
     #[command(flatten)]
     guard: Guard,
+    #[command(flatten)]
+    pub(crate) dry_run: DryRun,
 }
 
 // The services to remove.

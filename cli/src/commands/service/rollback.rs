@@ -8,6 +8,7 @@ use super::{Expect, WaitOptions, path, wait_for_update};
 use crate::args::Global;
 use crate::client::Client;
 use crate::commands::guard::Guard;
+use crate::commands::shared::dry_run::DryRun;
 use crate::exit::Failure;
 use crate::output::{self, secret};
 
@@ -22,11 +23,13 @@ use crate::output::{self, secret};
     swarm service rollback --to 42 web")]
 pub(crate) struct Rollback {
     #[command(flatten)]
-    options: RollbackOptions,
+    pub(crate) options: RollbackOptions,
     #[command(flatten)]
     wait: WaitOptions,
     #[command(flatten)]
     guard: Guard,
+    #[command(flatten)]
+    pub(crate) dry_run: DryRun,
 }
 
 // The service and the version.

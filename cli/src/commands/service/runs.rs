@@ -64,6 +64,8 @@ struct RunRow {
 }
 
 impl Row for RunRow {
+    const IS_FILTERED: bool = true;
+
     const KEY: &str = "Run";
 }
 

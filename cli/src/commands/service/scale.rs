@@ -12,6 +12,7 @@ use super::{WaitOptions, path};
 use crate::args::Global;
 use crate::client::Client;
 use crate::commands::guard::Guard;
+use crate::commands::shared::dry_run::DryRun;
 use crate::exit::{Failure, for_each};
 use crate::output;
 
@@ -22,11 +23,13 @@ use crate::output;
 )]
 pub(crate) struct Scale {
     #[command(flatten)]
-    options: ScaleOptions,
+    pub(crate) options: ScaleOptions,
     #[command(flatten)]
     wait: WaitOptions,
     #[command(flatten)]
     guard: Guard,
+    #[command(flatten)]
+    pub(crate) dry_run: DryRun,
 }
 
 // The services and their numbers of replicas.

@@ -19,6 +19,7 @@ use super::{Expect, WaitOptions, path, wait_for_update};
 use crate::args::Global;
 use crate::client::Client;
 use crate::commands::guard::Guard;
+use crate::commands::shared::dry_run::DryRun;
 use crate::exit::{Exit, Failure};
 use crate::output;
 
@@ -44,11 +45,13 @@ const STEPS_MAX: u32 = 5;
     swarm service update --force web        # replace all tasks")]
 pub(crate) struct Update {
     #[command(flatten)]
-    options: ChangeOptions,
+    pub(crate) options: ChangeOptions,
     #[command(flatten)]
     wait: WaitOptions,
     #[command(flatten)]
     guard: Guard,
+    #[command(flatten)]
+    pub(crate) dry_run: DryRun,
 }
 
 // The changes to a service.

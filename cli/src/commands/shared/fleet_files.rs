@@ -20,6 +20,7 @@ const STDIN: &str = "-";
 pub(crate) struct FleetFiles {
     /// Compose file, Kubernetes manifests or their directory, or a file for `swarm apply`; may be repeated
     #[arg(short = 'f', long = "file", value_name = "PATH", required = true)]
+    #[arg(visible_short_alias = 'c', visible_alias = "compose-file")]
     files: Vec<PathBuf>,
     /// Also merge this file on the selected sites, such as region==de:de.yaml
     #[arg(long = "override", value_name = "SELECTOR:FILE", value_parser = selected_file)]

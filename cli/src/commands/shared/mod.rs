@@ -1,6 +1,7 @@
 //! Options, waits and requests that several commands share.
 
 pub(crate) mod archive_file;
+pub(crate) mod dry_run;
 pub(crate) mod exit_signals;
 pub(crate) mod fleet_files;
 pub(crate) mod guard;
@@ -12,6 +13,7 @@ pub(crate) mod only_task;
 pub(crate) mod progress_watch;
 pub(crate) mod query;
 pub(crate) mod removal_warnings;
+pub(crate) mod scope;
 pub(crate) mod shell_variable;
 pub(crate) mod tasks;
 pub(crate) mod text_file;

@@ -2,6 +2,7 @@
 
 use serde::Serialize;
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use swarm_manifest::duration;
 use swarm_model::lifecycle::{POST_FAILED, PRE_RUNS, PULLS};
 use swarm_model::probe::{Health, HealthState};
@@ -12,10 +13,11 @@ use swarm_native::types::{Outlook, TaskEntry};
 
 use super::last_line;
 use super::query::list_query;
+use super::scope::Scope;
 use crate::client::Client;
 use crate::clock::{ago, now};
 use crate::exit::Failure;
-use crate::output::list::{self, Column, Cut, ListOptions, Row, filters_json};
+use crate::output::list::{Column, Cut, ListOptions, Row, filters_json};
 use crate::output::secret;
 
 /// The columns of task lists.
@@ -41,17 +43,30 @@ const WITH_PORTS: [Column; 8] = {
 /// When no node answers, or the format is invalid.
 pub(crate) async fn show(
     client: &Client,
+    scope: Scope,
     filters: &[(String, String)],
     options: &ListOptions,
 ) -> Result<(), Failure> {
+    let client = &scope.client(client);
     let filters = filters_json(filters);
     let query = list_query(filters.as_deref(), options.stale);
     let mut tasks: Vec<TaskEntry> = client.get("/v1/tasks", &query).await?;
     if options.show.is_for_people() {
         last_line::list(client, &mut tasks).await;
     }
-    let rows = rows(tasks);
-    list::show(&rows, columns(&rows), &options.show)
+
+    // Services in different namespaces can have the same name, but share no history.
+    let mut of_task = scope.of_tasks(client, options.stale).await?;
+    let mut groups = BTreeMap::<String, Vec<TaskEntry>>::new();
+    for entry in tasks {
+        let namespace = of_task.remove(&entry.task.id.to_string()).unwrap_or_default();
+        groups.entry(namespace).or_default().push(entry);
+    }
+    let scoped = |(namespace, tasks)| std::iter::repeat(namespace).zip(rows(tasks));
+    let (namespaces, rows): (Vec<_>, Vec<_>) = groups.into_iter().flat_map(scoped).unzip();
+
+    let columns = columns(&rows);
+    scope.show(namespaces.into_iter().zip(rows), columns, &options.show)
 }
 
 /// The columns for these rows.
@@ -94,6 +109,8 @@ pub(crate) struct TaskRow {
 }
 
 impl Row for TaskRow {
+    const IS_FILTERED: bool = true;
+
     fn cell(&self, field: &str) -> Option<String> {
         match field {
             "Name" if self.is_history => Some(format!("\\_ {}", self.name)),

@@ -57,7 +57,7 @@ impl Ls {
         let query = Vec::from_iter(self.sites.as_deref().map(|it| ("sites", it)));
         let all: Vec<SiteEntry> = client.get("/v1/sites", &query).await?;
         list::show(&all, &COLUMNS, &self.show)?;
-        if self.show.is_for_people() && all.len() > 1 {
+        if self.show.is_for_people() && self.show.filters.is_empty() && all.len() > 1 {
             let mut states = BTreeMap::new();
             all.iter().for_each(|it| *states.entry(it.state).or_default() += 1);
             output::note(&format!("{} sites: {}", all.len(), counts(&states)));

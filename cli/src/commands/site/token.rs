@@ -66,7 +66,7 @@ enum Verb {
     },
     /// Revoke tokens; the sites that have joined stay
     #[command(
-        visible_alias = "revoke",
+        visible_aliases = ["remove", "revoke"],
         after_help = "Example:\n  swarm site token rm 5f0c1d27a9b3e846"
     )]
     Rm {

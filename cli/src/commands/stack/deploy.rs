@@ -1,7 +1,6 @@
 //! `swarm stack deploy`: runs the services of Compose files.
 
 use clap::{Args, ValueEnum};
-use swarm_model::meta::Revision;
 use swarm_model::name::Name;
 
 use super::builds::Builds;
@@ -10,7 +9,6 @@ use crate::args::Global;
 use crate::client::Client;
 use crate::commands::apply::{Change, ChangeOptions};
 use crate::commands::guard::Guard;
-use crate::commands::plan;
 use crate::commands::service::{WaitOptions, with_registry_auth};
 use crate::exit::Failure;
 use crate::output::format::Format;
@@ -72,13 +70,12 @@ impl Deploy {
     /// # Errors
     /// When a file has mistakes, the node refuses, or the timeout expires.
     pub(super) async fn run(self, client: &Client, global: &Global) -> Result<(), Failure> {
-        self.options.make(client, global, &self.change, plan::without_dry_run).await
+        self.options.make(client, global, &self.change).await
     }
 }
 
 impl DeployOptions {
-    /// Shows what the deployment would change. `again` builds the command line that the user can run to perform
-    /// the deployment.
+    /// Shows what the deployment would change.
     ///
     /// # Errors
     /// When a file has mistakes, the change would be refused, or a task would not run.
@@ -87,11 +84,10 @@ impl DeployOptions {
         client: &Client,
         global: &Global,
         format: &Format,
-        again: fn(Revision) -> String,
     ) -> Result<(), Failure> {
         let (wait, guard) = (WaitOptions::default(), Guard::default());
         let how = ChangeOptions { dry_run: true, format: format.clone(), wait, guard };
-        self.make(client, global, &how, again).await
+        self.make(client, global, &how).await
     }
 
     async fn make(
@@ -99,7 +95,6 @@ impl DeployOptions {
         client: &Client,
         global: &Global,
         how: &ChangeOptions,
-        again: fn(Revision) -> String,
     ) -> Result<(), Failure> {
         let Content { mut request, builds, externals, folder } =
             self.sources.objects(&self.stack)?;
@@ -115,7 +110,7 @@ impl DeployOptions {
             .collect();
         let ChangeOptions { format, wait, guard, .. } = how;
         let request = crate::commands::apply::Declaration::Native(&request);
-        let change = Change { request, query: &query, guard, format, wait, again };
+        let change = Change { request, query: &query, guard, format, wait };
         change.make(client, global).await
     }
 }

@@ -9,8 +9,9 @@ use swarm_native::types::ServiceEntry;
 
 use crate::client::Client;
 use crate::commands::list_query;
+use crate::commands::shared::scope::Scope;
 use crate::exit::Failure;
-use crate::output::list::{self, Column, Cut, Row, ShowOptions, filters_json};
+use crate::output::list::{Column, Cut, Row, ShowOptions, filters_json};
 
 /// List the stacks
 ///
@@ -18,6 +19,8 @@ use crate::output::list::{self, Column, Cut, Row, ShowOptions, filters_json};
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  swarm stack ls")]
 pub(crate) struct Ls {
+    #[command(flatten)]
+    scope: Scope,
     #[command(flatten)]
     show: ShowOptions,
     /// Read this node's own copy, without asking the leader
@@ -45,16 +48,17 @@ impl Ls {
     /// # Errors
     /// When no node answers.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
+        let client = &self.scope.client(client);
         let filters = filters_json(&[("label".to_owned(), STACK_LABEL.to_owned())]);
         let query = list_query(filters.as_deref(), self.stale);
         let services: Vec<ServiceEntry> = client.get("/v1/services", &query).await?;
-        let mut stacks = BTreeMap::<String, usize>::new();
+        let mut stacks = BTreeMap::<(String, String), usize>::new();
         for mut entry in services {
             let spec = std::sync::Arc::make_mut(&mut entry.service.spec);
-            *stacks.entry(spec.owner.stack.take().unwrap_or_default()).or_default() += 1;
+            let name = spec.owner.stack.take().unwrap_or_default();
+            *stacks.entry((name, spec.namespace.to_string())).or_default() += 1;
         }
-        let row = |(name, services)| StackRow { name, services };
-        let rows: Vec<_> = stacks.into_iter().map(row).collect();
-        list::show(&rows, &COLUMNS, &self.show)
+        let row = |((name, namespace), services)| (namespace, StackRow { name, services });
+        self.scope.show(stacks.into_iter().map(row), &COLUMNS, &self.show)
     }
 }

@@ -10,7 +10,6 @@ use crate::client::Client;
 use crate::commands::apply::Change;
 use crate::commands::guard::Guard;
 use crate::commands::list_query;
-use crate::commands::plan;
 use crate::commands::service::WaitOptions;
 use crate::exit::{Failure, for_each};
 use crate::output::format::Format;
@@ -55,7 +54,6 @@ async fn remove(
         guard: &Guard::default(),
         format: &Format::Table,
         wait,
-        again: plan::without_dry_run,
     };
     change.make(client, global).await
 }

@@ -29,7 +29,7 @@ impl Services {
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         services_of(client, &self.stack, self.list.stale).await?;
         let mut list = self.list;
-        list.filters.push(filter(&self.stack));
-        service::Ls { list }.run(client).await
+        list.show.filters.push(filter(&self.stack));
+        service::Ls { scope: Default::default(), list }.run(client).await
     }
 }

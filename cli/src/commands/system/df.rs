@@ -91,7 +91,7 @@ impl Df {
     /// When the node does not answer, or the template is invalid.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let usage: DiskUsage = client.get("/v1/system/df", &[]).await?;
-        let options = ShowOptions { format: self.format, quiet: false, no_trunc: true };
+        let options = ShowOptions { format: self.format, no_trunc: true, ..ShowOptions::default() };
         if self.verbose {
             let mut rows: Vec<_> = usage.groups.iter().flat_map(item_rows).collect();
             rows.sort_by_key(|row| std::cmp::Reverse(row.item.size));

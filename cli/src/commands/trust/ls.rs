@@ -5,6 +5,7 @@ use swarm_native::types::NamespaceEntry;
 
 use super::{images, upgrades};
 use crate::args::Global;
+use crate::commands::shared::scope::Scope;
 use crate::exit::Failure;
 use crate::output::list::{self, Column, Cut, Row, ShowOptions};
 
@@ -29,9 +30,9 @@ impl Row for KeyRow {
     const KEY: &str = "Key";
 }
 
-pub(super) async fn run(global: &Global, show: &ShowOptions) -> Result<(), Failure> {
+pub(super) async fn run(global: &Global, scope: Scope, show: &ShowOptions) -> Result<(), Failure> {
     let (client, mut rows) = (global.client()?.everywhere(), Vec::new());
-    let entries: Result<Vec<NamespaceEntry>, Failure> = match global.namespace()? {
+    let entries: Result<Vec<NamespaceEntry>, Failure> = match scope.limit(global.namespace()?) {
         Some(name) => client.get(&format!("/v1/namespaces/{name}"), &[]).await.map(|it| vec![it]),
         None => {
             rows.extend(upgrades::list(global)?.iter().map(|it| KeyRow {

@@ -11,6 +11,7 @@ use clap::{ArgGroup, Subcommand};
 use swarm_images::image_pattern;
 
 use crate::args::Global;
+use crate::commands::shared::scope::Scope;
 use crate::exit::Failure;
 use crate::output::list::ShowOptions;
 
@@ -41,6 +42,8 @@ pub(crate) enum Trust {
     #[command(visible_alias = "list", after_help = "Example:\n  swarm trust ls -n shop")]
     Ls {
         #[command(flatten)]
+        scope: Scope,
+        #[command(flatten)]
         show: ShowOptions,
     },
     /// Stop trusting a key; lists the services that depend on it, and stops none
@@ -67,7 +70,7 @@ impl Trust {
             Self::Add { key, upgrades: true, .. } => upgrades::add(global, &key).await,
             Self::Add { key, images, .. } => images::add(global, &key, &images).await,
             Self::Sign(command) => command.run(),
-            Self::Ls { show } => ls::run(global, &show).await,
+            Self::Ls { scope, show } => ls::run(global, scope, &show).await,
             Self::Rm { key, upgrades: true, .. } => upgrades::remove(global, &key),
             Self::Rm { key, images, .. } => images::remove(global, &key, &images).await,
         }

@@ -1,4 +1,4 @@
-//! `swarm volume backup`, `backups` and `snapshot`: make and list the copies of a volume.
+//! `swarm volume backup now`, `backup ls` and `snapshot`: make and list the copies of a volume.
 
 use std::time::Duration;
 
@@ -50,7 +50,7 @@ impl Row for RestorePoint {
     }
 }
 
-#[derive(Debug, Args)]
+#[derive(Debug, Default, PartialEq, Eq, Args)]
 pub(crate) struct RunOptions {
     /// Read all stored data back afterwards, and fail on any problem
     #[arg(long)]
@@ -97,8 +97,8 @@ pub(crate) async fn list(client: &Client, base: &str, show: &ShowOptions) -> Res
 ///
 /// Uses the settings of `swarm volume update`. The backup goes on if the command is interrupted.
 #[derive(Debug, Args)]
-#[command(after_help = "Example:\n  swarm volume backup --check pgdata")]
-pub(crate) struct Backup {
+#[command(after_help = "Example:\n  swarm volume backup now --check pgdata")]
+pub(crate) struct Now {
     /// Name or id
     pub(super) volume: String,
     #[command(flatten)]
@@ -107,7 +107,7 @@ pub(crate) struct Backup {
 
 /// List the backups and snapshots of a volume
 #[derive(Debug, Args)]
-#[command(after_help = "Example:\n  swarm volume backups pgdata")]
+#[command(after_help = "Example:\n  swarm volume backup ls pgdata")]
 pub(crate) struct Backups {
     /// Name or id
     pub(super) volume: String,

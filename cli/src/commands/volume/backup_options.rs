@@ -78,14 +78,14 @@ pub(crate) struct BackupOptions {
     #[arg(long, value_name = "CRON")]
     backup_schedule: Option<String>,
     /// The time zone of the schedule, like Europe/Berlin [default: UTC]
-    #[arg(long, value_name = "ZONE")]
-    backup_time_zone: Option<String>,
+    #[arg(long, value_name = "ZONE", visible_alias = "timezone", alias = "backup-time-zone")]
+    backup_timezone: Option<String>,
     /// Which ones stay: a number, or a list of hours, last, hourly, daily, weekly and monthly
     /// [default: hours=24,daily=7,weekly=4]
     #[arg(long, value_name = "RULES")]
     backup_keep: Option<String>,
     /// Read their password from the first line of this file [default: a new one, which is shown once]
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", visible_alias = "password-file")]
     backup_password_file: Option<PathBuf>,
     /// The most that a target node stores for each node [default: a quarter of its disk]
     #[arg(long, value_name = "SIZE", value_parser = quantity::bytes)]
@@ -126,7 +126,7 @@ impl BackupOptions {
         new.target = self.backup_to.or(self.backup_off.then(String::new));
         (new.endpoint, new.region) = (self.s3.endpoint, self.s3.region);
         (new.schedule, new.time_zone, new.keep) =
-            (self.backup_schedule, self.backup_time_zone, self.backup_keep);
+            (self.backup_schedule, self.backup_timezone, self.backup_keep);
         (new.quota_bytes, new.rate_bytes) =
             (self.backup_quota.map(|it| it.0), self.backup_rate.map(|it| it.0));
         if new == BackupSettings::default() {

@@ -12,8 +12,9 @@ use swarm_native::types::{BackupStatus, VolumeStatus};
 use crate::client::Client;
 use crate::clock;
 use crate::commands::list_query;
+use crate::commands::shared::scope::Scope;
 use crate::exit::Failure;
-use crate::output::list::{self, Column, Cut, ListOptions, Row};
+use crate::output::list::{Column, Cut, ListOptions, Row};
 
 /// List the volumes
 ///
@@ -21,6 +22,8 @@ use crate::output::list::{self, Column, Cut, ListOptions, Row};
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  swarm volume ls\n  swarm volume ls -q --filter label=team=a")]
 pub(crate) struct Ls {
+    #[command(flatten)]
+    scope: Scope,
     #[command(flatten)]
     list: ListOptions,
 }
@@ -69,6 +72,8 @@ struct VolumeRow {
 }
 
 impl Row for VolumeRow {
+    const IS_FILTERED: bool = true;
+
     // Docker also identifies volumes by their names.
     const KEY: &str = "Name";
 
@@ -125,6 +130,7 @@ impl Ls {
     /// # Errors
     /// When no node answers or a filter is unknown.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
+        let client = &self.scope.client(client);
         let volumes = all(client, self.list.query().as_deref(), self.list.stale).await?;
         let row = |volume: Entry| VolumeRow {
             id: volume.id.to_string(),
@@ -141,8 +147,8 @@ impl Ls {
             },
             labels: volume.spec.all_labels().into_owned(),
         };
-        let rows: Vec<_> = volumes.into_iter().map(row).collect();
-        let hidden = usize::from(rows.iter().all(|it| it.backup.is_none()));
-        list::show(&rows, &COLUMNS[..COLUMNS.len() - hidden], &self.list.show)
+        let hidden = usize::from(volumes.iter().all(|it| it.status.backup.is_none()));
+        let rows = volumes.into_iter().map(|it| (it.spec.namespace.to_string(), row(it)));
+        self.scope.show(rows, &COLUMNS[..COLUMNS.len() - hidden], &self.list.show)
     }
 }

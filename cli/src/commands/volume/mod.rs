@@ -2,6 +2,7 @@
 
 pub(crate) mod backup;
 pub(crate) mod backup_options;
+mod backup_verbs;
 mod create;
 mod export;
 mod import;
@@ -27,7 +28,8 @@ use transfer::copy;
     swarm service create --name db --mount type=volume,source=pgdata,target=/data app:1\n  \
     swarm volume export pgdata -o pgdata.tar")]
 pub(crate) enum Volume {
-    Backup(backup::Backup),
+    Backup(Box<backup_verbs::Backup>),
+    /// The same as `swarm volume backup ls`
     Backups(backup::Backups),
     Create(create::Create),
     Export(export::Export),
@@ -51,7 +53,7 @@ impl Volume {
     /// When the node refuses or does not answer.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         match self {
-            Self::Backup(it) => it.options.run(client, &backup::base(&it.volume)).await,
+            Self::Backup(command) => Box::pin(command.run(client)).await,
             Self::Backups(it) => backup::list(client, &backup::base(&it.volume), &it.show).await,
             Self::Create(command) => command.run(client).await,
             Self::Export(command) => command.run(client).await,

@@ -54,6 +54,19 @@ pub(crate) struct Move {
 }
 
 impl Move {
+    /// Shows what the move would do.
+    ///
+    /// # Errors
+    /// When no node can take the data.
+    pub(crate) async fn plan(self, client: &Client) -> Result<(), Failure> {
+        if self.cancel {
+            return Err(Failure::usage(
+                "--cancel has no preview: use `swarm volume move --cancel`",
+            ));
+        }
+        Self { dry_run: true, ..self }.run(client).await
+    }
+
     /// Begins the move, and waits until the tasks run again.
     ///
     /// # Errors
