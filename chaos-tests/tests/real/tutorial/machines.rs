@@ -6,9 +6,10 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use anyhow::{Context as _, Result, ensure};
+use rustix::process::Signal;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use swarm_chaos::real::site::{Site, ip};
-use swarm_chaos::real::{Cluster, swarm, wait_until};
+use swarm_chaos::real::{Cluster, processes, swarm, wait_until};
 use tokio::net::TcpSocket;
 use tokio::process::Command;
 use tokio::time::timeout;
@@ -107,6 +108,20 @@ impl Machines {
         ip(&format!("-n {} link set p{} up", self.site.network("switch"), number(name)?))?;
         self.off = None;
         self.run(name, "swarm start").await.map(drop)
+    }
+}
+
+impl Drop for Machines {
+    /// The cluster has not started these daemons, which would rebuild the networks that it removes.
+    fn drop(&mut self) {
+        for node in self.cluster.nodes() {
+            let daemon = fs::read_to_string(node.dir.join("swarm.pid")).unwrap_or_default();
+            for process in processes::of_node(&node.dir).unwrap_or_default() {
+                if daemon.trim().parse() == Ok(process.pid) {
+                    processes::signal(process.pid, Signal::KILL).ok();
+                }
+            }
+        }
     }
 }
 
