@@ -146,7 +146,8 @@ impl Node {
 
     /// Applies a manifest with kubectl, and requires the pattern in the output.
     pub(super) fn apply(&self, manifest: &str, pattern: &str) -> Result<()> {
-        self.write("applied.yaml", manifest)?;
+        // Older versions of kubectl take a file that begins with a brace for JSON.
+        self.write("applied.yaml", format!("---\n{manifest}"))?;
         self.says("kubectl apply -f applied.yaml", pattern)
     }
 
