@@ -91,8 +91,8 @@ impl ExecSpec {
 
 /// Runs a program in a task.
 ///
-/// Needs `Connection: Upgrade` and `Upgrade: swarm-chunks`; docs/reference/api.md describes the data that follows the
-/// response.
+/// Needs `Connection: Upgrade` and `Upgrade: swarm-chunks`; docs/reference/api.md describes the data that
+/// follows the response.
 #[utoipa::path(post, path = "/v1/tasks/{ref}/exec", tag = "tasks", request_body = ExecSpec,
     params(("ref" = String, Path,
             description = "id, unique prefix of the id, or name like web.1"),
@@ -114,8 +114,8 @@ pub(super) async fn exec(
 
 /// Attaches to the input and output of a task whose container has the label `swarm.stdin`.
 ///
-/// Needs `Connection: Upgrade` and `Upgrade: swarm-chunks`; docs/reference/api.md describes the data that follows the
-/// response.
+/// Needs `Connection: Upgrade` and `Upgrade: swarm-chunks`; docs/reference/api.md describes the data that
+/// follows the response.
 #[utoipa::path(post, path = "/v1/tasks/{ref}/attach", tag = "tasks",
     params(("ref" = String, Path,
             description = "id, unique prefix of the id, or name like web.1"),

@@ -14,8 +14,8 @@ use swarm_runtime::archive::Transfer;
 
 /// Copies files out of or into a task, as a tar stream.
 ///
-/// Needs `Connection: Upgrade` and `Upgrade: swarm-chunks`; docs/reference/api.md describes the data that follows the
-/// response.
+/// Needs `Connection: Upgrade` and `Upgrade: swarm-chunks`; docs/reference/api.md describes the data that
+/// follows the response.
 #[utoipa::path(post, path = "/v1/tasks/{ref}/files", tag = "tasks", request_body = Transfer,
     params(("ref" = String, Path,
             description = "id, unique prefix of the id, or name like web.1"),

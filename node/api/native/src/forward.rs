@@ -45,8 +45,8 @@ fn port(params: &Params) -> Result<u16, ApiError> {
 
 /// Connects to a port of a ready task of a service, choosing the tasks in turn.
 ///
-/// Needs `Connection: Upgrade` and `Upgrade: swarm-chunks`; docs/reference/api.md describes the data that follows the
-/// response.
+/// Needs `Connection: Upgrade` and `Upgrade: swarm-chunks`; docs/reference/api.md describes the data that
+/// follows the response.
 #[utoipa::path(post, path = "/v1/services/{ref}/forward", tag = "services",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("port" = u16, Query, description = "port on which the task listens"),
@@ -117,8 +117,8 @@ async fn first<T, E>(
 
 /// Connects to a port of a running task.
 ///
-/// Needs `Connection: Upgrade` and `Upgrade: swarm-chunks`; docs/reference/api.md describes the data that follows the
-/// response.
+/// Needs `Connection: Upgrade` and `Upgrade: swarm-chunks`; docs/reference/api.md describes the data that
+/// follows the response.
 #[utoipa::path(post, path = "/v1/tasks/{ref}/forward", tag = "tasks",
     params(("ref" = String, Path,
             description = "id, unique prefix of the id, or name like web.1"),

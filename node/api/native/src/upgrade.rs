@@ -17,8 +17,8 @@ use swarm_node::remote::request::{Reach, UpgradeAsk};
 
 /// Sends a new program to a node, or asks for the progress of the upgrade.
 ///
-/// Needs `Connection: Upgrade` and `Upgrade: swarm-chunks`; docs/reference/api.md describes the data that follows the
-/// response. The last chunk contains the state as JSON.
+/// Needs `Connection: Upgrade` and `Upgrade: swarm-chunks`; docs/reference/api.md describes the data that
+/// follows the response. The last chunk contains the state as JSON.
 #[utoipa::path(post, path = "/v1/nodes/{ref}/upgrade", tag = "nodes", request_body = UpgradeAsk,
     params(("ref" = String, Path, description = "id, host name, or unique prefix of the id"),
         ("stale" = Option<bool>, Query)),

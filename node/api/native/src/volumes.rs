@@ -66,8 +66,8 @@ pub(super) fn status(view: &View, volume: &Object) -> VolumeStatus {
 
 /// Copies all files of a volume from or to a node, as a tar archive.
 ///
-/// Needs `Connection: Upgrade` and `Upgrade: swarm-chunks`; docs/reference/api.md describes the data that follows the
-/// response.
+/// Needs `Connection: Upgrade` and `Upgrade: swarm-chunks`; docs/reference/api.md describes the data that
+/// follows the response.
 #[utoipa::path(post, path = "/v1/volumes/{ref}/data", tag = "volumes", request_body = VolumeCopy,
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("stale" = Option<bool>, Query)),

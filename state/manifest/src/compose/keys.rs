@@ -1,4 +1,5 @@
-//! The keys of Compose files and their effect. A test compares these lists with the tables of docs/reference/compose.md.
+//! The keys of Compose files and their effect. A test compares these lists with the tables of
+//! docs/reference/compose.md.
 
 /// The effect of a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -58,8 +58,8 @@ pub(crate) async fn output(params: Params, target: Target) -> Result<Response, A
 /// Attaches to the program of a standalone container. If no program is running, the session waits until the
 /// program starts.
 ///
-/// Needs `Connection: Upgrade` and `Upgrade: swarm-chunks`; docs/reference/api.md describes the data that follows the
-/// response.
+/// Needs `Connection: Upgrade` and `Upgrade: swarm-chunks`; docs/reference/api.md describes the data that
+/// follows the response.
 #[utoipa::path(post, path = "/v1/containers/{ref}/attach", tag = "containers",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id")),
     responses((status = 101, description = "the connection is upgraded, and carries chunks"),
@@ -84,8 +84,8 @@ pub(crate) async fn attach(
 
 /// Copies files out of or into a container, as its root user. A standalone container does not have to be running.
 ///
-/// Needs `Connection: Upgrade` and `Upgrade: swarm-chunks`; docs/reference/api.md describes the data that follows the
-/// response.
+/// Needs `Connection: Upgrade` and `Upgrade: swarm-chunks`; docs/reference/api.md describes the data that
+/// follows the response.
 #[utoipa::path(post, path = "/v1/containers/{ref}/files", tag = "containers", request_body = Transfer,
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id")),
     responses((status = 101, description = "the connection is upgraded, and carries chunks"),
