@@ -81,7 +81,7 @@ async fn services_without_published_ports_are_closed_and_reach_the_outside() -> 
     Ok(())
 }
 
-#[test(needs(SITE, DOCKER))]
+#[test(needs(SITE, DOCKER, Program("sysctl")))]
 async fn ports_of_containers_follow_their_networks_and_addresses() -> Result<()> {
     let lab = Lab::start().await?;
     for (machine, address) in [("0", NODE_IPV6), ("1", "fd00:66::2")] {
@@ -109,7 +109,7 @@ async fn ports_of_containers_follow_their_networks_and_addresses() -> Result<()>
     lab.opens(NODE, "5432").await
 }
 
-#[test(needs(SITE, DOCKER))]
+#[test(needs(SITE, DOCKER, NFT))]
 async fn the_firewall_of_another_node_is_named_until_its_remedy_is_applied() -> Result<()> {
     let mut lab = Lab::start().await?;
     lab.site.start(&mut lab.cluster, Some(swarm_model::node::Role::Worker)).await?;

@@ -58,7 +58,7 @@ async fn connect(at: &str) -> Result<(TcpStream, char)> {
     .await
 }
 
-#[test]
+#[test(needs(PERL))]
 async fn connections_go_to_each_task_in_turn_and_can_be_half_closed() -> Result<()> {
     let (_cluster, asked) = running(echo(2, "1")?).await?;
     let (mut command, at) = forward(&asked, "echo").await?;
@@ -93,7 +93,7 @@ async fn connections_go_to_each_task_in_turn_and_can_be_half_closed() -> Result<
     Ok(())
 }
 
-#[test]
+#[test(needs(PERL))]
 async fn connections_end_with_their_task_and_new_ones_reach_another() -> Result<()> {
     let (cluster, asked) = running(echo(2, "2")?).await?;
     let (_command, at) = forward(&asked, "echo").await?;
@@ -111,7 +111,7 @@ async fn connections_end_with_their_task_and_new_ones_reach_another() -> Result<
     Ok(())
 }
 
-#[test]
+#[test(needs(PERL))]
 async fn a_stopping_task_gets_no_new_connection() -> Result<()> {
     let deaf = "trap '' TERM; exec /usr/bin/perl -e \"$0\" \"$1\"";
     let mut spec = spec::service("echo", 2, &["/bin/sh", "-c", deaf, ECHO, "5"])?;
@@ -136,7 +136,7 @@ async fn a_stopping_task_gets_no_new_connection() -> Result<()> {
     Ok(())
 }
 
-#[test]
+#[test(needs(PERL))]
 async fn a_port_without_a_listener_is_reported() -> Result<()> {
     let (_cluster, asked) = running(echo(1, "3")?).await?;
     let (_command, own) = forward(&asked, "echo").await?;
@@ -169,7 +169,7 @@ async fn a_port_without_a_listener_is_reported() -> Result<()> {
     fails(&Swarm::at(&asked, &["forward", "nothing", "0:1"]).run().await?, 3, "nothing")
 }
 
-#[test(needs(ROOT))]
+#[test(needs(ROOT, PERL))]
 async fn a_task_is_reached_in_its_own_network() -> Result<()> {
     let mut spec = echo(1, "4")?;
     let process = spec.task_template.runtime.program_mut();

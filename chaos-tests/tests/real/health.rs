@@ -66,7 +66,7 @@ fn server(cluster: &Cluster, port: u16, check: Check) -> Result<(ServiceSpec, Pa
     Ok((spec, well))
 }
 
-#[test]
+#[test(needs(PERL))]
 async fn a_task_counts_as_running_once_healthy_and_is_replaced_when_unhealthy() -> Result<()> {
     let cluster = Cluster::start(1, 0).await?;
     let port = own_port(0)?;
@@ -130,7 +130,7 @@ async fn update_to_deaf_version(port: u16, check: Check, word: &str) -> Result<(
     Ok((first, last))
 }
 
-#[test]
+#[test(needs(PERL))]
 async fn a_version_that_never_listens_is_rolled_back_although_the_old_one_has_the_port()
 -> Result<()> {
     let port = own_port(1)?;
@@ -141,7 +141,7 @@ async fn a_version_that_never_listens_is_rolled_back_although_the_old_one_has_th
     Ok(())
 }
 
-#[test]
+#[test(needs(PERL))]
 async fn a_version_is_rolled_back_if_only_the_old_task_answers_its_health_command() -> Result<()> {
     let port = own_port(3)?;
     let connect = format!(": </dev/tcp/127.0.0.1/{port}");
@@ -154,7 +154,7 @@ async fn a_version_is_rolled_back_if_only_the_old_task_answers_its_health_comman
     Ok(())
 }
 
-#[test]
+#[test(needs(PERL))]
 async fn health_and_readiness_have_separate_probes() -> Result<()> {
     let cluster = Cluster::start(1, 0).await?;
     let ready = cluster.scratch().join("ready");

@@ -111,7 +111,7 @@ async fn certificate(site: &Site, node: &Path, dir: &Path) -> Result<String> {
     Ok(first.with_context(|| format!("HTTP is not redirected to HTTPS: {page}"))?.to_owned())
 }
 
-#[test(needs(LONG, SITE, TOOLS))]
+#[test(needs(LONG, SITE, TOOLS, CURL, OPENSSL))]
 async fn traefik_gets_a_certificate_and_keeps_it_in_its_next_task() -> Result<()> {
     let tools = TOOLS.path();
     let site = Site::build(2)?;

@@ -17,7 +17,7 @@ async fn waits(node: &NodeProcess) -> Result<()> {
     .with_context(|| node.log_end())
 }
 
-#[test(needs(ROOT))]
+#[test(needs(ROOT, Program("ip")))]
 async fn a_daemon_waits_for_its_address() -> Result<()> {
     let mut cluster = Cluster::start(1, 0).await?;
     let node = cluster.node(0);

@@ -292,7 +292,7 @@ fn rsyslog(tools: &Path, dir: &Path, ip: &str) -> Result<tokio::process::Child> 
     Ok(command.env("LD_LIBRARY_PATH", libraries).kill_on_drop(true).spawn()?)
 }
 
-#[test(needs(LONG, SITE, TOOLS))]
+#[test(needs(LONG, SITE, TOOLS, OPENSSL, Program("python3")))]
 async fn rsyslog_and_the_messages_of_opentelemetry_parse_all_lines() -> Result<()> {
     let tools = TOOLS.path();
     let (cluster, otlp) = (Cluster::start(1, 2).await?, Server::start(200).await?);

@@ -37,7 +37,7 @@ async fn who_answers(port: u16) -> Option<String> {
     Some(said)
 }
 
-#[test]
+#[test(needs(PERL))]
 async fn a_service_with_a_fixed_port_can_be_updated_and_blocks_others_on_it() -> Result<()> {
     let cluster = Cluster::start(1, 0).await?;
     let (dir, port) =
@@ -78,7 +78,7 @@ async fn a_service_with_a_fixed_port_can_be_updated_and_blocks_others_on_it() ->
     fails(&short, 2, &format!("with {publish}"))
 }
 
-#[test]
+#[test(needs(PERL))]
 async fn a_port_that_another_program_has_is_named_and_used_when_it_is_free() -> Result<()> {
     let cluster = Cluster::start(1, 0).await?;
     let dir = &cluster.nodes()[0].dir;
@@ -116,7 +116,7 @@ async fn first_process(dir: &Path) -> Result<i32> {
     Ok(pids.lines().next().context("web.1 has no process")?.trim().parse()?)
 }
 
-#[test]
+#[test(needs(PERL))]
 async fn each_task_gets_a_free_port_and_keeps_it() -> Result<()> {
     let mut cluster = Cluster::start(1, 0).await?;
     let dir = cluster.nodes()[0].dir.clone();

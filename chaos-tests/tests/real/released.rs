@@ -111,7 +111,7 @@ async fn opens_whole(archive: &str, addresses: &[&str]) -> Result<()> {
     Ok(())
 }
 
-#[test]
+#[test(needs(Program("xz")))]
 async fn the_data_of_a_node_of_the_first_version_is_read_completely() -> Result<()> {
     for archive in ["one-killed", "one-clean"] {
         opens_whole(archive, &["127.0.92.1"]).await.context(archive)?;
@@ -119,7 +119,7 @@ async fn the_data_of_a_node_of_the_first_version_is_read_completely() -> Result<
     Ok(())
 }
 
-#[test]
+#[test(needs(Program("xz")))]
 async fn the_data_of_three_nodes_of_the_first_version_is_read_completely() -> Result<()> {
     for archive in ["three-killed", "three-clean"] {
         let addresses = ["127.0.93.1", "127.0.93.2", "127.0.93.3"];

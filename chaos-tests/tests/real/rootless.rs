@@ -100,7 +100,7 @@ async fn answer(dir: &Path, task: &str, to: &str) -> Result<String> {
     .await
 }
 
-#[test]
+#[test(needs(PERL))]
 async fn programs_reach_each_other_without_root_and_without_a_leader() -> Result<()> {
     let mut cluster = Cluster::empty()?;
     let dir = start(&mut cluster, None, &["init", "--foreground"]).await?;
@@ -178,7 +178,7 @@ async fn a_node_without_root_rejects_a_container_and_says_what_helps() -> Result
     .await
 }
 
-#[test(needs(NETWORKS, MACHINES))]
+#[test(needs(NETWORKS, MACHINES, PERL))]
 async fn nodes_with_and_without_root_reach_each_other() -> Result<()> {
     let site = Site::build(2)?;
     let mut cluster = Cluster::empty()?;

@@ -34,7 +34,7 @@ async fn refuses(machine: &Machine, prepare: &str, reason: &str) -> Result<()> {
     run(machine, "test ! -e ran; test ! -e swarm.staged; test ! -e swarm.received").await.map(drop)
 }
 
-#[test]
+#[test(needs(OPENSSL))]
 async fn only_signed_programs_run_and_only_the_key_or_root_changes_the_rules() -> Result<()> {
     let (it, page) = (&Machine::start().await?, page("docs/secure/signed-upgrades.md")?);
     fs::write(it.program.with_file_name("witness"), WITNESS)?;

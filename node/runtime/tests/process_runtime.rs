@@ -452,7 +452,7 @@ async fn processes_that_a_program_leaves_end_with_it() {
     assert!(!is_alive(&pid));
 }
 
-#[test(one_thread)]
+#[test(one_thread, needs(Program("kill")))]
 async fn a_killed_supervisor_takes_its_tree_along_and_the_task_is_lost() {
     for bench in [ProcessBench::new(), ProcessBench::without_cgroup()] {
         lose_a_supervisor(bench).await;
@@ -480,7 +480,7 @@ async fn lose_a_supervisor(mut bench: ProcessBench) {
     within(bench.logs.query(task, query).collect::<Vec<_>>()).await;
 }
 
-#[test(one_thread)]
+#[test(one_thread, needs(Program("kill")))]
 async fn a_killed_daemon_disturbs_neither_task_nor_log_and_the_next_one_adopts_both() {
     let bench = ProcessBench::new();
     let task = draw();

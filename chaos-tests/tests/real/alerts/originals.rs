@@ -92,7 +92,7 @@ fn normal(mut body: Value) -> Value {
     body
 }
 
-#[test(needs(LONG, SITE, TOOLS))]
+#[test(needs(LONG, SITE, TOOLS, CURL, OPENSSL, Program("python3")))]
 async fn webhooks_equal_those_of_alertmanager_and_mail_arrives() -> Result<()> {
     let tools = TOOLS.path();
     let cluster = Cluster::start(1, 0).await?;

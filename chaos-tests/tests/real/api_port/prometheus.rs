@@ -78,7 +78,7 @@ impl Office {
     }
 }
 
-#[test(needs(LONG, SITE, TOOLS))]
+#[test(needs(LONG, SITE, TOOLS, CURL))]
 async fn prometheus_scrapes_every_node_also_after_a_manager_has_died() -> Result<()> {
     let tools = TOOLS.path().display().to_string();
     let (mut it, page) = (Office::with_worker(3).await?, page("docs/operate/metrics.md")?);

@@ -165,7 +165,7 @@ fn manifest(shop: &Storefront, name: &str, fields: &str) -> Result<String> {
     Ok(format!("apply -f {}", path.display()))
 }
 
-#[test(needs(LONG, SITE, NFT))]
+#[test(needs(LONG, SITE, NFT, KUBECTL))]
 async fn load_balancers_get_addresses_and_tenants_only_their_own() -> Result<()> {
     const ANY: &str = "type: LoadBalancer";
     let shop = with_addresses(2).await?;

@@ -169,7 +169,7 @@ async fn volumes_move_together_and_a_cancelled_drain_leaves_them_in_service() ->
     fails(&site.run("volume move data").await?, 4, "accepts no tasks")
 }
 
-#[test(needs(LONG, SITE, NFT))]
+#[test(needs(LONG, SITE, NFT, POWER_CUTS))]
 async fn a_power_cut_of_any_node_at_any_step_loses_nothing() -> Result<()> {
     let mut site = Site::on_disks().await?;
     let (mut from, ballast) = (site.verify().await?, vec![7; 8 << 20]);
@@ -205,7 +205,7 @@ async fn a_power_cut_of_any_node_at_any_step_loses_nothing() -> Result<()> {
     Ok(())
 }
 
-#[test(needs(LONG, SITE, NFT))]
+#[test(needs(LONG, SITE, NFT, POWER_CUTS))]
 async fn a_lost_or_full_target_and_a_lone_source_leave_one_writer() -> Result<()> {
     let mut site = Site::on_disks().await?;
     let from = site.verify().await?;

@@ -42,7 +42,7 @@ async fn begin(place: &Place, line: &str) -> Result<Child> {
     Ok(child)
 }
 
-#[test(needs(SITE, NFT))]
+#[test(needs(SITE, NFT, OPENSSL))]
 async fn a_hub_acts_on_a_site_within_the_rights_that_both_give() -> Result<()> {
     let (lab, mut site) = start().await?;
     let hub = &lab.hub;
@@ -255,7 +255,7 @@ async fn routes(hub: &Place, namespace: &str, is_within: fn(&str) -> bool) -> Re
     Ok(())
 }
 
-#[test(needs(LONG, SITE, NFT))]
+#[test(needs(LONG, SITE, NFT, CURL, DOCKER, KUBECTL))]
 async fn docker_and_kubectl_reach_a_site_through_the_hub() -> Result<()> {
     let (lab, _site) = start().await?;
     let setup = commands(&page("docs/sites/site-access.md")?, "Docker and kubectl")?.join("\n");

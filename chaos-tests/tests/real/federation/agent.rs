@@ -87,7 +87,7 @@ async fn has_replicas(site: &Place, service: &str, count: u32) -> Result<()> {
     .map(drop)
 }
 
-#[test(needs(SITE, NFT))]
+#[test(needs(SITE, NFT, OPENSSL))]
 async fn sites_check_apply_and_undo_releases() -> Result<()> {
     let lab = Lab::start(1, 0).await?;
     let (plant, store) = (lab.site("plant", "").await?, lab.cluster("berlin-7", 1, 0).await?);

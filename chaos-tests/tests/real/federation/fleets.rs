@@ -153,7 +153,7 @@ async fn rollouts_pause_halt_and_survive_a_restore_of_the_hub() -> Result<()> {
     )
 }
 
-#[test(needs(LONG, SITE, NFT))]
+#[test(needs(LONG, SITE, NFT, Program("git")))]
 async fn a_job_deploys_from_git() -> Result<()> {
     let lab = start().await?;
     let (hub, site) = (&lab.hub, lab.site("berlin-7", "kind=store").await?);

@@ -42,7 +42,7 @@ impl Hub {
     }
 }
 
-#[test(needs(SITE, NFT))]
+#[test(needs(SITE, NFT, KUBECTL))]
 async fn kubectl_manages_sites_and_fleets() -> Result<()> {
     let hub = Hub::start().await?;
     let example =
@@ -85,7 +85,7 @@ async fn kubectl_manages_sites_and_fleets() -> Result<()> {
         .map(drop)
 }
 
-#[test(needs(SITE, NFT, OPENTOFU))]
+#[test(needs(SITE, NFT, OPENTOFU, KUBECTL))]
 async fn opentofu_converges() -> Result<()> {
     let (tools, hub) = (OPENTOFU.path().display().to_string(), Hub::start().await?);
     let tofu =
@@ -103,7 +103,7 @@ async fn opentofu_converges() -> Result<()> {
     hub.has_services(0).await
 }
 
-#[test(needs(SITE, NFT, ANSIBLE))]
+#[test(needs(SITE, NFT, ANSIBLE, KUBECTL))]
 async fn ansible_converges() -> Result<()> {
     let (tools, hub) = (ANSIBLE.path().display().to_string(), Hub::start().await?);
     let play = |value: &str| format!("{tools}/ansible-playbook playbook.yml -e {value}");

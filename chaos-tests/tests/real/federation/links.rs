@@ -25,7 +25,7 @@ async fn answers(lab: &Lab, site: &str) -> Result<()> {
     lab.hub.shows(&format!("timeout 5 swarm --site {site} node ls"), "Leader").await.map(drop)
 }
 
-#[test(needs(SITE, NFT))]
+#[test(needs(SITE, NFT, OPENSSL))]
 async fn a_cluster_joins_is_cloned_and_leaves() -> Result<()> {
     let lab = Lab::start(1, 0).await?;
     let (mut site, mut copy) = tokio::try_join!(lab.cluster("a", 1, 0), lab.cluster("b", 1, 0))?;

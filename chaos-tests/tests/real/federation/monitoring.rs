@@ -40,7 +40,7 @@ async fn told_once(hub: &Place, text: &str) -> Result<()> {
     Ok(())
 }
 
-#[test(needs(SITE, NFT))]
+#[test(needs(SITE, NFT, CURL))]
 async fn each_trouble_of_sites_and_rollouts_gives_one_message_and_series() -> Result<()> {
     let mut lab = Lab::start(1, 0).await?;
     let (mut site, mut copy) = tokio::try_join!(lab.cluster("a", 1, 0), lab.cluster("b", 1, 0))?;

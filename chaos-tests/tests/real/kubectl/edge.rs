@@ -72,7 +72,7 @@ fn prometheus(node: &Node) -> Result<()> {
     node.soon_says(&format!("{TARGETS} | grep -c \":90'\" || true"), "^0$")
 }
 
-#[test(needs(SITE, KUBECTL, KUBERNETES_TOOLS, samples::CHARTS, samples::GATEWAY_API))]
+#[test(needs(SITE, KUBECTL, KUBERNETES_TOOLS, samples::CHARTS, samples::GATEWAY_API, CURL, PERL))]
 fn traefik_serves_routes_and_prometheus_discovers_targets() -> Result<()> {
     let node = Node::on_three_machines()?;
     node.web_image()?;

@@ -8,7 +8,7 @@ use crate::kubectl::node::with_node;
 
 const MOUSE: &str = "/apis/zoo.test/v1/namespaces/default/mice/a";
 
-#[test(needs(SITE, KUBECTL, KUBERNETES_TOOLS))]
+#[test(needs(SITE, KUBECTL, KUBERNETES_TOOLS, PERL))]
 fn an_operator_keeps_finalizers_status_and_owned_objects() -> Result<()> {
     with_node(|node| {
         let mouse = |size| object("zoo.test/v1", "Mouse", "a", &format!("spec: {{size: {size}}}"));

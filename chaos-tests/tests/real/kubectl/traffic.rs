@@ -260,7 +260,7 @@ fn services_route_and_policies_isolate() -> Result<()> {
     })
 }
 
-#[test(needs(SITE, KUBECTL, KUBERNETES_TOOLS))]
+#[test(needs(SITE, KUBECTL, KUBERNETES_TOOLS, CURL, NFT))]
 fn policies_hold_for_outside_clients_and_ipv6() -> Result<()> {
     let node = Node::on_three_machines()?;
     node.run("swarm network create --ipv6 cluster.local")?;
@@ -312,7 +312,7 @@ fn policies_hold_for_outside_clients_and_ipv6() -> Result<()> {
     Ok(())
 }
 
-#[test(needs(SITE, KUBECTL, KUBERNETES_TOOLS))]
+#[test(needs(SITE, KUBECTL, KUBERNETES_TOOLS, NFT, Program("pgrep")))]
 fn three_nodes_route_and_isolate_also_without_a_leader() -> Result<()> {
     let mut node = Node::on_three_machines()?;
 

@@ -86,7 +86,7 @@ impl Shop {
     }
 }
 
-#[test(needs(SITE, NFT, COSIGN))]
+#[test(needs(SITE, NFT, COSIGN, DOCKER, KUBECTL))]
 async fn only_images_that_cosign_has_signed_run() -> Result<()> {
     let tools = COSIGN.path();
     let mut it = Shop::start(&tools).await?;

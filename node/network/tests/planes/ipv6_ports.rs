@@ -183,7 +183,7 @@ fn ipv6_clients_reach_nothing_but_published_ports() {
     }
 }
 
-#[test(needs(SITE))]
+#[test(needs(SITE, NFT))]
 fn ipv6_ports_of_other_programs_are_left_alone_and_nothing_remains() {
     let home = tempfile::tempdir().unwrap();
     let Site { hosts: [a, b], client, .. } = &mut site(home.path());

@@ -187,7 +187,7 @@ fn a_task_reaches_itself_through_its_service() {
     assert_eq!(receives(&client, "answer").ip(), plan.virtual_address);
 }
 
-#[test(needs(SITE))]
+#[test(needs(SITE, NFT))]
 fn two_hundred_services_leave_nothing_behind() {
     let home = tempfile::tempdir().unwrap();
     let [a, b] = two_hosts(home.path());

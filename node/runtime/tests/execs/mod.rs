@@ -67,7 +67,7 @@ async fn processes_that_a_program_leaves_end_with_it() {
     leaves_nothing(ProcessBench::without_cgroup(), &[]).await;
 }
 
-#[test(one_thread)]
+#[test(one_thread, needs(ROOT))]
 async fn processes_that_a_program_leaves_in_a_private_pid_namespace_end_with_it() {
     if is_root() {
         leaves_nothing(ProcessBench::new(), &[Namespace::Pid]).await;

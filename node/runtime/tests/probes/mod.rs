@@ -99,13 +99,13 @@ async fn answers_for_itself(bench: ProcessBench, namespaces: &[Namespace]) {
     assert!(matches!(answer, Answer::Unknown(_)), "{answer:?}");
 }
 
-#[test(one_thread)]
+#[test(one_thread, needs(PERL))]
 async fn network_probes_only_reach_sockets_of_the_task_itself() {
     answers_for_itself(ProcessBench::new(), &[]).await;
     answers_for_itself(ProcessBench::without_cgroup(), &[]).await;
 }
 
-#[test(one_thread)]
+#[test(one_thread, needs(ROOT, PERL))]
 async fn a_task_with_a_private_network_is_probed_there() {
     if is_root() {
         answers_for_itself(ProcessBench::new(), &[Namespace::Net]).await;
@@ -179,7 +179,7 @@ async fn a_command_that_hangs_is_killed_without_cgroups() {
     leaves_nothing(ProcessBench::without_cgroup(), &[]).await;
 }
 
-#[test(one_thread)]
+#[test(one_thread, needs(ROOT))]
 async fn a_command_that_hangs_is_killed_in_a_private_pid_namespace() {
     if is_root() {
         leaves_nothing(ProcessBench::new(), &[Namespace::Pid]).await;

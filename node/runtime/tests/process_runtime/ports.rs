@@ -72,7 +72,7 @@ async fn reaches(bench: &ProcessBench, task: TaskId, ip: &str, port: u16) -> boo
     told(bench, task, &script).await.0 == well()
 }
 
-#[test(one_thread, needs(PORT_TRANSLATION))]
+#[test(one_thread, needs(PORT_TRANSLATION, PERL))]
 async fn a_program_that_listens_on_its_target_is_reached_at_the_published_port() {
     let bench = ProcessBench::new();
     let mut hosts = vec![("0.0.0.0", vec!["127.0.0.1"])];
@@ -100,7 +100,7 @@ async fn a_program_that_listens_on_its_target_is_reached_at_the_published_port()
     }
 }
 
-#[test(one_thread, needs(PORT_TRANSLATION))]
+#[test(one_thread, needs(PORT_TRANSLATION, PERL))]
 async fn a_program_that_listens_on_the_published_port_itself_is_left_alone() {
     let bench = ProcessBench::new();
     let (published, other) = (free(), TcpListener::bind("127.0.0.1:0").unwrap());
@@ -116,7 +116,7 @@ async fn a_program_that_listens_on_the_published_port_itself_is_left_alone() {
     ends(&bench, task).await;
 }
 
-#[test(one_thread, needs(PORT_TRANSLATION))]
+#[test(one_thread, needs(PORT_TRANSLATION, PERL))]
 async fn datagrams_are_exchanged_at_the_target() {
     let bench = ProcessBench::new();
     let (published, target) = (free(), free());
@@ -129,7 +129,7 @@ async fn datagrams_are_exchanged_at_the_target() {
     ends(&bench, task).await;
 }
 
-#[test(one_thread)]
+#[test(one_thread, needs(PERL))]
 async fn without_a_cgroup_a_program_has_the_port_that_it_takes() {
     let bench = ProcessBench::without_cgroup();
     let obstacle = bench.runtime.port_obstacle().await.unwrap();

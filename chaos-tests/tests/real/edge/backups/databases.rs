@@ -111,17 +111,17 @@ async fn check(script: &str, copies: usize, disk: fn(&Path) -> Result<Option<Dis
     Ok(())
 }
 
-#[test(needs(CONTAINERS, EDGE_TOOLS))]
+#[test(needs(CONTAINERS, EDGE_TOOLS, RESTIC))]
 async fn each_copy_of_postgres_under_load_is_consistent() -> Result<()> {
     check(POSTGRES, 50, |_| Ok(None)).await
 }
 
-#[test(needs(CONTAINERS, EDGE_TOOLS))]
+#[test(needs(CONTAINERS, EDGE_TOOLS, RESTIC))]
 async fn each_copy_of_sqlite_under_load_is_consistent() -> Result<()> {
     check(SQLITE, 50, |_| Ok(None)).await
 }
 
-#[test(needs(CONTAINERS, EDGE_TOOLS, Program("mkfs.btrfs")))]
+#[test(needs(CONTAINERS, EDGE_TOOLS, Program("mkfs.btrfs"), RESTIC, File("/dev/loop-control")))]
 async fn copies_that_share_blocks_on_btrfs_are_consistent() -> Result<()> {
     for script in [POSTGRES, SQLITE] {
         check(script, 4, |at| Disk::btrfs(at, 2048).map(Some)).await?;

@@ -123,7 +123,7 @@ async fn freeze_ends_without_the_daemon_and_fails_no_probe() -> Result<()> {
 }
 
 /// Each run is cut off after one more change of the repository's files, until a run completes.
-#[test(needs(LONG, SITE, NFT, POWER_CUTS))]
+#[test(needs(LONG, SITE, NFT, POWER_CUTS, RESTIC))]
 async fn power_cut_at_each_step_of_backup_and_prune_leaves_a_good_backup() -> Result<()> {
     let mut rig =
         Rig::on(Cluster::start_on(1, 1, &[], |at| Disk::ext4(at, 700).map(Some)).await?).await?;

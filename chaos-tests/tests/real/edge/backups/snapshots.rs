@@ -103,7 +103,7 @@ async fn tenant_hides_no_data_from_its_quota_in_snapshots() -> Result<()> {
     rig.says("-n shop volume snapshot third", "").await
 }
 
-#[test(needs(LONG, CONTAINERS, RESTIC))]
+#[test(needs(LONG, CONTAINERS, RESTIC, DOCKER))]
 async fn restore_restarts_a_container_once_and_deletes_none() -> Result<()> {
     let rig = Rig::start(0).await?;
     let docker = async |line: &str| {

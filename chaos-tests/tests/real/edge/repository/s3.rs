@@ -14,7 +14,7 @@ use swarm_testing::needs::EDGE_TOOLS;
 use super::rig::{PASSWORD, Rig, listing, refused, same};
 use crate::edge::seaweed::{BUCKET, KEY, Seaweed};
 
-#[test(needs(SITE, NFT, EDGE_TOOLS))]
+#[test(needs(SITE, NFT, EDGE_TOOLS, CURL, RESTIC))]
 fn a_bucket_holds_a_repository_and_its_faults_are_named() -> Result<()> {
     let tools = EDGE_TOOLS.path();
     let site = Site::build(1)?;

@@ -114,7 +114,7 @@ impl Machines {
     }
 }
 
-#[test(needs(SITE, NFT, EDGE_TOOLS))]
+#[test(needs(SITE, NFT, EDGE_TOOLS, CURL))]
 async fn one_command_brings_a_site_back_from_a_bucket() -> Result<()> {
     let tools = EDGE_TOOLS.path();
     let mut site = Machines::new().await?;

@@ -82,7 +82,7 @@ fn release(node: &Node, chart: &str) -> Result<()> {
     node.delete(&format!("namespace/{chart}"))
 }
 
-#[test(needs(SITE, KUBECTL, KUBERNETES_TOOLS, samples::CHARTS))]
+#[test(needs(SITE, KUBECTL, KUBERNETES_TOOLS, samples::CHARTS, OPENSSL, PERL))]
 fn common_charts_are_installed_upgraded_and_uninstalled() -> Result<()> {
     let folder = samples::CHARTS.path();
     let (charts, next, passed) = (selected(&folder)?, AtomicUsize::new(0), AtomicUsize::new(0));

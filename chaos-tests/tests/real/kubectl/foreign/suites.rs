@@ -42,7 +42,7 @@ fn pytest(node: &Node, suite: &str, words: &str, wanted: usize) -> Result<()> {
     Ok(())
 }
 
-#[test(needs(SITE, KUBECTL, KUBERNETES_TOOLS, samples::SUITE_PYTHON))]
+#[test(needs(SITE, KUBECTL, KUBERNETES_TOOLS, samples::SUITE_PYTHON, PERL))]
 fn the_tests_of_the_python_client_pass() -> Result<()> {
     with_node(|node| {
         add_images(node)?;
@@ -52,7 +52,7 @@ fn the_tests_of_the_python_client_pass() -> Result<()> {
     })
 }
 
-#[test(needs(SITE, KUBECTL, KUBERNETES_TOOLS, samples::SUITE_KR8S))]
+#[test(needs(SITE, KUBECTL, KUBERNETES_TOOLS, samples::SUITE_KR8S, PERL))]
 fn the_tests_of_kr8s_pass() -> Result<()> {
     with_node(|node| {
         add_images(node)?;
