@@ -50,5 +50,5 @@ event = next(watch.Watch().stream(core.list_namespaced_config_map, "shop", label
 assert (event["type"], event["object"].metadata.name) == ("ADDED", "made")
 core.delete_collection_namespaced_config_map("shop", label_selector="by=python")
 maps = dynamic.DynamicClient(client.ApiClient(), cache_file="discovery.json").resources.get(api_version="v1", kind="ConfigMap")
-assert [it.metadata.name for it in maps.get(namespace="shop").items] == ["a"]
+assert [it.metadata.name for it in maps.get(namespace="shop").items] == ["a", "kube-root-ca.crt"]
 print("ok: the Python client")

@@ -304,6 +304,9 @@ async fn scaling_a_deployment_that_declares_no_replicas_is_no_drift() -> Result<
         "shop.yaml",
         MANIFESTS.replace("replicas: 1", "strategy: {rollingUpdate: {maxSurge: 100%}}"),
     )?;
+    lab.file("notes.yaml", NOTES)?;
+    site.run("swarm apply -f notes.yaml").await?;
+    site.shows("swarm role ls", "system:aggregate-to-edit").await?;
     lab.hub.run("swarm fleet deploy shop -f shop.yaml --sites all --drift report").await?;
     site.run("swarm service scale shop=3").await?;
     sleep(2 * LOOK).await;
