@@ -2,7 +2,9 @@
 
 use std::fs::Permissions;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
+use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::net::{SocketAddr as UnixAddr, UnixDatagram};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -37,6 +39,7 @@ pub(super) struct DevCluster {
     dir: TempDir,
     addresses: Vec<SocketAddr>,
     nodes: Vec<DevNode>,
+    _reservation: UnixDatagram,
 }
 
 #[derive(Debug)]
@@ -57,7 +60,8 @@ impl DevCluster {
             .permissions(Permissions::from_mode(0o711))
             .tempdir()
             .map_err(|error| Failure::failed(format!("cannot make a directory: {error}")))?;
-        Ok(Self { dir, addresses: free_addresses(number, nodes)?, nodes: Vec::new() })
+        let (addresses, reservation) = free_addresses(number, nodes)?;
+        Ok(Self { dir, addresses, nodes: Vec::new(), _reservation: reservation })
     }
 
     /// Starts all nodes.
@@ -249,17 +253,22 @@ impl DevCluster {
 }
 
 /// A loopback address for each node. All addresses use the same port, which must be free on every address.
-fn free_addresses(cluster: u8, nodes: u16) -> Result<Vec<SocketAddr>, Failure> {
+/// The nodes bind it later, so a named socket reserves it against another `swarm dev`.
+fn free_addresses(cluster: u8, nodes: u16) -> Result<(Vec<SocketAddr>, UnixDatagram), Failure> {
     let address = |number: u16, port: u16| {
         let [high, low] = number.to_be_bytes();
         SocketAddr::new(IpAddr::V4(Ipv4Addr::new(127, cluster, high, low)), port)
     };
     for step in 0..PORT_TRIES {
         let port = DEFAULT_PORT + step;
+        let name = UnixAddr::from_abstract_name(format!("swarm-dev-{cluster}-{port}"));
+        let Ok(reservation) = name.and_then(|name| UnixDatagram::bind_addr(&name)) else {
+            continue;
+        };
         let addresses: Vec<_> = (1..=nodes).map(|number| address(number, port)).collect();
         let bound: Result<Vec<_>, _> = addresses.iter().map(UdpSocket::bind).collect();
         if bound.is_ok() {
-            return Ok(addresses);
+            return Ok((addresses, reservation));
         }
     }
     let last = DEFAULT_PORT + PORT_TRIES - 1;
@@ -274,10 +283,16 @@ mod tests {
     use super::*;
 
     #[test]
+    fn two_clusters_that_have_not_started_get_different_ports() {
+        let [first, second] = [(); 2].map(|()| DevCluster::new(1, 3).expect("a port is free"));
+        assert_ne!(first.addresses, second.addresses);
+    }
+
+    #[test]
     fn used_ports_are_skipped() {
-        let first = free_addresses(0, 3).expect("a port is free");
+        let (first, _) = free_addresses(0, 3).expect("a port is free");
         let _taken = UdpSocket::bind(first[1]).expect("is free");
-        let second = free_addresses(0, 3).expect("a port is free");
+        let (second, _) = free_addresses(0, 3).expect("a port is free");
         assert!(second[0].port() > first[0].port());
         assert_eq!(second.iter().filter(|a| a.port() == second[0].port()).count(), 3);
     }
