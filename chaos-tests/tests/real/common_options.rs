@@ -24,12 +24,21 @@ async fn lists_span_namespaces_and_previews_change_nothing() -> Result<()> {
         ensure!(list.lines().eq(["default/web", "shop/web"]), "{noun}: {list}");
     }
     ensure!(swarm("namespace ls -q --filter name=sh").await?.trim() == "shop");
+    for (line, reason) in [
+        ("stack ls -Aq", "cannot be used with"),
+        ("node ps -A -f service=web", "names one service"),
+        ("volume backup ls", "volume backup ls VOLUME"),
+    ] {
+        let refusal = swarm(line).await.err().context(line)?;
+        ensure!(format!("{refusal:#}").contains(reason), "{refusal:#}");
+    }
+    swarm("fleet ls -Aq").await?;
 
     let specs = async || {
         let service = swarm("-n shop service inspect -f {{.Spec}} web").await?;
         anyhow::Ok([
             service,
-            swarm("service ls -qA").await?,
+            swarm("service ls -A --format {{.ID}}").await?,
             swarm("node inspect -f {{.Spec}} self").await?,
         ])
     };

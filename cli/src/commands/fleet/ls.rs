@@ -12,6 +12,8 @@ use crate::output::list::{self, Column, Cut, Row, ShowOptions};
 /// List the fleets
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  swarm fleet ls\n  swarm fleet ls --format json")]
+// Released versions accept `-A` with `--quiet` here.
+#[command(mut_arg("all_namespaces", |arg| arg.conflicts_with(clap::builder::Resettable::Reset)))]
 pub(crate) struct Ls {
     #[command(flatten)]
     scope: Scope,

@@ -18,7 +18,8 @@ const COLUMN: Column = ("Namespace", "NAMESPACE", Cut::No);
 #[derive(Debug, Clone, Copy, Default, Args)]
 pub(crate) struct Scope {
     /// List all namespaces that you may read, whichever one is selected
-    #[arg(short = 'A', long)]
+    // `--quiet` prints bare names, which the next command would look up in the wrong namespace.
+    #[arg(short = 'A', long, conflicts_with = "quiet")]
     pub(crate) all_namespaces: bool,
 }
 
@@ -85,6 +86,10 @@ impl Scope {
     ) -> Result<(), Failure> {
         if !self.all_namespaces {
             return list::show(&Vec::from_iter(rows.map(|(_, row)| row)), columns, options);
+        }
+        if R::IS_FILTERED && options.filters.iter().any(|(key, _)| key == "service") {
+            let message = "the filter \"service\" names one service: select its namespace with -n instead of -A";
+            return Err(Failure::usage(message));
         }
         let mut rows = Vec::from_iter(rows.map(|(namespace, row)| Scoped { namespace, row }));
         rows.sort_by(|a, b| a.namespace.cmp(&b.namespace));

@@ -6,7 +6,7 @@ use super::backup::{Backups, Now, RunOptions, base, list};
 use super::restore::Restore;
 use super::update::Update;
 use crate::client::Client;
-use crate::exit::Failure;
+use crate::exit::{Exit, Failure};
 
 /// Schedule, make, list and restore the backups of a volume
 ///
@@ -49,7 +49,17 @@ impl Backup {
         let now = volume.map(|volume| Verb::Now(Now { volume, options }));
         match verb.or(now).expect("the parser requires a verb or a volume") {
             Verb::Update(command) => command.run(client).await,
-            Verb::Now(it) => it.options.run(client, &base(&it.volume)).await,
+            Verb::Now(Now { volume, options }) => {
+                options.run(client, &base(&volume)).await.map_err(|mut failure| {
+                    // A verb without a volume is read as the name of a volume.
+                    if failure.exit == Exit::NotFound && Verb::has_subcommand(&volume) {
+                        failure.message += &format!(
+                            "; the verb needs a name: `swarm volume backup {volume} VOLUME`"
+                        );
+                    }
+                    failure
+                })
+            }
             Verb::Ls(it) => list(client, &base(&it.volume), &it.show).await,
             Verb::Restore(command) => command.run(client).await,
         }
