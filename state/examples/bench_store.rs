@@ -1,6 +1,6 @@
 //! Compares storage engines for the Raft log: a raw file, the log table, sled.
 //!
-//! `bench_store DIR [ROUNDS]` prints the table of docs/design/storage.md. It measures durable commits of 1, 8 and
+//! `bench_store DIR [ROUNDS]` prints a table of docs/reference/figures.md: durable commits of 1, 8 and
 //! 64 entries, with 256 bytes per entry. Each commit is a group commit with one entry per waiting writer. The
 //! engines take turns. Afterwards, the benchmark flips single bits and shows how each engine reacts. The benchmark
 //! counts the bytes that are written to the block device, so the count is exact only if DIR is on a dedicated file

@@ -28,7 +28,7 @@ fn programs_with_the_own_runner_have_no_test_of_another() {
     expect_none("`tokio::test` would never run here; `#[test]` takes async functions", &findings);
 }
 
-/// The lines at which a test ends successfully in its first statement.
+/// The lines at which a test begins with a condition, or with a successful end.
 fn early_returns(source: &str) -> Vec<usize> {
     let lines: Vec<_> = source.lines().map(str::trim).collect();
     let ends = ["return;", "return Ok(());", "{ return };", "{ return Ok(()) };"];
@@ -36,7 +36,8 @@ fn early_returns(source: &str) -> Vec<usize> {
         ["#[test", "#[tokio::test", "#[swarm_testing::test"]
             .iter()
             .any(|it| lines[0].starts_with(it))
-            && lines[2..].iter().any(|line| ends.iter().any(|end| line.ends_with(end)))
+            && (lines[2].starts_with("if ") && !lines[2].starts_with("if let ")
+                || lines[2..].iter().any(|line| ends.iter().any(|end| line.ends_with(end))))
     };
     lines.windows(4).enumerate().filter(|(_, it)| is_early(it)).map(|(at, _)| at + 3).collect()
 }
@@ -67,7 +68,10 @@ fn the_table_of_changes_names_what_exists_and_every_module() {
     };
     let is_module = |name: &str| {
         let path = root().join(REAL).join(name.replace("::", "/"));
-        name == "*" || path.is_dir() || path.with_extension("rs").is_file()
+        name == "*"
+            || path.is_dir()
+            || std::fs::read_to_string(path.with_extension("rs"))
+                .is_ok_and(|it| it.contains("#[test") || it.contains("::test"))
     };
     let paths = column(0).filter(|it| !begins_a_path(it));
     let modules = column(1).filter(|it| !is_module(it));

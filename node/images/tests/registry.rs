@@ -7,7 +7,7 @@ extern crate swarm_testing;
 use swarm_testing::main;
 
 use std::fs;
-use std::io::{Read as _};
+use std::io::Read as _;
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Child, Command};

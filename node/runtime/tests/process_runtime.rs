@@ -167,11 +167,8 @@ fn groups(parent: &str, task: TaskId) -> Vec<PathBuf> {
 }
 
 fn kill(pid: &str, signal: Signal) {
-    std::process::Command::new("kill")
-        .args([&format!("-{}", signal.number()), pid])
-        .stderr(std::process::Stdio::null())
-        .status()
-        .unwrap();
+    let line = format!("kill -{} {pid}", signal.number());
+    std::process::Command::new("sh").args(["-c", &line]).output().unwrap();
 }
 
 fn supervisor() -> PathBuf {
@@ -452,7 +449,7 @@ async fn processes_that_a_program_leaves_end_with_it() {
     assert!(!is_alive(&pid));
 }
 
-#[test(one_thread, needs(Program("kill")))]
+#[test(one_thread)]
 async fn a_killed_supervisor_takes_its_tree_along_and_the_task_is_lost() {
     for bench in [ProcessBench::new(), ProcessBench::without_cgroup()] {
         lose_a_supervisor(bench).await;
@@ -480,7 +477,7 @@ async fn lose_a_supervisor(mut bench: ProcessBench) {
     within(bench.logs.query(task, query).collect::<Vec<_>>()).await;
 }
 
-#[test(one_thread, needs(Program("kill")))]
+#[test(one_thread)]
 async fn a_killed_daemon_disturbs_neither_task_nor_log_and_the_next_one_adopts_both() {
     let bench = ProcessBench::new();
     let task = draw();

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use swarm_network::requirements::closed_firewalls;
 
 use super::PATIENCE;
-use super::host::{Host};
+use super::host::Host;
 use super::machine::{Machine, OTHER};
 
 pub(super) const NFT: &str = "/usr/sbin/nft";

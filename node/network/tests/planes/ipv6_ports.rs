@@ -176,7 +176,11 @@ fn ipv6_clients_reach_nothing_but_published_ports() {
     server.send_to(b"reply", receives(&server, "last")).unwrap();
     receives(&asking, "reply");
     // Without `force_forwarding`, the first host forwards all packets, so the second host's socket is not checked.
-    for socket in others.iter().enumerate().filter(|(at, _)| *at != 1 || FORCED_FORWARDING.is_met()).map(|it| it.1)
+    for socket in others
+        .iter()
+        .enumerate()
+        .filter(|(at, _)| *at != 1 || FORCED_FORWARDING.is_met())
+        .map(|it| it.1)
     {
         socket.set_nonblocking(true).unwrap();
         assert_eq!(socket.recv(&mut [0; 64]).unwrap_err().kind(), ErrorKind::WouldBlock);

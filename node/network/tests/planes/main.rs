@@ -2,7 +2,6 @@
 #![expect(
     clippy::disallowed_methods,
     clippy::panic,
-    clippy::print_stdout,
     clippy::unwrap_used,
     reason = "tests end at the first surprise, and real processes need real time"
 )]

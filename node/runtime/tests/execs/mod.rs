@@ -15,7 +15,7 @@ use swarm_runtime::archive::{Naming, Owners, Transfer, pack};
 
 use super::conformance::within;
 use super::probes::{ends, long_sleep, sleepers, stays};
-use super::{ProcessBench, draw, groups, is_root, isolation, wait_until};
+use super::{ProcessBench, draw, groups, isolation, wait_until};
 
 /// Runs a script in the task. Returns its result and the beginning of its output.
 pub(super) async fn told(bench: &ProcessBench, task: TaskId, script: &str) -> (Ended, String) {
@@ -69,9 +69,7 @@ async fn processes_that_a_program_leaves_end_with_it() {
 
 #[test(one_thread, needs(ROOT))]
 async fn processes_that_a_program_leaves_in_a_private_pid_namespace_end_with_it() {
-    if is_root() {
-        leaves_nothing(ProcessBench::new(), &[Namespace::Pid]).await;
-    }
+    leaves_nothing(ProcessBench::new(), &[Namespace::Pid]).await;
 }
 
 #[test(one_thread, needs(ROOT))]

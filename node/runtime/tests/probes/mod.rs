@@ -107,9 +107,7 @@ async fn network_probes_only_reach_sockets_of_the_task_itself() {
 
 #[test(one_thread, needs(ROOT, PERL))]
 async fn a_task_with_a_private_network_is_probed_there() {
-    if is_root() {
-        answers_for_itself(ProcessBench::new(), &[Namespace::Net]).await;
-    }
+    answers_for_itself(ProcessBench::new(), &[Namespace::Net]).await;
 }
 
 #[test(one_thread)]
@@ -181,9 +179,7 @@ async fn a_command_that_hangs_is_killed_without_cgroups() {
 
 #[test(one_thread, needs(ROOT))]
 async fn a_command_that_hangs_is_killed_in_a_private_pid_namespace() {
-    if is_root() {
-        leaves_nothing(ProcessBench::new(), &[Namespace::Pid]).await;
-    }
+    leaves_nothing(ProcessBench::new(), &[Namespace::Pid]).await;
 }
 
 #[test(one_thread, needs(ROOT))]

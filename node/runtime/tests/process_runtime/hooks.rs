@@ -260,7 +260,7 @@ fn hangs(stage: usize, seconds: &str) -> (Launch, usize) {
     (launch, 3)
 }
 
-#[test(one_thread, needs(Program("kill")))]
+#[test(one_thread)]
 async fn a_supervisor_that_is_killed_at_any_stage_leaves_no_process() {
     for bench in [ProcessBench::new(), ProcessBench::without_cgroup()] {
         for stage in 0..3 {

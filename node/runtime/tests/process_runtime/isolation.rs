@@ -97,7 +97,7 @@ fn asleep(argument: &str) -> Option<String> {
     })
 }
 
-#[test(one_thread, needs(ROOT, Program("kill")))]
+#[test(one_thread, needs(ROOT))]
 async fn all_processes_of_a_private_namespace_end_with_its_program_or_its_supervisor() {
     for (number, bench) in
         [ProcessBench::new(), ProcessBench::without_cgroup()].into_iter().enumerate()

@@ -34,7 +34,7 @@ async fn last_lines(bench: &ProcessBench, task: TaskId, supervisor: &str) -> Vec
     bench.output(task, LogStream::Stdout).await.split_off(1)
 }
 
-#[test(one_thread, needs(Program("kill")))]
+#[test(one_thread)]
 async fn a_shutdown_gives_a_program_its_stop_signal_grace_period_and_post_hook() {
     let mut bench = ProcessBench::new();
     // Behaves like a database: on SIGTERM it waits for its clients, and on SIGINT it does not.
@@ -68,7 +68,7 @@ async fn a_task_without_an_assignment_is_stopped_with_its_own_signal() {
     assert_eq!(last_lines(&bench, task, &supervisor).await, ["saved"]);
 }
 
-#[test(one_thread, needs(Program("kill")))]
+#[test(one_thread)]
 async fn a_supervisor_stops_its_task_before_it_ends() {
     let bench = ProcessBench::new();
     let launch = shell("trap 'echo asked; exit 0' TERM; echo up; while :; do sleep 0.01; done");
@@ -77,7 +77,7 @@ async fn a_supervisor_stops_its_task_before_it_ends() {
     assert_eq!(last_lines(&bench, task, &supervisor).await, ["asked"]);
 }
 
-#[test(one_thread, needs(Program("kill")))]
+#[test(one_thread)]
 async fn a_program_that_ignores_the_shutdown_is_killed_after_its_grace_period() {
     let bench = ProcessBench::new();
     let script = "trap '' TERM; echo up; while :; do sleep 0.01; done";
@@ -90,7 +90,7 @@ async fn a_program_that_ignores_the_shutdown_is_killed_after_its_grace_period() 
     }
 }
 
-#[test(one_thread, needs(Program("kill")))]
+#[test(one_thread)]
 async fn a_shutdown_during_the_first_hook_keeps_the_program_from_starting() {
     let mut bench = ProcessBench::new();
     let pre = hook("echo up; while :; do sleep 0.01; done", Duration::from_secs(60));

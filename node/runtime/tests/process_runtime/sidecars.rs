@@ -167,7 +167,7 @@ async fn sidecars_end_after_the_program_and_the_task_ends_with_them() {
     }
 }
 
-#[test(one_thread, needs(Program("kill")))]
+#[test(one_thread)]
 async fn no_sidecar_outlives_its_task_whichever_process_is_killed() {
     for bench in [ProcessBench::new(), ProcessBench::without_cgroup()] {
         for namespaces in [&[][..], &[Namespace::Pid]] {
@@ -192,7 +192,7 @@ async fn no_sidecar_outlives_its_task_whichever_process_is_killed() {
     }
 }
 
-#[test(one_thread, needs(Program("kill")))]
+#[test(one_thread)]
 async fn a_killed_sidecar_is_started_again_and_the_program_never_notices() {
     let bench = ProcessBench::new();
     let launch = beside("exec sleep 1000", &[("s", "echo $$; exec sleep 1000")]);
@@ -290,7 +290,7 @@ async fn goes_on_without_its_writer(bench: ProcessBench, namespaces: &[Namespace
     assert_eq!(within(bench.runtime.wait(task)).await.signal, Some(15));
 }
 
-#[test(one_thread, needs(Program("kill")))]
+#[test(one_thread)]
 async fn a_task_continues_if_the_process_that_writes_its_log_is_killed() {
     goes_on_without_its_writer(ProcessBench::new(), &[]).await;
     if is_root() {

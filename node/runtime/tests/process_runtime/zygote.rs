@@ -85,7 +85,7 @@ async fn a_program_gets_no_open_files_and_no_blocked_signals() {
     assert_eq!(usual.collect::<Vec<_>>(), [0, 0], "{masks:?}");
 }
 
-#[test(one_thread, needs(Program("kill")))]
+#[test(one_thread)]
 async fn a_killed_zygote_ends_no_task_and_prevents_no_start() {
     let bench = ProcessBench::new();
     let launch = shell(SLEEP);
@@ -106,7 +106,7 @@ async fn a_killed_zygote_ends_no_task_and_prevents_no_start() {
     assert_eq!(exit.signal, Some(Signal::TERM.number()), "its supervisor has recorded the end");
 }
 
-#[test(one_thread, needs(Program("kill")))]
+#[test(one_thread)]
 async fn a_stopped_zygote_prevents_no_start() {
     let bench = ProcessBench::new();
     assert_eq!(bench.script(shell("echo up")).await, ["up"]);

@@ -221,7 +221,7 @@ fn starting(task: TaskId) -> Option<String> {
     })
 }
 
-#[test(one_thread, needs(CONTAINERS, Program("kill")))]
+#[test(one_thread, needs(CONTAINERS))]
 async fn a_start_that_is_killed_at_any_moment_leaves_no_process() {
     let (bench, image) = (ProcessBench::new(), Image::new());
     for moment in 0..24 {
@@ -250,7 +250,7 @@ async fn a_start_that_is_killed_at_any_moment_leaves_no_process() {
     }
 }
 
-#[test(one_thread, needs(CONTAINERS, Program("kill")))]
+#[test(one_thread, needs(CONTAINERS))]
 async fn a_killed_supervisor_leaves_no_mount_and_no_process() {
     let (bench, image) = (ProcessBench::new(), Image::new());
     for init in [false, true] {
