@@ -64,6 +64,8 @@ enum End {
     Late,
     /// The daemon is gone, or cancelled the probe.
     Unwanted,
+    /// The task's program has ended. Without a cgroup, nothing else would stop the command.
+    Orphaned,
 }
 
 impl Question {
@@ -109,15 +111,16 @@ fn attend(record: &LaunchRecord, task: OwnedFd, within: Duration) -> Result<Answ
     rustix::io::ioctl_fionbio(&output, true).map_err(|error| broken(error.into()))?;
     let other = end.try_clone().map_err(broken)?;
     isolate::share_pids(&record.namespaces, &task).map_err(|error| broken(error.into()))?;
-    let beside = Some(task);
+    let beside = Some(task.try_clone().map_err(broken)?);
     let (stdin, terminal, copy, first) = (None, false, None, false);
     let options = SpawnOptions { stdin, stdout: end, stderr: other, terminal, copy, beside, first };
     let child = spawn::spawn(record, options).map_err(|error| not_started(error, record))?;
     let mut said = Said { output: File::from(output), text: Vec::new(), is_over: false };
-    match wait_for(child, &mut said, began + within).map_err(broken)? {
+    match wait_for(child, &task, &mut said, began + within).map_err(broken)? {
         End::Own(status) => Ok(verdict(status, &said.text)),
         End::Late => Ok(with_output(late(within), &said.text)),
         End::Unwanted => Err(Answer::Unknown("the probe was cancelled".to_owned())),
+        End::Orphaned => Err(Answer::Unknown("its program has ended".to_owned())),
     }
 }
 
@@ -148,7 +151,7 @@ fn not_started(error: StartError, record: &LaunchRecord) -> Answer {
     }
 }
 
-fn wait_for(child: Pid, said: &mut Said, deadline: Instant) -> io::Result<End> {
+fn wait_for(child: Pid, task: &OwnedFd, said: &mut Said, deadline: Instant) -> io::Result<End> {
     let process = pidfd_open(child, PidfdFlags::empty())?;
     let stdin = io::stdin();
     loop {
@@ -163,6 +166,7 @@ fn wait_for(child: Pid, said: &mut Said, deadline: Instant) -> io::Result<End> {
         let mut watched = vec![
             PollFd::new(&process, PollFlags::IN),
             PollFd::from_borrowed_fd(stdin.as_fd(), PollFlags::empty()),
+            PollFd::new(task, PollFlags::IN),
         ];
         if !said.is_over {
             watched.push(PollFd::from_borrowed_fd(said.output.as_fd(), PollFlags::IN));
@@ -171,13 +175,17 @@ fn wait_for(child: Pid, said: &mut Said, deadline: Instant) -> io::Result<End> {
             Ok(_) | Err(rustix::io::Errno::INTR) => {}
             Err(error) => return Err(error.into()),
         }
-        let [ended, unwanted] = [0, 1].map(|at: usize| !watched[at].revents().is_empty());
+        let [ended, unwanted, orphaned] =
+            [0, 1, 2].map(|at: usize| !watched[at].revents().is_empty());
         said.listen();
         if ended {
             return Ok(End::Own(waitpid(Some(child), WaitOptions::empty())?.map(|(_, it)| it)));
         }
         if unwanted {
             return Ok(End::Unwanted);
+        }
+        if orphaned {
+            return Ok(End::Orphaned);
         }
     }
 }

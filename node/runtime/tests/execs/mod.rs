@@ -182,7 +182,8 @@ async fn additional_programs_are_listed_as_processes_of_the_task() {
     }
 }
 
-#[test(one_thread)]
+/// The test finds the process through the cgroup of the task.
+#[test(one_thread, needs(ROOT))]
 async fn the_copying_process_has_no_descriptor_of_its_keeper() {
     let bench = ProcessBench::new();
     let task = stays(&bench, &[]).await;

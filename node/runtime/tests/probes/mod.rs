@@ -208,7 +208,11 @@ async fn a_cancelled_probe_ends_and_does_not_delay_the_end_of_the_task() {
 
 #[test(one_thread)]
 async fn a_probe_ends_with_its_task() {
-    let bench = ProcessBench::new();
+    ends_with_its_task(ProcessBench::new()).await;
+    ends_with_its_task(ProcessBench::without_cgroup()).await;
+}
+
+async fn ends_with_its_task(bench: ProcessBench) {
     let task = stays(&bench, &[]).await;
     let seconds = long_sleep();
     let probe = bench.runtime.probe(task, script(&hanging(&seconds)), DEADLINE);
@@ -217,7 +221,8 @@ async fn a_probe_ends_with_its_task() {
         within(bench.runtime.stop(task, Signal::KILL, GRACE)).await.unwrap();
     };
     let (answer, ()) = within(futures::future::join(probe, stop)).await;
-    if is_root() {
+    // With a cgroup, the command may be killed before the prober sees the task's end.
+    if answer != Answer::Unknown("its program has ended".to_owned()) {
         assert_eq!(failed(answer), "ended by SIGKILL: stuck");
     }
     wait_until("the processes of the probe have ended", || sleepers(&seconds) == 0).await;
