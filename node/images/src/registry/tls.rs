@@ -90,6 +90,13 @@ fn trusting(
 pub(super) fn explained(error: io::Error, has_authorities: bool) -> io::Error {
     let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>());
     match inner {
+        // Without any authority there is no `Verifier`, which would have translated this error.
+        Some(Error::InvalidCertificate(CertificateError::Other(why)))
+            if format!("{why:?}").contains(AUTHORITY) =>
+        {
+            let unknown = Error::InvalidCertificate(CertificateError::UnknownIssuer);
+            explained(io::Error::other(unknown), has_authorities)
+        }
         Some(Error::InvalidCertificate(CertificateError::UnknownIssuer)) if !has_authorities => {
             io::Error::other(
                 "its certificate is from an unknown authority, and this machine trusts none: \
