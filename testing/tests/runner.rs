@@ -17,7 +17,7 @@ fn any_filter_selects() {
 
 #[test]
 fn an_ignored_test_has_a_reason() {
-    check("", "old", 0, "ignored, needs tool 1.11 or later");
+    check("", "old", 0, "ignored (needs tool 1.11 or later)");
 }
 
 #[test]

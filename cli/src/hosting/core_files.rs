@@ -31,7 +31,8 @@ mod tests {
 
     #[test]
     fn a_process_that_has_panicked_is_not_dumpable() {
-        if std::env::var_os(CHILD).is_none() {
+        let is_parent = std::env::var_os(CHILD).is_none();
+        if is_parent {
             let mut child = Command::new(std::env::current_exe().unwrap());
             child.arg("a_process_that_has_panicked_is_not_dumpable").env(CHILD, "1");
             let output = child.output().unwrap();
