@@ -62,7 +62,7 @@ impl Need {
     }
 
     /// The description of the first part that is not met.
-    pub(crate) fn missing(self) -> Option<String> {
+    pub fn missing(self) -> Option<String> {
         match self {
             Self::Program(name) => (!is_in_path(name)).then(|| name.to_owned()),
             Self::Version(name, least @ [major, minor], command) => {

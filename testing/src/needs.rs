@@ -36,6 +36,11 @@ pub const SITE: Need = All(&[CONTAINERS, NETWORKS, MACHINES]);
 pub const NFT: Need = All(&[ROOT, Script("nft", "nft list tables")]);
 /// File systems that lose what was not synced.
 pub const POWER_CUTS: Need = All(&[ROOT, File("/dev/loop-control"), Program("mkfs.ext4"), PERL]);
+/// Slow and failing system calls.
+pub const STRACE: Need = Script(
+    "strace, and the right to trace",
+    "strace -f -qq --seccomp-bpf -o /dev/null -e trace=fdatasync true",
+);
 /// Wrong clocks.
 pub const FAKETIME: Need = Script("libfaketime", "ls /usr/lib/*/faketime/libfaketimeMT.so.1");
 

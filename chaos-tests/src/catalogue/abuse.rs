@@ -9,6 +9,7 @@ use swarm_model::units::{Bytes, MilliCpu};
 use swarm_native::types::{TaskEntry, Written};
 use tokio::time::{Instant, sleep};
 
+use super::requirements::CPU_GROUPS;
 use super::stage::PATIENCE;
 use super::verdict::invalid;
 use super::{Ask, Run, Scenario, Sheet, Stage};
@@ -41,7 +42,7 @@ pub(super) const ALL: [Scenario; 3] = [
         name: "greedy-tasks",
         injects: "limited tasks that use as much CPU, memory, pids and log space as they can; 60 s",
         figure: "no leader change, no node reported as down, no limit exceeded",
-        needs: &[super::Requirement::CpuGroups],
+        needs: &[CPU_GROUPS],
         run: Run::Real(|ask| Box::pin(greedy_tasks(ask))),
     },
 ];

@@ -15,8 +15,9 @@ use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::{Map, Value};
 use swarm_native::types::Written;
 use swarm_node::recovery::quarantine::MARKER_FILE;
+use swarm_testing::needs::{CONTAINERS, MACHINES, NETWORKS};
 
-use super::{Ask, Requirement, Run, Scenario, Sheet};
+use super::{Ask, Run, Scenario, Sheet};
 use crate::real::{Cluster, Swarm, busybox, spec, wait_until};
 use crate::sim::chance::Chance;
 
@@ -25,7 +26,7 @@ pub(super) const ALL: [Scenario; 1] = [Scenario {
     name: "flips-anywhere",
     injects: "one bit flipped in a file of a stopped node, each file in turn, ×200; 1 manager, 1 lost worker",
     figure: "no undetected error; each refusal names the file and the next step",
-    needs: &[Requirement::Containers, Requirement::Networks],
+    needs: &[CONTAINERS, NETWORKS, MACHINES],
     run: Run::Real(|ask| Box::pin(flips_anywhere(ask))),
 }];
 

@@ -4,11 +4,12 @@ use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use swarm_testing::needs::{ROOT, STRACE};
 use tokio::time::sleep;
 
 use super::stage::PATIENCE;
 use super::verdict::invalid;
-use super::{Ask, Requirement, Run, Scenario, Sheet, Stage};
+use super::{Ask, Run, Scenario, Sheet, Stage};
 use crate::real::{Cluster, Disk, Stopwatch, wait_until};
 use crate::sim::chance::Chance;
 
@@ -22,7 +23,7 @@ pub(super) const ALL: [Scenario; 3] = [
         name: "sync-fails",
         injects: "EIO on the k-th sync of a thread of one manager, k = 1..50; 3 managers, strace",
         figure: "no acknowledged write lost; the daemon reports each failed sync",
-        needs: &[Requirement::Strace],
+        needs: &[STRACE],
         run: Run::Real(|ask| Box::pin(sync_fails(ask))),
     },
     Scenario {
@@ -30,7 +31,7 @@ pub(super) const ALL: [Scenario; 3] = [
         name: "disk-full",
         injects: "a full disk on a follower, on the leader, on all nodes, 15 s each; 3 managers, tmpfs",
         figure: "a write ≤ 30 s after there is space again",
-        needs: &[Requirement::SmallDisks],
+        needs: &[ROOT],
         run: Run::Real(|ask| Box::pin(disk_full(ask))),
     },
     Scenario {
@@ -38,7 +39,7 @@ pub(super) const ALL: [Scenario; 3] = [
         name: "slow-sync",
         injects: "every sync of every manager takes 50 ms more, 60 s; 3 managers, strace",
         figure: "≤ 2 leader changes",
-        needs: &[Requirement::Strace],
+        needs: &[STRACE],
         run: Run::Real(|ask| Box::pin(slow_sync(ask))),
     },
 ];

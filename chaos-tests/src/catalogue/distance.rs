@@ -5,11 +5,13 @@ use std::time::Duration;
 use anyhow::Result;
 use futures::future::join_all;
 use swarm_native::types::{ClusterStatus, NodeEntry, Written};
+use swarm_testing::needs::NFT;
 use tokio::time::sleep;
 
+use super::requirements::OWN_NETWORK;
 use super::stage::PATIENCE;
 use super::verdict::invalid;
-use super::{Ask, Requirement, Run, Scenario, Sheet, percentile};
+use super::{Ask, Run, Scenario, Sheet, percentile};
 use crate::real::{Client, Cluster, Delay, Stopwatch, spec, wait_until};
 use crate::sim::chance::Chance;
 
@@ -26,7 +28,7 @@ pub(super) const ALL: [Scenario; 1] = [Scenario {
     name: "delay",
     injects: "3 managers join and run with a round trip of 600 ms and 2 % loss, 20 min; then the leader is killed",
     figure: "no election, no failed write or read, no node down; a write ≤ 30 s after the kill",
-    needs: &[Requirement::Nft, Requirement::OwnNetwork],
+    needs: &[NFT, OWN_NETWORK],
     run: Run::Real(|ask| Box::pin(delay(ask))),
 }];
 

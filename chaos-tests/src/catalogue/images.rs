@@ -4,11 +4,12 @@ use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use swarm_testing::needs::CONTAINERS;
 use tokio::time::sleep;
 
 use super::stage::PATIENCE;
 use super::verdict::invalid;
-use super::{Ask, Requirement, Run, Scenario, Sheet, Stage};
+use super::{Ask, Run, Scenario, Sheet, Stage};
 use crate::invariants::removed_services_are_gone;
 use crate::real::{Outage, Registry, Stopwatch, Swarm, busybox, wait_until};
 use crate::sim::chance::Chance;
@@ -26,7 +27,7 @@ pub(super) const ALL: [Scenario; 2] = [
         injects: "a registry that hangs up, is silent or cuts layers while 6 tasks pull, and a \
                   daemon killed meanwhile; 3 managers",
         figure: "all tasks run ≤ 60 s after the registry works again",
-        needs: &[Requirement::Containers],
+        needs: &[CONTAINERS],
         run: Run::Real(|ask| Box::pin(registry_out(ask))),
     },
     Scenario {
@@ -34,7 +35,7 @@ pub(super) const ALL: [Scenario; 2] = [
         name: "mount-missing",
         injects: "6 containers whose mounted directory is missing for 10 s; 3 managers",
         figure: "all tasks run ≤ 60 s after the directory exists",
-        needs: &[Requirement::Containers],
+        needs: &[CONTAINERS],
         run: Run::Real(|ask| Box::pin(mount_missing(ask))),
     },
 ];

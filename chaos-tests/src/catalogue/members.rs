@@ -7,12 +7,13 @@ use serde_json::json;
 use swarm_model::id::NodeId;
 use swarm_model::node::{Reachability, Role};
 use swarm_native::types::{NodeEntry, Written};
+use swarm_testing::needs::NFT;
 use tokio::time::sleep;
 
 use super::stage::{PATIENCE, STEADY};
 use super::tasks::pids;
 use super::verdict::invalid;
-use super::{Ask, Requirement, Run, Scenario, Sheet, Stage};
+use super::{Ask, Run, Scenario, Sheet, Stage};
 use crate::invariants::programs;
 use crate::real::{Cluster, Partition, Stopwatch, Swarm, spec, wait_until};
 use crate::sim::chance::Chance;
@@ -60,7 +61,7 @@ pub(super) const ALL: [Scenario; 7] = [
         name: "removed-while-cut",
         injects: "a manager removed while it is cut off, then the network heals",
         figure: "the removed manager stays out and changes nothing: ≤ 1 leader change",
-        needs: &[Requirement::Nft],
+        needs: &[NFT],
         run: Run::Real(|ask| Box::pin(removed_while_cut(ask))),
     },
     Scenario {

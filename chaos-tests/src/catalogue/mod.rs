@@ -29,7 +29,6 @@ mod watch;
 pub use options::Ask;
 pub use other_coverage::Place;
 pub use report::{Figure, Sheet, percentile};
-pub use requirements::Requirement;
 pub use soak::soak;
 pub use stage::Stage;
 pub use verdict::{Off, Verdict, invalid, skipped};
@@ -38,6 +37,7 @@ pub use watch::{Led, Watch, Watched};
 use anyhow::Result;
 use futures::future::LocalBoxFuture;
 use swarm_model::similar::by_similarity;
+use swarm_testing::Need;
 
 /// How a scenario is run.
 #[derive(Debug, Clone, Copy)]
@@ -60,7 +60,7 @@ pub struct Scenario {
     /// The target figure that the scenario must reach, in addition to passing the checks of every run.
     pub figure: &'static str,
     /// Requirements on the machine.
-    pub needs: &'static [Requirement],
+    pub needs: &'static [Need],
     /// How the scenario is run.
     pub run: Run,
 }

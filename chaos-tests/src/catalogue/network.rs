@@ -4,10 +4,12 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use swarm_testing::needs::NFT;
 use tokio::time::sleep;
 
+use super::requirements::OWN_NETWORK;
 use super::verdict::invalid;
-use super::{Ask, Requirement, Run, Scenario, Sheet, Stage, percentile};
+use super::{Ask, Run, Scenario, Sheet, Stage, percentile};
 use crate::history::{F, Kind};
 use crate::real::{Partition, all_links};
 use crate::sim::chance::Chance;
@@ -26,7 +28,7 @@ pub(super) const ALL: [Scenario; 10] = [
         name: "leader-in-minority",
         injects: "managers split into 2 and 3, with the leader in the minority, ×20",
         figure: "another leader ≤ 5 s each time",
-        needs: &[Requirement::Nft],
+        needs: &[NFT],
         run: Run::Real(|ask| Box::pin(leader_in_minority(ask))),
     },
     Scenario {
@@ -34,7 +36,7 @@ pub(super) const ALL: [Scenario; 10] = [
         name: "leader-in-majority",
         injects: "managers split into 2 and 3, with the leader in the majority, ×20",
         figure: "no leader change in ≥ 18 of 20 rounds",
-        needs: &[Requirement::Nft],
+        needs: &[NFT],
         run: Run::Real(|ask| Box::pin(leader_in_majority(ask))),
     },
     Scenario {
@@ -42,7 +44,7 @@ pub(super) const ALL: [Scenario; 10] = [
         name: "each-alone",
         injects: "each node isolated in turn",
         figure: "a write is acknowledged ≤ 5 s after each cut",
-        needs: &[Requirement::Nft],
+        needs: &[NFT],
         run: Run::Real(|ask| Box::pin(each_alone(ask))),
     },
     Scenario {
@@ -50,7 +52,7 @@ pub(super) const ALL: [Scenario; 10] = [
         name: "one-way",
         injects: "one-way links: a follower that only sends, a follower that only receives",
         figure: "the term rises by ≤ 2 each time",
-        needs: &[Requirement::Nft],
+        needs: &[NFT],
         run: Run::Real(|ask| Box::pin(one_way(ask))),
     },
     Scenario {
@@ -58,7 +60,7 @@ pub(super) const ALL: [Scenario; 10] = [
         name: "bridge",
         injects: "two followers that cannot reach each other directly; all other links work",
         figure: "throughput stays at ≥ 90 % of the throughput without the fault",
-        needs: &[Requirement::Nft],
+        needs: &[NFT],
         run: Run::Real(|ask| Box::pin(bridge(ask))),
     },
     Scenario {
@@ -66,7 +68,7 @@ pub(super) const ALL: [Scenario; 10] = [
         name: "ring",
         injects: "a ring of majorities: each manager reaches only its two neighbours without a relay",
         figure: "writes acknowledged in ≥ 50 % of the seconds",
-        needs: &[Requirement::Nft],
+        needs: &[NFT],
         run: Run::Real(|ask| Box::pin(ring(ask))),
     },
     Scenario {
@@ -74,7 +76,7 @@ pub(super) const ALL: [Scenario; 10] = [
         name: "flapping",
         injects: "a follower's links alternate between 1 s down and 1 s up, 5 min",
         figure: "≤ 1 leader change a minute",
-        needs: &[Requirement::Nft],
+        needs: &[NFT],
         run: Run::Real(|ask| Box::pin(flapping(ask))),
     },
     Scenario {
@@ -82,7 +84,7 @@ pub(super) const ALL: [Scenario; 10] = [
         name: "loss",
         injects: "5, 20 and 40 % of all packets lost, 60 s each",
         figure: "99, 95 and 50 % of the writes succeed; no node reported as down at ≤ 20 % loss",
-        needs: &[Requirement::Nft],
+        needs: &[NFT],
         run: Run::Real(|ask| Box::pin(loss(ask))),
     },
     Scenario {
@@ -90,7 +92,7 @@ pub(super) const ALL: [Scenario; 10] = [
         name: "corruption",
         injects: "wrong bits in 1 % of all packets, 60 s",
         figure: "99 % of the writes succeed; no node reported as down",
-        needs: &[Requirement::Nft],
+        needs: &[NFT],
         run: Run::Real(|ask| Box::pin(corruption(ask))),
     },
     Scenario {
@@ -98,7 +100,7 @@ pub(super) const ALL: [Scenario; 10] = [
         name: "mtu-hole",
         injects: "packets over 1200 bytes are lost on all links, 60 s",
         figure: "a write is acknowledged ≤ 10 s after the fault begins",
-        needs: &[Requirement::Nft, Requirement::OwnNetwork],
+        needs: &[NFT, OWN_NETWORK],
         run: Run::Real(|ask| Box::pin(mtu_hole(ask))),
     },
 ];

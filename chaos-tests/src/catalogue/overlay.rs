@@ -5,9 +5,10 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use swarm_network::control::{Client, Request};
 use swarm_runtime::process::DATA_PLANE;
+use swarm_testing::needs::SITE;
 use tokio::time::sleep;
 
-use super::{Ask, Requirement, Run, Scenario, Sheet};
+use super::{Ask, Run, Scenario, Sheet};
 use crate::real::Stopwatch;
 use crate::real::site::ip;
 use crate::traffic::{self, Clients, Connection, MACHINES, PATIENCE, Shop, Tally};
@@ -23,7 +24,7 @@ pub(super) const ALL: [Scenario; 5] = [
         name: "overlay-updates",
         injects: "rolling updates of a service during 100,000 requests, by its virtual address and its port",
         figure: "no request fails",
-        needs: &[Requirement::Networks],
+        needs: &[SITE],
         run: Run::Real(|ask| Box::pin(updates(ask))),
     },
     Scenario {
@@ -31,7 +32,7 @@ pub(super) const ALL: [Scenario; 5] = [
         name: "overlay-machine-dies",
         injects: "the machine with half of the tasks of a service dies suddenly, ×6",
         figure: "the last failed request ends ≤ 3 s later",
-        needs: &[Requirement::Networks],
+        needs: &[SITE],
         run: Run::Real(|ask| Box::pin(machine_dies(ask))),
     },
     Scenario {
@@ -39,7 +40,7 @@ pub(super) const ALL: [Scenario; 5] = [
         name: "overlay-no-daemons",
         injects: "two of three managers killed, then the third, 2 min each; then all start again",
         figure: "no request fails, no connection ends, names resolve",
-        needs: &[Requirement::Networks],
+        needs: &[SITE],
         run: Run::Real(|ask| Box::pin(no_daemons(ask))),
     },
     Scenario {
@@ -47,7 +48,7 @@ pub(super) const ALL: [Scenario; 5] = [
         name: "overlay-upgrade",
         injects: "the daemon and the data plane of each node are replaced, as by an upgrade, ×9",
         figure: "no connection ends, and each continues ≤ 5 s later",
-        needs: &[Requirement::Networks],
+        needs: &[SITE],
         run: Run::Real(|ask| Box::pin(upgrade(ask))),
     },
     Scenario {
@@ -55,7 +56,7 @@ pub(super) const ALL: [Scenario; 5] = [
         name: "overlay-paths",
         injects: "a machine is disconnected, its frames are lost one way, its MTU shrinks, its address changes",
         figure: "no connection ends, and no request fails while frames are lost",
-        needs: &[Requirement::Networks],
+        needs: &[SITE],
         run: Run::Real(|ask| Box::pin(paths(ask))),
     },
 ];

@@ -5,16 +5,18 @@ use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use swarm_testing::Need;
 use tokio::time::sleep;
 
+use super::requirements::disks;
 use super::verdict::invalid;
-use super::{Ask, Requirement, Run, Scenario, Sheet, Stage, percentile};
+use super::{Ask, Run, Scenario, Sheet, Stage, percentile};
 use crate::real::{Cluster, Disk};
 use crate::sim::chance::Chance;
 
 /// Size of each node's disk.
 const DISK_MIB: u64 = 192;
-const NEEDS: &[Requirement] = &[Requirement::PowerCuts(5 * DISK_MIB)];
+const NEEDS: &[Need] = &[disks::<{ 5 * DISK_MIB }>()];
 /// A file that is never synced. A power cut usually loses it, which shows that the cut worked.
 const UNSYNCED: &str = "never-synced";
 

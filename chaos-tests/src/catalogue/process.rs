@@ -5,8 +5,9 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use tokio::time::sleep;
 
+use super::requirements::CPU_GROUPS;
 use super::verdict::invalid;
-use super::{Ask, Requirement, Run, Scenario, Sheet, Stage, percentile};
+use super::{Ask, Run, Scenario, Sheet, Stage, percentile};
 use crate::real::{CpuLimit, Stopwatch};
 use crate::sim::chance::Chance;
 
@@ -19,7 +20,7 @@ pub(super) const ALL: [Scenario; 7] = [
         name: "starved",
         injects: "a follower and a worker at 5 % of a CPU each, 60 s",
         figure: "no other node reported as down",
-        needs: &[Requirement::CpuGroups],
+        needs: &[CPU_GROUPS],
         run: Run::Real(|ask| Box::pin(starved(ask))),
     },
     Scenario {

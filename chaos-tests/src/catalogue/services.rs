@@ -6,8 +6,9 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
+use swarm_testing::needs::{NFT, SITE};
 
-use super::{Ask, Requirement, Run, Scenario, Sheet};
+use super::{Ask, Run, Scenario, Sheet};
 use crate::real::site::ip;
 use crate::real::wait_until;
 use crate::traffic::{MACHINES, PATIENCE, Shop, request};
@@ -21,7 +22,7 @@ pub(super) const ALL: [Scenario; 2] = [
         name: "overlay-affinity",
         injects: "24 clients of a service with --balance client connect through all nodes, and tasks are added",
         figure: "each client has one task, and clients only move to new tasks",
-        needs: &[Requirement::Networks],
+        needs: &[SITE],
         run: Run::Real(|_ask| Box::pin(affinity())),
     },
     Scenario {
@@ -29,7 +30,7 @@ pub(super) const ALL: [Scenario; 2] = [
         name: "overlay-leftovers",
         injects: "200 services with published ports are created, reached and removed",
         figure: "no rule, route, device, address or port is left",
-        needs: &[Requirement::Networks, Requirement::Nft],
+        needs: &[SITE, NFT],
         run: Run::Real(|ask| Box::pin(leftovers(ask))),
     },
 ];

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use swarm_native::types::Written;
+use swarm_testing::needs::NFT;
 use tokio::time::sleep;
 
-use super::requirements::{self, Requirement};
+use super::requirements::{self, disks};
 use super::stage::{PATIENCE, STEADY, STEADY_REPLICAS};
 use super::{Ask, Sheet, Stage, percentile};
 use crate::real::{Cluster, Disk, Partition, Stopwatch, all_links, spec};
@@ -38,15 +39,17 @@ enum Fault {
     Loss,
 }
 
-/// Faults that can be injected on any machine. All other faults need root privileges and tools.
-const PLAIN: [Fault; 5] = [
+const FAULTS: [Fault; 9] = [
     Fault::LeaderKilled,
     Fault::MinorityKilled,
     Fault::AllKilled,
     Fault::Stopped,
     Fault::MachineLost,
+    Fault::PowerCut,
+    Fault::Partition,
+    Fault::OneWay,
+    Fault::Loss,
 ];
-const OF_NETWORK: [Fault; 3] = [Fault::Partition, Fault::OneWay, Fault::Loss];
 
 /// Runs a cluster under faults for `time`.
 ///
@@ -54,26 +57,14 @@ const OF_NETWORK: [Fault; 3] = [Fault::Partition, Fault::OneWay, Fault::Loss];
 /// A violated check, or the reason why the run is not meaningful.
 pub async fn soak(ask: Ask, time: Duration) -> Result<Sheet> {
     let mut chance = Chance::new(ask.seed, "soak");
-    let mut faults = PLAIN.to_vec();
-    requirements::check_soak(&ask, time)?;
-    let has_power = requirements::check(Requirement::PowerCuts(DISK_MIB * NODES as u64)).is_ok();
-    if has_power {
-        faults.push(Fault::PowerCut);
-    }
-    if requirements::check(Requirement::Nft).is_ok() {
-        faults.extend(OF_NETWORK);
-    }
-    let disk = |at: &std::path::Path| match has_power {
-        true => Disk::ext4(at, DISK_MIB).map(Some),
-        false => Ok(None),
-    };
+    requirements::check_soak(&[NFT, disks::<{ DISK_MIB * NODES as u64 }>()], &ask, time)?;
+    let disk = |at: &std::path::Path| Disk::ext4(at, DISK_MIB).map(Some);
     let init = ["--snapshot-interval", "1000"];
     let mut cluster = Cluster::start_on(MANAGERS, WORKERS, &init, disk).await?;
     let steady = spec::service(STEADY, STEADY_REPLICAS, &spec::STAYS)?;
     cluster.client(0).post::<Written>("/v1/services/create", &steady).await?;
     cluster.converged(0, STEADY, PATIENCE).await?;
     let mut sheet = Sheet::default();
-    sheet.say(format!("faults that this machine can inject: {faults:?}"));
     let (clock, mut outages) = (Stopwatch::start(), Vec::new());
     let mut parts = 0_u64;
     while clock.elapsed() < time {
@@ -81,7 +72,7 @@ pub async fn soak(ask: Ask, time: Duration) -> Result<Sheet> {
         stage.floor = FLOOR;
         let part = Stopwatch::start();
         while part.elapsed() < PART && clock.elapsed() < time {
-            let fault = *chance.pick(&faults).context("no faults")?;
+            let fault = *chance.pick(&FAULTS).context("no faults")?;
             let outage = hurt(&mut stage, fault, &mut chance).await?;
             stage.sheet.say(format!("{fault:?}: a write after {} ms", outage.as_millis()));
             outages.push(outage);

@@ -12,6 +12,7 @@ use swarm_model::id::RequestId;
 use swarm_model::restart::RestartCondition;
 use swarm_model::task_state::ObservedState;
 use swarm_native::types::{TaskEntry, Written};
+use swarm_testing::needs::NFT;
 use tokio::time::sleep;
 
 use super::stage::{PATIENCE, STEADY};
@@ -35,7 +36,7 @@ pub(super) const ALL: [Scenario; 7] = [
         name: "udp-blocked",
         injects: "all packets between all nodes dropped, 60 s",
         figure: "no task ends",
-        needs: &[super::Requirement::Nft],
+        needs: &[NFT],
         run: Run::Real(|ask| Box::pin(udp_blocked(ask))),
     },
     Scenario {

@@ -8,10 +8,11 @@ use anyhow::{Context as _, Result};
 use swarm_model::clock::Clock as _;
 use swarm_model::units::Timestamp;
 use swarm_node::clock::SystemClock;
+use swarm_testing::needs::{FAKETIME, SITE};
 use tokio::time::sleep;
 
 use super::verdict::{invalid, skipped};
-use super::{Ask, Requirement, Run, Scenario, Sheet, Stage};
+use super::{Ask, Run, Scenario, Sheet, Stage};
 use crate::real::{ClockLeftovers, NodeProcess, wait_until, wrong_clock};
 use crate::traffic::{Clients, MACHINES, PATIENCE, Shop};
 
@@ -26,7 +27,7 @@ pub(super) const ALL: [Scenario; 3] = [
         name: "clock-days-off",
         injects: "a manager's wall clock 10 days ahead, another's 10 days behind, 60 s",
         figure: "≥ 95 % of the seconds with an acknowledged write; recovered with correct clocks",
-        needs: &[Requirement::FakeTime],
+        needs: &[FAKETIME],
         run: Run::Real(|ask| Box::pin(days_off(ask))),
     },
     Scenario {
@@ -34,7 +35,7 @@ pub(super) const ALL: [Scenario; 3] = [
         name: "clock-jumps",
         injects: "three managers' wall clocks jump by ±5 min every 5 s, 60 s",
         figure: "no leader change, no node reported as down",
-        needs: &[Requirement::FakeTime],
+        needs: &[FAKETIME],
         run: Run::Real(|ask| Box::pin(jumps(ask))),
     },
     Scenario {
@@ -42,7 +43,7 @@ pub(super) const ALL: [Scenario; 3] = [
         name: "overlay-clock-jumps",
         injects: "the daemons' wall clocks jump by ±5 min every 5 s during requests through a network, 60 s",
         figure: "no request fails",
-        needs: &[Requirement::Networks, Requirement::FakeTime],
+        needs: &[SITE, FAKETIME],
         run: Run::Real(|ask| Box::pin(jumps_under_traffic(ask))),
     },
 ];

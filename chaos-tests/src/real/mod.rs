@@ -42,7 +42,7 @@ pub use dockerd::{Bridge, Dockerd};
 pub use kube_apiserver::KubeApiserver;
 pub use mock_site::MockSite;
 pub use node::NodeProcess;
-pub use partition::{Partition, all_links, can_partition};
+pub use partition::{Partition, all_links};
 pub use registry::{BUSYBOX, Outage, PASSWORD, Registry, architecture, busybox};
 pub use storefront::Storefront;
 pub use wait::{Stopwatch, wait_until};

@@ -18,11 +18,6 @@ pub struct Partition {
     table: String,
 }
 
-/// Whether this process may use nft.
-pub fn can_partition() -> bool {
-    rustix::process::geteuid().is_root() && nft("list tables").is_ok()
-}
-
 impl Partition {
     /// Blocks all traffic between `side` and `other`, in both directions.
     ///

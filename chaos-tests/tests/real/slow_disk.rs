@@ -9,7 +9,7 @@ use tokio::process::Command;
 
 use crate::support::LONG;
 
-#[test(needs(ROOT, Program("strace")))]
+#[test(needs(ROOT, STRACE))]
 async fn managers_with_slow_disks_replace_their_leader() -> Result<()> {
     let mut cluster = Cluster::start(3, 0).await?;
     let leader = cluster.leader().await?;

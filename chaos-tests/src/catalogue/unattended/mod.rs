@@ -9,8 +9,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use rustix::process::Signal;
+use swarm_testing::needs::{BUSYBOX, MACHINES, NETWORKS, SERVERS};
 
-use super::{Ask, Requirement, Run, Scenario, Sheet};
+use super::requirements::{CPU_GROUPS, disks};
+use super::{Ask, Run, Scenario, Sheet};
 use crate::real::{Stopwatch, processes};
 use store::{DISK_MIB, IMAGE, PROGRAMS, Programs, RESTART_DELAY, Store};
 
@@ -24,7 +26,7 @@ pub(super) const ALL: [Scenario; 2] = [
         name: "unattended",
         injects: "the machine of PostgreSQL: cut off for 1, 10 and 600 s, no quorum, programs killed, a boot alone, a full disk",
         figure: "no acknowledged row is missing, no second database, no needless restart; a crash is healed in ≤ 1 s",
-        needs: &[Requirement::Networks, Requirement::Servers, Requirement::PowerCuts(3 * DISK_MIB)],
+        needs: &[NETWORKS, MACHINES, SERVERS, BUSYBOX, disks::<{ 3 * DISK_MIB }>()],
         run: Run::Real(|ask| Box::pin(run(ask, Speed::Full))),
     },
     Scenario {
@@ -32,12 +34,7 @@ pub(super) const ALL: [Scenario; 2] = [
         name: "unattended-slow",
         injects: "the same, and that machine has 2 % of a core for its daemon and all its programs",
         figure: "the same, without a time limit for crashes",
-        needs: &[
-            Requirement::Networks,
-            Requirement::Servers,
-            Requirement::PowerCuts(3 * DISK_MIB),
-            Requirement::CpuGroups,
-        ],
+        needs: &[NETWORKS, MACHINES, SERVERS, BUSYBOX, disks::<{ 3 * DISK_MIB }>(), CPU_GROUPS],
         run: Run::Real(|ask| Box::pin(run(ask, Speed::Slow))),
     },
 ];
