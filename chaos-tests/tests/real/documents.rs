@@ -255,7 +255,7 @@ async fn the_scenario_of_images_passes() -> Result<()> {
     scenario_says("images", &expected).await
 }
 
-#[test(needs(CONTAINERS))]
+#[test(needs(CONTAINERS, DOCKER))]
 async fn the_scenario_of_builds_passes() -> Result<()> {
     let expected = [
         "HELLO FROM THE BUILD 1\n",
@@ -305,7 +305,7 @@ async fn the_page_on_the_api_shows_what_happens() -> Result<()> {
         .await
 }
 
-#[test(needs(SITE))]
+#[test(needs(SITE, NFT))]
 async fn the_examples_with_real_images_work_with_stand_ins() -> Result<()> {
     let scratch = tempfile::Builder::new().prefix("swarm-").tempdir()?;
     let mut script = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("../.ci/examples"));

@@ -60,5 +60,5 @@ swarm stack deploy shop
 
 # Docker's client
 eval "$(swarm docker-env)"
-if command -v docker; then docker build -t app:3 .; fi
+docker build -t app:3 .
 swarm leave --force

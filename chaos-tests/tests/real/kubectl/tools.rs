@@ -6,7 +6,7 @@
 use std::fs;
 use std::path::Path;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 
 use super::node::Node;
 
@@ -32,6 +32,7 @@ pub(super) fn selected(folder: &Path) -> Result<Vec<String>> {
         names.push(entry?.file_name().to_string_lossy().into_owned());
     }
     names.retain(|name| only.split(',').any(|it| name.starts_with(it)));
+    ensure!(!names.is_empty(), "no name in {} begins with {only:?}", folder.display());
     names.sort();
     Ok(names)
 }

@@ -2,11 +2,10 @@
 
 use std::io::Write as _;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
-use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use swarm_network::requirements::closed_firewalls;
+use swarm_network::requirements::{HostFirewall, closed_firewalls};
 
 use super::PATIENCE;
 use super::host::Host;
@@ -44,9 +43,12 @@ fn run(host: &Host, script: &str, input: &str) {
     assert!(child.wait().unwrap().success(), "{script}");
 }
 
-#[test(needs(NETWORKS, MACHINES, NFT, Program("iptables-legacy")))]
-fn the_command_for_a_closed_firewall_lets_containers_connect() {
-    let host = Host::new("f");
+/// Runs `test` with an open host, a list of its closed firewalls, and a connection attempt of its container.
+fn with_host(
+    name: &str,
+    test: impl Fn(&Host, &dyn Fn() -> Vec<HostFirewall>, &dyn Fn(Duration) -> bool),
+) {
+    let host = Host::new(name);
     let machine = Machine::beside(&host);
     let _server = machine.within(|| TcpListener::bind((Ipv4Addr::UNSPECIFIED, PORT)).unwrap());
     let container = host.container(&[]);
@@ -57,47 +59,58 @@ fn the_command_for_a_closed_firewall_lets_containers_connect() {
     let interface = host.interface();
     let closed = || host.within(|| closed_firewalls(&interface).unwrap());
     assert!(closed().is_empty() && connects(PATIENCE));
+    test(&host, &closed, &connects);
+}
 
-    run(&host, "nft -f -", RULES);
-    assert!(!connects(DROPPED_AFTER));
-    let firewalls = closed();
-    let names: Vec<&str> = firewalls.iter().map(|firewall| firewall.name()).collect();
-    assert_eq!(names, ["inet strict forward"]);
-
-    run(&host, &firewalls[0].remedy(&interface), "");
-    assert!(closed().is_empty() && connects(PATIENCE));
-
-    // A rule can close a chain, too. No packet reaches the rule that follows it.
-    let rules = "add rule ip careless forward counter reject\n\
-                 add rule ip careless forward iifname \"swarm-*\" accept\n";
-    run(&host, "nft -f -", rules);
-    assert!(!connects(DROPPED_AFTER));
-    run(&host, &closed()[0].remedy(&interface), "");
-    assert!(closed().is_empty() && connects(PATIENCE));
-
-    // The rules of iptables-legacy are outside of nftables. Many kernels have no support for them.
-    if Path::new("/proc/net/ip_tables_names").exists() {
-        run(&host, "iptables-legacy -A FORWARD -p udp --dport 9 -j DROP", "");
-        assert!(closed().is_empty() && connects(PATIENCE));
-        run(&host, "iptables-legacy -P FORWARD DROP", "");
+#[test(needs(NETWORKS, MACHINES, NFT))]
+fn the_command_for_a_closed_firewall_lets_containers_connect() {
+    with_host("f", |host, closed, connects| {
+        let interface = host.interface();
+        run(host, "nft -f -", RULES);
         assert!(!connects(DROPPED_AFTER));
-        run(&host, &closed()[0].remedy(&interface), "");
+        let firewalls = closed();
+        let names: Vec<&str> = firewalls.iter().map(|firewall| firewall.name()).collect();
+        assert_eq!(names, ["inet strict forward"]);
+
+        run(host, &firewalls[0].remedy(&interface), "");
         assert!(closed().is_empty() && connects(PATIENCE));
-        run(&host, "iptables-legacy -F && iptables-legacy -A FORWARD -j REJECT", "");
-        run(&host, &closed()[0].remedy(&interface), "");
+
+        // A rule can close a chain, too. No packet reaches the rule that follows it.
+        let rules = "add rule ip careless forward counter reject\n\
+                 add rule ip careless forward iifname \"swarm-*\" accept\n";
+        run(host, "nft -f -", rules);
+        assert!(!connects(DROPPED_AFTER));
+        run(host, &closed()[0].remedy(&interface), "");
+        assert!(closed().is_empty() && connects(PATIENCE));
+    });
+}
+
+/// Many kernels have no support for these rules, which are outside of nftables.
+#[test(needs(NETWORKS, MACHINES, Program("iptables-legacy"), Optional(&File("/proc/net/ip_tables_names"))))]
+fn the_command_for_closed_legacy_rules_lets_containers_connect() {
+    with_host("L", |host, closed, connects| {
+        let interface = host.interface();
+        run(host, "iptables-legacy -A FORWARD -p udp --dport 9 -j DROP", "");
+        assert!(closed().is_empty() && connects(PATIENCE));
+        run(host, "iptables-legacy -P FORWARD DROP", "");
+        assert!(!connects(DROPPED_AFTER));
+        run(host, &closed()[0].remedy(&interface), "");
+        assert!(closed().is_empty() && connects(PATIENCE));
+        run(host, "iptables-legacy -F && iptables-legacy -A FORWARD -j REJECT", "");
+        run(host, &closed()[0].remedy(&interface), "");
         assert!(closed().is_empty() && connects(PATIENCE));
         // The other machine now stands for a container of Docker with an unpublished port.
-        run(&host, "iptables-legacy -F && iptables-legacy -N DOCKER", "");
-        run(&host, "iptables-legacy -A FORWARD -o wire -j DOCKER", "");
-        run(&host, &closed()[0].remedy(&interface), "");
+        run(host, "iptables-legacy -F && iptables-legacy -N DOCKER", "");
+        run(host, "iptables-legacy -A FORWARD -o wire -j DOCKER", "");
+        run(host, &closed()[0].remedy(&interface), "");
         assert!(closed().is_empty() && !connects(DROPPED_AFTER));
-        run(&host, "iptables-legacy -F && iptables-legacy -N ufw-user-forward", "");
+        run(host, "iptables-legacy -F && iptables-legacy -N ufw-user-forward", "");
         assert_eq!(closed()[0].name(), "ufw");
-        run(&host, "iptables-legacy -A FORWARD -i swarm-+ -j ACCEPT", "");
+        run(host, "iptables-legacy -A FORWARD -i swarm-+ -j ACCEPT", "");
         assert!(!closed().is_empty());
-        run(&host, "iptables-legacy -A FORWARD -o swarm-+ -j ACCEPT", "");
+        run(host, "iptables-legacy -A FORWARD -o swarm-+ -j ACCEPT", "");
         assert!(closed().is_empty());
-    }
+    });
 }
 
 /// The rules of Docker, without a bridge.

@@ -1,6 +1,6 @@
 //! Sends the requests of the text files in this folder to a node, and checks the expectations in these files.
 //!
-//! With `SWARM_KUBERNETES`, kube-apiserver gets the same requests. It has to meet the expectations too, and the
+//! In the long test, kube-apiserver gets the same requests. It has to meet the expectations too, and the
 //! answers of both servers are compared field by field. `basics.txt` describes the format.
 
 mod comparison;
