@@ -6,6 +6,7 @@ use swarm_model::node::Role;
 use swarm_node::autolock::{self, AutolockStatus, FileState, UnlockKey};
 use swarm_runtime::process::is_memory;
 
+use crate::encryption::{MARKER, revealing, secrets_in};
 use crate::support::{SOON, fails};
 
 pub(crate) async fn swarm(
@@ -105,6 +106,38 @@ async fn peers_unlock_members_that_missed_changes_but_no_removed_node() -> Resul
     ensure!(swarm(cluster, 1, "leave", "").await?.stderr.contains("--force"));
     run(cluster, 1, "leave --force").await?;
     ensure!(cluster.node(1).dir.read_dir()?.next().is_none());
+    Ok(())
+}
+
+#[test]
+async fn a_witness_locks_like_any_node_and_gets_no_cluster_keys() -> Result<()> {
+    let cluster = &mut Cluster::start(2, 0).await?;
+    let early = cluster.join(Role::Witness).await?;
+    cluster.settled().await?;
+    let dir = cluster.node(early).dir.clone();
+    swarm(cluster, 0, &format!("config create {MARKER} -"), MARKER).await?.ok()?;
+    let is_stored = async || revealing(&dir, &[MARKER.into()]).ok().filter(|it| !it.is_empty());
+    wait_until("the config on the witness", SOON, is_stored).await?;
+    let secrets = secrets_in(&dir)?;
+
+    run(cluster, 0, "update --autolock peers --attended").await?;
+    let late = cluster.join(Role::Witness).await?;
+    all(cluster, FileState::Encrypted, "peers").await?;
+    let plain = revealing(&dir, &secrets)?;
+    ensure!(plain.is_empty(), "{plain:?}");
+
+    run(cluster, 0, "unlock-key --rotate").await?;
+    reboot(cluster, early).await?;
+    reboot(cluster, late).await?;
+    all(cluster, FileState::Encrypted, "peers").await?;
+    fails(&swarm(cluster, early, "unlock-key", "").await?, 1, "on a manager")?;
+    for name in ["ca.pem", "cluster-secret", "sealing-keys"] {
+        ensure!(!dir.join(name).exists(), "the witness has {name}");
+    }
+
+    run(cluster, 0, "update --autolock off").await?;
+    all(cluster, FileState::Plain, "").await?;
+    ensure!(!autolock::is_on(&dir));
     Ok(())
 }
 

@@ -90,22 +90,6 @@ pub(crate) fn other_key(node: NodeId) -> String {
     )
 }
 
-/// Whether a witness needs this method of members. It gets no images, logs, credentials or access to networks.
-fn is_for_witnesses(method: Method) -> bool {
-    matches!(
-        method,
-        Method::RaftTail
-            | Method::Propose
-            | Method::ReadIndex
-            | Method::Session
-            | Method::RenewCertificate
-            | Method::Leave
-            | Method::NodeStatus
-            | Method::Readmit
-            | Method::Clock
-    )
-}
-
 /// Checks the rule of `method`: the rule must allow `caller`, and must match the call's `kind` and its `lane`
 /// (class of traffic).
 ///
@@ -124,13 +108,14 @@ pub(crate) fn authorise(
             format!("{method:?} is not a {kind:?} call of the {lane:?} lane"),
         ));
     }
+    let is_member = matches!(caller, CallerStatus::Member(_) | CallerStatus::Certified(_));
     let allowed = match rule.callers {
         Callers::Anonymous => true,
         Callers::Certified => {
             !matches!(caller, CallerStatus::Anonymous | CallerStatus::Unconfirmed)
         }
-        Callers::Member if caller.role() == Role::Witness => is_for_witnesses(method),
-        Callers::Member => matches!(caller, CallerStatus::Member(_) | CallerStatus::Certified(_)),
+        Callers::AnyRole => is_member,
+        Callers::NoWitness => is_member && caller.role() != Role::Witness,
         // The certificate alone is not enough, because a removed or demoted manager still has a certificate with
         // the manager role.
         Callers::Manager => caller == CallerStatus::Member(Role::Manager),
@@ -167,15 +152,30 @@ mod tests {
     ];
 
     #[test]
-    fn witness_gets_no_keys_and_no_data_of_tasks() {
-        let may = |method: Method| {
+    fn witness_may_lock_itself_but_gets_no_cluster_keys_and_no_data_of_tasks() {
+        let may = |method: Method, caller: CallerStatus| {
             let rule = method.rule();
-            authorise(method, rule.kind, rule.lane, CallerStatus::Member(Role::Witness)).is_ok()
+            authorise(method, rule.kind, rule.lane, caller).is_ok()
         };
-        assert!([Method::RaftVote, Method::RaftAppend, Method::Session].into_iter().all(may));
-        let of_managers = Method::ALL.iter().filter(|it| it.rule().callers == Callers::Manager);
-        let of_workers = [Method::Seal, Method::TaskLogs, Method::ImageBlob, Method::LogSinkTarget];
-        assert_eq!(of_managers.copied().chain(of_workers).find(|it| may(*it)), None);
+        let needed = [
+            Method::LockGrant,
+            Method::RaftTail,
+            Method::Propose,
+            Method::ReadIndex,
+            Method::Session,
+            Method::RenewCertificate,
+            Method::Leave,
+            Method::NodeStatus,
+            Method::Readmit,
+            Method::Clock,
+        ];
+        for witness in [CallerStatus::Member(Role::Witness), CallerStatus::Certified(Role::Witness)]
+        {
+            for &method in Method::ALL {
+                let expected = needed.contains(&method) || may(method, CallerStatus::Unlisted);
+                assert_eq!(may(method, witness), expected, "{method:?} by {witness:?}");
+            }
+        }
     }
 
     #[test]
@@ -185,7 +185,7 @@ mod tests {
             let first = match rule.callers {
                 Callers::Anonymous => 0,
                 Callers::Certified => 1,
-                Callers::Member => 2,
+                Callers::AnyRole | Callers::NoWitness => 2,
                 Callers::Manager => 4,
             };
             for (rank, caller) in ALL.into_iter().enumerate() {

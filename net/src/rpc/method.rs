@@ -75,8 +75,10 @@ pub enum Callers {
     /// Any node that has a certificate and has not been removed, even if the callee does not list that node as a
     /// member. The callee may have been offline for so long that it knows none of the current members.
     Certified,
-    /// Any member.
-    Member,
+    /// Managers, workers and witnesses: the calls that every member needs for itself.
+    AnyRole,
+    /// Managers and workers. A witness gets no images, logs, credentials or access to networks.
+    NoWitness,
     /// Managers only.
     Manager,
 }
@@ -139,7 +141,7 @@ methods! {
     /// A locked node presents its ticket, and gets the managers' half of its key.
     Unlock = 130, Join Unary Anonymous;
     /// The keys with which the caller locks its own key.
-    LockGrant = 131, Rpc Unary Member;
+    LockGrant = 131, Rpc Unary AnyRole;
     /// Asks whether the callee's TPM can keep a key.
     ProbeTpm = 132, Rpc Unary Manager;
     /// A manager passes the request of a new node on to the leader.
@@ -158,33 +160,33 @@ methods! {
     RaftSnapshot = 15, Raft Stream Certified;
     /// Streams newly committed records and the id of the current leader. The caller is a node that the leader does
     /// not replicate to.
-    RaftTail = 16, Raft Stream Member;
+    RaftTail = 16, Raft Stream AnyRole;
     /// A summary of the callee's log, which the caller compares with its own.
     RaftOutline = 17, Raft Unary Certified;
     /// A command for the leader.
-    Propose = 20, Rpc Unary Member;
+    Propose = 20, Rpc Unary AnyRole;
     /// The revision that a linearizable read needs.
-    ReadIndex = 21, Rpc Unary Member;
+    ReadIndex = 21, Rpc Unary AnyRole;
     /// An agent's session with the leader: the leader sends assignments, and the agent sends statuses.
-    Session = 22, Rpc Stream Member;
+    Session = 22, Rpc Stream AnyRole;
     /// Log lines of tasks on the callee.
-    TaskLogs = 23, Rpc Stream Member;
+    TaskLogs = 23, Rpc Stream NoWitness;
     /// The keys that managers share: the CA and the cluster secret.
     ManagerKeys = 24, Rpc Unary Manager;
     /// A new certificate for the caller.
-    RenewCertificate = 25, Rpc Unary Member;
+    RenewCertificate = 25, Rpc Unary AnyRole;
     /// The caller leaves the cluster.
-    Leave = 26, Rpc Unary Member;
+    Leave = 26, Rpc Unary AnyRole;
     /// The callee's own status.
-    NodeStatus = 27, Rpc Unary Member;
+    NodeStatus = 27, Rpc Unary AnyRole;
     /// The caller has lost its replica. The callee removes the caller from the consensus group, so that the caller
     /// can start again as a learner.
-    Readmit = 28, Rpc Unary Member;
+    Readmit = 28, Rpc Unary AnyRole;
     /// The caller sends its incarnation. The callee returns the newest other incarnation of the caller's node that
     /// it knows.
     Incarnation = 29, Rpc Unary Certified;
     /// The time on the callee.
-    Clock = 30, Rpc Unary Member;
+    Clock = 30, Rpc Unary AnyRole;
     /// The caller runs an additional program in a task of the callee.
     Exec = 31, Rpc Stream Manager;
     /// The caller copies files out of or into a task of the callee.
@@ -196,58 +198,58 @@ methods! {
     /// The processor time that tasks of the callee have used.
     TaskLoad = 35, Rpc Unary Manager;
     /// The callee's counters, its newest sample, or its history.
-    Metrics = 65, Rpc Unary Member;
+    Metrics = 65, Rpc Unary NoWitness;
     /// Asks which parts of an image the callee has.
-    ImageFind = 36, Rpc Unary Member;
+    ImageFind = 36, Rpc Unary NoWitness;
     /// A part of an image from the callee.
-    ImageBlob = 37, Bulk Stream Member;
+    ImageBlob = 37, Bulk Stream NoWitness;
     /// Seals (encrypts) a secret that the caller wants to store, and returns the result.
-    Seal = 38, Rpc Unary Member;
+    Seal = 38, Rpc Unary NoWitness;
     /// The caller sends a new key for sealing secrets, and the callee stores the key.
     HoldSealingKey = 39, Rpc Unary Manager;
     /// The caller sends the key of a new certificate authority, and the callee stores the key.
     HoldCa = 45, Rpc Unary Manager;
     /// The registry login that the caller's tasks need.
-    RegistryLogin = 42, Rpc Unary Member;
+    RegistryLogin = 42, Rpc Unary NoWitness;
     /// The caller and the callee agree on keys for the packets of their containers.
-    NetworkKeys = 46, Rpc Unary Member;
+    NetworkKeys = 46, Rpc Unary NoWitness;
     /// The caller copies all files of a volume from or to the callee.
     Volume = 43, Bulk Stream Manager;
     /// The target of a move fetches the files of its volumes. The callee checks that the caller is that target.
-    VolumeMove = 110, Bulk Stream Member;
+    VolumeMove = 110, Bulk Stream NoWitness;
     /// The caller has the callee make, list or remove snapshots and backups.
     Backup = 100, Rpc Stream Manager;
     /// The password and the credentials for the backups of a volume that the caller holds or restores.
-    BackupKeys = 101, Rpc Unary Member;
+    BackupKeys = 101, Rpc Unary NoWitness;
     /// The caller reads or changes one file of the backups that the callee stores.
-    BackupStore = 102, Bulk Stream Member;
+    BackupStore = 102, Bulk Stream NoWitness;
     /// The caller sends a binary that replaces the callee's daemon, or asks for the progress of the upgrade.
     Upgrade = 44, Bulk Stream Manager;
     /// The caller runs a program in a sidecar or init container of a task, or attaches to the task's program.
     Enter = 50, Rpc Stream Manager;
     /// Carries a TCP connection within a container network to a task on the callee. Used if one of the two nodes
     /// runs without root.
-    Proxy = 47, Proxy Stream Member;
+    Proxy = 47, Proxy Stream NoWitness;
     /// Asks which of some folders have files on the callee.
     FolderContent = 51, Rpc Unary Manager;
     /// Asks which firewalls of the callee are in the way of published ports.
     Firewalls = 52, Rpc Unary Manager;
     /// Asks for the findings of `doctor`, the network paths or the sizes of volumes on the callee.
-    Checkup = 90, Rpc Unary Member;
+    Checkup = 90, Rpc Unary NoWitness;
     /// Log lines of tasks on the callee that contain a text.
-    LogSearch = 91, Rpc Stream Member;
+    LogSearch = 91, Rpc Stream NoWitness;
     /// The URL and the credentials of a log sink.
-    LogSinkTarget = 70, Rpc Unary Member;
+    LogSinkTarget = 70, Rpc Unary NoWitness;
     /// The callee's progress with each log sink.
-    LogSinkStatus = 71, Rpc Unary Member;
+    LogSinkStatus = 71, Rpc Unary NoWitness;
     /// Searches the callee's audit log.
     Audit = 53, Rpc Unary Manager;
     /// Signs a token of a service account. A worker gets only the tokens of its own tasks.
-    SignToken = 60, Rpc Unary Member;
+    SignToken = 60, Rpc Unary NoWitness;
     /// Carries a task's TLS connection to the APIs of the callee.
-    TaskApi = 61, Proxy Stream Member;
+    TaskApi = 61, Proxy Stream NoWitness;
     /// Carries bytes between the parts of a hub or site on two nodes. Each topic checks the caller's role.
-    Federation = 80, Proxy Stream Member;
+    Federation = 80, Proxy Stream NoWitness;
     /// The caller and the callee exchange the node statuses that they know (gossip's push/pull).
     GossipSync = 40, Gossip Unary Certified;
 }
