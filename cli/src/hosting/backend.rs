@@ -103,16 +103,24 @@ fn unrecovered(error: &RecoverError) -> Failure {
 }
 
 /// Fails if the original cluster is still running, because restoring the backup would shut that cluster down.
+/// A drill would not, but its tasks could write to the servers that the original uses.
 ///
 /// # Errors
 /// The message names the leader that answered.
-pub(crate) async fn check_ended(backup: &Backup) -> Result<(), Failure> {
+pub(crate) async fn check_ended(backup: &Backup, is_drill: bool) -> Result<(), Failure> {
     let view = backup.machine.view();
     let managers = view.nodes.values().filter(|node| node.spec.role == Role::Manager);
     let managers: Vec<_> = managers.filter_map(|node| node.status.addr.parse().ok()).collect();
     let leader = running::leader(&managers, &backup.authorities(), Arc::new(SystemClock)).await;
     match leader {
         None => Ok(()),
+        Some(leader) if is_drill => Err(Failure::new(
+            Exit::Conflict,
+            format!(
+                "the cluster of this backup still runs, with its leader at {leader}, and the drill's tasks would \
+                 use the same shares and servers: use a machine that reaches only the target; nothing was restored"
+            ),
+        )),
         Some(leader) => Err(Failure::new(
             Exit::Conflict,
             format!(

@@ -17,7 +17,7 @@ use swarm_model::meta::Revision;
 use swarm_model::new_node::NewNode;
 use swarm_model::node::{Availability, NodeSpec, Role};
 use swarm_model::outcome::Rejection;
-use swarm_net::ca::{Identity, NodeKey};
+use swarm_net::ca::{ClusterSecret, Identity, NodeKey, Root};
 use swarm_raft::{Replica, beyond, found};
 use swarm_state::machine::Machine;
 use swarm_state::store::{self, Position, Store};
@@ -29,7 +29,8 @@ use crate::backup::site::Site;
 use crate::backup::{Backup, sha256};
 use crate::config::{self, NodeConfig, Peers};
 use crate::membership::authority::authorities;
-use crate::membership::{keys, node_key};
+use crate::membership::keys::{self, ManagerKeys};
+use crate::membership::node_key;
 use crate::recovery::epoch;
 use crate::recovery::recover::tables;
 use crate::setup::directory_lock::LockedDirectory;
@@ -111,14 +112,18 @@ pub fn restore(
     let claim = LockedDirectory::take(&options.data_dir)?;
     check_port(options.listen)?;
     let node_id = NodeId::from_raw(draw());
-    let begun = begin(options, backup, site.is_some_and(|it| it.is_whole), node_id, clock, draw())?;
-    if let Some(autolock) = grants::for_restored(backup.machine.view(), &backup.keys, node_id) {
+    let mut begun =
+        begin(options, backup, site.is_some_and(|it| it.is_whole), node_id, clock, draw())?;
+    let drill = site.filter(|it| it.is_drill);
+    let own_keys = drill.map(|_| detach(&mut begun.machine, &backup.keys, clock)).transpose()?;
+    let keys = own_keys.as_ref().unwrap_or(&backup.keys);
+    if let Some(autolock) = grants::for_restored(begun.machine.view(), keys, node_id) {
         local::prepare(claim.path(), &autolock, None).map_err(SetupError::from)?;
     }
     if let Some(site) = site {
         site.furnish(claim.path()).map_err(RestoreError::Images)?;
     }
-    let (config, state_sha256) = furnish(claim.path(), options, backup, &begun, clock)?;
+    let (config, state_sha256) = furnish(claim.path(), options, backup, keys, &begun, clock)?;
     // Save the settings last, because a node can start in the directory as soon as the settings exist. A node that
     // started without the restored state could make workers join an empty cluster.
     config.save(claim.path()).map_err(SetupError::from)?;
@@ -186,15 +191,28 @@ fn begin(
     Ok(Begun { machine, at, recovery, key })
 }
 
+/// Makes a drill a separate cluster, and returns its keys. It shares only the keys of secrets with the original.
+fn detach(
+    machine: &mut Machine,
+    original: &ManagerKeys,
+    clock: &dyn Clock,
+) -> Result<ManagerKeys, SetupError> {
+    let root = Root::create(original.root.cluster_id(), clock.now())?;
+    let secret = ClusterSecret::generate()?;
+    machine.detach(root.cert_der());
+    Ok(ManagerKeys { root, next: Vec::new(), secret, sealing: original.sealing.clone() })
+}
+
 /// Writes all of the node's files except its settings. Returns the settings and the hash of the state.
 fn furnish(
     dir: &Path,
     options: &RestoreOptions,
     backup: &Backup,
+    keys: &ManagerKeys,
     Begun { machine, at, recovery, key }: &Begun,
     clock: &dyn Clock,
 ) -> Result<(NodeConfig, String), RestoreError> {
-    let config = settle(dir, options, backup, (recovery.founder, key.clone()), clock)?;
+    let config = settle(dir, options, machine, keys, (recovery.founder, key.clone()), clock)?;
     config::save_peers(dir, &peers(machine, recovery.founder)).map_err(SetupError::from)?;
     epoch::save(dir, recovery.epoch).map_err(SetupError::from)?;
     Ok((config, write(dir, backup, machine, *at, recovery.founder)?))
@@ -204,23 +222,24 @@ fn furnish(
 fn settle(
     dir: &Path,
     options: &RestoreOptions,
-    backup: &Backup,
+    machine: &Machine,
+    keys: &ManagerKeys,
     (node_id, key): (NodeId, NodeKey),
     clock: &dyn Clock,
 ) -> Result<NodeConfig, SetupError> {
-    let cluster = backup.machine.view().cluster.clone();
+    let cluster = machine.view().cluster.clone();
     let spec = cluster.as_ref().map_or_else(Default::default, |cluster| cluster.spec.clone());
     let validity = Duration::from_millis(spec.cert_expiry_ms);
-    let root = &backup.keys.root;
+    let root = &keys.root;
     let request = key.request()?;
     let certificate = root.issue(&request, node_id, Role::Manager, clock.now(), validity)?;
     // If the CA was being replaced, some workers have certificates from the former CA, or know only the former CA.
     let authorities = cluster.as_deref().map(authorities).unwrap_or_default();
     let identity = Identity::new(key, certificate, root.cert_der().to_vec())?;
     identity.among(authorities).save(dir)?;
-    keys::save(dir, &backup.keys)?;
+    keys::save(dir, keys)?;
     Ok(NodeConfig {
-        cluster_id: backup.manifest.cluster_id,
+        cluster_id: root.cluster_id(),
         node_id,
         listen: options.listen,
         advertise: options.advertise,
@@ -289,7 +308,8 @@ mod tests {
         let options = options(&dir);
         let begun =
             begin(&options, &backup, false, founder, &SystemClock, 7 << 64).expect("a state");
-        let (_, sha256) = furnish(&dir, &options, &backup, &begun, &SystemClock).expect("written");
+        let (_, sha256) =
+            furnish(&dir, &options, &backup, &backup.keys, &begun, &SystemClock).expect("written");
         // A crash would leave behind a directory without settings. No daemon starts in such a directory, and no
         // other program deletes it.
         let none = |result| matches!(result, Err(ConfigError::NoNode { .. }));

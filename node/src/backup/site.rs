@@ -37,7 +37,7 @@ pub struct SiteRequest {
     pub name: Option<String>,
     /// Whether the workers are lost, too.
     pub is_whole: bool,
-    /// Whether the restored cluster only reads its targets.
+    /// Whether the restored cluster is separate from the original, and only reads its targets.
     pub is_drill: bool,
     /// The present time.
     pub now: Timestamp,
@@ -49,6 +49,7 @@ pub struct Site {
     /// What the restore will not bring back.
     pub warnings: Vec<String>,
     pub(super) is_whole: bool,
+    pub(super) is_drill: bool,
     succession: Succession,
     repository: Arc<Repository>,
     snapshot: Snapshot,
@@ -86,7 +87,8 @@ impl SiteRequest {
                 }));
         }
         let succession = Succession::new(view, self.at);
-        Ok((backup, Site { warnings, is_whole: self.is_whole, succession, repository, snapshot }))
+        let (is_whole, is_drill) = (self.is_whole, self.is_drill);
+        Ok((backup, Site { warnings, is_whole, is_drill, succession, repository, snapshot }))
     }
 
     /// The newest suitable backup. Each manager has its own repository, named `CLUSTER-NODE`.

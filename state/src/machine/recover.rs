@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use swarm_model::actor::Actor;
+use swarm_model::authority::Authority;
 use swarm_model::backup::{BackupTarget, CLUSTER};
 use swarm_model::config::Data;
 use swarm_model::epoch::{Encounter, Recovery};
@@ -60,6 +61,35 @@ impl Machine {
         if let Some(plan) = self.view.backups.get_mut(&id).map(Arc::make_mut) {
             plan.is_read_only = true;
         }
+    }
+
+    /// After the recovery of a drill: drops all by which others know the original cluster. The new CA
+    /// `ca_certificate` (DER) has no bridge from the original's, so every handshake between the two clusters
+    /// fails. The cluster's id stays, because the sealed secrets are bound to it.
+    pub fn detach(&mut self, ca_certificate: &[u8]) {
+        let view = &mut self.view;
+        if let Some(cluster) = view.cluster.as_mut().map(Arc::make_mut) {
+            cluster.ca_certificate = ca_certificate.to_vec();
+            cluster.authority = Authority::default();
+            cluster.port_authority = None;
+            cluster.limited_tokens.clear();
+            cluster.floating.clear();
+            // The ids stay, because tasks wait for the data of these nodes.
+            cluster.left_out.values_mut().for_each(String::clear);
+        }
+
+        // The records have the keys of a site and of a hub.
+        view.records.clear();
+        if let Some(methods) =
+            view.autolock.as_mut().and_then(|it| Arc::make_mut(it).methods.as_mut())
+        {
+            methods.hub = false;
+        }
+
+        let alerts = Arc::make_mut(&mut view.alerts);
+        alerts.channels.clear();
+        alerts.outbox.clear();
+        view.log_sinks = Arc::default();
     }
 
     /// Before a recovery: records data of `volume` on a node that is `lost`, so that its tasks wait for them.
@@ -127,6 +157,7 @@ mod tests {
     use swarm_model::meta::Term;
     use swarm_model::new_node::NewNode;
     use swarm_model::node::{Availability, NodeSpec};
+    use swarm_model::record::Record;
 
     use super::*;
 
@@ -195,6 +226,29 @@ mod tests {
         let cluster = view.cluster.as_ref().expect("the cluster exists");
         assert_eq!(cluster.epoch, Epoch { number: 2, mark: 7 });
         assert_eq!(cluster.left_out[&NodeId::from_raw(2)], "127.0.0.2:2377");
+    }
+
+    #[test]
+    fn a_drill_has_neither_the_keys_nor_the_addresses_of_the_original() {
+        let mut machine = cluster();
+        let record = Record { version: Revision(1).into(), value: Data::default(), sealed: None };
+        machine.view.records.insert("link/membership".into(), Arc::new(record));
+        let original = Arc::make_mut(machine.view.cluster.as_mut().expect("the cluster exists"));
+        original.authority.number = 2;
+        original.floating.push("192.0.2.50".parse().expect("an address"));
+        let joins = Some(node(9, Role::Manager));
+        let recovery = Recovery { joins, ..recovery(9, &[1, 2, 3, 4]) };
+        machine.recover(Revision(1000), Timestamp::default(), &recovery).expect("valid");
+
+        machine.detach(&[7]);
+
+        let view = machine.view();
+        let drill = view.cluster.as_ref().expect("the cluster exists");
+        assert_eq!(drill.ca_certificate, [7]);
+        assert_eq!(drill.authority, Authority::default());
+        assert_eq!(drill.left_out.len(), 4);
+        assert!(drill.left_out.values().all(String::is_empty));
+        assert!(view.floating().is_empty() && view.records.is_empty());
     }
 
     #[test]

@@ -135,7 +135,7 @@ impl Restore {
             availability: self.availability,
         };
         if !self.force {
-            backend::check_ended(&backup).await?;
+            backend::check_ended(&backup, self.site.drill).await?;
         }
         let view = backup.machine.view().clone();
         let restored = Blocking::Threads
@@ -160,7 +160,7 @@ impl Restore {
         }
         let mut hub = swarm_fleet::Hub::default();
         hub.advance(&view);
-        if hub.fleets().next().is_some() {
+        if !self.site.drill && hub.fleets().next().is_some() {
             warning("all fleets are paused until `swarm fleet resume`: see `swarm fleet ls`");
         }
         Ok((restored, lacks))
@@ -210,6 +210,13 @@ impl Restore {
         let kind = if self.site.all_lost { "node" } else { "manager" };
         match &self.format {
             Some(format) if *format != Format::Table => return inspect::one(&object, format),
+            Some(_) | None if self.site.drill => {
+                return line(&format!(
+                    "Restored: this node ({}) is the first manager of a drill, at revision {}.\n\
+                     State verified: sha256 {}.",
+                    restored.prepared.node_id, restored.revision, restored.state_sha256,
+                ));
+            }
             Some(_) | None => line(&format!(
                 "Restored: this node ({}) is the first manager of epoch {}, at revision {}.\n\
                  State verified: sha256 {}.\n\

@@ -37,9 +37,9 @@ pub(super) struct SiteOptions {
     /// The workers are lost too: exclude them, and restore their volumes
     #[arg(long)]
     pub(super) all_lost: bool,
-    /// Only try the restore: the restored cluster writes nothing to the targets
+    /// Only try the restore: the restored cluster is a separate one, and writes nothing to the targets
     #[arg(long, requires = "all_lost", conflicts_with = "force")]
-    drill: bool,
+    pub(super) drill: bool,
     /// Wait until this many nodes are ready before the volumes are placed [default: 1]
     #[arg(long, value_name = "NUMBER")]
     nodes: Option<usize>,
@@ -106,7 +106,10 @@ impl SiteOptions {
         let time = clock::local(backup.manifest.created_at);
         note(&format!("Restoring the cluster as of {time}."));
         if self.drill {
-            note("This is a drill: the restored cluster makes no backups.");
+            note(
+                "This is a drill: the restored cluster has its own CA, and makes no backups. It has no floating \
+                 addresses, hub, sites, alert channels or log sinks.",
+            );
         } else {
             note(&format!(
                 "The restored cluster continues the backups at {place}; with --drill, it would not."

@@ -210,6 +210,36 @@ async fn a_volume_that_got_its_first_data_after_the_clusters_backup_is_restored(
     site.has_data("db", &["late"]).await
 }
 
+#[test(needs(SITE, NFT))]
+async fn a_drill_that_reaches_the_live_site_leaves_it_alone() -> Result<()> {
+    let mut site = Machines::new().await?;
+    fs::create_dir(site.cluster.scratch().join("usb"))?;
+    site.ok("address create 10.66.0.50").await?;
+    site.ok("backup update --backup-password-file ~/password --backup-to ~/usb").await?;
+    site.says("backup ls", "box1").await?;
+    let (ca, network) = (site.ok("ca").await?, site.site.network("0"));
+    ip(&format!("-n {network} route add blackhole 10.66.0.2"))?;
+
+    site.manager = 1;
+    site.start("drill", "backup restore --drill --all-lost --password-file ~/password ~/usb")
+        .await?;
+    site.logs(1, "volumes that have backups are restored").await?;
+    ip(&format!("-n {network} route del blackhole 10.66.0.2"))?;
+    // A leader calls the excluded nodes as soon as it starts.
+    site.cluster.node(1).stop().await?;
+    site.cluster.node(1).restart()?;
+    site.cluster.node(1).serving().await?;
+    site.says("node ls", "Leader").await?;
+    site.join("second").await?;
+    site.says("node ls", "second").await?;
+    ensure!(site.ok("ca").await? != ca, "the drill has the site's CA");
+    ensure!(!site.ok("address ls").await?.contains("10.66.0.50"), "the drill has the address");
+
+    site.manager = 0;
+    site.ok("node update --label-add still=live box1").await?;
+    site.says("address ls", "10.66.0.50").await
+}
+
 #[test(needs(LONG, SITE, NFT))]
 async fn a_restored_copy_of_a_running_site_never_passes_for_the_site() -> Result<()> {
     let mut site = Machines::new().await?;
