@@ -261,6 +261,12 @@ pub trait Transport: Send + Sync + Debug + 'static {
         Box::pin(std::future::ready(false))
     }
 
+    /// Whether a machine answers at a node's address, even if its daemon does not. Needs no connection. The answer
+    /// is not authenticated, and a firewall may send or suppress it.
+    fn is_machine_up(&self, _addr: SocketAddr) -> BoxFuture<'static, bool> {
+        Box::pin(std::future::ready(false))
+    }
+
     /// Like [`Self::datagram`], for the traffic of containers. These datagrams have a connection of their own, so
     /// they never queue in front of other traffic. A node of an older version receives none of them.
     ///

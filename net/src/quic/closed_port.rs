@@ -1,4 +1,4 @@
-//! Asks a peer's kernel whether a process still listens on the peer's port.
+//! Asks a peer's kernel whether it runs, and whether a process still listens on the peer's port.
 //!
 //! The answer is ICMP's "port unreachable", which is not authenticated. Each probe has a new socket, so a forged
 //! answer has to name a random port within milliseconds.
@@ -8,13 +8,15 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use tokio::io::Interest;
-use tokio::net::UdpSocket;
+use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::timeout;
 
 /// Too short for a QUIC packet, so a running node drops it. It has the bit by which firewalls recognize QUIC.
 const PROBE: [u8; 1] = [0x40];
 /// The wait for the kernel's answer, besides the time for the link.
 const PATIENCE: Duration = Duration::from_millis(20);
+/// The time for a link whose round trip is unknown.
+const UNKNOWN_LINK: Duration = Duration::from_millis(1500);
 
 /// Whether a packet from the address `from` to `to` is refused.
 pub(super) async fn is_closed(from: IpAddr, mut to: SocketAddr, link: Duration) -> bool {
@@ -26,6 +28,15 @@ pub(super) async fn is_closed(from: IpAddr, mut to: SocketAddr, link: Duration) 
     };
     let answer = timeout(PATIENCE + link, probe(from, to)).await;
     matches!(answer, Ok(Ok(Some(error))) if error.kind() == ErrorKind::ConnectionRefused)
+}
+
+/// Whether a kernel answers at `to`. A frozen or locked daemon may keep its UDP port open, but its kernel still
+/// accepts or refuses a TCP connection.
+pub(super) async fn is_machine_up(from: IpAddr, to: SocketAddr) -> bool {
+    let connect = timeout(UNKNOWN_LINK, TcpStream::connect(to));
+    let (is_refused, connection) = tokio::join!(is_closed(from, to, UNKNOWN_LINK), connect);
+    let error = connection.map(|it| it.err().map(|error| error.kind()));
+    is_refused || matches!(error, Ok(None | Some(ErrorKind::ConnectionRefused)))
 }
 
 async fn probe(from: IpAddr, to: SocketAddr) -> io::Result<Option<io::Error>> {
@@ -48,5 +59,11 @@ mod tests {
         assert!(!is_closed(from, to, Duration::ZERO).await);
         drop(socket);
         assert!(is_closed(from, to, LONG).await);
+    }
+
+    #[tokio::test]
+    async fn a_machine_is_up_although_its_open_port_is_silent() {
+        let socket = UdpSocket::bind("127.0.0.78:0").await.unwrap();
+        assert!(is_machine_up(Ipv4Addr::LOCALHOST.into(), socket.local_addr().unwrap()).await);
     }
 }

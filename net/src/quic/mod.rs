@@ -272,6 +272,11 @@ impl Transport for Mesh {
         closed_port::is_closed(from.ip(), to, self.shared.allowance(node)).boxed()
     }
 
+    fn is_machine_up(&self, addr: SocketAddr) -> BoxFuture<'static, bool> {
+        let from = self.local_addr().map_or(std::net::Ipv4Addr::UNSPECIFIED.into(), |it| it.ip());
+        closed_port::is_machine_up(from, addr).boxed()
+    }
+
     fn overlay_datagram(&self, to: NodeId, payload: Bytes) -> Result<(), CallError> {
         self.send_datagram(to, Lane::Overlay, payload)
     }

@@ -3,6 +3,7 @@
 //! docs/design/backups.md has the rules. The format is in `swarm_repository`, and the switch to restored data in
 //! [`crate::transfers`].
 
+mod absence;
 pub mod choice;
 pub(crate) mod fill;
 pub(crate) mod keys;

@@ -3,7 +3,9 @@
 use std::fs;
 
 use anyhow::{Result, ensure};
-use swarm_chaos::real::wait_until;
+use swarm_chaos::real::site::{Site, ip};
+use swarm_chaos::real::{Cluster, wait_until};
+use swarm_model::node::Role;
 
 use super::rig::{Rig, noise, restic, walk};
 use crate::support::LONG;
@@ -36,8 +38,30 @@ async fn peer_stores_ciphertext_within_its_quota_and_outlives_the_node() -> Resu
     rig.ok("volume update data --on-node-loss restore:1s").await?;
     rig.ok("volume backup data").await?;
     rig.cluster.node(1).lose_machine()?;
+    // The kernel still answers at a loopback address.
+    rig.says("alert ls", "swarm volume restore data --node NODE").await?;
+    rig.ok("volume restore data --node $0").await?;
     rig.has("db", "second").await?;
     rig.fails("volume backup data --check", "same node as the data").await
+}
+
+#[test(needs(SITE))]
+async fn failover_waits_until_the_machine_of_a_dead_daemon_is_silent() -> Result<()> {
+    let site = Site::build(2)?;
+    let mut cluster = Cluster::isolated()?;
+    site.start(&mut cluster, None).await?;
+    site.start(&mut cluster, Some(Role::Worker)).await?;
+    let mut rig = Rig::on(cluster).await?;
+    rig.serve("").await?;
+    rig.protect("data", "--backup-to $0 --on-node-loss restore:1s").await?;
+
+    rig.cluster.node(1).kill()?;
+    rig.says("alert ls", "swarm volume restore data --node NODE").await?;
+    ensure!(!rig.files("data", 0).await?.exists(), "the volume has a second copy");
+
+    rig.cluster.node(1).lose_machine()?;
+    ip(&format!("-n {} link set lan down", site.network("1")))?;
+    rig.has("db", "first").await
 }
 
 #[test(needs(LONG, CONTAINERS, RESTIC))]
