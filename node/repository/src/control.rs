@@ -15,6 +15,7 @@ pub struct Control(Arc<(Mutex<State>, Condvar)>);
 struct State {
     rate: u64,
     is_cancelled: bool,
+    is_impatient: bool,
     sent: u64,
     received: u64,
     /// When the rate allows the next call.
@@ -54,6 +55,13 @@ impl Control {
         Self(Arc::new((Mutex::new(State { rate, ..State::default() }), Condvar::new())))
     }
 
+    /// Skips the pauses in which a target can recover, for tests whose faults do not depend on time.
+    pub fn impatient() -> Self {
+        let control = Self::default();
+        control.state().is_impatient = true;
+        control
+    }
+
     fn state(&self) -> MutexGuard<'_, State> {
         locked(&self.0.0)
     }
@@ -90,6 +98,12 @@ impl Control {
     pub(crate) fn pause(&self, time: Duration) -> Result<(), Error> {
         drop(self.0.1.wait_timeout_while(self.state(), time, |it| !it.is_cancelled));
         self.check()
+    }
+
+    /// Gives the target time to recover.
+    pub(crate) fn back_off(&self, time: Duration) -> Result<(), Error> {
+        let is_impatient = self.state().is_impatient;
+        self.pause(if is_impatient { Duration::ZERO } else { time })
     }
 
     pub(crate) fn receive(&self, bytes: usize) -> Result<(), Error> {

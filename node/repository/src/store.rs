@@ -1,7 +1,7 @@
 //! The files of one repository: retries, limits, and the encoding of all files that are not packs.
 
 use std::io::{self, ErrorKind};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -9,19 +9,27 @@ use serde_json::{Value, json};
 
 use crate::backend::{Backend, Entry, FILE_MAX, READ_MAX, join};
 use crate::compression::{compress, expand};
-use crate::control::{Control, now};
+use crate::control::{Control, locked, now};
 use crate::crypto::{Id, Key, random};
 use crate::error::{Error, intact};
 use crate::tree::time_text;
 
 /// The pauses between the attempts of a call.
-const PAUSES_MS: [u64; 3] = [200, 1000, 4000];
+const PAUSES_MS: [u64; 8] = [200, 1000, 4000, 10_000, 15_000, 30_000, 30_000, 30_000];
+/// The pauses that apply before the first pack has moved, so that a wrong address is reported soon.
+const EARLY_PAUSES: usize = 3;
 /// The largest file that is neither pack nor index.
 const SMALL_MAX: usize = 64 << 10;
 /// The most key files that are tried, as in restic.
 const KEYS_MAX: usize = 20;
 /// An irreducible polynomial. Only restic's chunker uses it.
 const POLYNOMIAL: &str = "3da3358b4dc173";
+
+/// What the present operation knows about the target.
+#[derive(Default)]
+struct Operation {
+    has_moved_packs: bool,
+}
 
 pub(crate) struct Store {
     backend: Arc<dyn Backend>,
@@ -30,6 +38,7 @@ pub(crate) struct Store {
     pub(crate) key: Key,
     /// Whether the format has compression, which came with version 2.
     compresses: bool,
+    operation: Mutex<Operation>,
 }
 
 impl Store {
@@ -40,8 +49,14 @@ impl Store {
         control: Control,
         creates: bool,
     ) -> Result<Self, Error> {
-        let mut store =
-            Self { backend, dir: dir.to_owned(), control, key: Key::generate(), compresses: true };
+        let mut store = Self {
+            backend,
+            dir: dir.to_owned(),
+            control,
+            key: Key::generate(),
+            compresses: true,
+            operation: Mutex::default(),
+        };
         let (keys, config) = (store.ids("keys")?, intact(store.read("config", 0, SMALL_MAX))?);
         if !keys.is_empty() {
             store.key = store.unlock(&keys, password)?;
@@ -88,13 +103,19 @@ impl Store {
         Err(failure)
     }
 
+    /// Repeats a call after errors that may pass. This is the only back-off.
     fn attempt<T>(&self, path: &str, call: &dyn Fn(&str) -> io::Result<T>) -> Result<T, Error> {
         use ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem};
-        let mut pauses = PAUSES_MS.into_iter();
+        let is_long = locked(&self.operation).has_moved_packs;
+        let mut pauses =
+            PAUSES_MS.into_iter().take(if is_long { PAUSES_MS.len() } else { EARLY_PAUSES });
         loop {
             self.control.check()?;
             let error = match call(&join(&self.dir, path)) {
-                Ok(result) => return Ok(result),
+                Ok(result) => {
+                    locked(&self.operation).has_moved_packs |= path.starts_with("data/");
+                    return Ok(result);
+                }
                 Err(error) => error,
             };
             self.control.check()?;
@@ -102,7 +123,7 @@ impl Store {
                 matches!(error.kind(), InvalidInput | PermissionDenied | ReadOnlyFilesystem);
             match (Error::of_target(path, &error), pauses.next()) {
                 (Error::Unavailable(_), Some(ms)) if !is_final => {
-                    self.control.pause(Duration::from_millis(ms))?
+                    self.control.back_off(Duration::from_millis(ms))?
                 }
                 (error, _) => return Err(error),
             }

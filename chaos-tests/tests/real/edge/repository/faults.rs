@@ -206,3 +206,14 @@ fn a_backup_and_restics_prune_exclude_each_other() -> Result<()> {
     refused(rig.repository.prune(&[]), "is locked by")?;
     Ok(rig.backup(2).map(drop)?)
 }
+
+#[test]
+fn a_backup_that_is_under_way_outlasts_an_outage() -> Result<()> {
+    let (rig, mut failures) = (Rig::new()?, 0..8);
+    rig.random("file", 20)?;
+    rig.hook(move |_, path| match path.contains("index/") && failures.next().is_some() {
+        true => Err(ErrorKind::ConnectionRefused.into()),
+        false => Ok(()),
+    });
+    same(&rig.restored(&rig.backup(1)?)?, &rig.source()?)
+}

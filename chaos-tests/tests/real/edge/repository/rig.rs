@@ -58,7 +58,7 @@ pub(super) struct Rig {
 
 impl Rig {
     pub(super) fn new() -> Result<Self> {
-        let (dir, control) = (tempfile::tempdir()?, Control::default());
+        let (dir, control) = (tempfile::tempdir()?, Control::impatient());
         ["source", "target"].iter().try_for_each(|it| fs::create_dir(dir.path().join(it)))?;
         let target =
             Arc::new(Target(dir.path().join("target"), Mutex::new(Box::new(|_, _| Ok(())))));
