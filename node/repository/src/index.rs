@@ -49,7 +49,7 @@ impl Index {
     pub(crate) fn load(store: &Store) -> Result<Self, Error> {
         let (mut index, files, mut unlisted) =
             (Self::default(), store.ids("index")?, stored(store)?);
-        let mut count = 0;
+        let (mut count, mut seen) = (0, BTreeSet::new());
         let mut add = |mut pack: Pack, size: u64| {
             count += pack.blobs.len();
             pack.is_damaged |= pack.size() != size;
@@ -63,8 +63,12 @@ impl Index {
             let packs = file.map(|it| it.packs).unwrap_or_default();
             let mut ids = Vec::from_iter(packs.iter().map(|it| it.id));
             for pack in packs {
+                let (is_new, expected) = (seen.insert(pack.id), pack.size());
                 match unlisted.remove(&pack.id) {
                     Some(size) => add(pack, size)?,
+                    None if is_new && store.probe(&pack::path(pack.id), expected)? => {
+                        add(pack, expected)?
+                    }
                     None => ids.clear(),
                 }
             }

@@ -30,6 +30,7 @@ pub(crate) fn hold(
     while Some(locked(&BUSY)).filter(|it| !it.contains(&own)).map(|mut it| it.push(own)).is_none() {
         store.control.pause(Duration::from_millis(100))?;
     }
+    store.reset(is_exclusive);
     let (mut file, done) = (None, Control::default());
     let result = renew(store, is_exclusive, &mut file).and_then(|()| {
         std::thread::scope(|scope| {
@@ -46,6 +47,7 @@ pub(crate) fn hold(
     if let Some(path) = file {
         store.discard(&path);
     }
+    store.reset(false);
     locked(&BUSY).retain(|it| *it != own);
     result
 }

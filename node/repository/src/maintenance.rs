@@ -3,14 +3,16 @@
 //! A file goes only after all files that refer to it, and after its needed blobs are durable in another pack.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use ring::digest::{Context, SHA256};
 use swarm_images::files::DEPTH_MAX;
 
+use crate::backend::READ_MAX;
 use crate::crypto::Id;
 use crate::directory::TEMPORARY;
 use crate::error::{Error, intact};
-use crate::index::Place;
+use crate::index::{self, Place};
 use crate::pack::{self, Kind, PACK_MIN, Pack, Packer, narrow};
 use crate::reader::{Reader, nodes};
 use crate::snapshot::Snapshot;
@@ -21,6 +23,8 @@ use crate::tree::time_text;
 const BATCH: usize = 16;
 /// The number of small packs at which they are merged.
 const SMALL_PACKS: usize = 64;
+/// The pause before the second look that precedes each removal of data.
+const SECOND_LOOK: Duration = Duration::from_secs(2);
 
 struct Survey<'a> {
     reader: Reader<'a>,
@@ -119,8 +123,52 @@ impl Survey<'_> {
         Ok(hash.finish().as_ref() == pack.0)
     }
 
+    /// The damaged packs, after reading back those that are due.
+    fn damaged(&mut self, is_due: &dyn Fn(&Pack) -> bool) -> Result<Vec<Id>, Error> {
+        let mut damaged = Vec::new();
+        for at in 0..self.reader.index.packs.len() {
+            let pack = &self.reader.index.packs[at];
+            let (id, size) = (pack.id, pack.size());
+            if pack.is_damaged || is_due(pack) && !self.is_intact(id, size)? {
+                damaged.push(id);
+            }
+        }
+        Ok(damaged)
+    }
+
+    /// Fails if the target may have hidden a snapshot or a pack of trees, whose data would look unused.
+    fn confirm(&self, snapshots: &[Snapshot]) -> Result<(), Error> {
+        let (store, packs) = (self.reader.store, &self.reader.index.packs);
+        if packs.iter().flat_map(|it| &it.blobs).all(|it| it.is_used) {
+            return Ok(());
+        }
+        store.control.back_off(SECOND_LOOK)?;
+        let known_packs: BTreeSet<Id> = packs.iter().map(|it| it.id).collect();
+        let known: BTreeSet<Id> = snapshots.iter().filter_map(|it| Id::parse(&it.id)).collect();
+        if snapshots.is_empty() && packs.iter().any(has_trees)
+            || store.ids("snapshots")?.iter().any(|it| !known.contains(it))
+            || index::stored(store)?.keys().any(|it| !known_packs.contains(it))
+        {
+            let why = "its list of files looks incomplete, so nothing was removed";
+            return Err(Error::Unavailable(why.to_owned()));
+        }
+        Ok(())
+    }
+
     fn size(&self) -> u64 {
         self.reader.index.packs.iter().map(Pack::size).sum()
+    }
+}
+
+fn has_trees(pack: &Pack) -> bool {
+    pack.blobs.iter().any(|it| it.kind == Kind::Tree)
+}
+
+/// Removes a snapshot file if it arrives whole and does not match its hash.
+fn remove_if_changed(store: &Store, id: Id) -> Result<(), Error> {
+    match intact(store.verified("snapshots", id, READ_MAX))? {
+        Some(_) => Ok(()),
+        None => store.remove(&format!("snapshots/{id}")),
     }
 }
 
@@ -136,12 +184,16 @@ pub(crate) fn prune(store: &Store, forget: &[String]) -> Result<u64, Error> {
             has_good |= survey.follow(snapshot.tree, 0)?;
         }
     }
+    // A pack without a readable header may hold anything.
+    survey.is_unsure |=
+        survey.reader.index.packs.iter().any(|it| it.is_damaged && it.blobs.is_empty());
     if survey.is_unsure || !unreadable.is_empty() {
         let why = "a backup cannot be read, so nothing was removed: make a backup with --check";
         return Err(Error::Damaged(why.to_owned()));
     } else if !has_good && !snapshots.is_empty() {
         return Err(Error::Damaged("no backup is complete, so nothing was removed".to_owned()));
     }
+    survey.confirm(&snapshots)?;
     for dir in ["data", "index", "snapshots", "locks"] {
         let unfinished = store.list(dir)?.into_iter().filter(|it| it.name.contains(TEMPORARY));
         expired.extend(unfinished.map(|it| format!("{dir}/{}", it.name)));
@@ -172,26 +224,24 @@ pub(crate) fn check(store: &Store, part: u32, of: u32) -> Result<(), Error> {
         Survey { reader: Reader::new(store)?, trees: BTreeMap::new(), is_unsure: false };
     let is_due =
         |id: Id| u32::from(u16::from_le_bytes([id.0[0], id.0[1]])) % of.max(1) == part % of.max(1);
-    let mut damaged = Vec::new();
-    for at in 0..survey.reader.index.packs.len() {
-        let pack = &survey.reader.index.packs[at];
-        let (id, size, has_trees) =
-            (pack.id, pack.size(), pack.blobs.iter().any(|it| it.kind == Kind::Tree));
-        if pack.is_damaged || (has_trees || is_due(id)) && !survey.is_intact(id, size)? {
-            damaged.push(id);
-        }
-    }
+    let mut damaged = survey.damaged(&|it| has_trees(it) || is_due(it.id))?;
     let (snapshots, unreadable) = Snapshot::all(store)?;
-    let unreadable = Vec::from_iter(unreadable.iter().map(|it| format!("snapshots/{it}")));
+    if !damaged.is_empty() || !unreadable.is_empty() {
+        store.control.back_off(SECOND_LOOK)?;
+        survey.reader = Reader::new(store)?;
+        let again = survey.damaged(&|it| damaged.contains(&it.id))?;
+        damaged.retain(|it| again.contains(it));
+    }
     let mut findings = Vec::new();
-    if let Some(first) = damaged.first().map(|it| pack::path(*it)).or(unreadable.first().cloned()) {
+    let first_snapshot = unreadable.first().map(|it| format!("snapshots/{it}"));
+    if let Some(first) = damaged.first().map(|it| pack::path(*it)).or(first_snapshot) {
         findings
             .push(format!("changed files: {}, such as {first}", damaged.len() + unreadable.len()));
     }
     // Later backups would refer to a damaged blob for as long as it is stored.
     let repaired = survey
         .rewrite(&damaged, true)
-        .and_then(|_| unreadable.iter().try_for_each(|it| store.remove(it)));
+        .and_then(|_| unreadable.iter().try_for_each(|it| remove_if_changed(store, *it)));
     findings.extend(repaired.err().map(|why| format!("they cannot be replaced, as {why}")));
     let mut incomplete = Vec::new();
     for snapshot in &snapshots {

@@ -1,5 +1,7 @@
 //! The files of one repository: retries, limits, and the encoding of all files that are not packs.
 
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -29,6 +31,16 @@ const POLYNOMIAL: &str = "3da3358b4dc173";
 #[derive(Default)]
 struct Operation {
     has_moved_packs: bool,
+    /// Whether the operation removes data. It then fails on a file that the target withholds.
+    is_exclusive: bool,
+    /// The sizes of the files that were listed or written.
+    sizes: BTreeMap<Id, u64>,
+    /// The listed files that the target has not delivered. They are neither waited for again nor removed.
+    withheld: BTreeSet<String>,
+}
+
+fn id_of(path: &str) -> Option<Id> {
+    Id::parse(path.rsplit('/').next()?)
 }
 
 pub(crate) struct Store {
@@ -130,10 +142,71 @@ impl Store {
         }
     }
 
+    /// Forgets what the previous operation has seen.
+    pub(crate) fn reset(&self, is_exclusive: bool) {
+        *locked(&self.operation) = Operation { is_exclusive, ..Operation::default() };
+    }
+
     pub(crate) fn list(&self, dir: &str) -> Result<Vec<Entry>, Error> {
-        self.attempt(dir, &|it| {
+        let entries = self.attempt(dir, &|it| {
             if dir == "data" { self.backend.list_below(it) } else { self.backend.list(it) }
-        })
+        })?;
+        locked(&self.operation)
+            .sizes
+            .extend(entries.iter().filter_map(|it| id_of(&it.name).zip(it.size)));
+        Ok(entries)
+    }
+
+    /// Whether a file of `size` bytes exists although the listing lacks it.
+    pub(crate) fn probe(&self, path: &str, size: u64) -> Result<bool, Error> {
+        let exists = intact(self.attempt(path, &|it| self.backend.read(it, 0, 1)))?.is_some();
+        if exists {
+            self.note_size(path, size);
+        }
+        Ok(exists)
+    }
+
+    fn note_size(&self, path: &str, size: u64) {
+        locked(&self.operation).sizes.extend(id_of(path).zip(Some(size)));
+    }
+
+    /// One call of [`Self::read`]. An answer that contradicts the listing is an error of the target, not damage.
+    fn part(&self, path: &str, offset: u64, length: usize) -> Result<Vec<u8>, Error> {
+        let read = |full: &str| self.backend.read(full, offset, length);
+        let operation = locked(&self.operation);
+        let size = id_of(path).and_then(|id| operation.sizes.get(&id).copied());
+        let size = size.filter(|_| !operation.withheld.contains(path));
+        // Under an exclusive lock, other programs remove only their locks.
+        let must_exist = operation.is_exclusive && !path.starts_with("locks/");
+        drop(operation);
+        let Some(size) = size else { return self.attempt(path, &read) };
+
+        let (expected, is_withheld) =
+            (size.saturating_sub(offset).min(length as u64), Cell::new(false));
+        let result = self.attempt(path, &|full| {
+            is_withheld.set(false);
+            let failure = match read(full) {
+                Ok(bytes) if bytes.len() as u64 == expected => return Ok(bytes),
+                Ok(_) => io::Error::other(format!("{full} does not arrive with its listed size")),
+                Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
+                Err(error) if !must_exist && !self.is_listed(full)? => error,
+                Err(_) => io::Error::other(format!("{full} is listed, but cannot be read")),
+            };
+            is_withheld.set(true);
+            Err(failure)
+        });
+        if must_exist || !is_withheld.get() {
+            return result;
+        }
+
+        // A backup or a restore may succeed without this file.
+        locked(&self.operation).withheld.insert(path.to_owned());
+        self.attempt(path, &read)
+    }
+
+    fn is_listed(&self, full: &str) -> io::Result<bool> {
+        let (dir, name) = full.rsplit_once('/').unwrap_or(("", full));
+        Ok(self.backend.list(dir)?.iter().any(|it| it.name == name))
     }
 
     pub(crate) fn ids(&self, dir: &str) -> Result<Vec<Id>, Error> {
@@ -145,8 +218,7 @@ impl Store {
         let mut all = Vec::new();
         loop {
             let wanted = (length - all.len()).min(all.len().clamp(1 << 20, READ_MAX));
-            let part =
-                self.attempt(path, &|it| self.backend.read(it, offset + all.len() as u64, wanted))?;
+            let part = self.part(path, offset + all.len() as u64, wanted)?;
             self.control.receive(part.len())?;
             all.extend_from_slice(&part[..part.len().min(wanted)]);
             if part.len() < wanted || all.len() == length {
@@ -157,6 +229,7 @@ impl Store {
 
     pub(crate) fn write(&self, path: &str, bytes: Vec<u8>) -> Result<(), Error> {
         let bytes = Bytes::from(bytes);
+        self.note_size(path, bytes.len() as u64);
         self.attempt(path, &|path| {
             self.control.send(bytes.len()).map_err(io::Error::other)?;
             self.backend.write(path, bytes.clone())
@@ -164,6 +237,9 @@ impl Store {
     }
 
     pub(crate) fn remove(&self, path: &str) -> Result<(), Error> {
+        if locked(&self.operation).withheld.contains(path) {
+            return Ok(());
+        }
         self.attempt(path, &|path| self.backend.remove(path))
     }
 
@@ -173,7 +249,7 @@ impl Store {
     }
 
     /// A file whose name is its hash. It counts as damaged only after a second reading.
-    fn verified(&self, dir: &str, id: Id, most: usize) -> Result<Vec<u8>, Error> {
+    pub(crate) fn verified(&self, dir: &str, id: Id, most: usize) -> Result<Vec<u8>, Error> {
         let path = format!("{dir}/{id}");
         for _ in 0..2 {
             if let Some(bytes) = intact(self.read(&path, 0, most))?.filter(|it| Id::of(it) == id) {

@@ -217,3 +217,55 @@ fn a_backup_that_is_under_way_outlasts_an_outage() -> Result<()> {
     });
     same(&rig.restored(&rig.backup(1)?)?, &rig.source()?)
 }
+
+/// Fails the next `count` calls of `verb` below `dir`.
+fn fail(rig: &Rig, verb: &'static str, dir: &'static str, kind: ErrorKind, count: usize) {
+    let mut failures = 0..count;
+    rig.hook(move |called, path| {
+        match called == verb && path.contains(dir) && failures.next().is_some() {
+            true => Err(kind.into()),
+            false => Ok(()),
+        }
+    });
+}
+
+const FILES: &str = "find target/r -type f | sort";
+
+#[test]
+fn a_file_that_the_target_withholds_is_never_removed() -> Result<()> {
+    let rig = Rig::new()?;
+    rig.random("file", 20)?;
+    let (first, before) = (rig.backup(1)?, rig.sh(FILES)?);
+    for dir in ["data", "snapshots", "index"] {
+        for kind in [ErrorKind::NotFound, ErrorKind::UnexpectedEof] {
+            fail(&rig, "read", dir, kind, 3);
+            rig.repository.check(0, 1)?;
+            fail(&rig, "read", dir, kind, usize::MAX);
+            refused(rig.repository.check(0, 1), "cannot be used")?;
+            refused(rig.repository.prune(&[]), "cannot be used")?;
+            ensure!(rig.sh(FILES)? == before, "{dir}: {kind}");
+        }
+    }
+    // The index is still withheld.
+    rig.backup(2)?;
+    let after = rig.sh(FILES)?;
+    ensure!(before.lines().all(|it| after.contains(it)));
+    same(&rig.restored(&first)?, &rig.source()?)
+}
+
+#[test]
+fn a_short_listing_removes_nothing() -> Result<()> {
+    let rig = Rig::new()?;
+    for (second, count) in [(1, usize::MAX), (2, 1)] {
+        rig.random("file", 20)?;
+        rig.backup(second)?;
+        let before = rig.sh(FILES)?;
+        fail(&rig, "list", "data", ErrorKind::UnexpectedEof, usize::MAX);
+        rig.repository.check(0, 1)?;
+        rig.repository.prune(&[])?;
+        fail(&rig, "list", "snapshots", ErrorKind::UnexpectedEof, count);
+        refused(rig.repository.prune(&[]), "nothing was removed")?;
+        ensure!(rig.sh(FILES)? == before);
+    }
+    Ok(())
+}

@@ -16,7 +16,7 @@ use swarm_testing::needs::LONG;
 
 pub(super) const PASSWORD: &str = "correct horse";
 
-/// Gets the verb and the path of each call first.
+/// Gets the verb and the path of each call first. `UnexpectedEof` silently halves a listing or a reading.
 type Hook = Box<dyn FnMut(&str, &str) -> io::Result<()> + Send>;
 
 pub(super) struct Target(PathBuf, Mutex<Hook>);
@@ -25,15 +25,31 @@ impl Target {
     fn after(&self, verb: &str, path: &str) -> io::Result<Directory> {
         self.1.lock().expect("no panic")(verb, path).map(|()| Directory::new(&self.0))
     }
+
+    fn answer<T>(
+        &self,
+        verb: &str,
+        path: &str,
+        call: impl Fn(Directory) -> io::Result<Vec<T>>,
+    ) -> io::Result<Vec<T>> {
+        match self.after(verb, path) {
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
+                let mut all = call(Directory::new(&self.0))?;
+                all.truncate(all.len() / 2);
+                Ok(all)
+            }
+            directory => call(directory?),
+        }
+    }
 }
 
 impl Backend for Target {
     fn list(&self, dir: &str) -> io::Result<Vec<Entry>> {
-        self.after("list", dir)?.list(dir)
+        self.answer("list", dir, |it| it.list(dir))
     }
 
     fn read(&self, path: &str, offset: u64, length: usize) -> io::Result<Vec<u8>> {
-        self.after("read", path)?.read(path, offset, length)
+        self.answer("read", path, |it| it.read(path, offset, length))
     }
 
     fn write(&self, path: &str, bytes: Bytes) -> io::Result<()> {
