@@ -8,6 +8,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::control::{Control, locked, now};
+use crate::crypto::Id;
 use crate::error::Error;
 use crate::store::Store;
 use crate::tree::{parse_time, time_text};
@@ -16,6 +17,8 @@ const OWNER: &str = "swarm daemon";
 const RENEWAL: Duration = Duration::from_secs(300);
 /// restic renews its locks as often, and calls them stale at this age.
 const STALE: Duration = Duration::from_secs(1800);
+/// An operation stops this long after its last renewal, well before its lock is stale.
+const LEASE_SECONDS: i64 = 1200;
 
 /// The repositories that this process writes to. A cancelled operation may still wait for its last call.
 static BUSY: Mutex<Vec<u64>> = Mutex::new(Vec::new());
@@ -32,12 +35,13 @@ pub(crate) fn hold(
     }
     store.reset(is_exclusive);
     let (mut file, done) = (None, Control::default());
-    let result = renew(store, is_exclusive, &mut file).and_then(|()| {
+    let result = renew(store, is_exclusive, &mut file).and_then(|until| {
+        store.note_lease(Ok(until));
         std::thread::scope(|scope| {
             let _stop = done.cancel_on_drop();
             let renewal = std::thread::Builder::new().spawn_scoped(scope, || {
                 while done.pause(RENEWAL).is_ok() {
-                    renew(store, is_exclusive, &mut file).ok();
+                    store.note_lease(renew(store, is_exclusive, &mut file));
                 }
             });
             renewal.map_err(|why| Error::Files(format!("cannot start a thread: {why}")))?;
@@ -52,8 +56,10 @@ pub(crate) fn hold(
     result
 }
 
-/// Writes a lock, and then looks for others: of two programs, at least one sees the other.
-fn renew(store: &Store, is_exclusive: bool, file: &mut Option<String>) -> Result<(), Error> {
+/// Writes a lock, and then looks for others: of two programs, at least one sees the other. Returns the end of
+/// the lease.
+fn renew(store: &Store, is_exclusive: bool, file: &mut Option<String>) -> Result<i64, Error> {
+    let (until, previous) = (now().unix_timestamp() + LEASE_SECONDS, file.clone());
     let now = now().unix_timestamp_nanos();
     let lock = json!({"time": time_text(now), "exclusive": is_exclusive, "username": OWNER});
     match store.save("locks", lock.to_string().as_bytes()) {
@@ -61,13 +67,34 @@ fn renew(store: &Store, is_exclusive: bool, file: &mut Option<String>) -> Result
         Err(Error::Full(_)) if is_exclusive => {}
         saved => *file = Some(format!("locks/{}", saved?)),
     }
-    for id in store.ids("locks")? {
+    let listed = store.list("locks")?;
+    let is_listed = |path: &String| {
+        listed.iter().any(|it| path.strip_prefix("locks/") == Some(it.name.as_str()))
+    };
+    // Another program has removed the lock, or the listing may hide other locks too.
+    if !previous.iter().chain(file.iter().filter(|_| is_exclusive)).all(is_listed) {
+        return Err(Error::Unavailable("it does not list the lock of this node".to_owned()));
+    }
+    // An empty file is left from a failed upload.
+    for id in listed.iter().filter(|it| it.size != Some(0)).filter_map(|it| Id::parse(&it.name)) {
         let path = format!("locks/{id}");
         if file.as_ref() == Some(&path) {
             continue;
         }
         let other: Value = serde_json::from_slice(&store.load("locks", id)?).unwrap_or_default();
-        let time = other["time"].as_str().and_then(parse_time).unwrap_or(0);
+        let Some(time) = other["time"].as_str().and_then(parse_time) else {
+            // Its owner may have released the lock, or replaced it with a new one.
+            if store
+                .list("locks")?
+                .iter()
+                .all(|it| Id::parse(&it.name) != Some(id) && listed.contains(it))
+            {
+                continue;
+            }
+            return Err(Error::Unavailable(format!(
+                "{path} cannot be read: delete it if no program uses the repository"
+            )));
+        };
         if other["username"] == OWNER {
             store.discard(&path);
         } else if now.abs_diff(time) < STALE.as_nanos()
@@ -76,5 +103,5 @@ fn renew(store: &Store, is_exclusive: bool, file: &mut Option<String>) -> Result
             return Err(Error::Locked(format!("{} on {}", other["username"], other["hostname"])));
         }
     }
-    Ok(())
+    Ok(until)
 }

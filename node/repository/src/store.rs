@@ -37,6 +37,8 @@ struct Operation {
     sizes: BTreeMap<Id, u64>,
     /// The listed files that the target has not delivered. They are neither waited for again nor removed.
     withheld: BTreeSet<String>,
+    /// Until when the lock protects the operation, in seconds since 1970, or why it is lost.
+    lease: Option<Result<i64, Error>>,
 }
 
 fn id_of(path: &str) -> Option<Id> {
@@ -123,6 +125,7 @@ impl Store {
             PAUSES_MS.into_iter().take(if is_long { PAUSES_MS.len() } else { EARLY_PAUSES });
         loop {
             self.control.check()?;
+            self.check_lease()?;
             let error = match call(&join(&self.dir, path)) {
                 Ok(result) => {
                     locked(&self.operation).has_moved_packs |= path.starts_with("data/");
@@ -145,6 +148,19 @@ impl Store {
     /// Forgets what the previous operation has seen.
     pub(crate) fn reset(&self, is_exclusive: bool) {
         *locked(&self.operation) = Operation { is_exclusive, ..Operation::default() };
+    }
+
+    /// Records the outcome of a renewal of the lock.
+    pub(crate) fn note_lease(&self, lease: Result<i64, Error>) {
+        locked(&self.operation).lease = Some(lease);
+    }
+
+    fn check_lease(&self) -> Result<(), Error> {
+        let until = locked(&self.operation).lease.clone().transpose()?;
+        if until.is_some_and(|it| it < now().unix_timestamp()) {
+            return Err(Error::Unavailable("the lock was not renewed in time".to_owned()));
+        }
+        Ok(())
     }
 
     pub(crate) fn list(&self, dir: &str) -> Result<Vec<Entry>, Error> {

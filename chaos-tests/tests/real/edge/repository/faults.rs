@@ -269,3 +269,16 @@ fn a_short_listing_removes_nothing() -> Result<()> {
     }
     Ok(())
 }
+
+#[test]
+fn an_unreadable_or_hidden_lock_stops_a_prune() -> Result<()> {
+    let (rig, lock) = (Rig::new()?, format!("r/locks/{}", "a".repeat(64)));
+    rig.target.write(&lock, "unreadable".into())?;
+    refused(rig.repository.prune(&[]), "cannot be read")?;
+    fail(&rig, "read", "locks", ErrorKind::NotFound, usize::MAX);
+    refused(rig.repository.prune(&[]), "cannot be read")?;
+    rig.target.remove(&lock)?;
+    fail(&rig, "list", "locks", ErrorKind::UnexpectedEof, 1);
+    refused(rig.repository.prune(&[]), "does not list the lock")?;
+    Ok(rig.repository.prune(&[]).map(drop)?)
+}
