@@ -178,7 +178,11 @@ impl S3 {
     fn refusal(&self, WebAnswer { status, body, .. }: &WebAnswer) -> io::Error {
         let xml = String::from_utf8_lossy(body);
         let (code, message) = (text(&xml, "Code"), text(&xml, "Message"));
+        // Garage and Backblaze answer 403, and name the limit only in the message.
+        let names_limit =
+            ["quota", "storage cap"].iter().any(|it| message.to_lowercase().contains(*it));
         let kind = match status {
+            403 if names_limit => ErrorKind::StorageFull,
             404 if code == "NoSuchKey" => ErrorKind::NotFound,
             _ if *status == 507 || code.contains("Quota") => ErrorKind::StorageFull,
             _ if code == "RequestTimeout" => ErrorKind::Other,
