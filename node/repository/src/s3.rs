@@ -4,7 +4,10 @@ use std::fmt;
 use std::io::{self, ErrorKind};
 use std::time::Duration;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use md5::{Digest as _, Md5};
 use ring::hmac;
 use swarm_images::{Web, WebAnswer, WebUrl};
 use tokio::runtime::Handle;
@@ -107,15 +110,21 @@ impl S3 {
     }
 
     fn sign(&self, method: &str, path: &str, query: &str, body: &[u8]) -> Vec<(String, String)> {
-        const SIGNED: &str = "host;x-amz-content-sha256;x-amz-date";
+        let mut signed = "host;x-amz-content-sha256;x-amz-date".to_owned();
         let S3Settings { endpoint, region, access_key, secret_key, .. } = &self.settings;
         let (host, hash, now) =
             (endpoint.rsplit('/').next().unwrap_or_default(), Id::of(body), now());
         let day = format!("{:04}{:02}{:02}", now.year(), u8::from(now.month()), now.day());
         let time = format!("{day}T{:02}{:02}{:02}Z", now.hour(), now.minute(), now.second());
-        let headers = format!("host:{host}\nx-amz-content-sha256:{hash}\nx-amz-date:{time}\n");
+        let mut headers = format!("host:{host}\nx-amz-content-sha256:{hash}\nx-amz-date:{time}\n");
+        // Object Lock requires this header. No security depends on it.
+        let checksum = (method == "PUT").then(|| STANDARD.encode(Md5::digest(body)));
+        if let Some(checksum) = &checksum {
+            signed.insert_str(0, "content-md5;");
+            headers = format!("content-md5:{checksum}\n{headers}");
+        }
         let request =
-            Id::of(format!("{method}\n{path}\n{query}\n{headers}\n{SIGNED}\n{hash}").as_bytes());
+            Id::of(format!("{method}\n{path}\n{query}\n{headers}\n{signed}\n{hash}").as_bytes());
         let scope = format!("{day}/{region}/s3/aws4_request");
         let message = format!("AWS4-HMAC-SHA256\n{time}\n{scope}\n{request}");
         let mut key = format!("AWS4{secret_key}").into_bytes();
@@ -125,14 +134,16 @@ impl S3 {
                 .to_vec();
         }
         let proof = format!(
-            "Credential={access_key}/{scope}, SignedHeaders={SIGNED}, Signature={}",
+            "Credential={access_key}/{scope}, SignedHeaders={signed}, Signature={}",
             hex(&key)
         );
-        vec![
+        let mut all = vec![
             ("authorization".to_owned(), format!("AWS4-HMAC-SHA256 {proof}")),
             ("x-amz-content-sha256".to_owned(), hash.to_string()),
             ("x-amz-date".to_owned(), time),
-        ]
+        ];
+        all.extend(checksum.map(|it| ("content-md5".to_owned(), it)));
+        all
     }
 
     /// Sends a request about the object `key`, or about the bucket. `query` is sorted.
