@@ -204,6 +204,7 @@ async fn start_parts(mut parts: Parts) -> Result<Node, AssemblyError> {
         leadership: watch::Sender::new(None),
         tasks: parts.tasks,
         work: parts.work,
+        discards_data: CancellationToken::new(),
         dismissed: CancellationToken::new(),
         broken_disk: cancelled_by(&fault),
         disk_fault: fault,

@@ -130,6 +130,8 @@ pub struct Core {
     pub work: Blocking,
     /// Cancelled when this node no longer belongs to the cluster. The daemon then stops all tasks and exits.
     pub dismissed: CancellationToken,
+    /// Cancelled when a command on this machine consents to deleting the node's data once it is dismissed.
+    pub discards_data: CancellationToken,
     /// Cancelled when a table cannot be synced to disk. The content of the disk is then unknown until the node
     /// restarts and reads it again.
     pub broken_disk: CancellationToken,

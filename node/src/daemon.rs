@@ -29,6 +29,7 @@ use crate::recovery::request::RecoveryRequest;
 use crate::recovery::start_count;
 use crate::remote::upgrader::Upgrader;
 use crate::setup::directory_lock::DAEMON_LOG;
+use crate::setup::kept::Disposal;
 use crate::{api_socket, disk};
 
 /// Pause before a node that had to stop is started again.
@@ -107,8 +108,8 @@ pub enum DaemonError {
 pub enum Ended {
     /// The daemon was stopped. The node's tasks keep running.
     Stopped,
-    /// The node left the cluster or was removed. Its tasks have ended, and the data directory is empty.
-    Left,
+    /// The node left the cluster or was removed. Its tasks have ended, and the data directory holds no node.
+    Left(Disposal),
 }
 
 /// Runs the node in `dir` until `stop` is cancelled. A start that fails for a temporary reason is retried. Once
@@ -131,7 +132,7 @@ pub fn run<'a>(
     Box::pin(live_on(dir, offers, upgrader, frontend, stop))
 }
 
-/// Removes a stopped node and its tasks from `dir`. The cluster is not informed.
+/// Removes a stopped node, its tasks and its data from `dir`. The cluster is not informed.
 ///
 /// # Errors
 /// [`DaemonError::Store`] if a daemon uses the directory. After other errors, the call can be repeated.
@@ -141,7 +142,7 @@ pub async fn remove(dir: &Path) -> Result<(), DaemonError> {
         Err(error @ store::Error::InUse { .. }) => return Err(error.into()),
         opened => opened.ok(),
     };
-    clean_up(dir).await?;
+    clean_up(dir, Disposal::Delete).await?;
     drop(held);
     Ok(())
 }

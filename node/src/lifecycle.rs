@@ -45,7 +45,9 @@ use crate::recovery::isolation::Isolation;
 use crate::recovery::quarantine::{self, RealHome};
 use crate::recovery::{epoch, recover};
 use crate::remote::upgrader::Upgrader;
-use crate::{api_socket, disk, network, proxy, setup};
+use crate::setup::directory_lock;
+use crate::setup::kept::{self, Disposal};
+use crate::{api_socket, disk, network, proxy};
 
 /// The directory of the tasks' output.
 const LOGS: &str = "logs";
@@ -70,12 +72,15 @@ pub(crate) async fn live(
     let config = NodeConfig::load(dir)?;
     // The path must be absolute: supervisors and sockets outlive the working directory.
     let dir = fs::canonicalize(dir).map_err(io_error(format!("use {}", dir.display())))?;
+    if directory_lock::is_being_erased(&dir) {
+        return clean_up(&dir, Disposal::Keep).await;
+    }
     let tasks = TaskGroup::new();
     if let Some(lock) = Lock::of(&dir, &config)?.map(Arc::new) {
         Box::pin(crate::unlocking::wait(&dir, &lock, &**frontend, &tasks, stop)).await?;
         if lock.leave.is_cancelled() {
             tasks.shutdown(SHUTDOWN).await;
-            return clean_up(&dir).await.map(|()| Ended::Left);
+            return clean_up(&dir, Disposal::Delete).await;
         } else if stop.is_cancelled() {
             return Ok(Ended::Stopped);
         }
@@ -101,15 +106,18 @@ pub(crate) async fn live(
         }
         return Err(DaemonError::Restart);
     }
-    if matches!(ended, Ok(Ended::Left)) {
-        clean_up(&dir).await?;
+    if let Ok(Ended::Left(disposal)) = ended {
+        clean_up(&dir, disposal).await?;
     }
     ended
 }
 
-/// Stops all tasks of a node that is no longer a member, and empties the node's data directory.
-pub(crate) async fn clean_up(dir: &Path) -> Result<(), DaemonError> {
+/// Stops all tasks of a node that is no longer a member, and erases the node from its data directory.
+pub(crate) async fn clean_up(dir: &Path, disposal: Disposal) -> Result<Ended, DaemonError> {
     let dir = fs::canonicalize(dir).map_err(io_error(format!("use {}", dir.display())))?;
+    if let Err(error) = directory_lock::begin_erasing(&dir) {
+        tracing::warn!(%error, "cannot record that the node is being erased");
+    }
     end_tasks(&dir).await;
     // A killed daemon leaves its build containers behind.
     for builds in images::build_dirs(&dir) {
@@ -122,7 +130,11 @@ pub(crate) async fn clean_up(dir: &Path) -> Result<(), DaemonError> {
     crate::agent::inputs::retain(&dir, &[]);
     swarm_runtime::remove_tree(&disk::memory_dir(&dir)).ok();
     autolock::forget(&dir);
-    setup::directory_lock::clear(&dir).map_err(io_error(format!("empty {}", dir.display())))
+    directory_lock::erase(&dir, disposal).map_err(io_error(format!("empty {}", dir.display())))?;
+    if let Some(notice) = kept::notice(&dir) {
+        tracing::warn!(notice, "data remain on this machine");
+    }
+    Ok(Ended::Left(disposal))
 }
 
 /// The inputs for one run of the node.
@@ -171,7 +183,7 @@ async fn serve(
     let fault = status.wait_for(|status| status.fault.is_some());
     let ended = tokio::select! {
         () = stop.cancelled() => Ok(Ended::Stopped),
-        () = core.dismissed.cancelled() => Ok(Ended::Left),
+        () = core.dismissed.cancelled() => Ok(Ended::Left(disposal_of(&core))),
         () = core.restart.cancelled() => Err(restart_reason(&core)),
         () = writable_again(dir.to_owned(), 0), if read_only => Err(DaemonError::Restart),
         // Clients that know only the usual sockets cannot connect until the node restarts.
@@ -276,6 +288,10 @@ async fn hand_over(core: &crate::core::Core) {
             tracing::info!("stopping without transferring leadership: no node took over in time")
         }
     }
+}
+
+fn disposal_of(core: &crate::core::Core) -> Disposal {
+    if core.discards_data.is_cancelled() { Disposal::Delete } else { Disposal::Keep }
 }
 
 /// The reason for the restart: the recovery that a user has ordered, if any.

@@ -16,6 +16,40 @@ async fn ok(dir: &Path, words: &str) -> Result<String> {
 }
 
 #[test(needs(CONTAINERS))]
+async fn removed_node_keeps_its_volume_and_a_later_node_leaves_it_alone() -> Result<()> {
+    let mut cluster = Cluster::start(1, 1).await?;
+    let [dir, worker] = [0, 1].map(|at| cluster.nodes()[at].dir.clone());
+    let (image, id) = (busybox(cluster.scratch(), "app", APP)?, cluster.ids().await[1]);
+    ok(&worker, &format!("image import {} app:1", image.display())).await?;
+    ok(&dir, "node update --availability pause self").await?;
+    let options = "--monitor 0s --stop-grace-period 1s -v pgdata:/data";
+    ok(&worker, &format!("service create --name db {options} app:1 /bin/app")).await?;
+    says(&dir, &["exec", "db.1", "cat", "/data/log"], "start").await?;
+
+    ok(&dir, &format!("node rm --force {id}")).await?;
+    ensure!(cluster.node(1).ended().await?.success());
+    ensure!(worker.read_dir()?.count() == 1, "the volumes must remain, and nothing else");
+    fails(&Swarm::at(&worker, &["info"]).run().await?, 5, "volumes/kept")?;
+
+    let addr = cluster.nodes()[1].addr.to_string();
+    cluster.node(1).spawn(&[
+        "init",
+        "--foreground",
+        "--listen-addr",
+        &addr,
+        "--advertise-addr",
+        &addr,
+    ])?;
+    cluster.node(1).serving().await?;
+    let left = Swarm::at(&worker, &["leave", "--force"]).run().await?;
+    ensure!(left.stderr.contains("swarm volume import"), "leave said {}", left.stderr);
+    let mut kept = worker.join("volumes/kept/1").read_dir()?.flatten();
+    let log = kept.find_map(|volume| std::fs::read_to_string(volume.path().join("data/log")).ok());
+    ensure!(log.as_deref() == Some("start\n"), "the volume has {log:?}");
+    Ok(())
+}
+
+#[test(needs(CONTAINERS))]
 async fn image_outlives_its_node_and_a_task_waits_for_the_lost_volume() -> Result<()> {
     let mut cluster = Cluster::start(1, 1).await?;
     let [dir, worker] = [0, 1].map(|at| cluster.nodes()[at].dir.clone());

@@ -13,6 +13,7 @@ use swarm_native::types::ErrorBody;
 use swarm_net::task::TaskGroup;
 use swarm_node::config::CONFIG_FILE;
 use swarm_node::recovery::quarantine;
+use swarm_node::setup::kept;
 
 use super::destination::{Destination, Server};
 use crate::data_dir::{SYSTEM_DATA_DIR, needs_sudo};
@@ -221,7 +222,8 @@ impl SendError {
                 io::ErrorKind::NotFound => unreachable(format!(
                     "no node runs here: {socket} does not exist; create a node with `swarm init` or \
                      `swarm join`, start a stopped one with `swarm start`, or select another one \
-                     with --data-dir"
+                     with --data-dir{}",
+                    kept::notice(dir).map(|notice| format!("; {notice}")).unwrap_or_default()
                 )),
                 io::ErrorKind::ConnectionRefused => unreachable(format!(
                     "the node's daemon is not running: nothing listens on {socket}; start it with \

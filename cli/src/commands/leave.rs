@@ -7,8 +7,9 @@ use clap::Args;
 use serde_json::Value;
 use swarm_model::id::NodeId;
 use swarm_native::types::{Info, LeaveRequest};
-use swarm_node::config::NodeConfig;
-use swarm_node::setup::directory_lock::PERMANENT;
+use swarm_node::config::{CONFIG_FILE, NodeConfig};
+use swarm_node::setup::directory_lock::outlasts_node;
+use swarm_node::setup::kept;
 use tokio::time::{Instant, sleep};
 
 use crate::args::Global;
@@ -16,8 +17,8 @@ use crate::client::Client;
 use crate::exit::{Exit, Failure};
 use crate::hosting::{backend, systemd};
 use crate::interrupt;
-use crate::output::line;
 use crate::output::progress::Progress;
+use crate::output::{line, warning};
 
 /// Time limit for the cluster to remove the node. The cluster's own deadlines are far shorter.
 const LEAVE_DEADLINE: Duration = Duration::from_secs(5 * 60);
@@ -33,6 +34,8 @@ const END_PAUSE: Duration = Duration::from_millis(20);
 ///
 /// Moves the node's tasks to other nodes, removes the node from the cluster, stops its daemon and empties its data
 /// directory.
+///
+/// Without --force, remaining volumes, snapshots and stored backups are set aside there.
 ///
 /// Tasks that have not moved within 30 s are stopped (stop signal, grace period, --post). The departure is
 /// completed or undone even if this command is interrupted.
@@ -96,10 +99,16 @@ impl Leave {
                 let message = "the node left the cluster, but its daemon still runs: see its log";
                 return Err(Failure::failed(message));
             }
+            None if data_dir.join(CONFIG_FILE).exists() => {
+                let message = "the node left the cluster, but its data directory could not be emptied: \
+                               `swarm daemon` tries again, and shows the reason";
+                return Err(Failure::failed(message));
+            }
             Some(_) | None => {}
         }
         drop(progress);
         systemd::remove(data_dir);
+        report_kept(data_dir);
         line("Node left the cluster.")
     }
 
@@ -111,7 +120,8 @@ impl Leave {
         silence: Failure,
     ) -> Result<(), Failure> {
         if !self.force {
-            let hint = "to remove the node without its daemon, add --force";
+            let hint =
+                "to remove the node without its daemon, add --force, which deletes its volumes";
             return Err(Failure::new(silence.exit, format!("{silence}; {hint}")));
         }
         let node = match super::unlock::is_locked(client).await {
@@ -120,11 +130,18 @@ impl Leave {
                 backend::remove_stopped(data_dir, || systemd::remove(data_dir)).await?
             }
         };
+        report_kept(data_dir);
         line(&format!(
             "Node removed from this machine. The cluster was not told: run `swarm node rm {node}` on \
              another manager, if there is one, when `swarm node ls` shows the node as down.\n\
              If the node stays ready, another machine runs with a copy of this disk: do not remove it."
         ))
+    }
+}
+
+fn report_kept(data_dir: &Path) {
+    if let Some(notice) = kept::notice(data_dir) {
+        warning(&notice);
     }
 }
 
@@ -153,15 +170,11 @@ async fn has_ended(pid: u32, serves_again: impl Fn() -> bool) -> bool {
     true
 }
 
-/// Whether the data directory of a node is missing or empty. `lost+found` is ignored.
+/// Whether the data directory of a node is missing or empty. What outlasts a node is ignored.
 fn is_empty(data_dir: &Path) -> bool {
     std::fs::read_dir(data_dir).map_or_else(
         |error| error.kind() == std::io::ErrorKind::NotFound,
-        |mut entries| {
-            entries.all(|entry| {
-                entry.is_ok_and(|it| PERMANENT.iter().any(|name| it.file_name() == *name))
-            })
-        },
+        |mut entries| entries.all(|entry| entry.is_ok_and(|it| outlasts_node(&it.path()))),
     )
 }
 

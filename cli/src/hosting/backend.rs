@@ -249,7 +249,7 @@ pub(crate) async fn run_daemon(data_dir: &Path, offers: &Offers) -> Result<(), F
             // The node stops before its tasks, so that the cluster does not see the tasks exit and mistake the
             // exits for crashes.
             let (ended, shuts_down) = tokio::join!(node, power::is_shutting_down());
-            if shuts_down && !matches!(ended, Ok(Ended::Left)) {
+            if shuts_down && !matches!(ended, Ok(Ended::Left(_))) {
                 power::extend_stop(shut_down_tasks(data_dir)).await;
             }
             ended
@@ -310,7 +310,7 @@ fn failed(error: &dyn std::error::Error) -> Failure {
 
 /// Clears the data directory of a new node whose daemon never served a request.
 pub(crate) fn discard(data_dir: &Path) {
-    // The directory was empty or missing before, so everything in it can be deleted. Errors are ignored: the next
+    // Everything but the kept data of former nodes is new, and can be deleted. Errors are ignored: the next
     // attempt to create a node reports any files that remain.
     let _emptied = setup::directory_lock::clear(data_dir);
     let _removed = std::fs::remove_dir(data_dir);

@@ -39,6 +39,7 @@ pub fn examine(inputs: &Inputs) -> Vec<Finding> {
     }
     findings.extend(disk::check(&inputs.data_dir));
     findings.extend(volumes::check(&inputs.data_dir));
+    findings.extend(volumes::of_former_nodes(&inputs.data_dir));
     // A locked node has not opened its port yet.
     if !crate::autolock::is_locked(&inputs.data_dir) {
         findings.extend(network::check(inputs));
@@ -67,6 +68,7 @@ pub fn problems_of_new_node(data_dir: &Path, now: Timestamp) -> Vec<Finding> {
         findings.extend(networks::of_new_node(data_dir));
     }
     findings.extend(disk::without_writing(data_dir));
+    findings.extend(volumes::of_former_nodes(data_dir));
     findings.extend(clock::check(now, None, &[]));
     findings.retain(|finding| finding.verdict != Verdict::Ok);
     findings

@@ -1,10 +1,15 @@
-//! Finds the data that this node had while their volume was restored on another node.
+//! Finds the data that this node had while their volume was restored on another node, and those of former nodes.
 
 use std::path::Path;
 
 use swarm_volumes::{SnapshotKind, Volumes};
 
 use super::finding::Finding;
+use crate::setup::kept;
+
+pub(super) fn of_former_nodes(data_dir: &Path) -> Option<Finding> {
+    kept::location(data_dir).map(|found| Finding::warn("kept data", found, kept::REMEDY))
+}
 
 pub(super) fn check(data_dir: &Path) -> Option<Finding> {
     let all = Volumes::new(data_dir).snapshots(None);

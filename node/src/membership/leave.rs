@@ -41,6 +41,10 @@ const LOOK: Duration = Duration::from_millis(50);
 /// Without `force`: when this is the last manager, or the cluster refuses. The error says whether any changes
 /// remain.
 pub(crate) async fn leave(core: &Arc<Core>, actor: Actor, force: bool) -> Result<(), ProposeError> {
+    // Only a caller on the node's own socket has a uid.
+    if force && actor.uid.is_some() && actor.node == core.id {
+        core.discards_data.cancel();
+    }
     let (told, answer) = oneshot::channel();
     let leaving = core.clone();
     core.tasks.spawn("leave", async move {

@@ -1,5 +1,5 @@
 //! The lock of a data directory while `init`, `join` or `restore` prepares it. If the preparation fails, the
-//! directory is restored to its former state.
+//! directory is restored to its former state. This file also empties the directory of a former member.
 //!
 //! `setup` decides what is written into the directory.
 
@@ -13,12 +13,15 @@ use swarm_file::FileLock;
 
 use crate::config::CONFIG_FILE;
 use crate::setup::error::SetupError;
+use crate::setup::kept::{self, Disposal, STORES};
 
 /// Mode of a newly created data directory. Only the owner has access, because the directory will contain keys.
 const MODE: u32 = 0o700;
 /// The marker file of a directory that is being prepared. If a directory has this mark but no node, the preparing
 /// process was killed, so the directory's content can be removed.
 const PREPARING: &str = ".swarm-preparing";
+/// The marker file of a node that is being erased. Its next daemon completes the work.
+const ERASING: &str = ".swarm-erasing";
 /// Name of the daemon's log in a data directory. The log may exist before the directory is prepared.
 pub const DAEMON_LOG: &str = "daemon.log";
 /// A directory that the file system itself keeps at the root of a partition. It is ignored, and never removed.
@@ -26,7 +29,7 @@ pub const LOST_AND_FOUND: &str = "lost+found";
 /// The keys that programs must be signed with. They outlast the node, so that removing it does not lift the rule.
 pub const UPGRADE_KEYS: &str = "upgrade-keys.json";
 /// What belongs to the machine, and stays when a directory is emptied.
-pub const PERMANENT: [&str; 2] = [LOST_AND_FOUND, UPGRADE_KEYS];
+const PERMANENT: [&str; 2] = [LOST_AND_FOUND, UPGRADE_KEYS];
 
 /// A locked directory that is emptied on drop, unless [`LockedDirectory::keep`] was called.
 #[derive(Debug)]
@@ -71,6 +74,9 @@ impl LockedDirectory {
         if dir.join(CONFIG_FILE).exists() {
             return Err(SetupError::Occupied { dir: dir.to_owned() });
         }
+        if is_being_erased(dir) {
+            fs::remove_file(dir.join(ERASING)).map_err(failed)?;
+        }
         if dir.join(PREPARING).exists() {
             tracing::info!(dir = %dir.display(), "removing the remains of an interrupted preparation");
             // The mark is removed last, because the cleanup may be interrupted, too.
@@ -81,7 +87,7 @@ impl LockedDirectory {
             .filter_map(Result::ok)
             .map(|entry| entry.file_name())
             .find(|name| {
-                name != DAEMON_LOG && name != PREPARING && PERMANENT.iter().all(|it| name != *it)
+                name != DAEMON_LOG && name != PREPARING && !outlasts_node(&dir.join(name))
             });
         if let Some(name) = strange {
             return Err(SetupError::NotEmpty { dir: dir.to_owned(), entry: name.into() });
@@ -143,7 +149,35 @@ impl Drop for LockedDirectory {
     }
 }
 
-/// Removes everything in `dir` except [`PERMANENT`]. `dir` itself stays.
+/// Whether `path`, an entry of a data directory, belongs to the machine and not to a node.
+pub fn outlasts_node(path: &Path) -> bool {
+    PERMANENT.iter().any(|name| path.ends_with(name)) || kept::is_vacant_store(path)
+}
+
+/// Records that the node in `dir` must not run again.
+pub(crate) fn begin_erasing(dir: &Path) -> io::Result<()> {
+    File::create(dir.join(ERASING))?.sync_all()?;
+    File::open(dir)?.sync_all()
+}
+
+/// Whether [`begin_erasing`] was called, and [`erase`] has not succeeded since.
+pub(crate) fn is_being_erased(dir: &Path) -> bool {
+    dir.join(ERASING).exists()
+}
+
+/// Erases the node in `dir`. Its keys go first, even if its data cannot be moved, which also frees space. Its
+/// settings go last, so that no new node finds the data in their old place.
+pub(crate) fn erase(dir: &Path, disposal: Disposal) -> io::Result<()> {
+    remove_own_files(dir, &[CONFIG_FILE, ERASING])?;
+    // A full disk may have refused the mark before.
+    begin_erasing(dir).ok();
+    vacate_stores(dir, disposal)?;
+    remove_own_files(dir, &[ERASING])?;
+    File::open(dir)?.sync_all()?;
+    remove_own_files(dir, &[])
+}
+
+/// Removes everything in `dir` except what [`outlasts_node`]. `dir` itself stays.
 ///
 /// # Errors
 /// The error of the first entry that could not be removed.
@@ -151,26 +185,73 @@ pub fn clear(dir: &Path) -> io::Result<()> {
     clear_but(dir, &[])
 }
 
-fn clear_but(dir: &Path, kept: &[&str]) -> io::Result<()> {
+fn clear_but(dir: &Path, spared: &[&str]) -> io::Result<()> {
+    vacate_stores(dir, Disposal::Delete)?;
+    remove_own_files(dir, spared)
+}
+
+fn vacate_stores(dir: &Path, disposal: Disposal) -> io::Result<()> {
+    STORES.iter().try_for_each(|name| {
+        kept::vacate(&dir.join(name), disposal)
+            .map_err(|error| io::Error::new(error.kind(), format!("{name}: {error}")))
+    })
+}
+
+/// Removes all but users' data, the machine's files and `spared`. One failure does not save the other entries.
+fn remove_own_files(dir: &Path, spared: &[&str]) -> io::Result<()> {
+    let mut result = Ok(());
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
-        if kept.iter().chain(&PERMANENT).any(|name| entry.file_name() == *name) {
-            continue;
-        }
-        if entry.file_type()?.is_dir() {
-            // Tasks may have left arbitrary directory trees in their directories and volumes.
-            swarm_runtime::remove_tree(&entry.path())?;
-        } else {
-            fs::remove_file(entry.path())?;
+        if spared.iter().chain(&PERMANENT).chain(&STORES).all(|name| entry.file_name() != *name) {
+            result = result.and(kept::remove(&entry));
         }
     }
-    // Sync the directory, so that a power cut cannot bring back the removed node and its keys.
-    File::open(dir)?.sync_all()
+    result
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn write_all(dir: &Path, files: &[&str]) {
+        for file in files {
+            let path = dir.join(file);
+            fs::create_dir_all(path.parent().expect("a parent")).expect("made");
+            fs::write(path, "").expect("written");
+        }
+    }
+
+    #[test]
+    fn kept_data_outlast_interruptions_and_later_nodes() {
+        let home = tempfile::tempdir().expect("a directory");
+        let dir = home.path();
+        write_all(
+            dir,
+            &[CONFIG_FILE, "ca.pem", "volumes/kept/partial/a", "volumes/b", "backups/c"],
+        );
+        erase(dir, Disposal::Keep).expect("erased");
+        assert_eq!(fs::read_dir(dir).expect("listed").count(), 2);
+        drop(LockedDirectory::take(dir).expect("free for a new node"));
+        for disposal in [Disposal::Keep, Disposal::Delete] {
+            write_all(dir, &[CONFIG_FILE, "volumes/b"]);
+            erase(dir, disposal).expect("erased");
+        }
+        for file in ["volumes/kept/1/a", "volumes/kept/1/b", "volumes/kept/2/b", "backups/kept/1/c"]
+        {
+            assert!(dir.join(file).exists(), "{file}");
+        }
+        assert!(!dir.join("volumes/b").exists() && !dir.join("volumes/kept/3").exists());
+    }
+
+    #[test]
+    fn data_that_cannot_move_stay_without_the_keys() {
+        let home = tempfile::tempdir().expect("a directory");
+        let dir = home.path();
+        write_all(dir, &[CONFIG_FILE, "ca.pem", "volumes/kept", "volumes/a"]);
+        assert!(erase(dir, Disposal::Keep).is_err());
+        assert!(is_being_erased(dir) && LockedDirectory::take(dir).is_err());
+        assert!(dir.join("volumes/a").exists() && !dir.join("ca.pem").exists());
+    }
 
     #[test]
     fn a_directory_has_one_lock_at_a_time() {

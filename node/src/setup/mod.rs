@@ -35,6 +35,7 @@ use crate::setup::error::SetupError;
 
 pub mod directory_lock;
 pub mod error;
+pub mod kept;
 pub mod running;
 
 /// Time limit for joining, including elections.

@@ -12,6 +12,8 @@ use crate::output::{line, warning};
 ///
 /// The node has to be down; --force also removes a running node. A removed node cannot join again with the same
 /// id.
+///
+/// The machine keeps its volumes, snapshots and stored backups: `swarm doctor` there shows where.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  swarm node rm NODE\n  swarm node rm --force NODE")]
 pub(crate) struct Rm {
