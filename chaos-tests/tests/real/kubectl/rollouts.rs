@@ -56,6 +56,27 @@ fn a_rollout_stops_at_its_partition_and_waits_for_a_key() -> Result<()> {
     })
 }
 
+#[test(needs(SITE, KUBECTL))]
+fn a_stuck_rollout_replaces_and_adds_pods_in_the_old_version() -> Result<()> {
+    with_node(|node| {
+        node.apply(&workload("Deployment", "web", SERVER, "replicas: 2"), "created")?;
+        node.rolled_out("deploy/web")?;
+        let old = node.pods_of("web")?;
+        let nowhere = template_patch(&json!({"nodeSelector": {"disk": "none"}}));
+        node.says(&format!("kubectl patch deploy web -p '{nowhere}'"), "patched")?;
+        node.shows("pods", "0/1 Pending")?;
+
+        node.says(&format!("kubectl delete pod {old}"), "deleted")?;
+        node.has(&running("web"), WORDS, "one one")?;
+        node.says("kubectl scale deploy/web --replicas 3", "scaled")?;
+        node.has(&running("web"), WORDS, "one one one")?;
+
+        node.says("kubectl label node one disk=none", "labeled")?;
+        node.rolled_out("deploy/web")?;
+        node.delete("deploy --all")
+    })
+}
+
 fn the_selector_is_immutable(node: &Node, workload: &str) -> Result<()> {
     node.rolled_out(workload)?;
     let patch = json!({"spec": {

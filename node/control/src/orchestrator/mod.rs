@@ -6,6 +6,7 @@
 mod clock;
 pub(crate) mod completed;
 mod failure_text;
+mod fallback;
 mod global;
 pub(crate) mod handover;
 pub(crate) mod job;

@@ -1,7 +1,7 @@
 //! Rollouts by a [`RolloutSpec`]: which outdated tasks stop, and which slots get a task now.
 //!
 //! The module `slot` keeps each outdated task as its slot's `old`, and asks for a successor. This module grants or
-//! postpones that request. Lost and drained tasks are replaced as in any other service.
+//! postpones that request. The module `fallback` replaces the outdated tasks that are lost or drained.
 
 use swarm_model::rollout::{Replacement, RolloutSpec};
 use swarm_model::service::ServiceMode;
@@ -9,6 +9,7 @@ use swarm_model::slot::Slot;
 use swarm_model::task::Task;
 use swarm_model::update::{Order, UpdateStep};
 
+use super::fallback;
 use super::permits::{PlannedSlot, quota_permits};
 use super::placement_request::Trial;
 use super::round::Round;
@@ -92,6 +93,17 @@ fn has_successor(round: &Round<'_, '_>, plan: &SlotPlan<'_>) -> bool {
     plan.keep.is_some_and(|it| is_available(round.facts.view, round.service, it))
 }
 
+/// How many of the `replicas` slots of a rolling replacement may have no available task.
+pub(super) fn max_unavailable(
+    round: &Round<'_, '_>,
+    rules: &RolloutSpec,
+    replicas: usize,
+) -> usize {
+    let (_, unavailable) =
+        rules.limits(replicas, round.service.spec.mode == ServiceMode::Global {});
+    unavailable.max(usize::from(round.service.update_order() == Some(Order::StopFirst)))
+}
+
 /// How many more slots may have two tasks, and how many may have none that is available.
 fn limits(
     round: &Round<'_, '_>,
@@ -100,15 +112,17 @@ fn limits(
     others: &Others,
 ) -> (usize, usize) {
     let (service, all) = (round.service, plans.len() + others.missing);
-    let (surge, unavailable) = rules.limits(all, service.spec.mode == ServiceMode::Global {});
+    let unavailable = max_unavailable(round, rules, all);
+    let (surge, _) = rules.limits(all, service.spec.mode == ServiceMode::Global {});
     if rules.replacement == Replacement::Recreate {
         (0, usize::MAX)
     } else if rules.is_ordered && others.is_shrinking {
         (0, 0)
     } else if service.update_order() == Some(Order::StopFirst) {
-        (0, unavailable.max(1))
+        (0, unavailable)
     } else {
-        let doubled = plans.iter().filter(|it| it.old.is_some() && it.keep.is_some()).count();
+        let with_new = plans.iter().filter(|it| it.keep.is_some());
+        let doubled = with_new.filter(|it| it.old.is_some() || it.fallback.is_some()).count();
         (
             surge.min(quota_permits(round.facts.view, service, all)).saturating_sub(doubled),
             unavailable,
@@ -123,14 +137,20 @@ fn replace<'a>(
     plans: &mut [&mut SlotPlan<'a>],
     others: &Others,
 ) {
-    let service = round.service;
+    let (service, former) = (round.service, fallback::version(round, rules));
     let (mut surge, most) = limits(round, rules, plans, others);
     let mut down = others.missing + plans.iter().filter(|it| !is_served(round, it)).count();
     // An old task that is not ready may recover, so a broken version must not replace all such tasks.
-    let mut vacated = plans
-        .iter()
-        .filter(|it| it.old.is_none() && !is_served(round, it) && (it.keep.is_some() || it.ending))
-        .count();
+    let mut vacated = if former.is_some() {
+        others.missing + plans.iter().filter(|it| fallback::is_vacant(round, it)).count()
+    } else {
+        plans
+            .iter()
+            .filter(|it| {
+                it.old.is_none() && !is_served(round, it) && (it.keep.is_some() || it.ending)
+            })
+            .count()
+    };
     let outdated = plans
         .iter_mut()
         .rev()
@@ -139,7 +159,8 @@ fn replace<'a>(
     outdated.sort_by_key(|(_, plan)| (is_served(round, plan), plan.keep.is_some()));
     for (old, plan) in outdated {
         let wanted = std::mem::replace(&mut plan.next, Next::Nothing);
-        let was_never_ready = !old.takes_work() && old.ran_at.is_none();
+        let is_proven = former.is_some_and(|former| is_current(old, former));
+        let was_never_ready = !is_proven && !old.takes_work() && old.ran_at.is_none();
         let serves = is_served(round, plan);
         if has_successor(round, plan) {
             round.draft.give_way(old);
@@ -147,7 +168,11 @@ fn replace<'a>(
             continue;
         } else if was_never_ready || (if serves { down } else { vacated }) < most {
             (down, vacated) = (down + usize::from(serves), vacated + 1);
-            round.draft.give_way(old);
+            if old.node.is_some() {
+                round.draft.give_way(old);
+            } else {
+                round.draft.stop(old);
+            }
         } else if matches!(wanted, Next::Create { .. }) && surge > 0 {
             surge -= 1;
             (plan.next, plan.trial) = (wanted, Trial::First);

@@ -17,7 +17,7 @@ use super::placement_request::{PlacementRequest, Seed, Trial};
 use super::slot::{self, SlotPlan};
 use super::surplus::surplus;
 use super::update::{self, Steering};
-use super::{Round, by_slot, template_choice};
+use super::{Round, by_slot, fallback, template_choice};
 use crate::anchoring::forbids_return;
 use crate::draft::CHANGES_MAX;
 use crate::scheduler::Wish;
@@ -113,6 +113,9 @@ fn plan_paced<'a>(
         spared.iter_mut().for_each(|it| it.1.next = slot::Next::Nothing);
     }
     freed.iter().for_each(|(tasks, _)| round.remove_tasks(tasks));
+    let former = fallback::version(round, rules);
+    let most = paced::max_unavailable(round, rules, wanted);
+    let turns = former.map_or(0, |former| fallback::assess(round, former, &mut live, most));
     let planned = live.iter_mut().map(|(tasks, plan)| PlannedSlot { tasks, plan }).collect();
     paced::steer(round, rules, planned, &mut others);
     let (behind, ahead) = others
@@ -120,10 +123,9 @@ fn plan_paced<'a>(
         .into_iter()
         .partition(|it| crate::holds::stays_behind(service, Slot::Replica(*it)));
     create_missing(round, behind, round.facts.former.get(&service.id), 0);
-    create_missing(round, ahead, None, 0);
+    create_missing(round, ahead, former, turns);
     for (tasks, plan) in live.into_iter().chain(spared) {
-        let wish = Wish::at_home(view, plan.service, plan.slot);
-        round.act(tasks, plan, wish);
+        fallback::act(round, tasks, plan);
     }
 }
 

@@ -57,6 +57,8 @@ pub(super) struct SlotPlan<'a> {
     /// The plan that the slot would have with the new version. Set only while the slot still uses the previous
     /// version.
     pub(super) turn: Option<Box<SlotPlan<'a>>>,
+    /// In a paced rollout, the separate plan for the slot's tasks of the previous version: see `fallback`.
+    pub(super) fallback: Option<Box<SlotPlan<'a>>>,
     /// Whether the slot uses the previous version because the new version failed there.
     pub(super) fell_back: bool,
     /// The task to keep, running or starting.
@@ -174,6 +176,7 @@ impl<'a> SlotPlan<'a> {
             slot,
             service,
             turn: None,
+            fallback: None,
             fell_back: false,
             keep: None,
             old: None,

@@ -154,6 +154,13 @@ impl Cluster {
             if let Some(at) = tasks.iter().position(is_silent).filter(|_| tasks.len() > 1) {
                 tasks.remove(at);
             }
+            // A paced rollout keeps trying the new version while the previous version moves to another node.
+            let paced = self.view().services.get(&slot.0).filter(|it| it.spec.rollout.is_some());
+            let is_new =
+                |task: &&Task| paced.is_some_and(|it| it.template_version == task.template_version);
+            if let Some(at) = tasks.iter().position(is_new).filter(|_| tasks.len() > 2) {
+                tasks.remove(at);
+            }
             let starting =
                 tasks.iter().filter(|task| task.status.state != ObservedState::Running).count();
             // During an update, the new task runs beside the old one until the new task has proven to work.

@@ -65,6 +65,76 @@ fn a_rollout_uses_its_surge_and_its_unavailable_slots_and_no_more() {
 }
 
 #[test]
+fn a_stuck_rollout_keeps_the_count_of_the_old_version() {
+    for (surge, unavailable) in [(1, 0), (0, 1), (2, 1), (4, 0)] {
+        let (mut cluster, id) = created(Some(4), rolling(surge, unavailable));
+        let nodes: Vec<_> = cluster.view().nodes.keys().copied().collect();
+        let check = |cluster: &mut Cluster, replicas: u32| {
+            cluster.settle();
+            assert_eq!(programs(cluster, id), vec!["old"; (replicas - unavailable) as usize]);
+            assert_eq!(cluster.active(id).len(), (replicas + surge) as usize);
+        };
+        change(&mut cluster, id, "slow");
+        check(&mut cluster, 4);
+        for _ in 0..2 {
+            let old: Vec<_> = cluster.running(id).iter().map(|it| it.id).collect();
+            for task in old {
+                cluster.fail(task, "evicted");
+            }
+            check(&mut cluster, 4);
+            cluster.update(id, |it| it.task_template.force_update += 1);
+        }
+
+        for task in Vec::from_iter(cluster.running(id).iter().map(|it| it.id)) {
+            cluster.fail(task, "evicted");
+            check(&mut cluster, 4);
+        }
+
+        cluster.update_node(nodes[1], |it| it.availability = Availability::Drain);
+        check(&mut cluster, 4);
+        cluster.reach(nodes[2], Reachability::Down);
+        check(&mut cluster, 4);
+        assert!(cluster.running(id).iter().all(|it| it.node == Some(nodes[0])));
+        cluster.scale(id, 6);
+        check(&mut cluster, 6);
+
+        change(&mut cluster, id, "new");
+        cluster.settle();
+        assert_eq!(programs(&cluster, id), ["new"; 6]);
+    }
+}
+
+#[test]
+fn a_version_that_was_scaled_to_zero_does_not_return() {
+    let (mut cluster, id) = created(Some(3), rolling(1, 0));
+    cluster.settle();
+    cluster.scale(id, 0);
+    change(&mut cluster, id, "slow");
+    cluster.scale(id, 3);
+    cluster.settle();
+    assert_eq!(Vec::from_iter(cluster.active(id).into_iter().map(program)), ["slow"; 3]);
+}
+
+#[test]
+fn an_old_version_that_no_longer_starts_does_not_block_a_rollout() {
+    for (surge, unavailable) in [(1, 0), (0, 1)] {
+        let (mut cluster, id) = created(Some(3), rolling(surge, unavailable));
+        change(&mut cluster, id, "new");
+        let old: Vec<_> = cluster.running(id).iter().map(|it| it.id).collect();
+        for task in old {
+            cluster.fail(task, "evicted");
+        }
+        for _ in 0..100 {
+            cluster.now = cluster.now.after(Duration::from_secs(1));
+            cluster.round();
+            cluster.agents_where(&|it| program(it) == "new" || !it.is_active());
+        }
+        assert_eq!(programs(&cluster, id), ["new"; 3]);
+        assert!(!cluster.view().services[&id].is_rolling());
+    }
+}
+
+#[test]
 fn recreate_never_has_two_versions_even_with_another_scale() {
     for replicas in [1, 3, 5] {
         let (mut cluster, id) =
