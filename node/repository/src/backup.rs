@@ -50,8 +50,8 @@ pub(crate) fn run(
         }
         walk::run(store, dir, substitute, &mut |kind, plain| {
             let id = Id::of(plain);
-            let is_stored =
-                index.find(kind, id).first().is_some_and(|it| !index.pack(*it).is_damaged);
+            let mut packs = index.find(kind, id).iter().map(|place| index.pack(*place));
+            let is_stored = packs.any(|pack| !pack.is_damaged && !store.is_suspect(pack.id));
             if !is_stored && new.insert((kind, id)) {
                 if index.count() + new.len() > BLOBS_MAX {
                     return Err(Error::Full(format!(

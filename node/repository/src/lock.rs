@@ -41,6 +41,7 @@ pub(crate) fn hold(
             let _stop = done.cancel_on_drop();
             let renewal = std::thread::Builder::new().spawn_scoped(scope, || {
                 while done.pause(RENEWAL).is_ok() {
+                    store.note_long();
                     store.note_lease(renew(store, is_exclusive, &mut file));
                 }
             });

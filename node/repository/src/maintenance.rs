@@ -125,15 +125,22 @@ impl Survey<'_> {
 
     /// The damaged packs, after reading back those that are due.
     fn damaged(&mut self, is_due: &dyn Fn(&Pack) -> bool) -> Result<Vec<Id>, Error> {
-        let mut damaged = Vec::new();
+        let (mut damaged, mut withheld) = (Vec::new(), None);
         for at in 0..self.reader.index.packs.len() {
             let pack = &self.reader.index.packs[at];
             let (id, size) = (pack.id, pack.size());
-            if pack.is_damaged || is_due(pack) && !self.is_intact(id, size)? {
+            if pack.is_damaged {
                 damaged.push(id);
+            } else if is_due(pack) {
+                match self.is_intact(id, size) {
+                    Ok(is_intact) => damaged.extend((!is_intact).then_some(id)),
+                    // The next backup has to know all such packs.
+                    Err(error) if self.reader.store.is_suspect(id) => withheld = Some(error),
+                    Err(error) => return Err(error),
+                }
             }
         }
-        Ok(damaged)
+        withheld.map_or(Ok(damaged), Err)
     }
 
     /// Fails if the target may have hidden a snapshot or a pack of trees, whose data would look unused.
@@ -145,7 +152,8 @@ impl Survey<'_> {
         store.control.back_off(SECOND_LOOK)?;
         let known_packs: BTreeSet<Id> = packs.iter().map(|it| it.id).collect();
         let known: BTreeSet<Id> = snapshots.iter().filter_map(|it| Id::parse(&it.id)).collect();
-        if snapshots.is_empty() && packs.iter().any(has_trees)
+        // A first backup that has failed leaves trees, but no index.
+        if snapshots.is_empty() && packs.iter().any(has_trees) && !store.ids("index")?.is_empty()
             || store.ids("snapshots")?.iter().any(|it| !known.contains(it))
             || index::stored(store)?.keys().any(|it| !known_packs.contains(it))
         {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use swarm_file::DiskReserve;
 
 use crate::backend::Backend;
-use crate::control::Control;
+use crate::control::{Control, locked};
 use crate::error::Error;
 use crate::pack::Kind;
 use crate::reader::Reader;
@@ -111,6 +111,11 @@ impl Repository {
     /// and all later ones always stay. Returns the freed bytes.
     pub fn prune(&self, forget: &[String]) -> Result<u64, Error> {
         self.locked(true, &|| maintenance::prune(&self.0, forget))
+    }
+
+    /// Whether a check has met files that are listed, but not delivered. The next backup stores their data again.
+    pub fn has_withheld_files(&self) -> bool {
+        !locked(&self.0.suspects).is_empty()
     }
 
     /// Checks that all backups are complete, and reads back the share `part` of `of` of the data. Damaged chunks

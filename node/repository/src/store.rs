@@ -30,7 +30,8 @@ const POLYNOMIAL: &str = "3da3358b4dc173";
 /// What the present operation knows about the target.
 #[derive(Default)]
 struct Operation {
-    has_moved_packs: bool,
+    /// Whether the operation has moved a pack, or has had to renew its lock.
+    is_long: bool,
     /// Whether the operation removes data. It then fails on a file that the target withholds.
     is_exclusive: bool,
     /// The sizes of the files that were listed or written.
@@ -53,6 +54,8 @@ pub(crate) struct Store {
     /// Whether the format has compression, which came with version 2.
     compresses: bool,
     operation: Mutex<Operation>,
+    /// The listed files that a check or a prune has waited for in vain. Later backups do not rely on them.
+    pub(crate) suspects: Mutex<BTreeSet<Id>>,
 }
 
 impl Store {
@@ -70,6 +73,7 @@ impl Store {
             key: Key::generate(),
             compresses: true,
             operation: Mutex::default(),
+            suspects: Mutex::default(),
         };
         let (keys, config) = (store.ids("keys")?, intact(store.read("config", 0, SMALL_MAX))?);
         if !keys.is_empty() {
@@ -120,7 +124,7 @@ impl Store {
     /// Repeats a call after errors that may pass. This is the only back-off.
     fn attempt<T>(&self, path: &str, call: &dyn Fn(&str) -> io::Result<T>) -> Result<T, Error> {
         use ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem};
-        let is_long = locked(&self.operation).has_moved_packs;
+        let is_long = locked(&self.operation).is_long && locked(&self.suspects).is_empty();
         let mut pauses =
             PAUSES_MS.into_iter().take(if is_long { PAUSES_MS.len() } else { EARLY_PAUSES });
         loop {
@@ -128,7 +132,7 @@ impl Store {
             self.check_lease()?;
             let error = match call(&join(&self.dir, path)) {
                 Ok(result) => {
-                    locked(&self.operation).has_moved_packs |= path.starts_with("data/");
+                    locked(&self.operation).is_long |= path.starts_with("data/");
                     return Ok(result);
                 }
                 Err(error) => error,
@@ -148,6 +152,15 @@ impl Store {
     /// Forgets what the previous operation has seen.
     pub(crate) fn reset(&self, is_exclusive: bool) {
         *locked(&self.operation) = Operation { is_exclusive, ..Operation::default() };
+    }
+
+    /// Gives the operation all pauses of the back-off.
+    pub(crate) fn note_long(&self) {
+        locked(&self.operation).is_long = true;
+    }
+
+    pub(crate) fn is_suspect(&self, file: Id) -> bool {
+        locked(&self.suspects).contains(&file)
     }
 
     /// Records the outcome of a renewal of the lock.
@@ -211,6 +224,9 @@ impl Store {
             is_withheld.set(true);
             Err(failure)
         });
+        if must_exist && is_withheld.get() {
+            locked(&self.suspects).extend(id_of(path));
+        }
         if must_exist || !is_withheld.get() {
             return result;
         }

@@ -275,7 +275,7 @@ impl Job {
         let state = self.state.as_ref().map(|it| (crate::backup::stage::STATE, it));
         let save = || repository.backup_with(source, state, &about);
         let mut made = match save() {
-            Err(Error::Full(_)) if self.prune(time, true).is_ok_and(|freed| freed > 0) => {
+            Err(Error::Full(_)) if self.make_room(time).is_ok_and(|freed| freed > 0) => {
                 let again = save();
                 if matches!(again, Err(Error::Full(_))) {
                     // The unfinished backup must not take the room of other volumes.
@@ -305,7 +305,12 @@ impl Job {
                     failed(error)
                 ));
             }
-            Err(error) => warnings.push(format!("cannot read the backup back: {error}")),
+            Err(error) => {
+                if repository.has_withheld_files() {
+                    made = save().map_err(failed)?;
+                }
+                warnings.push(format!("cannot read the backup back: {error}"));
+            }
         }
         if *id != CLUSTER && policy.target == BackupTarget::Node(core.id) {
             warnings.push(
@@ -316,6 +321,17 @@ impl Job {
         }
         let point = points::of_backup(core, &target::repository(view, *id, core.id), &made);
         Ok(RestorePoints { points: vec![point], warnings })
+    }
+
+    /// Prunes a full target. Damage stops a prune until a check has removed it.
+    fn make_room(&self, now: Timestamp) -> Result<u64, Error> {
+        match self.prune(now, true) {
+            Err(Error::Damaged(_)) => {
+                self.repository.check(0, 1).ok();
+                self.prune(now, true)
+            }
+            result => result,
+        }
     }
 
     /// Reads data back if that is due, and returns whether it was.

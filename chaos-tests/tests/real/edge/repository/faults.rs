@@ -254,6 +254,33 @@ fn a_file_that_the_target_withholds_is_never_removed() -> Result<()> {
 }
 
 #[test]
+fn data_that_the_target_keeps_withholding_are_stored_again() -> Result<()> {
+    let rig = Rig::new()?;
+    rig.random("file", 20)?;
+    rig.backup(1)?;
+    let packs = rig.sh("find target/r/data -type f")?;
+    rig.hook(move |verb, path| match verb == "read" && packs.contains(path) {
+        true => Err(ErrorKind::NotFound.into()),
+        false => Ok(()),
+    });
+    refused(rig.repository.check(0, 1), "is listed, but cannot be read")?;
+    let second = rig.backup(2)?;
+    // The prune must not take the readable copies for the spare ones.
+    rig.repository.prune(&[]).ok();
+    same(&rig.restored(&second)?, &rig.source()?)
+}
+
+#[test]
+fn the_packs_of_a_failed_first_backup_are_pruned() -> Result<()> {
+    let rig = Rig::new()?;
+    rig.random("file", 20)?;
+    fail(&rig, "write", "index", ErrorKind::StorageFull, 1);
+    refused(rig.backup(1), "is full")?;
+    ensure!(rig.repository.prune(&[])? > 0);
+    Ok(())
+}
+
+#[test]
 fn a_short_listing_removes_nothing() -> Result<()> {
     let rig = Rig::new()?;
     for (second, count) in [(1, usize::MAX), (2, 1)] {
