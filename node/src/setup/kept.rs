@@ -1,7 +1,7 @@
 //! The volumes, snapshots and stored backups that outlast their node.
 //!
-//! They move to `kept/NUMBER` inside their own directory, which may be a mount point. No later node uses or deletes
-//! them there.
+//! They move to `kept/NUMBER` inside their own directory, which may be a mount point. No later node uses or
+//! deletes them there.
 
 use std::fs::{self, DirBuilder, DirEntry, File};
 use std::io;
