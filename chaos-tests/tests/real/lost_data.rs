@@ -68,6 +68,11 @@ async fn image_outlives_its_node_and_a_task_waits_for_the_lost_volume() -> Resul
     let backup = Swarm::at(&dir, &["backup", "create", "--plain", "-"]).run().await?;
     ensure!(backup.stderr.contains("volumes pgdata") && backup.stderr.contains("images app:1"));
     fails(&Swarm::at(&dir, &["service", "accept-loss", "db"]).run().await?, 4, "lost no data")?;
+    let path = archive.display().to_string();
+    ok(&dir, &format!("volume import --node {id} copy {path}")).await?;
+    let beside = Swarm::at(&dir, &["volume", "import", "--replace", "copy", &path]).run().await?;
+    fails(&beside, 4, "not on this node")?;
+    ok(&dir, "volume rm copy").await?;
 
     cluster.node(1).lose_machine()?;
     ok(&dir, "node update --availability active self").await?;

@@ -227,6 +227,18 @@ fn node_of(
                 "volume {name} is in use by {task}: stop it first{hint}"
             )));
         }
+        // The import would replace nothing, and the tasks would stay with their present data.
+        let holders = status(view, volume).nodes;
+        if asked.replace
+            && given.is_none()
+            && lost.is_none()
+            && holders.iter().all(|holder| holder.id != node)
+            && let Some(holder) = holders.first()
+        {
+            return Err(ApiError::conflict(format!(
+                "the data of volume {name} are on {holder}, and not on this node: choose a node with --node"
+            )));
+        }
         return Ok(node);
     }
     let VolumeStatus { nodes, lost, .. } = status(view, volume);
