@@ -104,9 +104,12 @@ fn why_waiting(view: &View, (node, id): Holding, part: &str) -> String {
     let ids = companions(view, id).into_iter().filter(|it| holds(view, *it, node));
     let volumes = ids.filter_map(|it| view.objects.get(&it));
     let names = Vec::from_iter(volumes.map(|it| it.spec.name().as_str())).join(" ");
+    let namespace = view.objects.get(&id).map(|it| it.spec.namespace());
+    let scope =
+        namespace.filter(|it| !it.is_default()).map(|it| format!(" -n {it}")).unwrap_or_default();
     format!(
         "--on-node-loss waits: the {part} of {} has answered, so its tasks may still write. Start its daemon, \
-         turn it off, or run `swarm volume restore {names} --node NODE`",
+         turn it off, or run `swarm{scope} volume restore {names} --node NODE`",
         host(view, node)
     )
 }
