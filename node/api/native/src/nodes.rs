@@ -297,7 +297,9 @@ pub(super) async fn remove(
     let mut answer = write_response::of(&applied, id);
     answer.warnings.extend(warning);
     let deletion = match view.volumes_on(id).next() {
-        Some(_volume) => format!("; {reference} deletes its volumes when it reconnects"),
+        Some(_volume) => format!(
+            "; {reference} sets its volumes aside when it reconnects, or deletes them if it is not upgraded"
+        ),
         None => String::new(),
     };
     answer.warnings.extend(volumes.map(|volumes| {

@@ -111,7 +111,7 @@ async fn the_removal_of_a_running_node_names_the_volumes_that_are_lost() {
     let forced = it.client.delete("/v1/nodes/n2?force=true").await;
     let warnings = forced.body["Warnings"].to_string();
     assert!(warnings.contains("has lost the data of volume pgdata on n2"), "{forced:?}");
-    assert!(warnings.contains("n2 deletes its volumes when it reconnects"), "{forced:?}");
+    assert!(warnings.contains("n2 sets its volumes aside when it reconnects"), "{forced:?}");
     let other = it.client.delete("/v1/nodes/n3?force=true").await;
     assert!(!other.body["Warnings"].to_string().contains("volume"), "{other:?}");
 }
