@@ -14,11 +14,13 @@
 
 mod need;
 pub mod needs;
+mod program;
 mod runner;
 mod selection;
 
 #[doc(hidden)]
 pub use inventory::submit;
 pub use need::Need;
+pub use program::write_program;
 pub use runner::{Outcome, Test, main};
 pub use swarm_testing_macros::test;

@@ -4,7 +4,7 @@
 //! `.ci/run ansible` installs the outside programs, and runs the tests that need them.
 
 use std::fs;
-use std::os::unix::fs::{PermissionsExt as _, symlink};
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
@@ -48,8 +48,7 @@ impl Machines {
             let (python, network) =
                 (dir.with_extension("python"), site.network(&number.to_string()));
             let enter = format!("nsenter --net=/run/netns/{network} {}/python3", tools.display());
-            fs::write(&python, format!("#!/bin/sh\nexec {enter} \"$@\"\n"))?;
-            fs::set_permissions(&python, fs::Permissions::from_mode(0o755))?;
+            swarm_testing::write_program(&python, format!("#!/bin/sh\nexec {enter} \"$@\"\n"))?;
             inventory[*group]["hosts"][format!("node{number}")] = json!({
                 "ansible_host": format!("10.66.0.{}", number + 1), "ansible_connection": "local",
                 "ansible_python_interpreter": python, "swarm_source": swarm()?,

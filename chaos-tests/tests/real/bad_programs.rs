@@ -1,7 +1,6 @@
 //! Programs that do not exist or exit at once. The task reports the reason, and the node is not affected.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt as _;
 
 use anyhow::{Result, ensure};
 use serde_json::Value;
@@ -108,8 +107,7 @@ async fn a_binary_for_another_machine_and_a_script_from_windows_are_rejected() -
         ("windows", b"#!/bin/sh\r\nsleep 600\r\n", "save the script with Unix line ends"),
     ] {
         let file = cluster.scratch().join(name);
-        fs::write(&file, bytes)?;
-        fs::set_permissions(&file, fs::Permissions::from_mode(0o755))?;
+        swarm_testing::write_program(&file, bytes)?;
         let create =
             ["service", "create", "--name", name, "--mode", "global", "--runtime", "process"];
         let file = file.to_string_lossy();

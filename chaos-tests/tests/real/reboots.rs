@@ -1,7 +1,6 @@
 //! A machine that boots and cannot reach any other node starts the tasks that it last ran.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt as _;
 
 use anyhow::{Result, ensure};
 use swarm_chaos::invariants::programs;
@@ -89,8 +88,7 @@ async fn tasks_survive_a_restart_of_the_daemon_and_stop_gracefully_at_a_reboot()
     let [state, saved, systemctl] =
         ["state", "saved", "systemctl"].map(|name| cluster.scratch().join(name));
     fs::write(&state, "running\n")?;
-    fs::write(&systemctl, format!("#!/bin/sh\ncat {}\n", state.display()))?;
-    fs::set_permissions(&systemctl, fs::Permissions::from_mode(0o755))?;
+    swarm_testing::write_program(&systemctl, format!("#!/bin/sh\ncat {}\n", state.display()))?;
     let tools = cluster.scratch().display().to_string();
     cluster.node(0).stop().await?;
     cluster.node(0).wrap(under_systemd(&tools));

@@ -2,7 +2,6 @@
 //! upgrade.
 
 use std::fs;
-use std::io::Write as _;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -71,8 +70,7 @@ async fn replace_on_all_nodes(old: &Path) -> Result<()> {
     let home = tempfile::tempdir()?;
     let (next, broken) = (home.path().join("next"), home.path().join("broken"));
     // Appending bytes to a program changes its digest, but not its behaviour.
-    fs::copy(swarm()?, &next)?;
-    fs::File::options().append(true).open(&next)?.write_all(b"next")?;
+    swarm_testing::write_program(&next, [fs::read(swarm()?)?, b"next".into()].concat())?;
     fs::write(&broken, BROKEN)?;
     let words = |path: &Path| {
         let path = path.to_string_lossy().into_owned();

@@ -46,7 +46,7 @@ async fn start(cluster: &mut Cluster, network: Option<String>, words: &[&str]) -
         // The unprivileged user may have no access to cargo's target directory, so the daemons run a hard link or
         // a copy of the binary.
         if !program.exists() && fs::hard_link(swarm()?, &program).is_err() {
-            fs::copy(swarm()?, &program)?;
+            swarm_testing::write_program(&program, fs::read(swarm()?)?)?;
         }
         fs::create_dir(&node.dir)?;
         chown(&node.dir, Some(NOBODY), Some(NOBODY))?;

@@ -1,7 +1,7 @@
 //! `swarm upgrade`: a node gets a new program, and reverts to the old program if the new program does not work.
 
 use std::fs;
-use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::Arc;
@@ -43,7 +43,7 @@ impl Machine {
     pub(crate) fn new(original: &Path, addresses: Arc<Block>, number: usize) -> Result<Self> {
         let home = tempfile::Builder::new().prefix("swarm-").tempdir()?;
         let (program, data_dir) = (home.path().join("swarm"), home.path().join("node"));
-        fs::copy(original, &program)?;
+        swarm_testing::write_program(&program, fs::read(original)?)?;
         Ok(Self { home, program, data_dir, addresses, number })
     }
 
@@ -79,11 +79,11 @@ impl Machine {
     /// of the `swarm` binary.
     fn download(&self, script: Option<&str>) -> Result<String> {
         let path = self.home.path().join("download");
-        match script {
-            Some(script) => fs::write(&path, script)?,
-            None => drop(fs::copy(swarm()?, &path)?),
-        }
-        fs::set_permissions(&path, fs::Permissions::from_mode(0o755))?;
+        let content = match script {
+            Some(script) => script.into(),
+            None => fs::read(swarm()?)?,
+        };
+        swarm_testing::write_program(&path, content)?;
         Ok(path.to_string_lossy().into_owned())
     }
 

@@ -88,8 +88,6 @@ async fn run(program: &Path, server: &str, home: &Path) -> io::Result<Output> {
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
-
     use super::*;
 
     #[test(one_thread)]
@@ -108,12 +106,7 @@ mod tests {
                 *) exec sleep 1000 ;;
             esac
         "#;
-        let text = dir.path().join("text");
-        fs::write(&text, script).unwrap();
-        // Let another process write the program file. If this process wrote the file, a forked child could still
-        // hold the file open for writing, and executing the file would then fail.
-        let mut copy = std::process::Command::new("install");
-        assert!(copy.args(["-m", "755"]).args([&text, &program]).status().unwrap().success());
+        swarm_testing::write_program(&program, script).unwrap();
         let ask = async |server: &str, seconds| {
             ask(&program, server, dir.path(), Duration::from_secs_f32(seconds)).await
         };

@@ -44,7 +44,7 @@ impl Image {
         }
         fs::create_dir(image.layer().join("tmp")).unwrap();
         fs::set_permissions(image.layer(), fs::Permissions::from_mode(0o755)).unwrap();
-        fs::copy(BUSYBOX, bin.join("busybox")).unwrap();
+        swarm_testing::write_program(bin.join("busybox"), fs::read(BUSYBOX).unwrap()).unwrap();
         let names = std::process::Command::new(BUSYBOX).arg("--list").output().unwrap();
         for name in String::from_utf8(names.stdout).unwrap().lines() {
             symlink("busybox", bin.join(name)).ok();

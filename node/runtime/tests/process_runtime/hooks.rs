@@ -142,10 +142,8 @@ async fn a_missing_hook_is_refused_permanently() {
 }
 
 fn script(bench: &ProcessBench, name: &str, text: &str) -> PathBuf {
-    use std::os::unix::fs::PermissionsExt;
     let path = bench.home.path().join(name);
-    fs::write(&path, text).unwrap();
-    fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
+    swarm_testing::write_program(&path, text).unwrap();
     path
 }
 

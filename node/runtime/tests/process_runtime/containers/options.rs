@@ -101,7 +101,6 @@ async fn capabilities_are_the_default_ones_with_changes() {
 
 #[test(one_thread, needs(CONTAINERS, X86_64, IA32))]
 async fn a_32_bit_program_runs_but_creates_no_socket_through_socketcall() {
-    use std::os::unix::fs::PermissionsExt as _;
     // The header of an x86 ELF file, its one segment, and code for `exit(-socketcall(SYS_SOCKET, NULL))`.
     let header: [u32; 13] =
         [0x464C_457F, 0x1_0101, 0, 0, 0x3_0002, 1, 0x804_8054, 52, 0, 0, 0x20_0034, 1, 0];
@@ -112,8 +111,7 @@ async fn a_32_bit_program_runs_but_creates_no_socket_through_socketcall() {
     program.extend_from_slice(b"\xf7\xd8\x89\xc3\xb8\x01\0\0\0\xcd\x80");
     let (bench, image) = (ProcessBench::new(), Image::new());
     let file = image.layer().join("old");
-    fs::write(&file, program).unwrap();
-    fs::set_permissions(&file, fs::Permissions::from_mode(0o755)).unwrap();
+    swarm_testing::write_program(&file, program).unwrap();
     let (script, efault, enosys) = ("/old; echo $?", "14", "38");
     let unfiltered = bench.script(image.with(script, |it| it.seccomp = Seccomp::Unconfined)).await;
     assert_eq!(unfiltered, [efault]);

@@ -107,7 +107,7 @@ async fn nobody_can_write_to_the_binary_that_starts_containers() {
     // Use a copy that no other process executes, because the kernel refuses writes to a program while it is being
     // executed.
     let own = bench.home.path().join("supervisor");
-    fs::copy(supervisor(), &own).unwrap();
+    swarm_testing::write_program(&own, fs::read(supervisor()).unwrap()).unwrap();
     let config = config(bench.home.path(), &bench.logs, bench.cgroup);
     let config = ProcessConfig { supervisor: own, ..config };
     bench.runtime = Arc::new(ProcessRuntime::new(config));
