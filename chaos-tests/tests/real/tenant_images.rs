@@ -321,11 +321,11 @@ async fn nodes_are_out_of_reach(it: &mut Office) -> Result<()> {
         ip(&format!("-n {} addr add {address}/24 dev lan", it.site.network(machine)))?;
     }
     it.write("www/file", "served")?;
-    it.write(
-        "www/cgi-bin/away",
+    it.run("mkdir -p www/cgi-bin").await?;
+    swarm_testing::write_program(
+        it.cluster.scratch().join("www/cgi-bin/away"),
         "#!/bin/sh\nprintf 'Status: 302\\r\\nLocation: https://10.66.0.1:80/\\r\\n\\r\\n'",
     )?;
-    it.run("chmod +x www/cgi-bin/away").await?;
     for machine in [0, 1, LAPTOP] {
         it.serve(machine, 80, "busybox httpd -f -h www").await?;
     }

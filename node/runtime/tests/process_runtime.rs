@@ -377,7 +377,7 @@ async fn programs_that_cannot_be_executed_say_why() {
     let script = |name: &str, text: &str, mode: u32| -> PathBuf {
         use std::os::unix::fs::PermissionsExt;
         let path = bench.home.path().join(name);
-        fs::write(&path, text).unwrap();
+        swarm_testing::write_program(&path, text).unwrap();
         fs::set_permissions(&path, fs::Permissions::from_mode(mode)).unwrap();
         path
     };

@@ -67,8 +67,11 @@ impl Node {
                 shell.run("swarm join-token --quiet manager")?
             );
         }
-        shell.write("bin/on", format!("#!/bin/bash\nexec nsenter {enter}$1 \"${{@:2}}\""))?;
-        shell.run("chmod +x bin/on; umask 077; swarm kubeconfig >.kube/config")?;
+        swarm_testing::write_program(
+            shell.path("bin/on"),
+            format!("#!/bin/bash\nexec nsenter {enter}$1 \"${{@:2}}\""),
+        )?;
+        shell.run("umask 077; swarm kubeconfig >.kube/config")?;
         Ok(Self { cluster, shell, released: None, _site: site })
     }
 

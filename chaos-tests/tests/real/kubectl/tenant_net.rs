@@ -15,7 +15,7 @@ const IMAGE: &str = r#"mkdir -p image/bin; cp /bin/busybox image/bin
 for it in sh httpd wget nslookup timeout sleep hostname; do ln -s busybox image/bin/$it; done
 printf '#!/bin/sh\ntrap exit TERM; httpd -p 80 -h /; sleep 999 & wait' >image/bin/serve
 printf '#!/bin/sh\necho $(for it; do timeout 5 wget -qO- http://$it/ 2>/dev/null || echo no; done)' >image/bin/get
-chmod +x image/bin/* bin/by; mkdir pages; echo host >pages/index.html
+chmod +x image/bin/*; mkdir pages; echo host >pages/index.html
 for it in default shop bank; do
   echo $it >image/index.html; tar -C image -c . | swarm -n $it image import - app:1
 done"#;
@@ -62,7 +62,7 @@ fn tenants_have_their_own_networks_names_and_ports() -> Result<()> {
     // The last machine is the outside. It has a link-local address, and a node has a second address.
     ip(&format!("-n {} addr add 169.254.7.7/32 dev lan", site.network("3")))?;
     ip(&format!("-n {} addr add 10.66.0.22/24 dev lan", site.network("1")))?;
-    shell.write("bin/by", BY)?;
+    swarm_testing::write_program(shell.path("bin/by"), BY)?;
     for script in ["ip route add 169.254.7.7 dev lan", TENANTS, IMAGE] {
         shell.run(script)?;
     }
