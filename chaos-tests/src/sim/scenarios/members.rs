@@ -100,6 +100,8 @@ pub(super) fn promoted_and_alone(run: &mut Run) -> BoxFuture<'_, anyhow::Result<
 pub(super) fn leaves_after_deaths(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         run.start_clients(3);
+        // In a new cluster, the last managers may not vote yet.
+        votes(run, run.cluster.numbers().len().try_into()?).await?;
         let leading = leader_of(run)?;
         // When the number of voters shrinks and several voters are equally suitable, those with the lowest ids
         // keep their votes. The worst case is therefore to kill the leader and the voters with the lowest ids.
