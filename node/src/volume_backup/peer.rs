@@ -73,6 +73,9 @@ impl Peer {
             // A refusal closes the stream early, and its answer has the reason.
             send(&mut stream, bytes.clone()).await.ok();
             match frame::decode::<Answer>(&next(&mut stream).await?).map_err(io::Error::other)? {
+                Ok(length) if matches!(verb, StoreVerb::Read(_, wanted) if length > wanted) => {
+                    Err(io::Error::other("the answer is longer than the requested part"))
+                }
                 Ok(length) => receive(&mut stream, length).await,
                 Err((kind, text)) => {
                     Err(io::Error::new(*KINDS.get(kind).unwrap_or(&KINDS[0]), text))
