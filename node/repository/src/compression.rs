@@ -11,7 +11,7 @@ use ruzstd::encoding::{CompressionLevel, FrameCompressor, Matcher, Sequence};
 const BLOCK: usize = (128 << 10) - 1;
 const MATCH_MIN: usize = 7;
 const HASH_BITS: usize = 14;
-const WINDOW_MAX: u64 = 32 << 20;
+pub(crate) const WINDOW_MAX: u64 = 32 << 20;
 
 /// The start of a repetition, its distance from the original, and its length.
 type Match = (usize, usize, usize);
@@ -98,14 +98,15 @@ pub(crate) fn compress(data: &[u8], is_text: bool) -> Option<Vec<u8>> {
         encoder.set_drain(&mut packed);
         encoder.compress();
     }
-    (packed.len() < data.len() && expand(&packed, data.len())? == data).then_some(packed)
+    (packed.len() < data.len() && expand(&packed, data.len(), WINDOW_MAX)? == data)
+        .then_some(packed)
 }
 
-/// The content of the frames in `packed`, unless it is longer than `most`.
-pub(crate) fn expand(mut packed: &[u8], most: usize) -> Option<Vec<u8>> {
+/// The content of the frames in `packed`, unless it is longer than `most` or needs more history than `window`.
+pub(crate) fn expand(mut packed: &[u8], most: usize, window: u64) -> Option<Vec<u8>> {
     let mut plain = Vec::with_capacity(most.min(1 << 20));
     while !packed.is_empty() {
-        let frame = StreamingDecoder::new_with_max_window_size(&mut packed, WINDOW_MAX).ok()?;
+        let frame = StreamingDecoder::new_with_max_window_size(&mut packed, window).ok()?;
         frame.take(most.checked_sub(plain.len())? as u64 + 1).read_to_end(&mut plain).ok()?;
     }
     (plain.len() <= most).then_some(plain)

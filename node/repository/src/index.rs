@@ -58,8 +58,8 @@ impl Index {
             let too_large = || Error::Unavailable("its repository has too many chunks".to_owned());
             (count <= 2 * BLOBS_MAX).then_some(()).ok_or_else(too_large)
         };
-        for id in files {
-            let file = serde_json::from_slice::<File<Pack>>(&store.load("index", id)?);
+        for (id, json) in store.load_each("index", &files) {
+            let file = serde_json::from_slice::<File<Pack>>(&json?);
             let packs = file.map(|it| it.packs).unwrap_or_default();
             let mut ids = Vec::from_iter(packs.iter().map(|it| it.id));
             for pack in packs {

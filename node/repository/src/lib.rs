@@ -14,6 +14,7 @@ mod index;
 mod lock;
 mod maintenance;
 mod pack;
+mod prefetch;
 mod reader;
 mod repository;
 mod restore;
@@ -21,6 +22,7 @@ mod s3;
 mod snapshot;
 mod store;
 mod tree;
+mod unpack;
 mod walk;
 
 pub use backend::{Backend, Entry, FILE_MAX, READ_MAX};

@@ -5,8 +5,9 @@ use std::sync::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::backend::FILE_MAX;
+use crate::compression::expand;
 use crate::control::locked;
-use crate::crypto::{Id, OVERHEAD};
+use crate::crypto::{Id, Key, OVERHEAD};
 use crate::error::{Error, intact};
 use crate::store::Store;
 
@@ -38,6 +39,17 @@ pub(crate) struct Blob {
     /// Whether a backup needs this copy, as far as the trees were followed.
     #[serde(skip)]
     pub(crate) is_used: bool,
+}
+
+impl Blob {
+    /// The content, if `sealed` is an intact copy of this blob. See [`expand`] for `window`.
+    pub(crate) fn open(&self, key: &Key, sealed: &[u8], window: u64) -> Option<Vec<u8>> {
+        let mut plain = key.open(sealed)?;
+        if self.uncompressed_length > 0 {
+            plain = expand(&plain, self.uncompressed_length as usize, window)?;
+        }
+        (Id::of(&plain) == self.id).then_some(plain)
+    }
 }
 
 #[derive(Default, Serialize, Deserialize)]

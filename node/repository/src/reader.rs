@@ -1,6 +1,6 @@
 //! Reads and verifies blobs. Neighbours in a pack share one request.
 
-use crate::compression::expand;
+use crate::compression::WINDOW_MAX;
 use crate::crypto::Id;
 use crate::error::{Error, intact};
 use crate::index::{Index, Place};
@@ -57,13 +57,8 @@ impl<'a> Reader<'a> {
                 };
                 sealed.extend_from_slice(&rest[..rest.len().min(length - sealed.len())]);
             }
-            let plain =
-                self.store.key.open(&sealed).and_then(|it| match blob.uncompressed_length {
-                    0 => Some(it),
-                    most => expand(&it, most as usize),
-                });
-            if plain.as_ref().is_some_and(|it| Id::of(it) == blob.id) {
-                return Ok(plain);
+            if let Some(plain) = blob.open(&self.store.key, &sealed, WINDOW_MAX) {
+                return Ok(Some(plain));
             }
             self.cache.retain(|it| it.0.0 != pack);
         }

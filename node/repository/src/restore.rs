@@ -1,48 +1,34 @@
-//! Writes the files of a backup into an empty directory, which nothing else uses meanwhile.
-//!
-//! The repository is not trusted. Each entry is created exclusively in its open parent, so no name can replace an
-//! earlier one or lead through a link.
+//! Walks through the directories of a backup. The walk runs ahead of the writes, while their chunks arrive.
 
-use std::collections::BTreeMap;
-use std::ffi::OsStr;
-use std::fmt::Display;
-use std::fs::File;
-use std::io;
-use std::os::fd::OwnedFd;
-use std::os::unix::ffi::OsStrExt as _;
-use std::os::unix::fs::FileExt as _;
-use std::path::{Path, PathBuf};
+use std::collections::BTreeSet;
+use std::path::Path;
 
-use rustix::fs::{self, AtFlags, FileType, Mode, Timespec, Timestamps};
-use rustix::process::{getegid, geteuid};
-use serde_json::Value;
 use swarm_file::DiskReserve;
-use swarm_images::files::{Attributes, DEPTH_MAX};
+use swarm_images::files::DEPTH_MAX;
 
-use crate::crypto::{Id, from_base64};
-use crate::directory::{DIRECTORY, NEW, is_name};
+use crate::crypto::Id;
 use crate::error::Error;
 use crate::pack::Kind;
+use crate::prefetch::Prefetch;
 use crate::reader::{Reader, nodes};
 use crate::snapshot::Snapshot;
 use crate::store::Store;
-use crate::tree::{Node, TREE_MAX, TYPES, linux_mode, parse_time, unquote};
+use crate::tree::{Node, TREE_MAX};
+use crate::unpack::Unpacker;
 
-/// A block of zeros becomes a hole.
-const BLOCK: usize = 4096;
+/// A call of the [`Unpacker`].
+enum Step {
+    Open(Box<Node>),
+    Append(Id),
+    Close,
+}
 
-struct Restore<'a> {
-    reader: Reader<'a>,
-    reserve: DiskReserve,
-    root: &'a OwnedFd,
-    /// The present entry, relative to the root.
-    path: PathBuf,
-    /// The first names of the files that have several, by device and inode.
-    links: BTreeMap<(u64, u64), PathBuf>,
-    /// The memory that `links` takes.
-    link_bytes: usize,
-    /// The lengths of the large chunks that are all zeros.
-    holes: BTreeMap<Id, u64>,
+struct Restore<'scope, 'env> {
+    reader: Reader<'env>,
+    queue: Prefetch<'scope, 'env, Step>,
+    unpacker: Unpacker,
+    /// The files with several names that the walk has met, by device and inode.
+    linked: BTreeSet<(u64, u64)>,
 }
 
 pub(crate) fn run(
@@ -52,172 +38,79 @@ pub(crate) fn run(
     into: &Path,
     reserve: DiskReserve,
 ) -> Result<(), Error> {
-    let root = &fs::open(into, DIRECTORY, Mode::empty())
-        .map_err(|why| Error::of_file("open", into, &why))?;
-    let (reader, path) = (Reader::new(store)?, PathBuf::from("."));
-    let mut restore = Restore {
-        reader,
-        reserve,
-        root,
-        path,
-        links: BTreeMap::new(),
-        link_bytes: 0,
-        holes: BTreeMap::new(),
-    };
-    let node = restore.reader.find(snapshot, sub)?.filter(|it| it.subtree.is_some());
-    let node = node.ok_or_else(|| Error::Files(format!("the backup has no directory {sub:?}")))?;
-    restore.directory(root, &node, TREE_MAX)?;
-    if node.kind.is_empty() {
-        Ok(())
-    } else {
-        finish(root, &node).map_err(|why| restore.failed(&why))
-    }
+    let (unpacker, mut reader) = (Unpacker::new(into, reserve)?, Reader::new(store)?);
+    let top = reader.find(snapshot, sub)?.and_then(|node| Some((node.subtree?, node)));
+    let (tree, top) =
+        top.ok_or_else(|| Error::Files(format!("the backup has no directory {sub:?}")))?;
+    std::thread::scope(|scope| {
+        let queue = Prefetch::new(scope, store);
+        let mut restore = Restore { reader, queue, unpacker, linked: BTreeSet::new() };
+        restore.directory(tree, sub, 0, TREE_MAX)?;
+        restore.queue.start();
+        while restore.write_batch()? {}
+        restore.unpacker.finish(&top)
+    })
 }
 
-impl Restore<'_> {
-    fn failed(&self, why: &dyn Display) -> Error {
-        Error::of_file("restore", &self.path, why)
-    }
-
-    fn directory(&mut self, dir: &OwnedFd, node: &Node, room: usize) -> Result<(), Error> {
-        let json = self.reader.unlocked(Kind::Tree, node.subtree.unwrap_or_default())?;
-        let room =
-            room.checked_sub(json.len()).filter(|_| self.path.iter().count() <= DEPTH_MAX + 1);
-        let room =
-            room.ok_or_else(|| self.failed(&"the directories are too large or too deeply nested"))?;
-        let inner = nodes(&json)?;
+impl Restore<'_, '_> {
+    fn directory(&mut self, tree: Id, name: &str, depth: usize, room: usize) -> Result<(), Error> {
+        let json = self.reader.unlocked(Kind::Tree, tree)?;
+        let Some(room) = room.checked_sub(json.len()).filter(|_| depth <= DEPTH_MAX) else {
+            let why = "the directories are too large or too deeply nested";
+            return Err(Error::Files(format!("cannot restore the directory {name:?}: {why}")));
+        };
+        self.queue.charge(json.len());
+        let entries = nodes(&json)?;
         drop(json);
-        for node in inner {
+
+        for mut node in entries {
+            let subtree =
+                (node.kind == "dir").then(|| (node.subtree.unwrap_or_default(), node.name.clone()));
+            let needs_content = node.kind == "file"
+                && (node.links <= 1 || self.linked.insert((node.device_id, node.inode)));
+            let content = node.content.take().filter(|_| needs_content);
+            self.push(Step::Open(Box::new(node)))?;
+            if let Some((subtree, name)) = subtree {
+                self.directory(subtree, &name, depth + 1, room)?;
+            }
+            content.into_iter().flatten().try_for_each(|id| self.chunk(id))?;
+            self.push(Step::Close)?;
+        }
+        Ok(())
+    }
+
+    fn chunk(&mut self, id: Id) -> Result<(), Error> {
+        let index = &self.reader.index;
+        if !self.unpacker.is_hole(id)
+            && let Some(&place) = index.find(Kind::Data, id).first()
+        {
+            self.queue.want(index.pack(place).id, *index.blob(place));
+        }
+        self.push(Step::Append(id))
+    }
+
+    fn push(&mut self, step: Step) -> Result<(), Error> {
+        self.queue.push(step);
+        while self.queue.is_full() {
+            self.write_batch()?;
+        }
+        Ok(())
+    }
+
+    /// Takes the oldest steps. Returns whether there were any.
+    fn write_batch(&mut self) -> Result<bool, Error> {
+        let Some(steps) = self.queue.pop() else { return Ok(false) };
+        for step in steps {
             self.reader.store.control.check()?;
-            let name = unquote(&node.name).filter(|it| is_name(it));
-            let name =
-                name.ok_or_else(|| Error::Damaged(format!("{:?} is not a file name", node.name)))?;
-            self.path.push(OsStr::from_bytes(&name));
-            let made = self
-                .create(dir, OsStr::from_bytes(&name), &node)
-                .map_err(|why| self.failed(&why))?;
-            if let Some(mut made) = made {
-                if node.kind == "dir" {
-                    self.directory(&made, &node, room)?;
-                } else {
-                    made = self.content(made.into(), &node)?.into();
-                }
-                finish(&made, &node).map_err(|why| self.failed(&why))?;
+            match step {
+                Step::Open(node) => self.unpacker.open(*node)?,
+                Step::Append(id) => self.unpacker.append(id, || match self.queue.chunk(id) {
+                    Some(chunk) => Ok(chunk.into()),
+                    None => Ok(self.reader.unlocked(Kind::Data, id)?.into()),
+                })?,
+                Step::Close => self.unpacker.close()?,
             }
-            self.path.pop();
         }
-        Ok(())
+        Ok(true)
     }
-
-    /// Creates an entry. Returns it if it still needs its content and attributes.
-    fn create(&mut self, dir: &OwnedFd, name: &OsStr, node: &Node) -> io::Result<Option<OwnedFd>> {
-        let Some(&(kind, ..)) = TYPES.iter().find(|it| it.1 == node.kind) else { return Ok(None) };
-        self.reserve.take_file(dir)?;
-        if node.links > 1 && kind != FileType::Directory {
-            if let Some(first) = self.links.get(&(node.device_id, node.inode)) {
-                let mut parent = self.root.try_clone()?;
-                for step in first.parent().into_iter().flatten() {
-                    parent = fs::openat(&parent, step, DIRECTORY, Mode::empty())?;
-                }
-                fs::linkat(
-                    parent,
-                    first.file_name().unwrap_or_default(),
-                    dir,
-                    name,
-                    AtFlags::empty(),
-                )?;
-                return Ok(None);
-            }
-            self.link_bytes += self.path.as_os_str().len() + 64;
-            if self.link_bytes > 2 * TREE_MAX {
-                return Err(io::Error::other("the backup has too many hard links: use restic"));
-            }
-            self.links.insert((node.device_id, node.inode), self.path.clone());
-        }
-        match kind {
-            FileType::RegularFile => {
-                return Ok(Some(fs::openat(dir, name, NEW, Mode::RUSR | Mode::WUSR)?));
-            }
-            FileType::Directory => {
-                fs::mkdirat(dir, name, Mode::RWXU)?;
-                return Ok(Some(fs::openat(dir, name, DIRECTORY, Mode::empty())?));
-            }
-            FileType::Symlink => {
-                let target = from_base64(&node.linktarget_raw)
-                    .unwrap_or_else(|| node.linktarget.clone().into());
-                fs::symlinkat(&target[..], dir, name)?;
-                attributes(node)?.set_link(dir, name)?;
-            }
-            _ => {
-                fs::mknodat(dir, name, kind, Mode::empty(), node.device)?;
-                attributes(node)?.set_node(dir, name)?;
-            }
-        }
-        fs::utimensat(dir, name, &times(node), AtFlags::SYMLINK_NOFOLLOW)?;
-        Ok(None)
-    }
-
-    fn content(&mut self, file: File, node: &Node) -> Result<File, Error> {
-        let mut at = 0;
-        for id in node.content.iter().flatten() {
-            if let Some(length) = self.holes.get(id) {
-                at += length;
-                continue;
-            }
-            let (chunk, before) = (self.reader.unlocked(Kind::Data, *id)?, self.reserve.written());
-            self.write(&file, at, &chunk).map_err(|why| self.failed(&why))?;
-            if self.reserve.written() == before && chunk.len() > BLOCK {
-                self.holes.insert(*id, chunk.len() as u64);
-            }
-            at += chunk.len() as u64;
-        }
-        file.set_len(at).map_err(|why| self.failed(&why))?;
-        Ok(file)
-    }
-
-    /// Writes the blocks of `chunk` that are not all zeros.
-    fn write(&mut self, file: &File, at: u64, chunk: &[u8]) -> io::Result<()> {
-        let skew = usize::try_from(at % BLOCK as u64).unwrap_or(0);
-        let (mut start, mut end) = (0, 0);
-        while start < chunk.len() {
-            let next = chunk.len().min(end + BLOCK - (end + skew) % BLOCK);
-            // The empty block at the end counts as zeros, too.
-            if chunk[end..next] == [0; BLOCK][..next - end] {
-                if start < end {
-                    file.write_all_at(&chunk[start..end], at + start as u64)?;
-                    self.reserve.take(file, (end - start) as u64)?;
-                }
-                start = next;
-            }
-            end = next;
-        }
-        Ok(())
-    }
-}
-
-fn attributes(node: &Node) -> io::Result<Attributes> {
-    let xattr = |it: &Value| {
-        let name = from_base64(&it["name_raw"])
-            .unwrap_or_else(|| it["name"].as_str().unwrap_or_default().into());
-        (name, from_base64(&it["value"]).unwrap_or_default())
-    };
-    // Only root can give files away.
-    let own = (geteuid().as_raw(), getegid().as_raw());
-    let owner = if own.0 == 0 || own.0 == node.uid { (node.uid, node.gid) } else { own };
-    let xattrs = node.extended_attributes.iter().map(xattr).collect();
-    Attributes::of_backup(linux_mode(node.mode), owner, xattrs).map_err(io::Error::other)
-}
-
-fn times(node: &Node) -> Timestamps {
-    let nanos = parse_time(&node.mtime).unwrap_or(0);
-    let time = Timespec {
-        tv_sec: nanos.div_euclid(1_000_000_000).try_into().unwrap_or(0),
-        tv_nsec: nanos.rem_euclid(1_000_000_000).try_into().unwrap_or(0),
-    };
-    Timestamps { last_access: time, last_modification: time }
-}
-
-fn finish(file: &OwnedFd, node: &Node) -> io::Result<()> {
-    attributes(node)?.set(file)?;
-    Ok(fs::futimens(file, &times(node))?)
 }

@@ -67,11 +67,8 @@ impl Snapshot {
     /// The readable snapshots, oldest first, and the ids of the others.
     pub(crate) fn all(store: &Store) -> Result<(Vec<Self>, Vec<Id>), Error> {
         let (mut all, mut damaged) = (Vec::<Self>::new(), Vec::new());
-        for id in store.ids("snapshots")? {
-            match Self::parse(
-                id,
-                &serde_json::from_slice(&store.load("snapshots", id)?).unwrap_or_default(),
-            ) {
+        for (id, json) in store.load_each("snapshots", &store.ids("snapshots")?) {
+            match Self::parse(id, &serde_json::from_slice(&json?).unwrap_or_default()) {
                 Some(new) => all.insert(
                     all.partition_point(|it| (it.time_ms, &it.id) < (new.time_ms, &new.id)),
                     new,

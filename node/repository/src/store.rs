@@ -4,13 +4,14 @@ use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::sync::{Arc, Mutex};
+use std::thread::Builder;
 use std::time::Duration;
 
 use bytes::Bytes;
 use serde_json::{Value, json};
 
 use crate::backend::{Backend, Entry, FILE_MAX, READ_MAX, join};
-use crate::compression::{compress, expand};
+use crate::compression::{WINDOW_MAX, compress, expand};
 use crate::control::{Control, locked, now};
 use crate::crypto::{Id, Key, random};
 use crate::error::{Error, intact};
@@ -22,6 +23,9 @@ const PAUSES_MS: [u64; 8] = [200, 1000, 4000, 10_000, 15_000, 30_000, 30_000, 30
 const EARLY_PAUSES: usize = 3;
 /// The largest file that is neither pack nor index.
 const SMALL_MAX: usize = 64 << 10;
+/// So many files of this size arrive within the time limit of one, even on the slowest link.
+const TINY_AT_ONCE: usize = 8;
+const TINY: usize = 16 << 10;
 /// The most key files that are tried, as in restic.
 const KEYS_MAX: usize = 20;
 /// An irreducible polynomial. Only restic's chunker uses it.
@@ -40,6 +44,10 @@ struct Operation {
     withheld: BTreeSet<String>,
     /// Until when the lock protects the operation, in seconds since 1970, or why it is lost.
     lease: Option<Result<i64, Error>>,
+}
+
+fn size_max(dir: &str) -> usize {
+    if dir == "index" { FILE_MAX } else { READ_MAX }
 }
 
 fn id_of(path: &str) -> Option<Id> {
@@ -259,6 +267,13 @@ impl Store {
         }
     }
 
+    /// Reads up to `length` bytes with one request, for a caller that can do without them.
+    pub(crate) fn read_once(&self, path: &str, offset: u64, length: usize) -> Option<Vec<u8>> {
+        self.control.check().ok()?;
+        let bytes = self.backend.read(&join(&self.dir, path), offset, length).ok()?;
+        self.control.receive(bytes.len()).ok().map(|()| bytes)
+    }
+
     pub(crate) fn write(&self, path: &str, bytes: Vec<u8>) -> Result<(), Error> {
         let bytes = Bytes::from(bytes);
         self.note_size(path, bytes.len() as u64);
@@ -293,12 +308,36 @@ impl Store {
 
     /// The JSON in an index, a snapshot or a lock; empty if the file is damaged.
     pub(crate) fn load(&self, dir: &str, id: Id) -> Result<Vec<u8>, Error> {
-        let most = if dir == "index" { FILE_MAX } else { READ_MAX };
-        let plain = intact(self.verified(dir, id, most))?
-            .and_then(|it| self.key.open(&it))
-            .unwrap_or_default();
+        self.decode(dir, self.verified(dir, id, size_max(dir)))
+    }
+
+    /// [`Self::load`] for each of the listed files `ids`. Tiny files share their round trips.
+    pub(crate) fn load_each(
+        &self,
+        dir: &str,
+        ids: &[Id],
+    ) -> impl Iterator<Item = (Id, Result<Vec<u8>, Error>)> {
+        let read = move |id: Id| self.verified(dir, id, TINY);
+        let is_tiny = |id: Id| {
+            locked(&self.operation).sizes.get(&id).is_some_and(|size| *size <= TINY as u64)
+        };
+        let early = ids.chunks(TINY_AT_ONCE).flat_map(move |ids| {
+            std::thread::scope(|scope| {
+                let start = |id: Id| Builder::new().spawn_scoped(scope, move || read(id)).ok();
+                let threads = Vec::from_iter(ids.iter().map(|&id| is_tiny(id).then(|| start(id))?));
+                Vec::from_iter(threads.into_iter().map(|thread| thread?.join().ok()))
+            })
+        });
+        ids.iter().zip(early).map(move |(&id, sealed)| match sealed {
+            None | Some(Err(Error::Damaged(_))) => (id, self.load(dir, id)),
+            Some(sealed) => (id, self.decode(dir, sealed)),
+        })
+    }
+
+    fn decode(&self, dir: &str, sealed: Result<Vec<u8>, Error>) -> Result<Vec<u8>, Error> {
+        let plain = intact(sealed)?.and_then(|it| self.key.open(&it)).unwrap_or_default();
         Ok(if let [2, packed @ ..] = &plain[..] {
-            expand(packed, most).unwrap_or_default()
+            expand(packed, size_max(dir), WINDOW_MAX).unwrap_or_default()
         } else {
             plain
         })

@@ -1,7 +1,7 @@
 //! Owner, mode, time and extended attributes of a file. The attributes are set in a fixed order. The owner comes
 //! first, because changing the owner clears set-user-ID bits and capabilities.
 
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::AsFd;
 
 use rustix::fs::{
     AtFlags, Gid, Mode, Stat, Timespec, Timestamps, Uid, XattrFlags, chmodat, chownat, fchmod,
@@ -194,7 +194,7 @@ impl Attributes {
     ///
     /// # Errors
     /// The same as for [`Attributes::set`].
-    pub fn set_link(&self, dir: &OwnedFd, name: &std::ffi::OsStr) -> Result<(), Errno> {
+    pub fn set_link(&self, dir: impl AsFd + Copy, name: &std::ffi::OsStr) -> Result<(), Errno> {
         let (uid, gid) = self.owner();
         chownat(dir, name, uid, gid, AtFlags::SYMLINK_NOFOLLOW)?;
         utimensat(dir, name, &self.times(), AtFlags::SYMLINK_NOFOLLOW)
@@ -204,7 +204,7 @@ impl Attributes {
     ///
     /// # Errors
     /// The same as for [`Attributes::set`].
-    pub fn set_node(&self, dir: &OwnedFd, name: &std::ffi::OsStr) -> Result<(), Errno> {
+    pub fn set_node(&self, dir: impl AsFd + Copy, name: &std::ffi::OsStr) -> Result<(), Errno> {
         self.set_link(dir, name)?;
         chmodat(dir, name, Mode::from_raw_mode(self.mode), AtFlags::empty())
     }

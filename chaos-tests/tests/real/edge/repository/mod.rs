@@ -1,5 +1,6 @@
 //! Repositories in restic's format, and the recovery of a site from them. restic is the judge.
 
+mod distance;
 mod faults;
 mod files;
 mod forgery;
