@@ -19,12 +19,12 @@ use crate::real::{Stopwatch, disk_usage};
 
 const FILES: u64 = 10;
 const FILE: usize = 100_000_000;
-const PASSWORD: &str = "benchmark";
+pub(super) const PASSWORD: &str = "benchmark";
 /// Ways to change 1 %: their names, and the bytes of each overwritten range.
 const CHANGES: [(&str, usize); 2] =
     [("100 ranges of 100 kB", 100_000), ("1,220 scattered pages of 8 KiB", 8192)];
 
-fn content(random: &mut SmallRng, file: u64, length: usize) -> Result<Vec<u8>> {
+pub(super) fn content(random: &mut SmallRng, file: u64, length: usize) -> Result<Vec<u8>> {
     let mut bytes = Vec::with_capacity(length + 200);
     while bytes.len() < length {
         let bits = random.next_u64();

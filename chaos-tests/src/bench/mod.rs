@@ -28,6 +28,7 @@ mod reads;
 mod released;
 mod replacement;
 mod report;
+mod restores;
 mod rolling;
 mod runc;
 mod samples;
@@ -46,7 +47,7 @@ pub use samples::Samples;
 use anyhow::{Result, bail};
 
 /// All benchmarks, in the order in which they run.
-pub const NAMES: [&str; 32] = [
+pub const NAMES: [&str; 33] = [
     "size",
     "view",
     "scheduler",
@@ -79,6 +80,7 @@ pub const NAMES: [&str; 32] = [
     "nodes",
     "sites",
     "backups",
+    "restores",
 ];
 
 /// Runs one benchmark and adds its rows. `runs` is the number of repetitions.
@@ -89,6 +91,7 @@ pub async fn run(name: &str, runs: usize, report: &mut Report) -> Result<()> {
     // The futures are boxed, because otherwise the future of this function would be very large.
     match name {
         "backups" => backups::run(report),
+        "restores" => restores::run(report),
         "size" => size::run(report),
         "view" => view::run(report),
         "scheduler" => scheduler::run(runs, report),

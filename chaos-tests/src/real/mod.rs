@@ -22,6 +22,7 @@ mod node;
 mod partition;
 pub mod processes;
 mod registry;
+pub mod seaweed;
 pub mod servers;
 pub mod site;
 pub mod spec;

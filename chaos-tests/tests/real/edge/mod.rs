@@ -6,5 +6,4 @@ mod internet;
 mod links;
 mod moves;
 mod repository;
-mod seaweed;
 mod witness;

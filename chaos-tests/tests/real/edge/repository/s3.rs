@@ -7,12 +7,12 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use rustix::process::Signal;
 use swarm_chaos::real::processes::signal;
+use swarm_chaos::real::seaweed::{BUCKET, KEY, Seaweed};
 use swarm_chaos::real::site::Site;
 use swarm_repository::{Backend as _, Control, Error, Repository, S3, S3Settings};
 use swarm_testing::needs::EDGE_TOOLS;
 
 use super::rig::{PASSWORD, Rig, listing, refused, same};
-use crate::edge::seaweed::{BUCKET, KEY, Seaweed};
 
 #[test(needs(SITE, NFT, EDGE_TOOLS, CURL, RESTIC))]
 fn a_bucket_holds_a_repository_and_its_faults_are_named() -> Result<()> {

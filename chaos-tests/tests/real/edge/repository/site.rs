@@ -3,11 +3,11 @@
 use std::fs;
 
 use anyhow::{Context as _, Result, ensure};
+use swarm_chaos::real::seaweed::Seaweed;
 use swarm_chaos::real::site::{Site, ip};
 use swarm_chaos::real::{Cluster, Output, Swarm, busybox, wait_until};
 use swarm_testing::needs::EDGE_TOOLS;
 
-use crate::edge::seaweed::Seaweed;
 use crate::pages::{commands, page};
 use crate::support::{LONG, fails};
 use crate::volumes::says;

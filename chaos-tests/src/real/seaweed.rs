@@ -3,29 +3,38 @@
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::Result;
 use serde_json::json;
-use swarm_chaos::real::site::Site;
-use swarm_chaos::real::wait_until;
 
-use crate::support::LONG;
+use super::site::Site;
+use super::wait_until;
 
-pub(crate) const BUCKET: &str = "bucket";
+const PATIENCE: Duration = Duration::from_secs(90);
+/// The only bucket.
+pub const BUCKET: &str = "bucket";
 /// The id of the key, and the key.
-pub(crate) const KEY: (&str, &str) = ("tester", "s3/secret+key");
+pub const KEY: (&str, &str) = ("tester", "s3/secret+key");
 
 /// The server ends with this value.
-pub(crate) struct Seaweed {
-    pub(crate) endpoint: String,
+#[derive(Debug)]
+pub struct Seaweed {
+    /// The URL.
+    pub endpoint: String,
     /// The file for `--s3-credentials-file`.
-    pub(crate) credentials: PathBuf,
-    pub(crate) server: tokio::process::Child,
+    pub credentials: PathBuf,
+    /// The process.
+    pub server: tokio::process::Child,
     _dir: tempfile::TempDir,
 }
 
 impl Seaweed {
-    pub(crate) async fn start(tools: &Path, site: &Site, machine: usize) -> Result<Self> {
+    /// Starts the server of the kit `tools`, and creates the bucket.
+    ///
+    /// # Errors
+    /// When the server does not answer in time.
+    pub async fn start(tools: &Path, site: &Site, machine: usize) -> Result<Self> {
         let (dir, ip, (id, key)) = (tempfile::tempdir()?, format!("10.66.0.{}", machine + 1), KEY);
         let (credentials, endpoint) = (dir.path().join("credentials"), format!("http://{ip}:8333"));
         fs::write(&credentials, format!("AWS_ACCESS_KEY_ID={id}\nAWS_SECRET_ACCESS_KEY={key}\n"))?;
@@ -47,7 +56,7 @@ impl Seaweed {
         let curl = format!(
             "{enter} curl -sf -m 20 --noproxy * -X PUT --aws-sigv4 aws:amz:us-east-1:s3 -u {id}:{key}"
         );
-        wait_until("SeaweedFS has made the bucket", LONG, async || {
+        wait_until("SeaweedFS has made the bucket", PATIENCE, async || {
             let done = Command::new("nsenter")
                 .args(curl.split(' '))
                 .arg(format!("{endpoint}/{BUCKET}"))
