@@ -96,7 +96,7 @@ mod tests {
         let program = dir.path().join("docker-credential-test");
         let script = r#"#!/bin/sh
             read server
-            cd "$HOME" && test -f text || exit 2
+            cd "$HOME" && test -f docker-credential-test || exit 2
             case "$1 $server" in
                 "get a.example") echo '{"ServerURL":"a.example","Username":"me","Secret":"p"}' ;;
                 "get b.example") echo '{"Username":"<token>","Secret":"t"}' ;;
