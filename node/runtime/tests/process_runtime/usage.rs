@@ -8,9 +8,10 @@ use swarm_runtime::{Detail, TaskRuntime};
 use super::{ProcessBench, conformance, draw, shell, wait_until};
 
 /// Runs many short processes one after the other, then prints their total usage and keeps running.
+/// The shell stays, because a process has no resident memory in the middle of `exec`.
 const SCRIPT: &str = "i=0; while [ $i -lt 30 ]; do i=$((i+1)); \
     sh -c 'j=0; while [ $j -lt 20000 ]; do j=$((j+1)); done'; done; \
-    times > new; mv new spent; exec sleep 1000";
+    times > new; mv new spent; sleep 1000 & wait";
 
 /// Converts a time as printed by `times`, such as `0m1.250000s`, to microseconds.
 fn micros(text: &str) -> u64 {
