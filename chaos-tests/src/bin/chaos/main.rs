@@ -1,6 +1,8 @@
 //! `chaos`: injects faults into real clusters of the `swarm` binary, and checks the invariants.
 #![expect(clippy::print_stdout, reason = "this program prints its results")]
 
+mod life;
+
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -15,15 +17,23 @@ const HELP: &str = "\
 usage: chaos list                          lists the scenarios
        chaos run NAME... [OPTIONS]         runs scenarios by name or number, or `all`
        chaos soak [--minutes N] [OPTIONS]  random faults, with checks every few minutes
+       chaos life [OPTIONS]                random commands and faults on a random site, with checks of its data
 
 options: --seed S     determines all random choices (default 1)
          --short      a few rounds, as CI runs it
          --rounds N   the number of rounds (for scenarios with a duration: N times 10 seconds)
          --out DIR    the directory for histories (default target/chaos)
 
+for life: --lives N        the number of lives, with the seeds from --seed on (default 1)
+          --steps N        the number of steps in a life (default 30)
+          --jobs N         the number of lives that run at once (default 1)
+          --shrink N       the most lives that are spent on shrinking a failure (default 20)
+          --without A,B    leaves these properties of sites and kinds of steps out
+          --plan PLAN      repeats a printed plan, instead of drawing one
+
 SWARM_BIN is the path of the swarm binary. The default is the swarm binary in this program's directory.
 Under `cargo run`, that binary is built first if it is out of date.
-SWARM_CHAOS_KEEP=1 keeps the nodes' directories and logs.
+SWARM_CHAOS_KEEP=1 keeps the nodes' directories and logs. A life always leaves its logs in --out, and nothing else.
 
 exit status: 0 passed; 1 a check failed; 2 wrong usage; 3 invalid, because the faults did not happen or the load
 was too low; 4 skipped, because there is no such scenario or this machine lacks something; 130 interrupted.
@@ -39,12 +49,13 @@ struct Args {
     rounds: Option<usize>,
     minutes: u32,
     out: PathBuf,
+    life: life::Options,
 }
 
 fn parse(mut given: impl Iterator<Item = String>) -> Result<Args> {
-    let out = PathBuf::from("target/chaos");
+    let (out, life) = (PathBuf::from("target/chaos"), life::Options::default());
     let mut args =
-        Args { words: Vec::new(), seed: 1, short: false, rounds: None, minutes: 10, out };
+        Args { words: Vec::new(), seed: 1, short: false, rounds: None, minutes: 10, out, life };
     while let Some(word) = given.next() {
         let mut value = || given.next().with_context(|| format!("{word} needs a value"));
         match word.as_str() {
@@ -55,6 +66,12 @@ fn parse(mut given: impl Iterator<Item = String>) -> Result<Args> {
             }
             "--minutes" => args.minutes = value()?.parse().context("--minutes")?,
             "--out" => args.out = value()?.into(),
+            "--lives" => args.life.lives = value()?.parse().context("--lives")?,
+            "--steps" => args.life.steps = value()?.parse().context("--steps")?,
+            "--jobs" => args.life.jobs = value()?.parse().context("--jobs")?,
+            "--shrink" => args.life.shrink = value()?.parse().context("--shrink")?,
+            "--without" => args.life.without.extend(value()?.split(',').map(String::from)),
+            "--plan" => args.life.plan = Some(value()?),
             "--short" => args.short = true,
             "-h" | "--help" => args.words = vec!["help".to_owned()],
             option if option.starts_with('-') => bail!("unknown option {option}"),
@@ -88,7 +105,13 @@ fn main() -> ExitCode {
             Err(error) => skipped(&error),
         },
         Some((&"soak", [])) => in_own_network(|| soak(&args)),
-        _ => wrong_usage(&anyhow::anyhow!("expected list, run NAME or soak")),
+        Some((&"life", [])) => match life::Lives::draw(&args.life, args.seed) {
+            Ok(lives) => {
+                in_own_network(|| until_interrupted(async { worst(&lives.run(&args.out).await) }))
+            }
+            Err(error) => wrong_usage(&error),
+        },
+        _ => wrong_usage(&anyhow::anyhow!("expected list, run NAME, soak or life")),
     }
 }
 

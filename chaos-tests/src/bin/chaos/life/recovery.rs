@@ -1,0 +1,195 @@
+//! What the user does when the faults end. All nodes must return, and the service must run, at the latest after a
+//! command that `swarm status` names.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use swarm_chaos::real::Stopwatch;
+
+use super::database;
+use super::feature::{Action, Property as P};
+use super::ledger::{Consent, Rule};
+use super::setup::STORE;
+use super::world::{BOXES, World};
+
+/// Time for a site without faults to reach a state.
+pub(super) const PATIENCE: Duration = Duration::from_secs(60);
+const ADVICE_TRIES: usize = 2;
+const RETRY: Duration = Duration::from_secs(2);
+/// The exit statuses of a wrong option and of a missing program.
+const WRONG_USAGE: [i32; 2] = [2, 127];
+/// Tries each key that the user has been shown, the newest first.
+const UNLOCK: &str = "swarm node ls -q >/dev/null 2>&1 || \
+                      for key in $(grep -o 'SWMKEY[^ ]*' $S/keys | tac); do echo $key | swarm unlock && break; done";
+
+impl World {
+    pub(super) async fn heal(&mut self) -> Result<()> {
+        let silent = Vec::from_iter(BOXES.into_iter().filter(|it| self.is_silent(*it)));
+        let blank = self.end_faults().await?;
+        self.finish_all().await?;
+        let mut managers = BOXES.to_vec();
+        managers.retain(|it| self.role(*it) == "manager" && !blank.contains(it));
+        // A silent manager may have been removed.
+        managers.sort_by_key(|it| silent.contains(it));
+        if self.plan.has(P::Autolock) && managers.iter().all(|it| silent.contains(it)) {
+            for &manager in &managers {
+                self.run(manager, UNLOCK).await?;
+            }
+        }
+
+        let desk = self.member_among(&managers).await?;
+        let replaced = self.replace_nodes(desk, &blank).await?;
+        self.await_nodes(desk).await?;
+        self.is_calm = !self.needs_deploy;
+        if std::mem::take(&mut self.needs_deploy) {
+            self.insist(desk, &database::deploy(&self.plan, &format!("r{}", self.sent))).await?;
+            let service = database::service(&self.plan);
+            self.insist(desk, &format!("swarm $N service scale -d {service}=1")).await?;
+        }
+        self.await_transfers(desk).await?;
+        self.await_service(desk).await?;
+        self.ledger.withdraw_consents();
+        self.features.insert(Action::Heal.name());
+
+        if self.plan.has(P::ToNode) && replaced.contains(&STORE) {
+            self.backups.clear();
+            self.protect(desk).await?;
+        }
+        self.remember_backups(desk).await
+    }
+
+    /// Repeats a command that has to succeed on a site without faults.
+    pub(super) async fn insist(&mut self, on: usize, line: &str) -> Result<String> {
+        let began = Stopwatch::start();
+        let mut output = self.run(on, line).await?;
+        while output.code != 0 && began.elapsed() < PATIENCE {
+            ensure!(!WRONG_USAGE.contains(&output.code), "{line}: {}", output.stderr);
+            self.pass(RETRY.max(began.elapsed() / 2)).await?;
+            output = self.run(on, line).await?;
+        }
+        Ok(output
+            .ok()
+            .map_err(|error| Rule::NoRecovery.broken(format!("`{line}` keeps failing: {error}")))?)
+    }
+
+    /// Repeats a question until `is_right` accepts the answer.
+    async fn await_answer(
+        &mut self,
+        on: usize,
+        line: &str,
+        is_right: impl Fn(&str) -> bool,
+    ) -> Result<()> {
+        let began = Stopwatch::start();
+        loop {
+            let answer = self.ask(on, line).await?.ok();
+            if answer.as_deref().is_ok_and(&is_right) {
+                return Ok(());
+            }
+            if began.elapsed() > PATIENCE {
+                let answer = answer.unwrap_or_else(|error| error.to_string());
+                return Err(Rule::NoRecovery
+                    .broken(format!("`{line}` keeps saying:\n{answer}"))
+                    .into());
+            }
+            self.pass(RETRY).await?;
+        }
+    }
+
+    /// The first of `managers` that can change the cluster.
+    async fn member_among(&mut self, managers: &[usize]) -> Result<usize> {
+        let mut last = None;
+        for &manager in managers {
+            let line = format!("swarm node update --label-add seen={} self", self.sent);
+            match self.insist(manager, &line).await {
+                Ok(_) => return Ok(manager),
+                Err(error) if Rule::of(&error) == Some(Rule::NoRecovery) => last = Some(error),
+                Err(error) => return Err(error),
+            }
+        }
+        Err(last.context("no manager is left")?)
+    }
+
+    /// Lets the machines join that have lost their disk or were removed, and returns them. Ends all drains.
+    async fn replace_nodes(&mut self, desk: usize, blank: &[usize]) -> Result<Vec<usize>> {
+        let members =
+            self.insist(desk, "swarm node ls --format '{{.Hostname}} {{.Availability}}'").await?;
+        let mut replaced = Vec::new();
+        for number in BOXES {
+            let name = self.machines[number].name.clone();
+            let is_member = members.contains(&name);
+            if is_member && blank.contains(&number) {
+                self.insist(desk, &format!("swarm node rm --force {name}")).await?;
+            }
+            if !is_member || blank.contains(&number) {
+                self.join(number, desk).await?;
+                replaced.push(number);
+            } else if members.contains(&format!("{name} Drain")) && self.role(number) != "witness" {
+                self.insist(desk, &format!("swarm node update --availability active {name}"))
+                    .await?;
+            }
+        }
+        Ok(replaced)
+    }
+
+    /// Waits until all nodes are ready, and all managers and witnesses vote.
+    pub(super) async fn await_nodes(&mut self, desk: usize) -> Result<()> {
+        let followers = if self.plan.has(P::Workers) { 0 } else { BOXES.len() - 1 };
+        self.await_answer(desk, "swarm node ls", |it| {
+            it.matches(" Ready ").count() == BOXES.len()
+                && it.matches("Reachable").count() == followers
+        })
+        .await
+    }
+
+    /// A move or a restore outlives its command.
+    async fn await_transfers(&mut self, desk: usize) -> Result<()> {
+        for volume in database::volumes(&self.plan) {
+            let line = format!("swarm $N volume inspect {volume} --format '{{{{json .Status}}}}'");
+            self.await_answer(desk, &line, |it| !it.contains(r#""Transfers":[{"#)).await?;
+        }
+        Ok(())
+    }
+
+    async fn await_service(&mut self, desk: usize) -> Result<()> {
+        let is_restorable = !self.backups.is_empty() && !self.plan.has(P::Folder);
+        let mut tried: Vec<String> = Vec::new();
+        let mut patience = PATIENCE;
+        while !self.serves(patience).await? {
+            let status = self.ask(desk, "swarm status 2>&1").await?.stdout;
+            let is_open = |command: &&str| {
+                tried.iter().filter(|it| it == command).count() < ADVICE_TRIES
+                    && !(is_restorable && command.contains("accept-loss"))
+            };
+            let Some(command) = advice(&status).find(is_open) else {
+                let tasks = format!(
+                    "swarm $N service ps --no-trunc {} 2>&1",
+                    database::service(&self.plan)
+                );
+                let tasks = self.ask(desk, &tasks).await?.stdout;
+                let why = format!(
+                    "the service is down, and no command of `swarm status` helps:\n{status}{tasks}"
+                );
+                return Err(Rule::NoRecovery.broken(why).into());
+            };
+            if command.contains("accept-loss") {
+                self.ledger.allow(Consent::Loss);
+            } else if command.contains("volume restore") {
+                self.ledger.allow(Consent::Newest);
+            }
+            patience = if self.run(desk, command).await?.code == 0 { PATIENCE / 2 } else { RETRY };
+            tried.push(command.to_owned());
+        }
+        Ok(())
+    }
+}
+
+/// The quoted commands that have no placeholder like `FILE`.
+fn advice(status: &str) -> impl Iterator<Item = &str> {
+    let is_plain =
+        |it: char| it.is_ascii_lowercase() || it.is_ascii_digit() || " -_./=:".contains(it);
+    status
+        .split('`')
+        .skip(1)
+        .step_by(2)
+        .filter(move |it| it.starts_with("swarm ") && it.chars().all(is_plain))
+}
