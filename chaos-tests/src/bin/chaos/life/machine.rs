@@ -1,5 +1,6 @@
 //! A machine with its own processes, network, mounts, name and disk. A power cut loses all that was not synced.
 
+use std::fmt::Display;
 use std::fs::{self, File};
 use std::os::fd::AsFd as _;
 use std::os::unix::process::CommandExt as _;
@@ -78,7 +79,7 @@ impl Machine {
 
     /// Where this program finds a file of the machine.
     pub(super) fn path(&self, inside: impl AsRef<Path>) -> Result<PathBuf> {
-        Ok(format!("/proc/{}/root{}", self.pid()?, inside.as_ref().display()).into())
+        Ok(seen_by(self.pid()?, inside))
     }
 
     pub(super) async fn power_on(&mut self) -> Result<()> {
@@ -88,7 +89,7 @@ impl Machine {
         // Ctrl-C must not reach the machine, whose processes name the cgroups to remove.
         let parent = unshare.process_group(0).spawn()?;
         let pid = wait_until("a machine has booted", BOOTS_WITHIN, async || {
-            fs::metadata(format!("/proc/{}/root/run/booted", parent.id())).ok()?;
+            fs::metadata(seen_by(parent.id(), "/run/booted")).ok()?;
             let entries = fs::read_dir("/proc").ok()?.flatten();
             let mut pids = entries.filter_map(|it| it.file_name().to_str()?.parse().ok());
             pids.find(|pid| is_child(*pid, &parent))
@@ -190,6 +191,11 @@ impl Drop for Machine {
             println!("cannot turn {} off: {error:#}", self.name);
         }
     }
+}
+
+/// The file that a process sees at `path`.
+fn seen_by(pid: impl Display, path: impl AsRef<Path>) -> PathBuf {
+    format!("/proc/{pid}/root{}", path.as_ref().display()).into()
 }
 
 fn is_child(pid: i32, parent: &Child) -> bool {
