@@ -29,6 +29,9 @@ use crate::agent::status_table::StatusTable;
 use crate::agent::{self, Agent};
 use crate::config::{Bootstrap, ConfigError, NodeConfig, Peers};
 use crate::core::Core;
+use crate::data::storage_quota;
+use crate::data::volume_mounts::VolumeMounts;
+use crate::data::volumes;
 use crate::disk::{DiskGuard, pressure};
 use crate::images::{self, NodeImages};
 use crate::leader::{self, lineage};
@@ -46,9 +49,6 @@ use crate::remote::upgrader::Upgrader;
 use crate::router::Router;
 use crate::session::{self, LeaderProbe};
 use crate::status_gossip::StatusGossip;
-use crate::storage_quota;
-use crate::volume_mounts::VolumeMounts;
-use crate::volumes;
 use swarm_runtime::Registry;
 use swarm_runtime::blocking::Blocking;
 use swarm_runtime::logs::LogStore;
@@ -198,6 +198,8 @@ async fn start_parts(mut parts: Parts) -> Result<Node, AssemblyError> {
         entrances: Default::default(),
         topics: Default::default(),
         backups: Default::default(),
+        holds: Default::default(),
+        inventory: Default::default(),
         images: parts.images,
         simulated_images: parts.simulated_images,
         upgrader: parts.upgrader,
@@ -286,11 +288,12 @@ fn spawn_loops(core: &Arc<Core>, peers: &Peers) {
     }
     core.tasks.spawn("alerts", crate::alerts::run(core.clone()));
     core.tasks.spawn("volumes", volumes::run(core.clone()));
-    core.tasks.spawn("backups", crate::volume_backup::schedule::run(core.clone()));
-    core.tasks.spawn("transfers", crate::transfers::driver::run(core.clone()));
+    core.tasks.spawn("backups", crate::data::volume_backup::schedule::run(core.clone()));
+    core.tasks.spawn("copies", crate::data::inventory::run(core.clone()));
+    core.tasks.spawn("transfers", crate::data::transfers::driver::run(core.clone()));
     core.tasks.spawn("log shipping", crate::shipping::run(core.clone()));
     core.tasks.spawn("storage quotas", storage_quota::enforcer::run(core.clone()));
-    core.tasks.spawn("folders", crate::folders::run(core.clone()));
+    core.tasks.spawn("folders", crate::data::folders::run(core.clone()));
     core.tasks.spawn("containers", crate::container_cleanup::run(core.clone()));
 }
 
@@ -419,6 +422,7 @@ async fn start_agent(
     let agent = Agent::start(agent::Options {
         node: core.id,
         storage: core.storage.clone(),
+        holds: core.holds.clone(),
         hostname: core.description.hostname.clone(),
         secrets,
         table,

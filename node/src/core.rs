@@ -108,12 +108,16 @@ pub struct Core {
     pub simulated_images: Option<Arc<dyn ImageProvider>>,
     /// The volumes that have data on this node.
     pub volumes: Arc<Volumes>,
+    /// The volumes that tasks must not use at the moment.
+    pub(crate) holds: crate::data::holds::Holds,
+    /// The copies of volumes that this node has made.
+    pub(crate) inventory: crate::data::own_copies::OwnCopies,
     /// The backups that this node makes or stores.
-    pub(crate) backups: crate::volume_backup::state::Backups,
+    pub(crate) backups: crate::data::volume_backup::state::Backups,
     /// The volumes that are file systems of their own.
-    pub mounts: Arc<crate::volume_mounts::VolumeMounts>,
+    pub mounts: Arc<crate::data::volume_mounts::VolumeMounts>,
     /// What the namespaces with a storage quota use.
-    pub(crate) storage: crate::storage_quota::Ledger,
+    pub(crate) storage: crate::data::storage_quota::Ledger,
     /// The statuses of this node's tasks. Set once the agent runs.
     pub(crate) board: Late<Arc<StatusTable>>,
     /// Reads the sources of inputs, once the APIs are there.

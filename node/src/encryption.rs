@@ -60,7 +60,7 @@ fn convert_all(core: &Core) -> Result<(), String> {
             let config = ProcessConfig::new(&home, core.logs.clone(), core.clock.clone());
             at(&config.root, &|_root| move_to_memory(&config))?;
         }
-        at(&crate::volume_backup::keys::stage(core), &crate::backup::stage::erase_state)?;
+        at(&crate::data::volume_backup::keys::stage(core), &crate::backup::stage::erase_state)?;
     }
     for series in [ACTIONS, OVERFLOW, REFUSALS] {
         at(&dir.join("audit"), &|_audit| series.convert(dir))?;

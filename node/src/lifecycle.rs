@@ -123,7 +123,7 @@ pub(crate) async fn clean_up(dir: &Path, disposal: Disposal) -> Result<Ended, Da
     for builds in images::build_dirs(&dir) {
         end_tasks(&builds).await;
     }
-    crate::volume_mounts::clean_up(&dir).await;
+    crate::data::volume_mounts::clean_up(&dir).await;
     let networks = dir.clone();
     Blocking::Threads.run(move || network::clean_up(&networks)).await;
     // Ignore errors, because most nodes have no in-memory directory.

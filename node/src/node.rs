@@ -35,9 +35,9 @@ use crate::backend::{
 };
 use crate::backend::{RecoveryReport, TokenRequest};
 use crate::core::Core;
+use crate::data::folders::content::{self, Contents};
 use crate::doctor::peer_clocks;
 use crate::doctor::peer_clocks::PeerClock;
-use crate::folders::content::{self, Contents};
 use crate::identity::Arrival;
 use crate::identity::token::TokenOrder;
 use crate::images::NodeImages;

@@ -14,13 +14,14 @@ use tokio::sync::watch;
 
 use crate::autolock::{control, grants};
 use crate::core::Core;
+use crate::data::folders;
 use crate::doctor::peer_clocks;
 use crate::federation::streams;
 use crate::identity::{signing, tunnel};
 use crate::membership::{authority, certificate, departure, join, maintenance, sealing};
 use crate::recovery::{incarnation, readmission};
 use crate::remote::{logs, top};
-use crate::{dispatch, folders, images, network, propose, proxy, remote, shipping};
+use crate::{dispatch, images, network, propose, proxy, remote, shipping};
 
 /// Routes calls to the parts of one node.
 #[derive(Debug)]
@@ -82,14 +83,14 @@ impl Handler for Router {
             Method::TaskApi => tunnel::serve(core, from.node_id, hello, stream).boxed(),
             Method::Federation => streams::serve(core, from.node_id, hello, stream).boxed(),
             Method::VolumeMove => {
-                crate::transfers::link::serve(core, from.node_id, hello, stream).boxed()
+                crate::data::transfers::link::serve(core, from.node_id, hello, stream).boxed()
             }
             Method::TaskLogs => logs::serve(core, hello, stream).boxed(),
             Method::LogSearch => logs::serve_search(core, hello, stream).boxed(),
             Method::Proxy => proxy::serve(core, from.node_id, hello, stream).boxed(),
             Method::ImageBlob => images::serve::blob(core, hello, stream).boxed(),
             Method::BackupStore => {
-                crate::volume_backup::peer::serve(core, from.node_id, hello, stream).boxed()
+                crate::data::volume_backup::peer::serve(core, from.node_id, hello, stream).boxed()
             }
             Method::Exec
             | Method::Backup
@@ -164,7 +165,9 @@ fn member(core: Arc<Core>, peer: Peer, method: Method, body: Bytes) -> Answer {
         Method::ImageFind => images::serve::find(core, body).boxed(),
         Method::SignToken => signing::serve(core, peer, body).boxed(),
         Method::TaskTop => top::serve(core, body).boxed(),
-        Method::BackupKeys => crate::volume_backup::keys::serve(core, peer.node_id, body).boxed(),
+        Method::BackupKeys => {
+            crate::data::volume_backup::keys::serve(core, peer.node_id, body).boxed()
+        }
         Method::LogSinkTarget => {
             async move { shipping::calls::serve_target(&core, peer.role, &body).await }.boxed()
         }

@@ -1,7 +1,7 @@
 //! Backups of 1 GB to a directory, against restic with its defaults.
 //!
-//! Half of the data are random, and half are rows of text. Both times include the derivation of the key. The copy
-//! that the daemon makes of a volume first is not measured.
+//! Half of the data are random, and half are rows of text. Both times include the derivation of the key. The later
+//! passes that the daemon makes over a volume are not measured.
 
 use std::fs::{self, File};
 use std::io::Write as _;

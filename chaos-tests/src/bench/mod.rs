@@ -1,6 +1,7 @@
 //! Benchmarks of the real binary, one per file. Where a baseline exists, it is measured in the same run.
 
 mod addresses;
+mod backup_writes;
 mod backups;
 mod build;
 mod containers;
@@ -47,7 +48,7 @@ pub use samples::Samples;
 use anyhow::{Result, bail};
 
 /// All benchmarks, in the order in which they run.
-pub const NAMES: [&str; 33] = [
+pub const NAMES: [&str; 34] = [
     "size",
     "view",
     "scheduler",
@@ -80,6 +81,7 @@ pub const NAMES: [&str; 33] = [
     "nodes",
     "sites",
     "backups",
+    "backup-writes",
     "restores",
 ];
 
@@ -91,6 +93,7 @@ pub async fn run(name: &str, runs: usize, report: &mut Report) -> Result<()> {
     // The futures are boxed, because otherwise the future of this function would be very large.
     match name {
         "backups" => backups::run(report),
+        "backup-writes" => Box::pin(backup_writes::run(report)).await,
         "restores" => restores::run(report),
         "size" => size::run(report),
         "view" => view::run(report),

@@ -145,6 +145,9 @@ fn follow_objects(lens: &Lens, shown: &mut View, old: &View, new: &View) {
     map(&mut shown.object_names, [&old.object_names, &new.object_names], |_, id| has(id));
     set(&mut shown.object_owners, [&old.object_owners, &new.object_owners], |it| has(&it.1));
     map(&mut shown.backups, [&old.backups, &new.backups], |id, _| has(id));
+    map(&mut shown.records, [&old.records, &new.records], |key, _| {
+        swarm_model::record::holder(key).is_some_and(|(volume, _)| has(&volume))
+    });
     // The record of a folder has no object. Only the record of a removed volume has a name.
     map(&mut shown.volume_data, [&old.volume_data, &new.volume_data], |_, data| {
         data.removed.as_ref().is_none_or(|it| shows(&it.spec))

@@ -108,8 +108,7 @@ pub(crate) fn obstacle(view: &View, service: &Service, slot: Slot, home: Home) -
         Home::Anywhere | Home::On { .. } => crate::slot_storage::node(view, service, slot).err(),
         Home::Apart { .. } => Some(tell(view, service, slot, home)),
         Home::Lost { volume } => {
-            let remedy =
-                loss_remedy(view, volume, name(service, slot, volume), service.spec.name.as_str());
+            let remedy = loss_remedy(view, volume, name(service, slot, volume), service);
             Some(format!("{}: {remedy}", tell(view, service, slot, home)))
         }
     }
@@ -141,23 +140,25 @@ pub(crate) fn unrestored(
     Some(
         format!(
             "volume {name} was on a removed node: {}",
-            remedy(name, service.spec.name.as_str())
+            remedy(&service.spec.namespace, name, service.spec.name.as_str())
         )
         .into(),
     )
 }
 
 /// What ends the wait of `service` for the lost data in `store`.
-pub fn loss_remedy(view: &View, id: ObjectId, store: StoreName<'_>, service: &str) -> String {
+pub fn loss_remedy(view: &View, id: ObjectId, store: StoreName<'_>, service: &Service) -> String {
+    let (namespace, service) = (&service.spec.namespace, service.spec.name.as_str());
+    let swarm = namespace.command();
     match store {
         StoreName::Volume(volume) if view.backups.contains_key(&id) => format!(
-            "restore the last backup with `swarm volume restore {volume}`, or start empty with `swarm service \
-             accept-loss {service}`"
+            "restore the last backup with `{swarm} volume restore {volume}`, or start empty with `{swarm} \
+             service accept-loss {service}`"
         ),
-        StoreName::Volume(volume) => remedy(volume, service),
+        StoreName::Volume(volume) => remedy(namespace, volume, service),
         StoreName::Folder(_) => format!(
-            "restore the folder on a node and run `swarm service accept-loss --node NODE {service}`, or start \
-             empty with `swarm service accept-loss {service}`"
+            "restore the folder on a node and run `{swarm} service accept-loss --node NODE {service}`, or start \
+             empty with `{swarm} service accept-loss {service}`"
         ),
     }
 }

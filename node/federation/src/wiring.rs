@@ -60,7 +60,7 @@ pub async fn run(fed: Federation, apis: Apis) {
         all(vec![leading.boxed(), hub])
     };
     let as_node = || all(vec![all(on_node(fed)), during(host, Host::is_manager, &as_manager)]);
-    during(host, |it| !it.view().records.is_empty(), &as_node).await;
+    during(host, |it| swarm_model::record::has_federation(&it.view().records), &as_node).await;
 }
 
 fn all(loops: Vec<BoxFuture<'_, ()>>) -> BoxFuture<'_, ()> {

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::mpsc::sync_channel;
 use std::sync::{Mutex, OnceLock};
 
+use crate::content::Sink;
 use crate::control::locked;
 use crate::crypto::Id;
 use crate::error::Error;
@@ -28,6 +29,25 @@ pub(crate) fn run(
     substitute: walk::Substitute<'_>,
     about: &Description,
 ) -> Result<Snapshot, Error> {
+    let mut top = Default::default();
+    write(store, &mut |_index, sink| {
+        walk::run(store, dir, substitute, None, sink).map(|it| top = it)
+    })?;
+    let (tree, bytes) = top;
+    Snapshot::save(store, about, tree, bytes)
+}
+
+/// Whether the repository has an intact copy of a blob.
+pub(crate) fn is_stored(store: &Store, index: &Index, kind: Kind, id: Id) -> bool {
+    let mut packs = index.find(kind, id).iter().map(|place| index.pack(*place));
+    packs.any(|pack| !pack.is_damaged && !store.is_suspect(pack.id))
+}
+
+/// Gives blobs to a sink.
+type Source<'a> = &'a mut dyn FnMut(&Index, Sink<'_>) -> Result<(), Error>;
+
+/// Makes the blobs of `source` durable. Returns the new index.
+pub(crate) fn write(store: &Store, source: Source<'_>) -> Result<Index, Error> {
     let (mut index, packer, failure) = (Index::load(store)?, Packer::new(store), OnceLock::new());
     let (queue, queued) = sync_channel::<(Kind, Id, Vec<u8>)>(QUEUE);
     let queued = Mutex::new(queued);
@@ -41,18 +61,16 @@ pub(crate) fn run(
         }
     };
     let check = || failure.get().cloned().map_or(Ok(()), Err);
-    let (tree, bytes) = std::thread::scope(|scope| {
+    std::thread::scope(|scope| {
         let (queue, mut new) = (queue, BTreeSet::new());
         for _ in 0..WRITERS {
             let started =
                 std::thread::Builder::new().name("backup".to_owned()).spawn_scoped(scope, write);
             started.map_err(|why| Error::Files(format!("cannot start a thread: {why}")))?;
         }
-        walk::run(store, dir, substitute, &mut |kind, plain| {
+        source(&index, &mut |kind, plain| {
             let id = Id::of(plain);
-            let mut packs = index.find(kind, id).iter().map(|place| index.pack(*place));
-            let is_stored = packs.any(|pack| !pack.is_damaged && !store.is_suspect(pack.id));
-            if !is_stored && new.insert((kind, id)) {
+            if !is_stored(store, &index, kind, id) && new.insert((kind, id)) {
                 if index.count() + new.len() > BLOBS_MAX {
                     return Err(Error::Full(format!(
                         "a repository holds at most {BLOBS_MAX} chunks"
@@ -83,5 +101,5 @@ pub(crate) fn run(
     if store.ids("keys")?.is_empty() {
         return Err(Error::Unavailable("the repository has vanished during the backup".to_owned()));
     }
-    Snapshot::save(store, about, tree, bytes)
+    Ok(index)
 }

@@ -30,6 +30,12 @@ pub enum Error {
     /// The files to save or to restore cannot be read or written.
     #[error("{0}")]
     Files(String),
+    /// This file has changed although its writers were at rest.
+    #[error("{0} has changed during the backup")]
+    Torn(String),
+    /// The files were not read in the time for which their writers may rest.
+    #[error("reading the changed files takes too long")]
+    Late,
     /// See [`crate::Control::cancel`].
     #[error("the operation was cancelled")]
     Cancelled,

@@ -5,15 +5,18 @@ use std::path::Path;
 use std::sync::Arc;
 
 use swarm_file::DiskReserve;
+use swarm_volumes::Pass;
+use tokio::time::Instant;
 
 use crate::backend::Backend;
 use crate::control::{Control, locked};
+use crate::draft::Draft;
 use crate::error::Error;
 use crate::pack::Kind;
 use crate::reader::Reader;
 use crate::snapshot::{Description, Snapshot};
 use crate::store::Store;
-use crate::{backup, lock, maintenance, restore};
+use crate::{backup, lock, maintenance, restore, verify};
 
 /// An open repository. Only one node may write to it. [`Error`] describes the failures of all methods.
 pub struct Repository(Store);
@@ -48,10 +51,12 @@ impl Repository {
     fn locked<T>(
         &self,
         is_exclusive: bool,
-        work: &dyn Fn() -> Result<T, Error>,
+        work: impl FnOnce() -> Result<T, Error>,
     ) -> Result<T, Error> {
-        let mut result = None;
-        lock::hold(&self.0, is_exclusive, &mut || work().map(|it| result = Some(it)))?;
+        let (mut work, mut result) = (Some(work), None);
+        lock::hold(&self.0, is_exclusive, &mut || {
+            work.take().map(|work| work()).transpose().map(|it| result = it)
+        })?;
         Ok(result.expect("the work has succeeded"))
     }
 
@@ -67,7 +72,37 @@ impl Repository {
         substitute: Option<(&str, &std::fs::File)>,
         about: &Description,
     ) -> Result<Snapshot, Error> {
-        self.locked(false, &|| backup::run(&self.0, dir, substitute, about))
+        self.locked(false, || backup::run(&self.0, dir, substitute, about))
+    }
+
+    /// Begins a backup of `dir`, whose files may change meanwhile. The empty file `spool` takes later changes.
+    pub fn draft(
+        &self,
+        dir: &Path,
+        spool: std::fs::File,
+        reserve: DiskReserve,
+    ) -> Result<Draft, Error> {
+        self.locked(false, || Draft::begin(&self.0, dir, spool, reserve))
+    }
+
+    /// Reads what has changed since the last pass, without a call to the target.
+    pub fn refresh(
+        &self,
+        draft: &mut Draft,
+        pass: Pass,
+        deadline: Option<Instant>,
+    ) -> Result<(), Error> {
+        draft.refresh(&self.0, pass, deadline)
+    }
+
+    /// Stores the files as the last pass has found them, which must have been [`Pass::Still`].
+    pub fn finish(&self, draft: Draft, about: &Description) -> Result<Snapshot, Error> {
+        self.locked(false, || draft.finish(&self.0, about))
+    }
+
+    /// Reads all that [`Self::restore`] would. Returns the disk space that the files take.
+    pub fn verify(&self, snapshot: &Snapshot, sub: &str) -> Result<u64, Error> {
+        verify::run(&self.0, snapshot, sub)
     }
 
     /// The backups, oldest first. [`Self::check`] reports those whose description is damaged.
@@ -110,7 +145,7 @@ impl Repository {
     /// Removes the backups with the ids `forget`, and the data that no backup needs. The newest complete backup
     /// and all later ones always stay. Returns the freed bytes.
     pub fn prune(&self, forget: &[String]) -> Result<u64, Error> {
-        self.locked(true, &|| maintenance::prune(&self.0, forget))
+        self.locked(true, || maintenance::prune(&self.0, forget))
     }
 
     /// Whether a check has met files that are listed, but not delivered. The next backup stores their data again.
@@ -121,6 +156,6 @@ impl Repository {
     /// Checks that all backups are complete, and reads back the share `part` of `of` of the data. Damaged chunks
     /// are removed, so that the next backup stores them again.
     pub fn check(&self, part: u32, of: u32) -> Result<(), Error> {
-        self.locked(true, &|| maintenance::check(&self.0, part, of))
+        self.locked(true, || maintenance::check(&self.0, part, of))
     }
 }

@@ -6,54 +6,44 @@
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fmt::Display;
-use std::fs::File;
+use std::fs::{File, Metadata};
 use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::os::unix::ffi::OsStrExt as _;
-use std::os::unix::fs::{FileExt as _, MetadataExt as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use fastcdc::v2020::{FastCDC, Normalization};
-use rustix::fs::{self, FileType, Mode, OFlags, ResolveFlags, SeekFrom};
+use rustix::fs::{self, FileType, Mode, OFlags, ResolveFlags};
 use rustix::io::Errno;
-use serde_json::json;
+use serde_json::{Value, json};
 use swarm_images::files::{Attributes, DEPTH_MAX};
+use swarm_volumes::Pass;
 
+use crate::content::{Chunker, Sink, Source, TOO_LARGE};
 use crate::crypto::{Id, to_base64};
 use crate::directory::{DIRECTORY, is_name};
 use crate::error::Error;
 use crate::pack::Kind;
+use crate::round::Round;
 use crate::store::Store;
 use crate::tree::{Node, ROOT, TREE_MAX, TYPES, go_mode, quote, time_text};
 
-/// The least size of a chunk, the mean distance from there to its end, and its largest size. Small chunks suit
-/// databases. Without normalization, the cuts after a change return sooner to those of the last backup.
-const CHUNKS: [u32; 3] = [64 << 10, 64 << 10, 512 << 10];
-/// Beyond this offset, chunks are four times as large, which keeps the index of a huge file small.
-const LARGE_FROM: u64 = 2 << 30;
-const BUFFER: usize = 4 << 20;
-/// The chunks for holes. `restic restore --sparse` makes holes only in files that have the smaller one.
-const HOLES: [usize; 2] = [BUFFER, 512 << 10];
 /// The bytes of an id in the JSON of a directory.
 const ID_BYTES: usize = 67;
-
-/// Stores a blob.
-type Sink<'a> = &'a mut dyn FnMut(Kind, &[u8]) -> Result<Id, Error>;
 
 /// The name of an entry in the top directory, and the file that is saved in its place.
 pub(crate) type Substitute<'a> = Option<(&'a str, &'a File)>;
 
 struct Walk<'a> {
     substitute: Substitute<'a>,
-    store: &'a Store,
-    sink: Sink<'a>,
+    chunker: Chunker<'a>,
+    /// Set if the walk is one of several.
+    round: Option<Round<'a>>,
     /// The present entry, for messages.
     path: PathBuf,
-    buffer: Vec<u8>,
     /// The numbers of the files with several names, by device and inode.
     links: BTreeMap<(u64, u64), u64>,
     /// The memory that a restore needs for their paths.
     link_bytes: usize,
-    holes: [Option<Id>; 2],
     bytes: u64,
 }
 
@@ -62,22 +52,14 @@ pub(crate) fn run<'a>(
     store: &'a Store,
     dir: &Path,
     substitute: Substitute<'a>,
+    round: Option<Round<'a>>,
     sink: Sink<'a>,
 ) -> Result<(Id, u64), Error> {
     let root =
         fs::open(dir, DIRECTORY, Mode::empty()).map_err(|why| Error::of_file("open", dir, &why))?;
-    let (path, buffer, links) = (PathBuf::from("."), vec![0; BUFFER], BTreeMap::new());
-    let mut walk = Walk {
-        substitute,
-        store,
-        sink,
-        path,
-        buffer,
-        links,
-        link_bytes: 0,
-        holes: [None; 2],
-        bytes: 0,
-    };
+    let (path, links) = (PathBuf::from("."), BTreeMap::new());
+    let chunker = Chunker::new(store, sink, round.as_ref());
+    let mut walk = Walk { substitute, chunker, round, path, links, link_bytes: 0, bytes: 0 };
     let node = walk.node(root, ROOT.as_bytes(), TREE_MAX - 4096)?.unwrap_or_default();
     Ok((walk.tree(&node)?, walk.bytes))
 }
@@ -89,17 +71,19 @@ impl Walk<'_> {
 
     /// What remains of the `room` for unfinished directories after `used` bytes.
     fn rest(&self, room: usize, used: usize) -> Result<usize, Error> {
-        self.store.control.check()?;
+        self.chunker.check()?;
         let rest = room.checked_sub(used + self.link_bytes).map(|_| room - used);
-        rest.ok_or_else(|| {
-            self.failed(
-                &"one directory has too many or too large files, or there are too many hard links",
-            )
-        })
+        rest.ok_or_else(|| self.failed(&TOO_LARGE))
     }
 
     fn tree(&mut self, nodes: &[u8]) -> Result<Id, Error> {
-        (self.sink)(Kind::Tree, &[b"{\"nodes\":[", nodes, b"]}\n"].concat())
+        // Only the directories of the last pass are stored.
+        if self.round.as_ref().is_some_and(|it| it.changes.pass == Pass::Live) {
+            return Ok(Id::default());
+        }
+        let id = (self.chunker.sink)(Kind::Tree, &[b"{\"nodes\":[", nodes, b"]}\n"].concat())?;
+        self.round.iter_mut().for_each(|it| it.needed.push((Kind::Tree, id)));
+        Ok(id)
     }
 
     /// The JSON of an entry; `None` for a socket.
@@ -136,34 +120,13 @@ impl Walk<'_> {
             node.linktarget = target.to_string_lossy().into_owned();
             node.linktarget_raw =
                 target.to_str().err().map(|_| to_base64(target.as_bytes())).unwrap_or_default();
-        } else if matches!(kind, FileType::RegularFile | FileType::Directory) {
-            // By now the name may belong to a device, which must not be opened.
-            let file = File::open(format!("/proc/self/fd/{}", found.as_raw_fd()))
-                .map_err(|why| self.failed(&why))?;
-            drop(found);
-            let attributes =
-                fs::fstat(&file).and_then(|it| Attributes::of_volume(&it).with_xattrs(&file));
-            for (name, value) in attributes.map_err(|why| self.failed(&why))?.xattrs() {
-                let mut attribute =
-                    json!({"name": String::from_utf8_lossy(name), "value": to_base64(value)});
-                if str::from_utf8(name).is_err() {
-                    attribute["name_raw"] = to_base64(name);
-                }
-                node.extended_attributes.push(attribute);
-            }
-            if kind == FileType::Directory {
-                node.subtree = Some(self.directory(&file, room)?);
-            } else {
-                let (file, size) =
-                    match self.substitute.filter(|it| self.path == Path::new(".").join(it.0)) {
-                        Some((_, other)) => {
-                            (other, other.metadata().map_err(|why| self.failed(&why))?.len())
-                        }
-                        None => (&file, about.len()),
-                    };
-                node.size = self.content(file, size, room, node.content.insert(Vec::new()))?;
-                self.bytes += node.size;
-            }
+        } else if kind == FileType::RegularFile {
+            self.file(found, &about, room, &mut node)?;
+        } else if kind == FileType::Directory {
+            let dir = self.reopen(found)?;
+            node.extended_attributes = self.attributes(&dir)?;
+            node.subtree = Some(self.directory(&dir, room)?);
+            self.check_still(&dir)?;
         }
         Ok(Some(serde_json::to_vec(&node).expect("a node has a JSON form")))
     }
@@ -205,60 +168,75 @@ impl Walk<'_> {
         self.tree(&nodes)
     }
 
-    /// Stores up to `size` bytes of a file, and returns their number.
-    fn content(
-        &mut self,
-        file: &File,
-        mut size: u64,
-        room: usize,
-        ids: &mut Vec<Id>,
-    ) -> Result<u64, Error> {
-        let mut at = 0;
-        while at < size {
-            self.rest(room, ids.len() * ID_BYTES)?;
-            if let Some((id, length)) = self.hole(file, at, size)? {
-                ids.push(id);
-                at += length as u64;
-                continue;
+    /// The extended attributes of an open file or directory.
+    fn attributes(&self, file: &File) -> Result<Vec<Value>, Error> {
+        let is_repeated = self.round.as_ref().is_some_and(|it| it.changes.pass == Pass::Live);
+        let found =
+            match fs::fstat(file).and_then(|it| Attributes::of_volume(&it).with_xattrs(file)) {
+                // An attribute was just removed, so the next pass reads the others.
+                Err(Errno::NODATA) if is_repeated => return Ok(Vec::new()),
+                found => found.map_err(|why| self.failed(&why))?,
+            };
+        let mut all = Vec::new();
+        for (name, value) in found.xattrs() {
+            let mut attribute =
+                json!({"name": String::from_utf8_lossy(name), "value": to_base64(value)});
+            if str::from_utf8(name).is_err() {
+                attribute["name_raw"] = to_base64(name);
             }
-            let (wanted, mut filled) =
-                (usize::try_from(size - at).unwrap_or(BUFFER).min(BUFFER), 0);
-            while filled < wanted && at + (filled as u64) < size {
-                match file.read_at(&mut self.buffer[filled..wanted], at + filled as u64) {
-                    Ok(0) => size = at + filled as u64,
-                    read => filled += read.map_err(|why| self.failed(&why))?,
-                }
-            }
-            let [least, usual, most] = CHUNKS.map(|it| if at < LARGE_FROM { it } else { it * 4 });
-            let (data, seed) = (&self.buffer[..filled], self.store.key.seed());
-            let is_last = at + filled as u64 == size;
-            for chunk in
-                FastCDC::with_level_and_seed(data, least, usual, most, Normalization::Level0, seed)
-            {
-                // A chunk that the buffer has cut short is read again.
-                if is_last || chunk.offset + chunk.length < filled {
-                    ids.push((self.sink)(Kind::Data, &data[chunk.offset..][..chunk.length])?);
-                    at += chunk.length as u64;
-                }
-            }
+            all.push(attribute);
         }
-        Ok(size)
+        Ok(all)
     }
 
-    /// The chunk for the hole at `at`, and its length. Holes are not read.
-    fn hole(&mut self, file: &File, at: u64, size: u64) -> Result<Option<(Id, usize)>, Error> {
-        let length = match fs::seek(file, SeekFrom::Data(at)) {
-            Ok(data) => data.clamp(at, size) - at,
-            Err(Errno::NXIO) => size - at,
-            Err(_unknown) => 0,
+    /// Opens the very file that was inspected. By now its name may belong to a device.
+    fn reopen(&self, found: File) -> Result<File, Error> {
+        File::open(format!("/proc/self/fd/{}", found.as_raw_fd())).map_err(|why| self.failed(&why))
+    }
+
+    /// Fails if `file` has changed while its writers should have been at rest.
+    fn check_still(&self, file: &File) -> Result<(), Error> {
+        let Some(round) = self.round.as_ref().filter(|it| it.changes.pass != Pass::Live) else {
+            return Ok(());
         };
-        let Some(which) = HOLES.iter().position(|it| length >= 2 * *it as u64) else {
-            return Ok(None);
-        };
-        if self.holes[which].is_none() {
-            self.buffer.fill(0);
-            self.holes[which] = Some((self.sink)(Kind::Data, &self.buffer[..HOLES[which]])?);
+        match round.changes.is_torn(&file.metadata().map_err(|why| self.failed(&why))?) {
+            true => Err(Error::Torn(format!("{:?}", self.path))),
+            false => Ok(()),
         }
-        Ok(self.holes[which].zip(Some(HOLES[which])))
+    }
+
+    /// Adds the content and the attributes of a regular file to its `node`.
+    fn file(
+        &mut self,
+        found: File,
+        about: &Metadata,
+        room: usize,
+        node: &mut Node,
+    ) -> Result<(), Error> {
+        let key = (about.dev(), about.ino());
+        let mut seen = self.round.as_mut().and_then(|it| it.seen.remove(&key)).unwrap_or_default();
+        if !seen.stamp.is_some_and(|it| it.matches(about)) {
+            let own = self.reopen(found)?;
+            let (file, size) =
+                match self.substitute.filter(|it| self.path == Path::new(".").join(it.0)) {
+                    Some((_, other)) => {
+                        (other, other.metadata().map_err(|why| self.failed(&why))?.len())
+                    }
+                    None => (&own, about.len()),
+                };
+            let source = Source { file, path: &self.path, size, chunks_max: room / ID_BYTES };
+            seen.chunks = self.chunker.read(source, &seen.chunks)?;
+            seen.attributes = self.attributes(&own)?;
+            seen.stamp = self.round.as_ref().and_then(|it| it.changes.stamp(about));
+            self.check_still(&own)?;
+        }
+        node.size = seen.chunks.iter().map(|it| u64::from(it.length)).sum();
+        node.content = Some(seen.chunks.iter().map(|it| it.id).collect());
+        node.extended_attributes.clone_from(&seen.attributes);
+        self.bytes += node.size;
+        if let Some(round) = &mut self.round {
+            round.remember(key, seen);
+        }
+        Ok(())
     }
 }

@@ -8,6 +8,7 @@ pub mod container;
 mod devices;
 mod ends;
 mod event_loop;
+mod held;
 pub mod hindrance;
 mod host_ports;
 pub(crate) mod idle;
@@ -100,7 +101,9 @@ pub struct Options {
     /// The containers' volumes.
     pub volumes: VolumeDisk,
     /// What the namespaces with a storage quota use.
-    pub storage: crate::storage_quota::Ledger,
+    pub storage: crate::data::storage_quota::Ledger,
+    /// The volumes that tasks must not use at the moment.
+    pub holds: crate::data::holds::Holds,
     /// The table to which the statuses of tasks are posted.
     pub board: Arc<StatusTable>,
     /// The replica, for the contents of configs and for the cluster's records of the node's tasks.

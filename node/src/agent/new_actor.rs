@@ -108,7 +108,7 @@ impl Options {
             lease: None,
             fresh: None,
             storage: self.storage.clone(),
-            volume_gate: VolumeGate::new(self.node, *task, *slot, template),
+            volume_gate: VolumeGate::new(self.node, *task, *slot, template, &self.holds),
             leader: self.leader.clone(),
             waited_for: String::new(),
             healthy_since: None,

@@ -67,7 +67,9 @@ impl Follower {
         let mut posts = self.board.posts();
         loop {
             let status = self.board.status(self.task)?;
-            let is_later = was_pending || run(&status) > run(opened);
+            // A restart after a hold is not counted.
+            let has_other_process = status.pid.zip(opened.pid).is_some_and(|(new, old)| new != old);
+            let is_later = was_pending || has_other_process || run(&status) > run(opened);
             if status.state.is_terminal() || is_later && status.pid.is_some() {
                 return is_later.then_some(status);
             }

@@ -24,7 +24,7 @@ use super::probe::Probes;
 use super::renewal::Newest;
 use super::task::{End, TaskActor};
 use super::volume_gate::AWAITS_RECORD;
-use crate::folders::Missing;
+use crate::data::folders::Missing;
 
 /// The pause before the leader is checked again for a task whose restart delay is over.
 const CHECK_AGAIN: Duration = Duration::from_secs(1);
@@ -185,6 +185,9 @@ impl TaskActor {
                 "the trust rules have changed".to_owned(),
             ));
         }
+        if let Some(user) = &self.volume_gate.user {
+            user.enter().map_err(|why| Hindrance::Waits(Awaited::Node, why))?;
+        }
         let message = if self.launch.has_pre() { PRE_RUNS } else { "starting" };
         self.post(ObservedState::Starting, message);
         let start = self.clock.now();
@@ -298,7 +301,7 @@ impl TaskActor {
             }
         }
         let view = self.views.borrow().clone();
-        match crate::folders::missing(&view, task, work).await {
+        match crate::data::folders::missing(&view, task, work).await {
             None => Ok(true),
             Some(Missing::Vanished(why)) => Err(Hindrance::Waits(Awaited::Repair, why)),
             Some(Missing::Moved(why)) => Err(Hindrance::Rejects(why)),
@@ -317,7 +320,7 @@ impl TaskActor {
             let view = views.borrow_and_update().clone();
             let is_open = match view.tasks.get(&task).map(|it| it.status.state) {
                 Some(ObservedState::Running) => true,
-                Some(_) => crate::folders::unrecorded(&view, task, work).await?.is_empty(),
+                Some(_) => crate::data::folders::unrecorded(&view, task, work).await?.is_empty(),
                 None => false,
             };
             if is_open {
@@ -341,17 +344,18 @@ impl TaskActor {
     /// The reason why the task cannot run.
     async fn fill(&mut self) -> Result<(), Hindrance> {
         let Some(order) = self.order.clone() else { return Ok(()) };
-        let view = self.views.borrow().clone();
         let record = self.renewer.records.borrow().clone();
         if let Some(why) =
-            self.volume_gate.transfer_wait(&view, &order.volumes, &record.assignment).await
+            self.volume_gate.transfer_wait(&self.views, &order.volumes, &record.assignment).await
         {
             return Err(Hindrance::Waits(Awaited::Node, why));
         }
-        drop(view);
         let recorded = self.volume_gate.recorded(&self.views.borrow());
         if let Some(volume) = order.volumes.first_missing(&order.spec, recorded).await {
-            let why = crate::lost_data::vanished(&volume, &self.launch.service_name);
+            let service = self.views.borrow().services.get(&record.assignment.service).cloned();
+            let namespace = service.map(|it| it.spec.namespace.clone()).unwrap_or_default();
+            let why =
+                crate::data::lost_data::vanished(&namespace, &volume, &self.launch.service_name);
             return Err(Hindrance::Waits(Awaited::Repair, why));
         }
         let progress: Progress = {

@@ -33,9 +33,9 @@ use super::restart::{self, LeaderCheck};
 use super::secrets::Secrets;
 use super::status_table::StatusTable;
 use super::volume_gate::VolumeGate;
+use crate::data::storage_quota::{Ledger, STOPPED};
 use crate::identity::{Identities, Presence};
 use crate::proxy::Proxy;
-use crate::storage_quota::{Ledger, STOPPED};
 use swarm_runtime::{Exit, Failure, Launch, Started, TaskRuntime};
 
 /// Delay before a failed stop is repeated.
@@ -124,7 +124,7 @@ impl TaskActor {
         let signatures = super::signatures::follow(images.clone(), self.renewer.records.clone());
         let end = tokio::select! {
             biased;
-            end = self.live(beginning) => end,
+            end = self.live_unless_held(beginning) => end,
             never = signatures => match never {},
         };
         self.presence = None;
@@ -237,7 +237,7 @@ impl TaskActor {
         self.fresh = ready.fresh;
     }
 
-    async fn live(&mut self, beginning: Beginning) -> End {
+    pub(super) async fn live(&mut self, beginning: Beginning) -> End {
         let planned = (self.launch.clone(), self.probes.clone());
         match beginning {
             Beginning::Fresh | Beginning::Rebooted | Beginning::Moved => {}

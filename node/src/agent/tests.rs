@@ -112,9 +112,10 @@ impl Machine {
             proxy: Proxy::default(),
             publisher: Some(swarm_network::Publisher::DataPlane),
             images: self.images.clone(),
-            storage: crate::storage_quota::Ledger::default(),
+            storage: crate::data::storage_quota::Ledger::default(),
+            holds: Default::default(),
             volumes: VolumeDisk {
-                mounts: Arc::new(crate::volume_mounts::VolumeMounts::new(Path::new("/none"))),
+                mounts: Arc::new(crate::data::volume_mounts::VolumeMounts::new(Path::new("/none"))),
                 volumes: Arc::new(swarm_volumes::Volumes::new(Path::new("/none"))),
                 work: Blocking::Inline,
             },

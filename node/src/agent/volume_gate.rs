@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use swarm_data::lease::{Lease, is_revoked, wait_reason};
 use swarm_model::assignment::Assignment;
 use swarm_model::id::{NodeId, ObjectId, TaskId};
 use swarm_model::slot::Slot;
@@ -16,6 +17,7 @@ use swarm_model::volume_apart::slot_of;
 use tokio::sync::watch;
 
 use super::container::VolumeDisk;
+use crate::data::holds::{Holds, User};
 
 /// The status message of a task that waits for the record.
 pub(super) const AWAITS_RECORD: &str = "waiting for the cluster to record the node of its data";
@@ -28,15 +30,24 @@ pub(super) struct VolumeGate {
     /// The number of the task's slot; `None` if the task does not bind a slot to the data.
     number: Option<u32>,
     volumes: Vec<ObjectId>,
+    /// `None` if the task has no volumes.
+    pub(super) user: Option<Arc<User>>,
 }
 
 impl VolumeGate {
     /// The gate for a task on `node`.
-    pub(super) fn new(node: NodeId, task: TaskId, slot: Slot, template: &TaskTemplate) -> Self {
+    pub(super) fn new(
+        node: NodeId,
+        task: TaskId,
+        slot: Slot,
+        template: &TaskTemplate,
+        holds: &Holds,
+    ) -> Self {
         let is_guest = template.standalone().is_some_and(|it| it.local_volumes);
-        let volumes =
+        let volumes: Vec<_> =
             template.runtime.program().node_volumes().filter_map(|it| it.volume).collect();
-        Self { task, node, number: slot.ordinal().filter(|_| !is_guest), volumes }
+        let user = (!volumes.is_empty()).then(|| Arc::new(holds.user(volumes.clone())));
+        Self { task, node, number: slot.ordinal().filter(|_| !is_guest), volumes, user }
     }
 
     /// Whether the task may start. The answer needs no leader if the task has no volumes, or if an earlier task
@@ -64,16 +75,24 @@ impl VolumeGate {
         self.volumes.iter().copied().filter(is_here).collect()
     }
 
-    /// Why the task must not touch its volumes, which a transfer replaces. The seal of a move counts even if the
-    /// replica has lost its latest changes in a power cut.
+    /// Why the task must not touch its volumes, which the node holds or a transfer replaces. The seal of a move
+    /// counts even if the replica has lost its latest changes in a power cut.
     pub(super) async fn transfer_wait(
         &self,
-        view: &View,
+        views: &watch::Receiver<Arc<View>>,
         disk: &VolumeDisk,
         task: &Assignment,
     ) -> Option<String> {
-        if self.volumes.is_empty() {
-            return None;
+        let user = self.user.as_ref()?;
+        // The replica is read last, so that it has what has ended a hold.
+        let (obstacle, is_confirmed) = (user.obstacle(), user.holds.is_confirmed());
+        let view = views.borrow().clone();
+        let unsure = self.volumes.iter().find(|id| {
+            (!is_confirmed || is_revoked(&view, **id, self.node))
+                && Lease::of(&view, **id, self.node).is_some()
+        });
+        if let Some(why) = obstacle.or_else(|| Some(wait_reason(&view, *unsure?))) {
+            return Some(why);
         }
         let mut locking = view.transfers.values().filter(|it| it.locks(self.node));
         if let Some(why) =
@@ -118,13 +137,19 @@ mod tests {
     const VOLUME: ObjectId = ObjectId::from_raw(3);
 
     fn gate() -> VolumeGate {
-        VolumeGate { task: TaskId::from_raw(1), node: NODE, number: Some(1), volumes: vec![VOLUME] }
+        VolumeGate {
+            task: TaskId::from_raw(1),
+            node: NODE,
+            number: Some(1),
+            volumes: vec![VOLUME],
+            user: None,
+        }
     }
 
     #[test]
     fn task_without_volumes_does_not_wait() {
         let task = task(1, "true");
-        let gate = VolumeGate::new(NODE, task.id, task.slot, &task.template);
+        let gate = VolumeGate::new(NODE, task.id, task.slot, &task.template, &Holds::default());
         assert!(gate.is_open(&View::default()));
     }
 

@@ -32,5 +32,5 @@ pub(super) async fn decide(core: &Core, edit: AlertEdit) -> bool {
 
 /// Sends an edit to the leader.
 pub(super) async fn report(core: &Core, edit: AlertEdit) -> Result<(), String> {
-    Box::pin(crate::volumes::propose_own(core, Op::Alerts(Box::new(edit)), None)).await
+    Box::pin(crate::data::volumes::propose_own(core, Op::Alerts(Box::new(edit)), None)).await
 }

@@ -109,7 +109,7 @@ fn of_op(view: &View, op: &Op) -> Option<Changed> {
                 return None;
             };
             let to = settings.as_ref().map_or("off".to_owned(), |it| {
-                crate::volume_backup::target::text(view, &it.0.target)
+                crate::data::volume_backup::target::text(view, &it.0.target)
             });
             let name = view.objects.get(id).map_or("the cluster", |it| it.spec.name().as_str());
             changed(UPDATE, None, format!("backups of {name}: {to}"))

@@ -7,6 +7,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::{fs, io};
 
+use swarm_data::choice::SKEW_MAX;
+use swarm_data::repositories;
+use swarm_data::tags::Tags;
 use swarm_file::{DiskReserve, RESERVE_BYTES};
 use swarm_model::backup::{BackupKeys, BackupTarget, CLUSTER};
 use swarm_model::units::Timestamp;
@@ -15,11 +18,9 @@ use swarm_repository::{Backend, Control, Error, Repository, Snapshot};
 use crate::backup::stage::{IMAGES, STATE, WARNINGS};
 use crate::backup::succession::Succession;
 use crate::backup::{self, Backup, envelope};
+use crate::data::volume_backup::target;
 use crate::images::NodeImages;
 use crate::membership::sealing;
-use crate::volume_backup::choice::SKEW_MAX;
-use crate::volume_backup::tags::Tags;
-use crate::volume_backup::target;
 
 /// The largest file that is read into memory.
 const STATE_MAX: usize = 1 << 30;
@@ -77,7 +78,8 @@ impl SiteRequest {
             Vec::from_iter(String::from_utf8_lossy(&read(WARNINGS)?).lines().map(str::to_owned));
         self.adapt(&mut backup, &*backend)?;
         let view = backup.machine.view();
-        let known: BTreeSet<_> = view.backups.keys().map(|id| target::parent(view, *id)).collect();
+        let known: BTreeSet<_> =
+            view.backups.keys().map(|id| repositories::parent(view, *id)).collect();
         for namespace in directories(&*backend, "volumes")? {
             let unknown =
                 directories(&*backend, &namespace)?.into_iter().filter(|it| !known.contains(it));
@@ -158,8 +160,10 @@ impl SiteRequest {
                 backup.machine.make_backups_read_only(id);
             }
             if self.is_whole && id != CLUSTER && !view.volume_data.contains_key(&id) {
-                let (stem, all) =
-                    (target::stem(&view, id), directories(backend, &target::parent(&view, id))?);
+                let (stem, all) = (
+                    repositories::stem(&view, id),
+                    directories(backend, &repositories::parent(&view, id))?,
+                );
                 if !is_here || all.iter().any(|it| it.starts_with(&stem)) {
                     backup.machine.expect_data(id, backup.manifest.node_id);
                 }

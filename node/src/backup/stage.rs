@@ -1,4 +1,4 @@
-//! The files of a scheduled backup of the cluster. `crate::volume_backup` stores them like those of a volume.
+//! The files of a scheduled backup of the cluster. They are stored like those of a volume.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};

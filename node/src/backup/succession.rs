@@ -7,6 +7,8 @@ use std::io;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
+use swarm_data::data_set;
+use swarm_data::tags;
 use swarm_model::epoch::Epoch;
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::kind::Kind;
@@ -15,9 +17,7 @@ use swarm_model::node::Role;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 
-use crate::lost_data;
-use crate::volume_backup::rescue::companions;
-use crate::volume_backup::tags;
+use crate::data::lost_data;
 
 const FILE: &str = "restore.json";
 
@@ -102,7 +102,7 @@ impl Succession {
             (BTreeSet::new(), |id| lost_data::removed_holders(view, id).map(|it| it.0));
         for &id in view.backups.keys() {
             for node in lost(id) {
-                let mut group = companions(view, id);
+                let mut group = data_set::volumes(view, id);
                 group.retain(|it| view.backups.contains_key(it) && lost(*it).any(|it| it == node));
                 all.insert((self.heir(node).is_none(), node, group));
             }

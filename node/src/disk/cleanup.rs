@@ -46,6 +46,9 @@ pub(crate) fn is_cleanup(view: &View, op: &Op) -> bool {
         let creates = |edit: &Edit| matches!(edit, Edit::CreateService { .. });
         return edits.iter().any(frees) && !edits.iter().any(creates);
     }
+    if let Op::EditRecords(edits) = op {
+        return edits.iter().all(|it| it.key.starts_with(swarm_model::record::COPIES));
+    }
     matches!(
         op,
         Op::RemoveService { .. }

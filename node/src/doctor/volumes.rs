@@ -21,7 +21,7 @@ pub(super) fn check(data_dir: &Path) -> Option<Finding> {
             old.path.display()
         ),
         format!(
-            "save what you need, then delete that directory or run `swarm volume snapshot --rm {} {}`",
+            "save what you need, and run `swarm volume snapshot --rm {} {}`",
             old.name, old.volume
         ),
     ))

@@ -34,6 +34,7 @@ use crate::backend::{
     Applied, Consensus, Contents, Facts, LogsError, ProposeError, ReadError, RecoveryReport,
     TaskLine, TokenRequest, Traffic,
 };
+use crate::data::volume_backup::messages::BackupAsk;
 use crate::doctor::peer_clocks::PeerClock;
 use crate::propose::READ_PATIENCE;
 use crate::remote::checkup_messages::{Checkup, Question};
@@ -42,7 +43,6 @@ use crate::remote::request::{
     EnterAsk, ExecAsk, FilesAsk, ForwardAsk, Reach, ReachError, VolumeAsk, VolumeOperation,
 };
 use crate::standalone::LocalContainers;
-use crate::volume_backup::messages::BackupAsk;
 
 /// A leader that is silent for this long is not just being elected.
 const CUT_OFF: Duration = Duration::from_secs(10);
@@ -127,7 +127,7 @@ impl Pass {
 
     /// Why `node` is not removed without force, if it stores backups.
     pub fn loses_backups(&self, node: NodeId) -> Option<String> {
-        crate::volume_backup::target::loses_backups(&self.gate.backend.view(), node)
+        crate::data::volume_backup::target::loses_backups(&self.gate.backend.view(), node)
     }
 
     /// Checks that the caller may interrupt the users of a volume and replace its files, as for an import.
@@ -188,7 +188,8 @@ impl Pass {
 
     fn has_hidden_user(&self, volume: ObjectId) -> bool {
         let (whole, shown) = (self.gate.backend.view(), self.view());
-        crate::volume_users::services(&whole, volume).any(|it| !shown.services.contains_key(&it.id))
+        swarm_data::volume_users::services(&whole, volume)
+            .any(|it| !shown.services.contains_key(&it.id))
     }
 
     fn without_hidden(&self, mut tasks: Vec<TaskId>) -> Vec<TaskId> {

@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{NodeImages, copy_order, needed};
 use crate::core::Core;
-use crate::volumes::propose_own;
+use crate::data::volumes::propose_own;
 
 /// Pause before a round, so that one round covers a burst of changes.
 const DEBOUNCE: Duration = Duration::from_millis(200);

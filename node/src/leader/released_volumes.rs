@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use swarm_data::volume_users;
 use swarm_model::command::Op;
 use swarm_model::edit::Edit;
 use swarm_model::feature::Feature;
@@ -14,8 +15,7 @@ use swarm_model::view::View;
 use swarm_model::volume::VolumeSpec;
 
 use crate::core::Core;
-use crate::volume_users::{self};
-use crate::{lost_data, volumes};
+use crate::data::{lost_data, volumes};
 
 /// Pause after a removal that failed.
 const RETRY: Duration = Duration::from_millis(500);
@@ -60,7 +60,9 @@ fn next_removal(view: &View) -> Option<Op> {
     let is_due = |volume: &Object| {
         VolumeSpec::of(&volume.spec).is_some_and(is_released)
             && volume_users::services(view, volume.id).next().is_none()
-            && !view.tasks_with(Feature::Uses(volume.id)).any(|task| volumes::uses(task, volume.id))
+            && !view
+                .tasks_with(Feature::Uses(volume.id))
+                .any(|task| volume_users::uses(task, volume.id))
     };
     let volume = view.objects_with(Feature::Released).find(|it| is_due(it))?;
     let own =

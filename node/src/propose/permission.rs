@@ -1,6 +1,7 @@
 //! Decides which changes the leader accepts, depending on the sending node and on the account.
 
 use swarm_access::{Caller, Rights, judge};
+use swarm_data::reports;
 use swarm_model::actor::Actor;
 use swarm_model::alert::AlertEdit;
 use swarm_model::amendment::Amend;
@@ -181,6 +182,9 @@ pub(super) fn check(core: &Core, from: Peer, op: &Op) -> Result<(), Refusal> {
         return Ok(());
     }
     let (view, askers) = (core.consensus.view(), askers(op));
+    if matches!(op, Op::EditRecords(edits) if reports::are_own(&view, node_id, edits)) {
+        return Ok(());
+    }
     // A node that has imported lost data reports that, too.
     if matches!(op, Op::SettleLoss { node, heir, .. } if *heir == Some(node_id) && !view.nodes.contains_key(node))
     {

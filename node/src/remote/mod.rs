@@ -31,8 +31,8 @@ use swarm_net::rpc::{Method, RefusalCode};
 use swarm_net::transport::{CallError, MessageStream};
 
 use crate::core::Core;
+use crate::data::volume_backup::server as backups;
 use crate::remote::request::{Reach, ReachError};
-use crate::volume_backup::server as backups;
 use runtime::of_its_runtime;
 
 /// Time limit for the other node to start answering.

@@ -24,7 +24,7 @@ pub enum Reach {
     /// Copy or delete the files of a volume.
     Volume(VolumeAsk),
     /// Make, list or remove snapshots and backups.
-    Backup(crate::volume_backup::messages::BackupAsk),
+    Backup(crate::data::volume_backup::messages::BackupAsk),
     /// Replace the node's `swarm` program.
     Upgrade(UpgradeAsk),
 }

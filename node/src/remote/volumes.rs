@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
 use swarm_control::task_name;
+use swarm_data::guard::{Step, Verdict, judge};
+use swarm_data::slot_directories::{self, SlotDirectories};
 use swarm_model::fence::Barrier;
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::task::Task;
@@ -20,10 +22,9 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
 use crate::core::Core;
+use crate::data::volumes::{self, Existence, Restored};
 use crate::propose;
 use crate::remote::request::{VolumeAsk, VolumeOperation};
-use crate::slot_directories::{self, SlotDirectories};
-use crate::volumes::{self, Existence, Restored};
 
 /// Number of buffered parts between the network and the disk.
 const PARTS: usize = 16;
@@ -122,7 +123,6 @@ async fn import(
     // The requesting node has checked that the volume is unused, but a task may have started since.
     let read = propose::read_barrier(core).await;
     read.map_err(|error| format!("volume {name} cannot be imported now: {error}"))?;
-    volumes::check_no_transfer(&core.consensus.view(), core.id, id, &name)?;
     confine_import(core, id)
         .map_err(|why| format!("volume {name} cannot be imported on this node: {why}"))?;
     let scope = scope(core, id, &name, lost, slot).await?;
@@ -189,7 +189,7 @@ async fn scope(
     name: &str,
     lost: Option<NodeId>,
     slot: Option<u32>,
-) -> Result<Scope, String> {
+) -> Result<(Scope, Verdict), String> {
     let store = core.volumes.clone();
     let is_missing = core.work.run(move || store.find(id).is_none()).await;
     let view = core.consensus.view();
@@ -200,11 +200,9 @@ async fn scope(
     let has_vanished = is_home && is_missing;
     let mut wanted = slot_directories::to_import(&view, id, core.id, lost, slot);
     wanted.retain(|_, _| !has_vanished);
-    if view.tasks_on(core.id).any(|task| slot_directories::is_used_by(task, id, &wanted)) {
-        return Err(format!("volume {name} is in use by a task on this node: stop it first"));
-    }
+    let verdict = judge(&view, id, core.id, Step::Import(&wanted))?;
     if !wanted.is_empty() {
-        return Ok(Scope::Slots(wanted));
+        return Ok((Scope::Slots(wanted), verdict));
     }
     // The requesting node may have expected an import beside this node's slots, for a loss that is now settled.
     if is_home && lost.is_some_and(|node| has_slots(node) != Some(false)) {
@@ -214,7 +212,10 @@ async fn scope(
         ));
     }
     let own: Vec<String> = slot_directories::on(&view, id, core.id).into_values().collect();
-    Ok(if has_vanished && !own.is_empty() { Scope::Vanished(own) } else { Scope::Volume })
+    Ok((
+        if has_vanished && !own.is_empty() { Scope::Vanished(own) } else { Scope::Volume },
+        verdict,
+    ))
 }
 
 /// Unpacks the archive, which blocks. Returns the restored slots, where `None` stands for all slots, and a warning
@@ -224,17 +225,17 @@ fn unpack(
     before: Unused,
     name: &str,
     input: PackedReader,
-    scope: Scope,
+    (scope, verdict): (Scope, Verdict),
     replace: bool,
 ) -> Result<(Vec<Option<u32>>, String), swarm_volumes::Error> {
     let (mut slots, mut warnings) = (vec![None], Vec::new());
     match scope {
-        Scope::Volume if replace => store.replace(before, name, input)?,
+        Scope::Volume if replace => store.replace(&verdict, before, name, input)?,
         Scope::Volume => store.import(before, name, input)?,
         Scope::Vanished(entries) => store.import_complete(before, name, input, &entries)?,
         Scope::Slots(wanted) => {
             let entries: Vec<String> = wanted.values().cloned().collect();
-            let found = store.import_entries(before, name, input, &entries, replace)?;
+            let found = store.import_entries(&verdict, before, name, input, &entries, replace)?;
             slots.clear();
             for (slot, entry) in wanted {
                 if found.contains(&entry) {

@@ -109,16 +109,17 @@ fn a_snapshot_has_the_files_of_the_freeze() {
         .unwrap();
     assert_eq!(volumes.snapshots(None), made);
     let copy = volumes.stage(A, 0).unwrap();
-    volumes.copy_snapshot(A, "one", &[], &copy).unwrap();
+    volumes.copy_snapshot(A, "one", &[], &copy, None).unwrap();
     assert_eq!(listing(&copy), listing(&data));
     assert!(copy.join("sparse").metadata().unwrap().blocks() < 1000);
-    volumes.copy_snapshot(A, "one", &["link".to_owned()], &copy).unwrap();
+    volumes.copy_snapshot(A, "one", &["link".to_owned()], &copy, None).unwrap();
     assert!(copy.join("link/below").exists() && !copy.join("big").exists());
     // The second copy cannot get its name, so the first one goes too.
     let mut idle = Busy(None, Ok(()));
     volumes.snapshot(&[A, A], "two", SnapshotKind::Manual, NOW, MINUTE, &mut idle).unwrap_err();
     assert_eq!(volumes.snapshots(None), made);
-    volumes.remove(A).unwrap();
+    let removal = swarm_data::guard::Step::Remove { was_known: true };
+    volumes.remove(&tests::verdict(removal), A).unwrap();
     assert_eq!(volumes.snapshots(None), []);
 }
 

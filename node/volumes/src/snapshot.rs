@@ -6,11 +6,14 @@ use std::fs::{self, DirBuilder, File};
 use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use rustix::fs::{ioctl_ficlone, statvfs, syncfs};
 use serde::{Deserialize, Serialize};
-use swarm_file::DiskReserve;
+use swarm_data::copies::{Position, SnapshotKind, is_snapshot_name};
+use swarm_data::guard::{Extent, Verdict};
+use swarm_file::{Budget, DiskReserve};
 use swarm_model::id::ObjectId;
 use swarm_model::units::{Bytes, Timestamp};
 use tokio::time::Instant;
@@ -40,21 +43,11 @@ pub trait Freezer {
     /// # Errors
     /// When a program could write since the freeze. The copy is then dropped.
     fn thaw(&mut self) -> Result<(), String>;
-}
 
-/// Why a snapshot exists.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum SnapshotKind {
-    /// A user has asked for it.
-    Manual,
-    /// A backup reads it. The next start of the node removes it.
-    Temporary,
-    /// The data have moved to another node.
-    Moved,
-    /// A restore has replaced the data.
-    Replaced,
-    /// The volume was restored on another node, so these data may have writes that exist nowhere else.
-    Diverged,
+    /// The place of the last freeze in the history of the data.
+    fn position(&self) -> Option<Position> {
+        None
+    }
 }
 
 /// A snapshot on this node.
@@ -68,6 +61,10 @@ pub struct Snapshot {
     pub kind: SnapshotKind,
     /// When it was made.
     pub created_at: Timestamp,
+    /// Its place in the history of the data, if a freeze has made it.
+    pub position: Option<Position>,
+    /// For how long the node has run since, as far as [`Volumes::note_age`] has said.
+    pub age: Duration,
     /// The directory with the files.
     pub path: PathBuf,
 }
@@ -77,6 +74,18 @@ pub struct Snapshot {
 struct About {
     kind: SnapshotKind,
     created_at: Timestamp,
+    #[serde(default)]
+    position: Option<Position>,
+    #[serde(default)]
+    age_seconds: u64,
+}
+
+impl About {
+    fn write(&self, dir: &Path) -> Result<(), Error> {
+        let text = serde_json::to_vec(self).map_err(io::Error::from);
+        text.and_then(|text| swarm_file::write(&dir.join(ABOUT), &text))
+            .map_err(Error::io("write", dir))
+    }
 }
 
 impl Volumes {
@@ -106,29 +115,30 @@ impl Volumes {
             }
         }
         let new: Vec<_> = ids.iter().map(|id| (*id, self.nameless(NEW, *id))).collect();
-        let mut made = Vec::new();
+        let copied = self.copy_frozen(&new, kind, limit, freezer);
+        let (mut made, position) = (Vec::new(), freezer.position());
         let publish = |(volume, new): &(ObjectId, PathBuf)| {
             let dir = self.snapshot_dir(*volume, name)?;
             if kind != SnapshotKind::Temporary {
                 sync_disk(new)?;
             }
-            describe(new, kind, now)?;
+            About { kind, created_at: now, position, age_seconds: 0 }.write(new)?;
             rename(new, &dir)?;
             made.push(Snapshot {
                 volume: *volume,
                 name: name.to_owned(),
                 kind,
                 created_at: now,
+                position,
+                age: Duration::ZERO,
                 path: dir.join(DATA),
             });
             // A removal of the volume during the copy has not seen this snapshot.
             self.files(*volume).map(drop)
         };
-        let result = self
-            .copy_frozen(&new, kind, limit, freezer)
-            .and_then(|()| new.iter().try_for_each(publish));
+        let result = copied.and_then(|()| new.iter().try_for_each(publish));
         if result.is_err() {
-            made.iter().for_each(|it| drop(self.remove_snapshot(it.volume, name)));
+            made.iter().for_each(|it| drop(self.drop_snapshot(it.volume, name)));
         }
         // The next start removes what cannot be removed now.
         new.iter().for_each(|(_id, dir)| drop(swarm_runtime::remove_tree(dir)));
@@ -151,11 +161,7 @@ impl Volumes {
                 if can_reflink(dir) { 0 } else { total },
                 charged.map(|id| (id, total)),
             )?;
-            copies.push((
-                Reader::new(from, Vec::new(), Hasher::new(&Hasher::draw_key())),
-                dir.join(DATA),
-                charged,
-            ));
+            copies.push((Reader::new(from, Vec::new(), Hasher::random()), dir.join(DATA), charged));
         }
         let mut copy = |pass, deadline| {
             copies.iter_mut().try_for_each(|(reader, to, charged)| {
@@ -190,9 +196,19 @@ impl Volumes {
             let dir = self.snapshots_dir().join(volume.to_string());
             found.extend(names_in(&dir).into_iter().filter_map(|name| {
                 let text = swarm_file::read(&dir.join(&name).join(ABOUT)).ok()?;
-                let About { kind, created_at } = serde_json::from_slice(&text).ok()?;
+                let About { kind, created_at, position, age_seconds } =
+                    serde_json::from_slice(&text).ok()?;
                 let path = dir.join(&name).join(DATA);
-                path.is_dir().then_some(Snapshot { volume, name, kind, created_at, path })
+                let age = Duration::from_secs(age_seconds);
+                path.is_dir().then_some(Snapshot {
+                    volume,
+                    name,
+                    kind,
+                    created_at,
+                    position,
+                    age,
+                    path,
+                })
             }));
         }
         found.sort_by_key(|it| it.created_at);
@@ -203,14 +219,58 @@ impl Volumes {
     ///
     /// # Errors
     /// When the name is invalid, or the disk fails.
-    pub fn remove_snapshot(&self, id: ObjectId, name: &str) -> Result<(), Error> {
+    pub fn remove_snapshot(
+        &self,
+        verdict: &Verdict,
+        id: ObjectId,
+        name: &str,
+    ) -> Result<(), Error> {
+        verdict.assert_covers(id, &Extent::Snapshot(name.to_owned()));
+        self.drop_snapshot(id, name)
+    }
+
+    /// Stores the age of `snapshot`.
+    ///
+    /// # Errors
+    /// When the disk fails, or the snapshot is gone.
+    pub fn note_age(&self, snapshot: &Snapshot) -> Result<(), Error> {
+        let Snapshot { volume, kind, created_at, position, age, .. } = *snapshot;
+        About { kind, created_at, position, age_seconds: age.as_secs() }
+            .write(&self.snapshot_dir(volume, &snapshot.name)?)
+    }
+
+    /// Whether a snapshot shares the blocks of its volume, and thus takes little time and room.
+    pub fn has_reflinks(&self) -> bool {
+        let dir = self.nameless(NEW, ObjectId::from_raw(0));
+        let can = fs::create_dir(&dir).is_ok() && can_reflink(&dir);
+        fs::remove_dir(dir).ok();
+        can
+    }
+
+    /// A file without a name, on the disk of the volumes.
+    ///
+    /// # Errors
+    /// When the disk fails.
+    pub fn scratch_file(&self) -> Result<File, Error> {
+        let dir = self.nameless(NEW, ObjectId::from_raw(0));
+        let file = fs::create_dir(&dir).and_then(|()| File::create_new(dir.join(DATA)));
+        swarm_runtime::remove_tree(&dir).ok();
+        file.map_err(Error::io("create", &dir))
+    }
+
+    /// The disk space that a volume takes: `only` these entries, or all if there are none.
+    pub fn size(&self, id: ObjectId, only: &[String]) -> u64 {
+        self.find(id).and_then(|it| tree::size(&it.path, only).ok()).unwrap_or(0)
+    }
+
+    fn drop_snapshot(&self, id: ObjectId, name: &str) -> Result<(), Error> {
         self.remove_whole(&self.snapshot_dir(id, name)?, id)
     }
 
     pub(crate) fn remove_temporary_snapshots(&self) -> Result<(), Error> {
         let mut left =
             self.snapshots(None).into_iter().filter(|it| it.kind == SnapshotKind::Temporary);
-        left.try_for_each(|it| self.remove_snapshot(it.volume, &it.name))
+        left.try_for_each(|it| self.drop_snapshot(it.volume, &it.name))
     }
 
     /// Removes the directory `dir`, if it exists. A crash leaves no part of it under its name.
@@ -232,20 +292,23 @@ impl Volumes {
         name: &str,
         only: &[String],
         into: &Path,
+        budget: Option<Arc<dyn Budget>>,
     ) -> Result<(), Error> {
         let from = self.snapshot_dir(id, name)?.join(DATA);
         let missing = || Error::Other(format!("the volume has no snapshot {name} on this node"));
         let exists = || if from.is_dir() { Ok(()) } else { Err(missing()) };
         exists()?;
         self.check_room(if can_reflink(into) { 0 } else { tree::size(&from, only)? }, None)?;
-        let mut reader = Reader::new(from.clone(), only.to_vec(), Hasher::new(&Hasher::draw_key()));
-        reader.pass(Pass::Still(tree::now()), &mut Writer::new(into, self.reserve_for(None))?)?;
+        let mut reader = Reader::new(from.clone(), only.to_vec(), Hasher::random());
+        reader.pass(
+            Pass::Still(tree::now()),
+            &mut Writer::new(into, self.reserve_for(None).within(budget))?,
+        )?;
         exists()
     }
 
     pub(crate) fn snapshot_dir(&self, id: ObjectId, name: &str) -> Result<PathBuf, Error> {
-        let is_plain = name.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_.:".contains(&it));
-        if !is_plain || name.starts_with('.') || !(1..=100).contains(&name.len()) {
+        if !is_snapshot_name(name) {
             let rule = "use up to 100 letters, digits and - _ . :, and no dot at the start";
             return Err(Error::Other(format!("{name:?} is not a name for a snapshot: {rule}")));
         }
@@ -253,7 +316,10 @@ impl Volumes {
     }
 
     /// The directory with the files of a volume, if they are fit for a copy.
-    pub(crate) fn files(&self, id: ObjectId) -> Result<PathBuf, Error> {
+    ///
+    /// # Errors
+    /// When the volume has no data here, or was only partly filled from its image.
+    pub fn files(&self, id: ObjectId) -> Result<PathBuf, Error> {
         let path = self.find(id).ok_or_else(|| Error::NoData { name: id.to_string() })?.path;
         if swarm_runtime::is_half_filled(&path) {
             Err(Error::HalfFilled { name: id.to_string() })
@@ -268,17 +334,30 @@ impl Volumes {
         bytes: u64,
         charged: Option<(ObjectId, u64)>,
     ) -> Result<(), Error> {
-        let disk = statvfs(&self.dir).map_err(Error::errno("inspect", &self.dir))?;
-        let free = disk.f_bavail.saturating_mul(disk.f_frsize).saturating_sub(self.reserve);
-        if bytes > free {
-            return Err(Error::NoRoom { needed: Bytes(bytes), free: Bytes(free) });
-        }
+        self.check_room_after(bytes, 0)?;
         let budget =
             charged.and_then(|(id, bytes)| Some((self.budgets().get(&id).cloned()?, bytes)));
         match budget {
             Some((budget, bytes)) if !budget.has_room(bytes) => Err(Error::OverQuota(Bytes(bytes))),
             Some(_) | None => Ok(()),
         }
+    }
+
+    /// Checks that `bytes` fit on the disk once `freed` bytes are deleted.
+    ///
+    /// # Errors
+    /// When they do not.
+    pub fn check_room_after(&self, bytes: u64, freed: u64) -> Result<(), Error> {
+        let disk = statvfs(&self.dir).map_err(Error::errno("inspect", &self.dir))?;
+        let free = disk
+            .f_bavail
+            .saturating_mul(disk.f_frsize)
+            .saturating_add(freed)
+            .saturating_sub(self.reserve);
+        if bytes > free {
+            return Err(Error::NoRoom { needed: Bytes(bytes), free: Bytes(free) });
+        }
+        Ok(())
     }
 
     pub(crate) fn reserve_for(&self, charged: Option<ObjectId>) -> DiskReserve {
@@ -288,7 +367,10 @@ impl Volumes {
 }
 
 /// Repeats `pass` while that makes the next pass much shorter.
-pub(crate) fn converge(pass: &mut dyn FnMut() -> Result<(), Error>) -> Result<(), Error> {
+///
+/// # Errors
+/// Those of `pass`.
+pub fn converge(pass: &mut dyn FnMut() -> Result<(), Error>) -> Result<(), Error> {
     let mut before = Duration::MAX;
     for _ in 0..PASSES_MAX {
         let began = Instant::now();
@@ -317,9 +399,7 @@ fn can_reflink(dir: &Path) -> bool {
 /// Makes `dir` the directory of a snapshot.
 pub(crate) fn describe(dir: &Path, kind: SnapshotKind, created_at: Timestamp) -> Result<(), Error> {
     create(dir)?;
-    let text = serde_json::to_vec(&About { kind, created_at }).map_err(io::Error::from);
-    text.and_then(|text| swarm_file::write(&dir.join(ABOUT), &text))
-        .map_err(Error::io("write", dir))
+    About { kind, created_at, position: None, age_seconds: 0 }.write(dir)
 }
 
 /// Creates a private directory and its parents, durably.

@@ -6,20 +6,17 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use rustix::fs::{CWD, RenameFlags, renameat_with, syncfs};
-use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
+use swarm_data::guard::{Extent, Verdict};
 use swarm_file::{Budget, RESERVE_BYTES};
-use swarm_images::files;
 use swarm_model::id::ObjectId;
 
-use crate::entries::{find_directories, move_entries, remove_other_slots};
 use crate::error::Error;
 use crate::pack::{SkippedFiles, pack};
 
@@ -28,13 +25,13 @@ const DIR: &str = "volumes";
 /// The part of a volume's directory that containers mount.
 pub(crate) const DATA: &str = "data";
 /// An empty marker file. It exists once a task has started with the volume, or an archive was imported.
-const FILLED: &str = "filled";
+pub(crate) const FILLED: &str = "filled";
 /// A file with the volume's name, for people who look into the directory.
 const ABOUT: &str = "volume.json";
 /// Prefix of a new volume's directory while it is being made.
 pub(crate) const NEW: &str = "new-";
 /// Prefix of a directory into which an archive is being unpacked.
-const IMPORT: &str = "import-";
+pub(crate) const IMPORT: &str = "import-";
 /// Prefix of a directory that is being removed.
 pub(crate) const GONE: &str = "gone-";
 
@@ -57,8 +54,8 @@ pub struct Volumes {
 /// that a task has started to use the volume. See [`Volumes::unused`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Unused {
-    id: ObjectId,
-    given: u64,
+    pub(crate) id: ObjectId,
+    pub(crate) given: u64,
 }
 
 /// The directory of a volume.
@@ -196,7 +193,7 @@ impl Volumes {
     }
 
     /// Makes a volume's directory under a temporary name.
-    fn begin(&self, prefix: &str, id: ObjectId, name: &str) -> Result<PathBuf, Error> {
+    pub(crate) fn begin(&self, prefix: &str, id: ObjectId, name: &str) -> Result<PathBuf, Error> {
         let new = self.nameless(prefix, id);
         // A directory with this name may be left over, if [`Volumes::clean`] could not remove it.
         swarm_runtime::remove_tree(&new).map_err(Error::io("remove", &new))?;
@@ -216,7 +213,7 @@ impl Volumes {
     }
 
     /// Gives a directory its final name, durably.
-    fn name(&self, new: &Path, id: ObjectId) -> Result<(), Error> {
+    pub(crate) fn name(&self, new: &Path, id: ObjectId) -> Result<(), Error> {
         let sync = || File::open(&self.dir)?.sync_all();
         fs::rename(new, self.own(id)).and_then(|()| sync()).map_err(Error::io("rename", new))
     }
@@ -234,7 +231,8 @@ impl Volumes {
     ///
     /// # Errors
     /// When the disk fails. The volume may then be gone although some of its files still take up disk space.
-    pub fn remove(&self, id: ObjectId) -> Result<(), Error> {
+    pub fn remove(&self, verdict: &Verdict, id: ObjectId) -> Result<(), Error> {
+        verdict.assert_covers(id, &Extent::Everything);
         {
             let mut given = self.naming();
             self.discard(id)?;
@@ -251,7 +249,23 @@ impl Volumes {
     /// # Errors
     /// When a task has started to use the volume since [`Volumes::unused`] returned `before`; nothing is deleted
     /// in that case. Also when the disk fails.
-    pub fn delete(&self, before: Unused, name: &str, entry: Option<&str>) -> Result<(), Error> {
+    pub fn delete(
+        &self,
+        verdict: &Verdict,
+        before: Unused,
+        name: &str,
+        entry: Option<&str>,
+    ) -> Result<(), Error> {
+        verdict.assert_covers(before.id, &Extent::Live);
+        self.erase(before, name, entry)
+    }
+
+    pub(crate) fn erase(
+        &self,
+        before: Unused,
+        name: &str,
+        entry: Option<&str>,
+    ) -> Result<(), Error> {
         let (id, own) = (before.id, self.own(before.id));
         let path = entry.map_or_else(|| own.clone(), |entry| own.join(DATA).join(entry));
         {
@@ -282,7 +296,7 @@ impl Volumes {
     }
 
     /// Renames a volume's directory, so that it can be deleted later. Call this while holding the lock on `given`.
-    fn discard(&self, id: ObjectId) -> Result<(), Error> {
+    pub(crate) fn discard(&self, id: ObjectId) -> Result<(), Error> {
         let own = self.own(id);
         match fs::rename(&own, self.nameless(GONE, id)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -291,7 +305,7 @@ impl Volumes {
     }
 
     /// Deletes the discarded directories of a volume, including directories that earlier calls could not delete.
-    fn sweep(&self, id: ObjectId) -> Result<(), Error> {
+    pub(crate) fn sweep(&self, id: ObjectId) -> Result<(), Error> {
         let gone = format!("{GONE}{id}-");
         for name in self.names()?.into_iter().filter(|name| name.starts_with(&gone)) {
             let path = self.dir.join(name);
@@ -321,143 +335,6 @@ impl Volumes {
         Unused { id, given: self.naming().get(&id).copied().unwrap_or_default() }
     }
 
-    /// Makes a volume from a tar archive, which may be compressed with gzip or zstd.
-    ///
-    /// # Errors
-    /// When the volume already has data on this node, when a task has started to use the volume since
-    /// [`Volumes::unused`] returned `before`, or when the archive cannot be unpacked completely. The volume is
-    /// unchanged in these cases.
-    pub fn import(
-        &self,
-        before: Unused,
-        name: &str,
-        archive: impl Read + Send,
-    ) -> Result<(), Error> {
-        let check = || self.check_empty(before.id, name);
-        self.receive(before, name, archive, check, |new| self.exchange(new, before.id))
-    }
-
-    /// Like [`Volumes::import`], but the archive replaces the volume's files once it is unpacked completely.
-    ///
-    /// # Errors
-    /// The same as for [`Volumes::import`], except that the volume may have data.
-    pub fn replace(
-        &self,
-        before: Unused,
-        name: &str,
-        archive: impl Read + Send,
-    ) -> Result<(), Error> {
-        self.receive(before, name, archive, || Ok(()), |new| self.exchange(new, before.id))
-    }
-
-    /// Like [`Volumes::import`], but the archive must have all of `entries` as top-level directories.
-    ///
-    /// # Errors
-    /// The same as for [`Volumes::import`], and when the archive lacks one of the directories.
-    pub fn import_complete(
-        &self,
-        before: Unused,
-        name: &str,
-        archive: impl Read + Send,
-        entries: &[String],
-    ) -> Result<(), Error> {
-        let check = || self.check_empty(before.id, name);
-        self.receive(before, name, archive, check, |new| {
-            let (_found, missing) = find_directories(&new.join(DATA), entries);
-            if !missing.is_empty() {
-                let missing = format!("./{}/", missing.join("/ and ./"));
-                return Err(Error::WrongArchive { name: name.to_owned(), missing });
-            }
-            self.exchange(new, before.id)
-        })
-    }
-
-    /// Adds those of `entries` that the archive has as top-level directories, and returns them. The volume's other
-    /// files stay untouched, so tasks may use them. A new volume also gets the files outside of slots.
-    ///
-    /// # Errors
-    /// When the archive has none of the directories, or when one of `entries` exists and `replace` is not set.
-    /// Otherwise the same as for [`Volumes::replace`], but a failing disk may leave some directories replaced.
-    pub fn import_entries(
-        &self,
-        before: Unused,
-        name: &str,
-        archive: impl Read + Send,
-        entries: &[String],
-        replace: bool,
-    ) -> Result<Vec<String>, Error> {
-        let top = self.own(before.id).join(DATA);
-        let check = || {
-            if !replace && entries.iter().any(|it| top.join(it).symlink_metadata().is_ok()) {
-                return Err(Error::HasData { name: name.to_owned() });
-            }
-            Ok(())
-        };
-        self.receive(before, name, archive, check, |new| {
-            let (found, missing) = find_directories(&new.join(DATA), entries);
-            if found.is_empty() {
-                let missing = format!("./{}/", missing.join("/ or ./"));
-                return Err(Error::WrongArchive { name: name.to_owned(), missing });
-            }
-            match self.find(before.id) {
-                Some(_there) => {
-                    move_entries(&new.join(DATA), &top, &found).map_err(Error::io("write", &top))?
-                }
-                None => {
-                    remove_other_slots(&new.join(DATA), &found).map_err(Error::io("write", new))?;
-                    self.exchange(new, before.id)?;
-                }
-            }
-            Ok(found)
-        })
-    }
-
-    /// Unpacks an archive into a temporary directory, from which `install` takes the files. `check` must succeed
-    /// before and after the unpacking.
-    fn receive<T>(
-        &self,
-        before: Unused,
-        name: &str,
-        archive: impl Read + Send,
-        check: impl Fn() -> Result<(), Error>,
-        install: impl FnOnce(&Path) -> Result<T, Error>,
-    ) -> Result<T, Error> {
-        let id = before.id;
-        let checked = || {
-            let given = self.naming();
-            check()?;
-            if given.get(&id).copied().unwrap_or_default() != before.given {
-                return Err(Error::InUse { name: name.to_owned() });
-            }
-            Ok(given)
-        };
-        drop(checked()?);
-        let new = self.begin(IMPORT, id, name)?;
-        let imported = self.fill(id, &new, archive).and_then(|()| {
-            let _naming = checked()?;
-            install(&new)
-        });
-        // This directory now has the former files or a part of the archive. Anything that cannot be removed now is
-        // removed when the node next starts.
-        swarm_runtime::remove_tree(&new).ok();
-        self.sweep(id).ok();
-        imported
-    }
-
-    /// Swaps the directory `new` and the volume's directory, durably. A crash leaves one of them as the volume.
-    fn exchange(&self, new: &Path, id: ObjectId) -> Result<(), Error> {
-        match renameat_with(CWD, new, CWD, self.own(id), RenameFlags::EXCHANGE) {
-            // The volume has no directory, or the file system cannot swap.
-            Err(Errno::NOENT | Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) => {
-                self.discard(id).and_then(|()| self.name(new, id))
-            }
-            swapped => swapped
-                .map_err(io::Error::from)
-                .and_then(|()| File::open(&self.dir)?.sync_all())
-                .map_err(Error::io("rename", new)),
-        }
-    }
-
     /// Renames `entry` of the volume's top directory to `retained-ENTRY-NUMBER`, durably.
     ///
     /// # Errors
@@ -477,17 +354,7 @@ impl Volumes {
         }
     }
 
-    /// Unpacks an archive into a directory with a temporary name, durably.
-    fn fill(&self, id: ObjectId, new: &Path, archive: impl Read + Send) -> Result<(), Error> {
-        let reserve = self.reserve_for(Some(id));
-        let unpacked = files::unpack_volume(archive, &new.join(DATA), reserve);
-        unpacked.map_err(|error| Error::Archive(Box::new(error)))?;
-        let filled = File::create(new.join(FILLED)).map(drop);
-        let durable = || syncfs(File::open(new)?).map_err(io::Error::from);
-        filled.and_then(|()| durable()).map_err(Error::io("write", new))
-    }
-
-    fn check_empty(&self, id: ObjectId, name: &str) -> Result<(), Error> {
+    pub(crate) fn check_empty(&self, id: ObjectId, name: &str) -> Result<(), Error> {
         let Some(Directory { path, .. }) = self.find(id) else { return Ok(()) };
         let mut entries = fs::read_dir(&path).map_err(Error::io("list", &path))?;
         match entries.next() {

@@ -8,12 +8,13 @@ use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
+use swarm_data::copies::SnapshotKind;
 use swarm_model::id::ObjectId;
 use swarm_model::transfer::{Transfer, TransferPart};
 use swarm_model::units::Timestamp;
 
 use crate::error::Error;
-use crate::snapshot::{SnapshotKind, create, describe, ids_in, rename, sync_disk};
+use crate::snapshot::{create, describe, ids_in, rename, sync_disk};
 use crate::store::{DATA, Volumes};
 
 const COMPLETE: &str = "complete";
@@ -158,7 +159,7 @@ impl Volumes {
             }
             let before = self.unused(part.volume);
             if !is_kept(part.volume) && self.is_empty(part.volume) {
-                self.delete(before, &part.volume.to_string(), None)?;
+                self.erase(before, &part.volume.to_string(), None)?;
             }
         }
         Ok(())
@@ -179,6 +180,13 @@ impl Volumes {
         let dir =
             self.snapshot_dir(volume, &format!("{kind:?}-{}", transfer.short()).to_lowercase())?;
         describe(&dir, kind, now)?;
+        if entry.is_some() {
+            // A restore takes the mode of the top directory, in which later pods create their directories.
+            create(&dir.join(DATA))?;
+            let top = fs::metadata(self.own(volume).join(DATA));
+            top.and_then(|it| fs::set_permissions(dir.join(DATA), it.permissions()))
+                .map_err(Error::io("write", &dir))?;
+        }
         rename(&old, &below(&dir.join(DATA), entry))
     }
 

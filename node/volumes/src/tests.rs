@@ -8,13 +8,19 @@ use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
 use rustix::fs::{CWD, FileType, Mode, XattrFlags, lgetxattr, mknodat, setxattr};
-use swarm_model::id::ObjectId;
+use swarm_data::guard::{Step, Verdict, judge};
+use swarm_model::id::{NodeId, ObjectId};
+use swarm_model::view::View;
 use tar::{Builder, EntryType, Header};
 
 use super::*;
 
 const A: ObjectId = ObjectId::from_raw(1);
 const B: ObjectId = ObjectId::from_raw(2);
+
+pub(crate) fn verdict(step: Step<'_>) -> Verdict {
+    judge(&View::default(), A, NodeId::from_raw(1), step).unwrap()
+}
 
 fn archive(entries: &[(EntryType, &str, &str)]) -> Vec<u8> {
     let mut builder = Builder::new(Vec::new());
@@ -55,8 +61,8 @@ fn a_volume_is_made_once_and_removed_with_its_files() {
     volumes.clean().unwrap();
     assert_eq!(fs::read_dir(home.path().join("volumes")).unwrap().count(), 1);
     assert_eq!(volumes.ids().unwrap(), [A]);
-    volumes.remove(A).unwrap();
-    volumes.remove(A).unwrap();
+    volumes.remove(&verdict(Step::Remove { was_known: true }), A).unwrap();
+    volumes.remove(&verdict(Step::Remove { was_known: true }), A).unwrap();
     assert_eq!((volumes.ids().unwrap(), volumes.find(A)), (vec![], None));
 }
 
@@ -258,15 +264,18 @@ fn deletion_takes_one_entry_or_all_data_and_yields_to_a_new_task() {
     symlink("0", data.join("1")).unwrap();
     let before = volumes.unused(A);
     volumes.provide(A, "db").unwrap();
-    assert!(matches!(volumes.delete(before, "db", None), Err(Error::Mounted { .. })));
+    assert!(matches!(
+        volumes.delete(&verdict(Step::Delete(None)), before, "db", None),
+        Err(Error::Mounted { .. })
+    ));
     let before = volumes.unused(A);
     for _repeated in 0..2 {
-        volumes.delete(before, "db", Some("1")).unwrap();
+        volumes.delete(&verdict(Step::Delete(None)), before, "db", Some("1")).unwrap();
     }
     assert!(!data.join("1").exists() && data.join("0/file").exists() && !volumes.is_empty(A));
-    volumes.delete(before, "db", Some("0")).unwrap();
+    volumes.delete(&verdict(Step::Delete(None)), before, "db", Some("0")).unwrap();
     assert!(volumes.is_empty(A) && volumes.find(A).is_some());
-    volumes.delete(before, "db", None).unwrap();
+    volumes.delete(&verdict(Step::Delete(None)), before, "db", None).unwrap();
     assert_eq!(fs::read_dir(home.path().join("volumes")).unwrap().count(), 0);
 }
 
@@ -332,9 +341,11 @@ fn only_a_whole_archive_replaces_the_files_of_a_volume() {
     let path = volumes.provide(A, "a").unwrap().path;
     fs::write(path.join("old"), "x").unwrap();
     let whole = archive(&[(EntryType::Regular, "new", "text")]);
-    volumes.replace(volumes.unused(A), "a", &whole[..514]).unwrap_err();
+    volumes
+        .replace(&verdict(Step::Delete(None)), volumes.unused(A), "a", &whole[..514])
+        .unwrap_err();
     assert!(path.join("old").exists() && !path.join("new").exists());
-    volumes.replace(volumes.unused(A), "a", &whole[..]).unwrap();
+    volumes.replace(&verdict(Step::Delete(None)), volumes.unused(A), "a", &whole[..]).unwrap();
     assert!(!path.join("old").exists() && path.join("new").exists());
     assert_eq!(fs::read_dir(home.path().join("volumes")).unwrap().count(), 1);
     volumes.set_aside(volumes.unused(A), "a", "new").unwrap();
@@ -350,7 +361,14 @@ fn only_the_wanted_directories_of_an_archive_are_added_to_a_volume() {
     fs::write(path.join("0/log"), "own").unwrap();
     let wanted = ["1".to_owned(), "2".to_owned()];
     let add = |archive: &[u8], replace: bool| {
-        volumes.import_entries(volumes.unused(A), "a", archive, &wanted, replace)
+        volumes.import_entries(
+            &verdict(Step::Delete(None)),
+            volumes.unused(A),
+            "a",
+            archive,
+            &wanted,
+            replace,
+        )
     };
     let wrong = archive(&[(EntryType::Regular, "0/log", "old"), (EntryType::Symlink, "1", "0")]);
     let error = add(&wrong, true).unwrap_err().to_string();
@@ -366,7 +384,16 @@ fn only_the_wanted_directories_of_an_archive_are_added_to_a_volume() {
     // A node without the volume does not get the directories of other slots.
     let elsewhere = tempfile::tempdir().unwrap();
     let volumes = Volumes::new(elsewhere.path());
-    volumes.import_entries(volumes.unused(A), "a", &part[..], &wanted, false).unwrap();
+    volumes
+        .import_entries(
+            &verdict(Step::Delete(None)),
+            volumes.unused(A),
+            "a",
+            &part[..],
+            &wanted,
+            false,
+        )
+        .unwrap();
     let path = volumes.find(A).unwrap().path;
     assert!(path.join("2/log").exists() && !path.join("0").exists());
 }

@@ -29,6 +29,11 @@ impl Namespace {
         self.0.is_none()
     }
 
+    /// The beginning of a command line that acts in this namespace.
+    pub fn command(&self) -> String {
+        if self.is_default() { "swarm".to_owned() } else { format!("swarm -n {self}") }
+    }
+
     /// The name.
     pub fn as_str(&self) -> &str {
         self.0.as_deref().unwrap_or(DEFAULT)

@@ -1,6 +1,7 @@
 //! Records: replicated values that the state machine stores without reading them.
 //!
-//! Hubs and sites keep their state here. Their rules can therefore change without a new format of the log.
+//! Hubs and sites keep their state here, and nodes list their copies of volumes. These rules can therefore change
+//! without a new format of the log.
 
 use std::sync::Arc;
 
@@ -8,7 +9,11 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use crate::config::Data;
+use crate::id::{NodeId, ObjectId};
 use crate::meta::Version;
+
+/// Begins the keys `data/VOLUME/NODE`, under which nodes list their copies of volumes.
+pub const COPIES: &str = "data/";
 
 /// All records, by key. A key is a path, such as `site/berlin-7`.
 pub type Records = OrdMap<Arc<str>, Arc<Record>>;
@@ -57,6 +62,18 @@ pub fn with_prefix<'a>(
     prefix: &'a str,
 ) -> impl Iterator<Item = (&'a Arc<str>, &'a Arc<Record>)> {
     records.range(Arc::<str>::from(prefix)..).take_while(move |(key, _)| key.starts_with(prefix))
+}
+
+/// The volume and the node of a key below [`COPIES`].
+pub fn holder(key: &str) -> Option<(ObjectId, NodeId)> {
+    let (volume, node) = key.strip_prefix(COPIES)?.split_once('/')?;
+    volume.parse().ok().zip(node.parse().ok())
+}
+
+/// Whether a hub or a site has stored a record.
+pub fn has_federation(records: &Records) -> bool {
+    let mut ends = records.get_min().into_iter().chain(records.get_max());
+    ends.any(|(key, _)| !key.starts_with(COPIES))
 }
 
 /// Applies all edits or none. Changed records get the version `at`.

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::id::NodeId;
+use crate::namespace::Namespace;
 use crate::object::Object;
 
 /// The attribute of the event that reports the end of a wait for lost data. Its value is the node that had the
@@ -12,10 +13,11 @@ use crate::object::Object;
 pub const LOST_ON: &str = "lost_on";
 
 /// The two commands that end the wait of `service` for the lost data of `volume`.
-pub fn remedy(volume: &str, service: &str) -> String {
+pub fn remedy(namespace: &Namespace, volume: &str, service: &str) -> String {
+    let swarm = namespace.command();
     format!(
-        "restore the data with `swarm volume import --replace {volume} FILE`, or start empty with `swarm service \
-         accept-loss {service}`"
+        "restore the data with `{swarm} volume import --replace {volume} FILE`, or start empty with `{swarm} \
+         service accept-loss {service}`"
     )
 }
 

@@ -78,8 +78,9 @@ impl Machine {
             cluster.left_out.values_mut().for_each(String::clear);
         }
 
-        // The records have the keys of a site and of a hub.
-        view.records.clear();
+        // The other records have the keys of a site and of a hub.
+        let copies = swarm_model::record::with_prefix(&view.records, swarm_model::record::COPIES);
+        view.records = copies.map(|(key, it)| (key.clone(), it.clone())).collect();
         if let Some(methods) =
             view.autolock.as_mut().and_then(|it| Arc::make_mut(it).methods.as_mut())
         {

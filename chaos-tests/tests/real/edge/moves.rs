@@ -300,7 +300,7 @@ async fn old_copies_expire_but_the_data_of_a_returning_node_are_kept() -> Result
     for (node, name) in [(1, &kept), (0, &moved)] {
         let file = dirs[node].join(name).join("snapshot.json");
         let mut about: serde_json::Value = serde_json::from_slice(&fs::read(&file)?)?;
-        about["CreatedAt"] = "2020-01-01T00:00:00Z".into();
+        about["AgeSeconds"] = 86_400.into();
         fs::write(file, about.to_string())?;
     }
     // The end of a transfer makes its nodes check their snapshots.

@@ -15,7 +15,7 @@ use swarm_native::types::{
 use swarm_node::backup::site::{Site, SiteRequest};
 use swarm_node::backup::succession::Succession;
 use swarm_node::backup::{self, Backup};
-use swarm_node::volume_backup::target;
+use swarm_node::data::volume_backup::target;
 use swarm_options::timestamp;
 
 use super::PassphraseFile;
@@ -245,6 +245,7 @@ async fn restore(
             break begun?;
         }
     };
+    begun.warnings.iter().for_each(|it| warning(it));
     let times = Vec::from_iter(begun.points.iter().map(|it| clock::local(it.time)));
     note(&format!("Restoring volume {names} as of {}.", times.join(", ")));
     for id in begun.transfers {

@@ -11,6 +11,7 @@ use crate::exit::{Exit, Failure};
 use crate::output::progress::Progress;
 
 const POLL: Duration = Duration::from_millis(200);
+const DISCARDED: &str = "if `swarm status` shows the old data as lost, you have to repeat it";
 /// How long the command waits for a node that does not answer, and for the tasks to run again.
 const PATIENCE: Duration = Duration::from_secs(120);
 
@@ -31,8 +32,9 @@ pub(super) async fn follow_with(
     tokio::select! {
         biased;
         _ = tokio::signal::ctrl_c() => {
-            let what = cancel(client, id).await?;
-            let message = format!("interrupted: {what} is cancelled, and the old data stay in service");
+            let transfer = end(client, id).await?;
+            let data = if transfer.discards_old { DISCARDED } else { "the old data stay in service" };
+            let message = format!("interrupted: {} is cancelled, and {data}", describe(&transfer));
             Err(Failure::new(Exit::Interrupted, message))
         }
         ended = poll(client, id, progress) => ended,
@@ -41,6 +43,10 @@ pub(super) async fn follow_with(
 
 /// Cancels a transfer, and returns its description.
 pub(super) async fn cancel(client: &Client, id: &str) -> Result<String, Failure> {
+    Ok(describe(&end(client, id).await?))
+}
+
+async fn end(client: &Client, id: &str) -> Result<TransferStatus, Failure> {
     let transfer: TransferStatus = client.remove(&format!("/v1/transfers/{id}"), &[]).await?;
     if transfer.state != "failed" {
         let message = format!(
@@ -49,7 +55,7 @@ pub(super) async fn cancel(client: &Client, id: &str) -> Result<String, Failure>
         );
         return Err(Failure::new(Exit::Conflict, message));
     }
-    Ok(describe(&transfer))
+    Ok(transfer)
 }
 
 async fn poll(client: &Client, id: &str, mut progress: Progress) -> Result<(), Failure> {
@@ -66,10 +72,9 @@ async fn poll(client: &Client, id: &str, mut progress: Progress) -> Result<(), F
         let (what, to, tasks) = (describe(&transfer), &transfer.to, transfer.tasks.join(", "));
         let text = match transfer.state.as_str() {
             "failed" => {
-                let message = format!(
-                    "{what} has failed, and the old data are unchanged: {}",
-                    transfer.error
-                );
+                let data =
+                    if transfer.discards_old { DISCARDED } else { "the old data are unchanged" };
+                let message = format!("{what} has failed, and {data}: {}", transfer.error);
                 return Err(Failure::new(Exit::Failed, message));
             }
             "complete" if tasks.is_empty() => return Ok(()),

@@ -33,8 +33,8 @@ pub(crate) struct Update {
     /// Make no copy, and read the files while they may change
     #[arg(long, group = "mode")]
     backup_live: bool,
-    /// wait, or restore:TIME to restore the last backup elsewhere once the node is silent that long
-    /// [default: wait]
+    /// wait, or restore:TIME to restore the last backup elsewhere once the node is silent that long. The tasks
+    /// stop if their node is without a quorum for that time [default: wait]
     #[arg(long, value_name = "ACTION", value_parser = node_loss)]
     on_node_loss: Option<u64>,
 }

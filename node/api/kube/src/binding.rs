@@ -75,11 +75,7 @@ pub(crate) fn asked<'a>(claim: &Cursor<'a>) -> Option<&'a str> {
 
 /// Whether a claim, or the template of one, can only be satisfied by a PersistentVolume.
 pub(crate) fn is_static(world: &ObjectIndex<'_>, claim: &Cursor<'_>) -> bool {
-    let provisions_nothing = |name: &str| {
-        let class = world.get(&Key::new("StorageClass", "", name));
-        name.is_empty()
-            || class.is_some_and(|it| it.get("provisioner").str() == "kubernetes.io/no-provisioner")
-    };
+    let provisions_nothing = |name| crate::storage_class::provisions_nothing(world, name);
     !world.view.is_tenant(&claim.key().home())
         && (asked(claim).is_some()
             || claim.get("spec.storageClassName").text().is_some_and(provisions_nothing))

@@ -29,6 +29,9 @@ pub(crate) fn volume(world: &ObjectIndex<'_>, root: &Cursor<'_>) -> Vec<Native> 
             first.name, first.namespace
         ));
     }
+    if binding::name(world, root.key()).is_none() {
+        crate::storage_class::check(world, root, is_provisioned(world, root));
+    }
     if !is_provisioned(world, root) {
         return Vec::new();
     }

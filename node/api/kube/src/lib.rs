@@ -47,6 +47,7 @@ mod selector;
 mod service;
 mod slot_volumes;
 mod state;
+mod storage_class;
 mod strategy;
 mod table;
 #[cfg(test)]

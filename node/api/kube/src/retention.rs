@@ -16,7 +16,6 @@ use crate::names::Names as _;
 use crate::object_index::ObjectIndex;
 use crate::state::Changes;
 
-const DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
 /// The finalizer that Kubernetes puts on every claim. It only waits for the claim's pods.
 const PROTECTION: &str = "kubernetes.io/pvc-protection";
 
@@ -80,11 +79,7 @@ fn retained(world: &ObjectIndex<'_>, key: &Key) -> BTreeSet<Name> {
 fn keeps(classes: &[Cursor<'_>], claim: &Cursor<'_>) -> bool {
     let is_its_class = |class: &Cursor<'_>| match claim.get("spec.storageClassName").text() {
         Some(name) => class.key().name == name,
-        None => class
-            .get("metadata.annotations")
-            .map()
-            .get(DEFAULT_CLASS)
-            .is_some_and(|it| it == "true"),
+        None => crate::storage_class::is_default(class),
     };
     classes.iter().any(is_its_class)
         || claim.get("metadata.finalizers").texts().iter().any(|it| *it != PROTECTION)

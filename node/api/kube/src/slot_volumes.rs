@@ -25,6 +25,7 @@ pub(crate) fn of(
         }
         let waiting =
             |slot| SlotVolumeSpec { volume: volume.to_string(), slot, ..Default::default() };
+        crate::storage_class::check(world, template, !claim_template::binds(world, template));
         if claim_template::binds(world, template) {
             all.push(waiting(0));
         } else if binding::is_static(world, template) {

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
+use swarm_data::volume_users::{services, uses_data};
 use swarm_kube::dormant::{self, WHEN_DELETED};
 use swarm_model::feature::Feature;
 use swarm_model::id::NodeId;
@@ -19,7 +20,6 @@ use swarm_model::slot::Slot;
 use swarm_model::task::Task;
 use swarm_model::task_state::DesiredState;
 use swarm_model::volume::VolumeSpec;
-use swarm_node::volume_users::{services, uses_data};
 
 use crate::claims::{self, CLAIM, Member};
 use crate::node::Node;

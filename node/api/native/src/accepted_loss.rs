@@ -16,7 +16,7 @@ use super::request::{Params, Write};
 use super::state::Api;
 use super::types::{ErrorBody, Written};
 use super::{answer, folder_move, resolve, write_response};
-use swarm_node::lost_data;
+use swarm_node::data::lost_data;
 
 /// Gives up the lost data of a service, so that its tasks start empty. Data that still exist are never touched.
 #[utoipa::path(post, path = "/v1/services/{ref}/accept-loss", tag = "services",

@@ -5,6 +5,7 @@ use axum::extract::{Path, State};
 use axum::response::Response;
 use http::StatusCode;
 use swarm_control::backups::{next, standing};
+use swarm_data::data_set::{DataSet, fails_over, written_with};
 use swarm_model::backup::{
     BackupEdit, BackupKeys, BackupMode, BackupPlan, BackupPolicy, BackupTarget, CLUSTER,
 };
@@ -15,7 +16,7 @@ use swarm_model::node::Role;
 use swarm_model::object::Declaration as _;
 use swarm_model::view::View;
 use swarm_model::volume::VolumeSpec;
-use swarm_node::volume_backup::target;
+use swarm_node::data::volume_backup::target;
 
 use crate::errors::ApiError;
 use crate::request::{Json, Params, Write};
@@ -123,6 +124,9 @@ pub(super) async fn update(
     let (old, mut settings, mut warnings) = (api.backend.backup_plan(id), None, Vec::new());
     if new.target.as_deref() != Some("") {
         let policy = policy(&api, id, old.as_ref().map(|it| &it.policy), &new)?;
+        if new.restore_after_ms > Some(0) {
+            check_failover(&api.backend.view(), id)?;
+        }
         let mut keys = BackupKeys::default();
         if let Some(old) = &old {
             let text =
@@ -284,13 +288,12 @@ fn renewed(
 }
 
 fn risk(view: &View, id: ObjectId, policy: &BackupPolicy) -> Option<&'static str> {
-    let users = swarm_node::volume_users::services(view, id);
-    let mut others = users
-        .flat_map(|it| it.template.runtime.program().node_volumes())
-        .filter_map(|it| it.volume);
-    let waits = |other| {
-        other != id
-            && view.backups.get(&other).is_none_or(|it| it.policy.restore_after_ms.is_none())
+    let waits = |other: &ObjectId| *other != id && !fails_over(view, *other);
+    let has_other_schedule = |other: &ObjectId| {
+        let plan = view.backups.get(other).filter(|_| *other != id);
+        plan.is_some_and(|it| {
+            (&it.policy.schedule, &it.policy.time_zone) != (&policy.schedule, &policy.time_zone)
+        })
     };
     match &policy.target {
         BackupTarget::Node(node)
@@ -300,12 +303,36 @@ fn risk(view: &View, id: ObjectId, policy: &BackupPolicy) -> Option<&'static str
                 "the target node has data of this volume, which would be lost together with their backups",
             )
         }
-        _ if policy.restore_after_ms.is_some() && others.any(waits) => Some(
-            "nothing is restored automatically until all volumes of the same services have --on-node-loss restore",
-        ),
+        _ if policy.restore_after_ms.is_some()
+            && swarm_data::data_set::volumes(view, id).iter().any(waits) =>
+        {
+            Some(
+                "nothing is restored automatically until all volumes of the same services have \
+                 --on-node-loss restore",
+            )
+        }
         _ if policy.mode == BackupMode::Live && policy.pre.is_empty() => {
             Some("a live backup reads files while they change, so a database in it may be unusable")
         }
+        _ if policy.restore_after_ms.is_none()
+            && written_with(view, id).iter().any(has_other_schedule) =>
+        {
+            Some(
+                "another volume of the same services has another schedule, so their backups show \
+                 different instants",
+            )
+        }
         _ => None,
     }
+}
+
+/// Refuses a failover that would part a volume from a folder.
+fn check_failover(view: &View, id: ObjectId) -> Result<(), ApiError> {
+    let mut nodes = view.volume_data.get(&id).into_iter().flat_map(|it| it.nodes.keys());
+    nodes.find_map(|node| DataSet::of(view, id, *node).folder()).map_or(Ok(()), |folder| {
+        Err(ApiError::conflict(format!(
+            "the volume cannot fail over, as its tasks also need {folder}, which has no backups: use a volume \
+             instead of that folder, or leave out --on-node-loss"
+        )))
+    })
 }

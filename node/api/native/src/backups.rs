@@ -7,13 +7,15 @@ use axum::response::Response;
 use futures::future::join_all;
 use http::StatusCode;
 use swarm_control::node_names::NodeNames;
+use swarm_data::choice::{self, Wish};
+use swarm_data::holders::is_up;
 use swarm_model::backup::{BackupTarget, CLUSTER};
 use swarm_model::id::{NodeId, ObjectId, RequestId};
 use swarm_model::name::Name;
 use swarm_model::view::View;
+use swarm_node::data::transfers::{plan_copy, plan_restore};
+use swarm_node::data::volume_backup::messages::{BackupAsk, BackupOrder};
 use swarm_node::remote::request::Reach;
-use swarm_node::volume_backup::choice::{self, Wish, is_up};
-use swarm_node::volume_backup::messages::{BackupAsk, BackupOrder};
 
 use crate::backup_policy::{require_admin, subject, volume};
 use crate::errors::ApiError;
@@ -237,24 +239,27 @@ pub(super) async fn restore(
             from: asked.lost_on,
             to,
             epoch: asked.epoch,
+            discards_old: asked.discard_old,
         },
         Vec::new(),
     );
+    if let Some(source) = asked.source {
+        let new = ids.first().filter(|_| ids.len() == 1 && !wish.discards_old);
+        let new = new.ok_or_else(|| ApiError::invalid("Source excludes With and DiscardOld"))?;
+        return Box::pin(restore_copy(&api, write, (&source, *new), &wish)).await;
+    }
     for id in ids {
-        let mut all = snapshots(&api, id).await;
-        if all.points.iter().all(|it| wish.name.as_ref() != Some(&it.name)) {
-            add_backups(&api, id, to, &mut all).await;
-        }
-        found.push((id, all));
+        found.push((id, candidates(&api, id, &wish).await));
     }
     let (mut begun, mut view) = (Restoring::default(), api.backend.view());
     for (from, parts) in
         choice::choose(&view, &found, &wish, api.backend.now()).map_err(ApiError::conflict)?
     {
+        begun.warnings.extend(from.and_then(|node| choice::mismatch(&view, node, &parts)));
         // A repeated request finds its transfer.
         let id = ObjectId::from_raw(write.request.raw());
         if !view.transfers.contains_key(&id) {
-            let op = choice::command(&view, id, (from, &parts), to, api.backend.now())
+            let op = plan_restore(&view, id, (from, &parts), &wish, api.backend.now())
                 .map_err(ApiError::conflict)?;
             write.deadline = api.write_deadline();
             view = api.view_at(Box::pin(api.propose(&write, op)).await?.revision).await;
@@ -264,5 +269,37 @@ pub(super) async fn restore(
         begun.points.extend(parts.into_iter().map(|it| it.2));
     }
     begun.points.dedup();
+    Ok(answer::json(StatusCode::OK, &begun))
+}
+
+/// The copies among which a restore chooses. A named snapshot needs no target.
+async fn candidates(api: &Api, id: ObjectId, wish: &Wish) -> RestorePoints {
+    let mut all = snapshots(api, id).await;
+    if all.points.iter().all(|it| wish.name.as_ref() != Some(&it.name)) {
+        add_backups(api, id, wish.to, &mut all).await;
+    }
+    all
+}
+
+/// Begins to fill the volume `new` with a copy of `source`. The caller needs the same rights for both.
+async fn restore_copy(
+    api: &Api,
+    mut write: Write,
+    (source, new): (&str, ObjectId),
+    wish: &Wish,
+) -> Result<Response, ApiError> {
+    let source = volume(&api.backend.view(), source)?;
+    api.backend.check_rewrite(source).map_err(ApiError::forbidden)?;
+    let found = candidates(api, source, wish).await;
+    let (view, id, now) =
+        (api.backend.view(), ObjectId::from_raw(write.request.raw()), api.backend.now());
+    let point = choice::choose_one(&view, source, found, wish, now).map_err(ApiError::conflict)?;
+    if !view.transfers.contains_key(&id) {
+        let op = plan_copy(&view, id, (source, &point), (new, wish.to), now)
+            .map_err(ApiError::conflict)?;
+        write.deadline = api.write_deadline();
+        api.view_at(Box::pin(api.propose(&write, op)).await?.revision).await;
+    }
+    let begun = Restoring { transfers: vec![id], points: vec![point], warnings: Vec::new() };
     Ok(answer::json(StatusCode::OK, &begun))
 }

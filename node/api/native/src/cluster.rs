@@ -17,7 +17,7 @@ use super::request::{GUARD, Json, JsonWithFields, Params, Write};
 use super::state::Api;
 use super::types::{ErrorBody, LeaveRequest, Written};
 use super::write_response;
-use swarm_node::lost_data;
+use swarm_node::data::lost_data;
 
 fn cluster(view: &View) -> Result<&Cluster, ApiError> {
     view.cluster.as_deref().ok_or_else(|| {

@@ -12,6 +12,7 @@ use axum::response::Response;
 use http::StatusCode;
 use swarm_access::{Action, Caller, resources};
 use swarm_control::task_name;
+use swarm_data::volume_users;
 use swarm_images::{ImageUsage, Reference, Usage};
 use swarm_model::id::{ObjectId, ServiceId, TaskId};
 use swarm_model::view::View;
@@ -24,7 +25,6 @@ use super::state::Api;
 use super::types::{DiskGroup, DiskItem, DiskUsage, DiskUse, ErrorBody};
 use swarm_node::disk::tree::{bytes_in, bytes_of_each};
 use swarm_node::images::{BUILDS, DIR as IMAGES};
-use swarm_node::volume_users;
 
 const TASKS: &str = "tasks";
 const CONTAINERS: &str = "containers";

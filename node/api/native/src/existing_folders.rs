@@ -29,7 +29,7 @@ use swarm_state::machine::Machine;
 use super::errors::ApiError;
 use super::request::Write;
 use super::state::Api;
-use swarm_node::folders::content::{Content, look};
+use swarm_node::data::folders::content::{Content, look};
 
 /// What a change needs because of existing folders.
 #[derive(Debug, Default)]

@@ -12,7 +12,7 @@ use swarm_model::slot::Slot;
 use swarm_model::task::Task;
 use swarm_model::view::View;
 
-use swarm_node::lost_data::{self, Loss};
+use swarm_node::data::lost_data::{self, Loss};
 
 /// The folders that move to `heir`: all folders of the stopped or lost slots of `service`, and all folders of the
 /// slots that share one of them. With `slot`, only for that slot.

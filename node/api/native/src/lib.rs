@@ -24,6 +24,7 @@ mod cluster;
 mod connection;
 mod consistency;
 mod containers;
+mod data_risks;
 mod deploy;
 mod dialect;
 mod disk_usage;

@@ -25,8 +25,8 @@ use super::state::Api;
 use super::types::{ErrorBody, ManagerStatus, NodeEntry, NodeUpdate, Written};
 use super::write_response;
 use swarm_node::backend::{Applied, ProposeError};
+use swarm_node::data::lost_data;
 use swarm_node::images::familiar;
-use swarm_node::lost_data;
 
 /// Filters of the list; `name` and `id` match prefixes, and `label` matches both node labels and engine labels.
 const FILTERS: &[&str] =

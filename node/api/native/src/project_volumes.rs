@@ -3,6 +3,7 @@
 //! The first task to be placed decides the node of a volume. Without this step, an application could take the
 //! volume that it shares with its proxy to a node that lacks the proxy's configuration file.
 
+use swarm_data::volume_users;
 use swarm_model::command::Op;
 use swarm_model::edit::Edit;
 use swarm_model::id::ObjectId;
@@ -13,7 +14,6 @@ use swarm_model::view::View;
 
 use super::existing_folders::{Survey, created, suits, survey, trial};
 use super::state::Api;
-use swarm_node::volume_users;
 
 /// The ids and names of the volumes that `op` creates, and that have to begin on this node. `records` are the
 /// commands that precede `op`.

@@ -16,8 +16,8 @@ use super::state::Api;
 use super::types::{Risk, RiskKind};
 use super::warnings::data::at_risk;
 use swarm_node::autolock::AutolockStatus;
+use swarm_node::data::lost_data;
 use swarm_node::images::familiar;
-use swarm_node::lost_data;
 
 /// All risks, the losses first.
 pub(super) async fn all(api: &Api, view: &View) -> Vec<Risk> {
@@ -33,6 +33,7 @@ pub(super) async fn all(api: &Api, view: &View) -> Vec<Risk> {
     if view.autolock.is_some() {
         risks.extend(stays_locked(&api.backend.autolock()));
     }
+    risks.extend(super::data_risks::all(view));
     risks.sort_by_key(|risk| !risk.kind.is_loss());
     risks
 }
@@ -68,10 +69,8 @@ fn lost(view: &View) -> Vec<Risk> {
     for task in view.tasks.values().filter(|task| task.is_active()) {
         let Some(service) = view.services.get(&task.service) else { continue };
         for loss in lost_data::of_task(view, service, task) {
-            let (subject, remedy) = (
-                task_name(view, task),
-                loss_remedy(view, loss.data, loss.name, service.spec.name.as_str()),
-            );
+            let (subject, remedy) =
+                (task_name(view, task), loss_remedy(view, loss.data, loss.name, service));
             let message = format!("{subject} waits for the lost data of {}: {remedy}", loss.name);
             risks.push(Risk { kind: RiskKind::LostData, subject, message });
         }

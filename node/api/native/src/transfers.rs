@@ -7,12 +7,13 @@ use http::StatusCode;
 use swarm_access::Need;
 use swarm_control::node_names::NodeNames;
 use swarm_control::task_name;
+use swarm_data::origin::Origin;
 use swarm_model::command::Op;
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::kind::Kind;
 use swarm_model::transfer::{Transfer, TransferEdit, TransferStep};
 use swarm_model::view::View;
-use swarm_node::transfers::{plan_drain, plan_move};
+use swarm_node::data::transfers::{plan_drain, plan_move};
 
 use super::consistency::Read;
 use super::errors::ApiError;
@@ -33,6 +34,10 @@ pub(super) fn status(view: &View, transfer: &Transfer) -> TransferStatus {
     TransferStatus {
         id: transfer.id,
         is_move: transfer.is_move(),
+        discards_old: transfer
+            .parts
+            .iter()
+            .any(|it| Origin::parse(&it.origin).is_some_and(|it| it.discards_old)),
         volumes: volumes.map(|it| (it.id.to_string(), it.spec.name().to_string())).collect(),
         from: transfer.from.map(|it| names.get(it)),
         to: names.get(transfer.to),

@@ -7,6 +7,7 @@ use http::StatusCode;
 
 use swarm_control::node_names::NodeNames;
 use swarm_control::task_name;
+use swarm_data::volume_users;
 use swarm_model::command::Op;
 use swarm_model::encoding::Format;
 use swarm_model::feature::Feature;
@@ -24,8 +25,8 @@ use super::state::Api;
 use super::types::ErrorBody;
 use super::{accepted_loss, resolve, session};
 use swarm_node::backend::ProposeError;
+use swarm_node::data::lost_data;
 use swarm_node::remote::request::{Reach, VolumeAsk, VolumeOperation};
-use swarm_node::{lost_data, volume_users, volumes};
 
 /// How many times a removal is evaluated again if other users change the cluster at the same time. The limit is
 /// high because Compose removes all volumes and networks of a project at once.
@@ -130,7 +131,7 @@ fn is_needed_elsewhere(view: &View, volume: &Object, here: NodeId) -> bool {
         || volume_users::services(view, volume.id).next().is_some()
         || view
             .tasks_with(Feature::Uses(volume.id))
-            .any(|task| task.node != Some(here) && volumes::uses(task, volume.id))
+            .any(|task| task.node != Some(here) && volume_users::uses(task, volume.id))
 }
 
 /// Refuses to remove a volume from the node `here` if a Kubernetes claim, a container or a service needs the

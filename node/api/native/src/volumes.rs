@@ -9,6 +9,7 @@ use axum::response::Response;
 
 use swarm_control::node_names::NodeNames;
 use swarm_control::task_name;
+use swarm_data::{slot_directories, volume_users};
 use swarm_model::encoding::Format;
 use swarm_model::feature::Feature;
 use swarm_model::id::NodeId;
@@ -28,8 +29,8 @@ use super::resolve;
 use super::session::{self, Client};
 use super::state::Api;
 use super::types::{ErrorBody, VolumeCopy, VolumeStatus, VolumeTransfer};
+use swarm_node::data::lost_data;
 use swarm_node::remote::request::{Reach, VolumeAsk, VolumeOperation};
-use swarm_node::{lost_data, slot_directories, volume_users, volumes};
 
 /// How long an export waits for stopping tasks: longer than the default grace period, but shorter than the
 /// clients' timeout.
@@ -180,7 +181,7 @@ fn predecessor(
 /// last data.
 async fn await_stops(api: &Api, node: NodeId, volume: &Object) -> Result<(), ApiError> {
     let stopping = |view: &View| {
-        let mut users = view.tasks_on(node).filter(|task| volumes::uses(task, volume.id));
+        let mut users = view.tasks_on(node).filter(|task| volume_users::uses(task, volume.id));
         let is_stopping = |task: &&Arc<Task>| task.desired > DesiredState::Running;
         users.find(is_stopping).map(|task| task_name(view, task))
     };
@@ -205,7 +206,7 @@ fn node_of(
     let given = given.transpose()?.map(|node| node.id);
     if asked.transfer == VolumeTransfer::Import {
         let awaits = |task: &&Arc<Task>| {
-            lost_data::awaited_by(task) == Some(name.as_str())
+            volume_users::awaited_by(task) == Some(name.as_str())
                 && (asked.slot.is_none() || task.slot.ordinal() == asked.slot)
         };
         let given = given.or_else(|| view.tasks.values().find(awaits)?.node);

@@ -1713,6 +1713,7 @@ export interface components {
             Window?: components["schemas"]["Window"] | null;
         };
         TransferStatus: {
+            DiscardsOld?: boolean;
             Error: string;
             From?: components["schemas"]["Place"] | null;
             ID: components["schemas"]["ObjectId"];

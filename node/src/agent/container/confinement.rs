@@ -14,8 +14,8 @@ use swarm_model::tenant::{Confinement, Level, Tenant};
 use swarm_runtime::{Launch, Network, Propagation, Source};
 use swarm_volumes::create_subpath;
 
-use crate::folders::exact::Exact;
-use crate::folders::marks;
+use crate::data::folders::exact::Exact;
+use crate::data::folders::marks;
 
 /// Like the data directory, these give control of the node or have the files of other tasks.
 const OF_NODE: [&str; 5] = ["/proc", "/sys", "/dev", "/run/swarm", "/run/swarm-volumes"];

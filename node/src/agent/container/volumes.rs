@@ -15,10 +15,10 @@ use swarm_volumes::{Directory, MountError, Volumes, create_subpath, is_read_only
 use super::confinement;
 use super::engine_socket;
 use crate::agent::hindrance::{Awaited, Hindrance};
+use crate::data::folders::exact::Exact;
+use crate::data::folders::marks;
+use crate::data::volume_mounts::{Mounted, VolumeMounts};
 use crate::disk::is_unwritable;
-use crate::folders::exact::Exact;
-use crate::folders::marks;
-use crate::volume_mounts::{Mounted, VolumeMounts};
 
 /// Access to this node's volumes.
 #[derive(Debug, Clone)]

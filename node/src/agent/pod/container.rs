@@ -54,12 +54,13 @@ impl Member<'_> {
                 }
                 Start::Unwanted => break,
             };
+            let cause = if self.pod.actor.is_held() { Cause::Held } else { cause };
             let policy = self.pod.current_policy().await;
             self.update(&count_start);
             self.pod.statuses.send_modify(|all| policy.end_run(all, self.position, end, cause));
         }
         self.update(&|own| {
-            if own.end().is_none() {
+            if own.end().is_none() && !self.pod.actor.is_held() {
                 own.state = own
                     .last
                     .take()

@@ -33,6 +33,8 @@ pub(super) enum Cause {
     Fault,
     /// The container has got another image, and restarts whatever the policy says.
     NewImage,
+    /// The node has stopped the pod for a while. The container starts again in the next sandbox.
+    Held,
 }
 
 impl Policy {
@@ -44,6 +46,18 @@ impl Policy {
         end: ContainerEnd,
         cause: Cause,
     ) {
+        if cause == Cause::Held && matches!(all[position].role, Main | Init | Sidecar) {
+            // Without a last end, the next start counts as no restart.
+            for (index, own) in all.iter_mut().enumerate() {
+                if index == position
+                    || own.role == Init && own.end().is_some_and(ContainerEnd::is_success)
+                {
+                    (own.state, own.last) = (ContainerPhase::Waiting(WaitReason::Turn), None);
+                    (own.started, own.ready) = (false, false);
+                }
+            }
+            return;
+        }
         let has_attempts = self.restarts_max.is_none_or(|most| restarts(all) < most);
         let own = &mut all[position];
         let is_restarted = match (own.role, self.condition) {
@@ -105,7 +119,9 @@ impl Policy {
             }
         }
         if self.decisive(all).is_none() {
-            for own in all.iter_mut().filter(|it| it.role == Init || it.end().is_none()) {
+            for own in
+                all.iter_mut().filter(|it| matches!(it.role, Init | Post) || it.end().is_none())
+            {
                 own.last = own.end().cloned().or(own.last.take());
                 (own.state, own.ready, own.streak) =
                     (ContainerPhase::Waiting(WaitReason::Turn), false, 0);

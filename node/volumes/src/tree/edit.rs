@@ -83,10 +83,15 @@ pub(crate) trait Sink {
 
 /// Poly1305 with a random key, which is several times faster than SHA-256 on small processors. No container sees
 /// the key or a checksum, so two pieces collide with a probability below 2^-90, whatever their content.
-#[derive(Clone)]
-pub(crate) struct Hasher(LessSafeKey);
+#[derive(Debug, Clone)]
+pub struct Hasher(LessSafeKey);
 
 impl Hasher {
+    /// A hasher with a new key.
+    pub fn random() -> Self {
+        Self::new(&Self::draw_key())
+    }
+
     pub(crate) fn draw_key() -> [u8; 32] {
         ring::rand::generate(&SystemRandom::new()).expect("the kernel has random bytes").expose()
     }
@@ -97,7 +102,8 @@ impl Hasher {
         ))
     }
 
-    pub(crate) fn sum(&self, content: &[u8]) -> [u8; 16] {
+    /// The checksum of `content`.
+    pub fn sum(&self, content: &[u8]) -> [u8; 16] {
         let nonce = Nonce::assume_unique_for_key([0; 12]);
         let tag = self.0.seal_in_place_separate_tag(nonce, Aad::from(content), &mut []);
         tag.expect("a piece is short").as_ref().try_into().expect("a tag has 16 bytes")

@@ -3,10 +3,13 @@
 //! The [`Reader`] turns a tree into edits, and the [`Writer`] applies them, on this node or another one. Both work
 //! relative to open directories, and neither follows a symbolic link.
 
+mod changes;
 mod edit;
 mod reader;
 mod writer;
 
-pub(crate) use edit::{Edit, Hasher, PIECE_MAX, Piece, Sink};
-pub(crate) use reader::{PATH_COST, PATHS_MAX, Pass, Reader, now, size};
+pub use changes::{Changes, Pass, Stamp, now};
+pub use edit::Hasher;
+pub(crate) use edit::{Edit, PIECE_MAX, Piece, Sink};
+pub(crate) use reader::{PATH_COST, PATHS_MAX, Reader, size};
 pub(crate) use writer::Writer;

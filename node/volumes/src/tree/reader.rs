@@ -8,42 +8,26 @@ use std::os::fd::AsRawFd as _;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{FileExt as _, FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
 
-use rustix::fs::{CWD, Mode, OFlags, SeekFrom, fstatfs, openat, readlinkat, seek, syncfs};
+use rustix::fs::{CWD, Mode, OFlags, SeekFrom, openat, readlinkat, seek};
 use rustix::io::Errno;
 use swarm_images::files::DEPTH_MAX;
 
+use super::changes::{Changes, Pass, Stamp};
 use super::edit::{
     Edit, Hasher, Meta, Name, PIECE_MAX, Piece, Sink, names, open_directory, xattrs,
 };
 use crate::error::{Error, plain};
-
-/// A file may change again within this time without getting another ctime.
-const CTIME_STEP: Duration = Duration::from_secs(2);
-/// ext4, XFS, btrfs and F2FS. A sync write-protects their mapped pages, so the next store changes the ctime.
-/// Elsewhere, each pass reads all content.
-const TRACKS_MAPPINGS: [u32; 4] = [0xef53, 0x5846_5342, 0x9123_683e, 0xf2f5_2010];
 
 /// The memory for the paths of files, and again for those of hard links. Each pass copies further files anew.
 pub(crate) const PATHS_MAX: usize = 256 << 20;
 /// The memory of a path besides its bytes.
 pub(crate) const PATH_COST: usize = 128;
 
-/// The kinds of passes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Pass {
-    /// Programs may write.
-    Live,
-    /// Nothing has written since this time. The pass fails if it finds a later change.
-    Still(Duration),
-}
-
 /// What the copy has of one file. Of several hard links, only the first is known.
 #[derive(Debug, Default)]
 pub(crate) struct Known {
-    /// The inode, ctime and size of the original, if every later change alters them.
-    stamp: Option<(u64, Duration, u64)>,
+    stamp: Option<Stamp>,
     pub(crate) pieces: Vec<Piece>,
 }
 
@@ -57,15 +41,6 @@ pub(crate) struct Reader {
     pub(crate) known: BTreeMap<Vec<u8>, Known>,
 }
 
-/// The clock from which files get their times.
-#[expect(
-    clippy::disallowed_methods,
-    reason = "is compared with the times that the kernel gives to files"
-)]
-pub(crate) fn now() -> Duration {
-    SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default()
-}
-
 impl Reader {
     pub(crate) fn new(root: PathBuf, only: Vec<String>, hasher: Hasher) -> Self {
         Self { root, only, hasher, known: BTreeMap::new() }
@@ -73,15 +48,9 @@ impl Reader {
 
     /// Gives `sink` the edits that bring the copy up to date.
     pub(crate) fn pass(&mut self, pass: Pass, sink: &mut dyn Sink) -> Result<(), Error> {
-        let mut settled = Duration::ZERO;
-        let root = File::open(&self.root).map_err(Error::io("open", &self.root))?;
-        let kind = fstatfs(&root).map_or(0, |it| i128::from(it.f_type) & 0xffff_ffff);
-        if pass == Pass::Live && TRACKS_MAPPINGS.map(i128::from).contains(&kind) {
-            settled = now().saturating_sub(CTIME_STEP);
-            syncfs(&root).map_err(Error::errno("sync", &self.root))?;
-        }
+        let changes = Changes::begin(&self.root, pass)?;
         let (mut before, buffer) = (std::mem::take(&mut self.known), vec![0; PIECE_MAX as usize]);
-        let mut emitter = Emitter { sink, pass, settled, hasher: &self.hasher, buffer };
+        let mut emitter = Emitter { sink, changes, hasher: &self.hasher, buffer };
         let mut used = 0_usize;
         walk(&self.root, &self.only, &mut |path, found| {
             let known = emitter.entry(path, found, before.remove(path).unwrap_or_default())?;
@@ -186,16 +155,9 @@ fn unreadable(path: &[u8]) -> impl Fn(io::Error) -> Error {
     move |source| Error::Io { what: "read", path: plain(as_path(path)).into(), source }
 }
 
-fn ctime(about: &Metadata) -> Duration {
-    Duration::from_secs(about.ctime().unsigned_abs())
-        + Duration::from_nanos(about.ctime_nsec().unsigned_abs())
-}
-
 struct Emitter<'a> {
     sink: &'a mut dyn Sink,
-    pass: Pass,
-    /// A file with an older ctime gets another one with its next change.
-    settled: Duration,
+    changes: Changes,
     hasher: &'a Hasher,
     buffer: Vec<u8>,
 }
@@ -217,11 +179,11 @@ impl Emitter<'_> {
             }
             Found::Leaf(file, about) => (file, about),
         };
-        let (stamp, size) = (Some((about.ino(), ctime(about), about.len())), about.len());
-        if before.stamp == stamp {
+        let size = about.len();
+        if before.stamp.is_some_and(|it| it.matches(about)) {
             return self.emit(Edit::Keep(name, size)).map(|()| Some(before));
         }
-        let mut known = Known { stamp: stamp.filter(|it| it.1 < self.settled), pieces: Vec::new() };
+        let mut known = Known { stamp: self.changes.stamp(about), pieces: Vec::new() };
         if about.is_file() {
             let file = reopen(file).map_err(unreadable(path))?;
             let is_new = before.pieces.is_empty();
@@ -246,14 +208,13 @@ impl Emitter<'_> {
     /// The attributes of a file or directory whose content has been read.
     fn meta(&self, path: &[u8], file: &File) -> Result<Meta, Error> {
         let about = file.metadata().map_err(unreadable(path))?;
-        let is_late = |since| (since..=now()).contains(&ctime(&about));
-        if matches!(self.pass, Pass::Still(since) if !path.is_empty() && is_late(since)) {
+        if !path.is_empty() && self.changes.is_torn(&about) {
             return Err(Error::Torn { entry: plain(as_path(path)) });
         }
         let xattrs = match (about.is_file() || about.is_dir()).then(|| xattrs(file)).transpose() {
             // An attribute was just removed, so the next pass reads the others.
             Err(error)
-                if self.pass == Pass::Live
+                if self.changes.pass == Pass::Live
                     && Errno::from_io_error(&error) == Some(Errno::NODATA) =>
             {
                 None

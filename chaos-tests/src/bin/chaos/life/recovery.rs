@@ -158,6 +158,7 @@ impl World {
             let status = self.ask(desk, "swarm status 2>&1").await?.stdout;
             let is_open = |command: &&str| {
                 tried.iter().filter(|it| it == command).count() < ADVICE_TRIES
+                    && !command.contains("snapshot --rm")
                     && !(is_restorable && command.contains("accept-loss"))
             };
             let Some(command) = advice(&status).find(is_open) else {

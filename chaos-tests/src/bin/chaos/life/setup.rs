@@ -91,7 +91,9 @@ impl World {
             (P::BackupStop, " --backup-stop"),
             (P::SlowBackups, " --backup-rate 200k"),
         ] {
-            options += if self.plan.has(property) { option } else { "" };
+            // A folder cannot fail over, so the option would be refused.
+            let is_refused = property == P::Failover && self.plan.has(P::Folder);
+            options += if self.plan.has(property) && !is_refused { option } else { "" };
         }
         let volumes = database::volumes(&self.plan);
         for volume in volumes {

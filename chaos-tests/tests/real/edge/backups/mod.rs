@@ -1,8 +1,11 @@
 //! Snapshots, backups and restores of volumes.
 
 mod databases;
+mod descent;
 mod faults;
+mod holds;
 mod nodes;
 mod rig;
+mod room;
 mod snapshots;
 mod usage;

@@ -49,12 +49,35 @@ async fn volume_returns_to_a_backup_to_a_snapshot_and_to_the_data_before_the_res
     rig.ok(&format!("volume restore data --at {time}")).await?;
     rig.has("db", "first").await?;
     let names = rig.ok("volume backups data -q").await?;
-    for (name, value) in [("two", "second"), (names.lines().last().unwrap_or_default(), "third")] {
+    for (name, value) in [
+        ("two", "second"),
+        (names.lines().find(|it| it.starts_with("replaced-")).unwrap_or_default(), "third"),
+    ] {
         rig.ok(&format!("volume restore data --from {name}")).await?;
         rig.has("db", value).await?;
     }
     rig.ok("volume snapshot data --rm two").await?;
     rig.fails("volume snapshot data --rm two", "no reachable node has").await
+}
+
+#[test(needs(LONG, CONTAINERS))]
+async fn any_copy_is_restored_into_a_new_volume_while_the_task_runs() -> Result<()> {
+    let rig = Rig::start(2).await?;
+    rig.serve("").await?;
+    rig.protect("data", "--backup-to $0").await?;
+    rig.write("db", "second").await?;
+    rig.ok("volume snapshot data --name two").await?;
+    rig.write("db", "third").await?;
+    for (new, options, node, value) in
+        [("a", "--node $1", 1, "first"), ("b", "--from two", 2, "second")]
+    {
+        rig.fails(&format!("volume restore data --into {new} --from none"), "no snapshot").await?;
+        rig.ok(&format!("volume restore data --into {new} {options}")).await?;
+        rig.fails(&format!("volume restore data --into {new}"), "exists").await?;
+        ensure!(fs::read_to_string(rig.files(new, node).await?.join("value"))?.trim() == value);
+    }
+    ensure!(rig.ok("exec db cat /data/value /data/log").await? == "third\nstart");
+    Ok(())
 }
 
 #[test(needs(LONG, CONTAINERS, RESTIC))]

@@ -10,8 +10,8 @@ use swarm_model::standalone::Input;
 use swarm_model::template::plain;
 use swarm_model::units::Timestamp;
 use swarm_native::types::{ContainerEntry, ContainerState};
+use swarm_node::data::storage_quota::STOPPED;
 use swarm_node::standalone_options::StandaloneOptions;
-use swarm_node::storage_quota::STOPPED;
 
 use super::ignored::DRIVER_OPTIONS;
 use super::lifecycle::start_failure;

@@ -273,3 +273,23 @@ fn policy_of_an_earlier_release_deletes_nothing_until_it_is_set_again() {
     });
     assert_eq!(ignored, [true, true, false, false]);
 }
+
+#[test]
+fn a_claim_gets_no_local_disk_silently_if_its_class_promises_another() {
+    let default = "annotations: {storageclass.kubernetes.io/is-default-class: 'true'}";
+    for (provisioner, spec, has_volume, words) in [
+        ("example.com/local-path", "storageClassName: keep", true, None),
+        ("example.com/nas", "storageClassName: keep", false, Some("needs a PersistentVolume")),
+        ("cluster.local/nfs", "storageClassName: keep", false, Some("needs a PersistentVolume")),
+        ("example.com/nas", "", true, Some("disk of one node")),
+        ("local", "storageClassName: replicated", true, Some("no such class")),
+    ] {
+        let mut state = State::default();
+        apply(&mut state, &class(default).replace("local", provisioner));
+        let claim = object("PersistentVolumeClaim", "files", &format!("spec: {{{spec}}}"));
+        let warnings = apply(&mut state, &claim).warnings;
+        let said = String::from_iter(warnings.iter().map(|it| it.reason.as_str()));
+        assert!(words.map_or(said.is_empty(), |it| said.contains(it)), "{provisioner}: {said}");
+        assert_eq!(state.objects.iter().any(|it| VolumeSpec::of(it).is_some()), has_volume);
+    }
+}

@@ -18,7 +18,7 @@ const NAMED_MAX: usize = 100;
 /// Adds what the caller may see. A worker knows no summaries, and so has no series of a hub.
 pub(super) fn expose(out: &mut Exposition, api: &Api) {
     let (fed, rights) = (&api.federation, api.backend.rights());
-    if fed.host().view().records.is_empty() {
+    if !swarm_model::record::has_federation(&fed.host().view().records) {
         return;
     }
     let only = api.backend.selection().namespace();

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use swarm_model::backup::BackupMode;
 use swarm_model::id::ObjectId;
 use swarm_model::units::Timestamp;
-pub use swarm_node::volume_backup::messages::{BackupRun, RestorePoint, RestorePoints};
+pub use swarm_node::data::volume_backup::messages::{BackupRun, RestorePoint, RestorePoints};
 use utoipa::ToSchema;
 
 /// The age of scheduled backups.
@@ -91,6 +91,12 @@ pub struct RestoreRequest {
     pub node: Option<String>,
     /// Further volumes, which switch at the same instant.
     pub with: Vec<String>,
+    /// Whether the present data are deleted first, to make room. The backup is read completely before that.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub discard_old: bool,
+    /// Another volume, whose snapshot or backup becomes the first data of this one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub source: Option<String>,
 }
 
 /// A restore that has begun.
@@ -101,4 +107,7 @@ pub struct Restoring {
     pub transfers: Vec<ObjectId>,
     /// What is restored.
     pub points: Vec<RestorePoint>,
+    /// Why the restored data may not fit the other data of their tasks.
+    #[serde(default)]
+    pub warnings: Vec<String>,
 }

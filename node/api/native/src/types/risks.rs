@@ -24,7 +24,7 @@ pub enum RiskKind {
     LostImage,
     /// Only one node has an image that is in no registry.
     SingleImage,
-    /// A service keeps data outside a volume.
+    /// A service keeps data outside a volume, or data lack protection.
     UnkeptData,
     /// The firewall of a node stops the traffic of containers.
     ClosedFirewall,

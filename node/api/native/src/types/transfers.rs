@@ -42,6 +42,9 @@ pub struct TransferStatus {
     pub id: ObjectId,
     /// False for a restore.
     pub is_move: bool,
+    /// Whether the restore deletes the old data before it writes the new ones.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub discards_old: bool,
     /// The names of the volumes, by id.
     pub volumes: BTreeMap<String, String>,
     /// The node with the old data.

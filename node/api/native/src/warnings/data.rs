@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::future::join_all;
+use swarm_data::volume_users;
 use swarm_images::Reference;
 use swarm_model::anchor::{folders, loose_binds};
 use swarm_model::companion;
@@ -17,7 +18,6 @@ use tokio::time::timeout;
 use crate::image_pins;
 use crate::registry_access::Access;
 use crate::state::Api;
-use swarm_node::volume_users;
 
 /// How long a request waits for the configuration of an image that this node does not have.
 const PATIENCE: Duration = Duration::from_secs(3);

@@ -1,0 +1,94 @@
+//! What a restore takes when the newest backups are rejected, incomplete or out of reach.
+
+use std::fs;
+
+use anyhow::{Result, ensure};
+
+use super::rig::{Rig, walk};
+
+#[test(needs(LONG, CONTAINERS))]
+async fn a_restore_takes_neither_rejected_nor_stale_data() -> Result<()> {
+    let rig = Rig::start(1).await?;
+    rig.serve("").await?;
+    rig.says("status", "there is no backup of volume data").await?;
+    rig.protect("data", "--backup-to $S/target --backup-keep 2").await?;
+    ensure!(!rig.ok("status").await?.contains("no backup of"));
+    let first = rig.ok("volume backups data -q").await?;
+    rig.write("db", "rejected").await?;
+    rig.ok("volume backup data").await?;
+    rig.ok(&format!("volume restore data --from {first}")).await?;
+    rig.until("volume backups data --format {{.Kind}}", |it| it.matches("backup").count() == 3)
+        .await?;
+    rig.ok("volume restore data").await?;
+    rig.has("db", "first").await?;
+
+    rig.ok("volume move data --to $0").await?;
+    rig.ok("volume backup data").await?;
+    fs::remove_dir_all(rig.path("target").join(rig.repository("data").await?))?;
+    rig.fails("volume restore data", "is outdated").await
+}
+
+#[test(needs(LONG, CONTAINERS))]
+async fn an_incomplete_run_is_not_restored_and_displaces_no_complete_one() -> Result<()> {
+    let rig = Rig::start(0).await?;
+    rig.serve("-v wal:/wal").await?;
+    for volume in ["data", "wal"] {
+        rig.protect(volume, "--backup-to $S/target --backup-keep 1").await?;
+    }
+    rig.ok("volume backup data").await?;
+    let keys = rig.path("target").join(rig.repository("wal").await?).join("keys");
+    fs::rename(&keys, rig.path("keys"))?;
+    rig.write("db", "second").await?;
+    rig.ok("volume backup data").await?;
+    ensure!(walk(&keys).is_empty());
+    fs::rename(rig.path("keys"), &keys)?;
+
+    rig.ok("volume restore data wal").await?;
+    rig.has("db", "first").await?;
+    let alone = rig.run("volume restore data").await?;
+    ensure!(alone.stderr.contains("volume wal, which is not restored"), "{alone:?}");
+    Ok(())
+}
+
+#[test(needs(LONG, CONTAINERS))]
+async fn commands_that_hang_delay_no_other_backup_and_end_with_their_option() -> Result<()> {
+    let rig = Rig::start(0).await?;
+    rig.serve("").await?;
+    for name in ["one", "two"] {
+        rig.ok(&format!(
+            "service create --name {name} --monitor 0s -v {name}:/data app:1 /bin/app"
+        ))
+        .await?;
+        let hang = "--backup-pre 'echo hangs >/data/value; sleep 3000'";
+        rig.ok(&format!("volume update {name} --backup-to $S/target {hang}")).await?;
+        rig.has(name, "hangs").await?;
+    }
+    rig.protect("data", "--backup-to $S/target").await?;
+    rig.ok("volume update one --backup-pre ''").await?;
+    rig.ok("volume backup one").await.map(drop)
+}
+
+#[test(needs(LONG, CONTAINERS))]
+async fn a_new_slot_and_a_restored_snapshot_are_saved_before_the_schedule() -> Result<()> {
+    let rig = Rig::start(0).await?;
+    let mount = "--mount source=data,target=/data,volume-subpath={{.Task.Index}}";
+    rig.ok(&format!("service create --name db --monitor 0s {mount} app:1 /bin/app")).await?;
+    rig.protect("data", "--backup-to $S/target --backup-stop --on-node-loss restore:1m").await?;
+    rig.ok("service scale -d db=2").await?;
+    rig.says("volume backups data --format '{{json .Slots}}'", "[1,2]").await?;
+
+    rig.ok("volume snapshot data").await?;
+    rig.ok("volume restore data --slot 1").await?;
+    rig.until("volume backups data --format {{.Kind}}", |it| {
+        it.ends_with("before restore\nbackup")
+    })
+    .await?;
+
+    let top = fs::metadata(rig.files("data", 0).await?)?.permissions();
+    for about in
+        walk(&rig.dir.join("volumes/snapshots")).iter().filter(|it| it.ends_with("snapshot.json"))
+    {
+        ensure!(fs::metadata(about.with_file_name("data"))?.permissions() == top, "{about:?}");
+    }
+    Ok(())
+}

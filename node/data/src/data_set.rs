@@ -1,0 +1,151 @@
+//! The data that belong together: all that a service keeps, joined with the services that share a part of it.
+//!
+//! A data set follows from the specs, and not from the tasks that happen to run.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use swarm_model::anchor::{StoreName, folders};
+use swarm_model::id::{NodeId, ObjectId};
+use swarm_model::node::Node;
+use swarm_model::service::Service;
+use swarm_model::view::View;
+
+use crate::copies::Copies;
+use crate::holders::{holds, name, slots};
+use crate::{slot_directories, volume_users};
+
+/// The volumes that `links` leads to from `id`, through the services that mount them.
+fn closure(view: &View, id: ObjectId, links: impl Fn(&Service) -> Vec<ObjectId>) -> Vec<ObjectId> {
+    let (mut all, mut open) = (BTreeSet::new(), vec![id]);
+    while let Some(id) = open.pop() {
+        if all.insert(id) {
+            let linked = volume_users::services(view, id).map(|it| links(it));
+            open.extend(linked.filter(|it| it.contains(&id)).flatten());
+        }
+    }
+    all.into_iter().collect()
+}
+
+/// `id`, and the volumes that its services need on the same node.
+pub fn volumes(view: &View, id: ObjectId) -> Vec<ObjectId> {
+    closure(view, id, |service| {
+        service.template.runtime.program().node_volumes().filter_map(|it| it.volume).collect()
+    })
+}
+
+/// `id`, and the volumes whose files must fit its own, because the same services write to them.
+pub fn written_with(view: &View, id: ObjectId) -> Vec<ObjectId> {
+    closure(view, id, |service| service.template.runtime.program().written_volumes().collect())
+}
+
+/// What one node has of a data set.
+#[derive(Debug)]
+pub struct DataSet<'a> {
+    view: &'a View,
+    node: NodeId,
+    /// The volumes that have data on the node.
+    pub volumes: Vec<ObjectId>,
+}
+
+impl<'a> DataSet<'a> {
+    /// The set that includes `volume`.
+    pub fn of(view: &'a View, volume: ObjectId, node: NodeId) -> Self {
+        let mut volumes = volumes(view, volume);
+        volumes.retain(|it| holds(view, *it, node));
+        Self { view, node, volumes }
+    }
+
+    fn services(&self) -> impl Iterator<Item = &'a Service> + use<'a> {
+        let view = self.view;
+        let users = self.volumes.iter().flat_map(|id| volume_users::services(view, *id));
+        BTreeMap::from_iter(users.map(|it| (it.id, &**it))).into_values()
+    }
+
+    /// A folder of the set that has data on the node.
+    pub fn folder(&self) -> Option<StoreName<'a>> {
+        let Self { view, node, .. } = *self;
+        let numbers = self.volumes.iter().flat_map(|id| slots(view, *id, node));
+        let numbers = BTreeSet::from_iter(numbers.chain([1]));
+        self.services().find_map(|service| {
+            let mut stores = folders(&service.spec, &service.template)
+                .flat_map(|folder| numbers.iter().map(move |it| folder.store(&service.spec, *it)));
+            stores.find(|store| store.node(view) == Some(node)).map(|store| store.name)
+        })
+    }
+
+    /// Why the cluster cannot restore the whole set on another node by itself.
+    pub fn failover_obstacle(&self) -> Option<String> {
+        let view = self.view;
+        if let Some(folder) = self.folder() {
+            return Some(format!("its tasks also need {folder}, which has no backups"));
+        }
+        if let Some(other) = self.volumes.iter().find(|it| !fails_over(view, **it)) {
+            let name = name(view, *other);
+            return Some(format!(
+                "its tasks also need volume {name}, which lacks --on-node-loss restore"
+            ));
+        }
+        // A standalone container stays behind.
+        let followers = self.services().filter(|it| it.template.standalone().is_none());
+        let has_own_data = |node| {
+            self.volumes.iter().any(|id| {
+                holds(view, *id, node) && slot_directories::on(view, *id, self.node).is_empty()
+            })
+        };
+        let rules = Vec::from_iter(followers.flat_map(|it| &it.template.placement.constraints));
+        let suits = |node: &Node| {
+            node.id != self.node
+                && !node.is_witness()
+                && !has_own_data(node.id)
+                && rules.iter().all(|rule| rule.allows(node))
+        };
+        let has_heir = view.nodes.values().any(|it| suits(it));
+        (!has_heir)
+            .then(|| "each other node is excluded by constraints, or has its own data".to_owned())
+    }
+
+    /// The command that restores the set on another node.
+    pub fn restore_command(&self) -> String {
+        let names = Vec::from_iter(self.volumes.iter().map(|it| name(self.view, *it))).join(" ");
+        let first = self.volumes.first().and_then(|it| self.view.objects.get(it));
+        let swarm = first.map(|it| it.spec.namespace().command()).unwrap_or_default();
+        format!("{swarm} volume restore {names} --node NODE")
+    }
+}
+
+/// Whether the policy of the volume asks for a restore after the loss of its node.
+pub fn fails_over(view: &View, id: ObjectId) -> bool {
+    view.backups.get(&id).is_some_and(|it| it.policy.restore_after_ms.is_some())
+}
+
+/// The volumes that `node` saves in one run with `id`: those with the same schedule, and those that fail over
+/// together, whatever their schedules.
+pub fn backup_group(view: &View, id: ObjectId, node: NodeId) -> Vec<ObjectId> {
+    let plan = |id| view.backups.get(&id).filter(|it| !it.is_read_only);
+    let schedule = |id| plan(id).map(|it| (&it.policy.schedule, &it.policy.time_zone));
+    let mut ids = written_with(view, id);
+    ids.retain(|it| *it == id || holds(view, *it, node) && plan(*it).is_some());
+    if !ids.iter().all(|it| fails_over(view, *it)) {
+        ids.retain(|it| schedule(*it) == schedule(id));
+    }
+    ids
+}
+
+/// The slots that run on `node`, and would fail the failover of the others because no backup has them.
+pub fn unsaved_slots(view: &View, id: ObjectId, node: NodeId) -> Vec<u32> {
+    if !fails_over(view, id) {
+        return Vec::new();
+    }
+    let saved = Vec::from_iter(
+        Copies::all(view, id).into_iter().flat_map(|(_, it)| it.ancestors).flat_map(|it| it.slots),
+    );
+    let runs = |slot| {
+        view.tasks_on(node).any(|it| {
+            it.slot.ordinal() == Some(slot) && it.status.runs() && volume_users::uses(it, id)
+        })
+    };
+    slot_directories::on(view, id, node)
+        .into_keys()
+        .filter(|it| !saved.contains(it) && runs(*it))
+        .collect()
+}

@@ -1,0 +1,23 @@
+//! The rules for users' data: what belongs together, which copies exist, and which steps may endanger them.
+//!
+//! The crate only reads the state. It has no clock, disk or network. docs/design/data.md has the reasons.
+
+pub mod choice;
+pub mod copies;
+pub mod data_set;
+pub mod guard;
+mod history;
+pub mod holders;
+pub mod lease;
+pub mod origin;
+pub mod point;
+pub mod reports;
+pub mod repositories;
+pub mod retention;
+#[doc(hidden)]
+pub mod sample;
+pub mod slot_directories;
+pub mod tags;
+#[cfg(test)]
+mod tests;
+pub mod volume_users;

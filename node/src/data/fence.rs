@@ -1,0 +1,108 @@
+//! Stops the users of a volume before the cluster may restore it on another node. See [`swarm_data::lease`].
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::future::join;
+use swarm_data::holders::{holds, is_up};
+use swarm_data::lease::{Lease, is_revoked, wait_reason};
+use swarm_model::id::ObjectId;
+use swarm_model::runtime::Signal;
+use swarm_model::view::View;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+
+use super::holds::Hold;
+use crate::core::Core;
+use crate::propose;
+
+const TICK: Duration = Duration::from_secs(1);
+/// The longest time between two renewals.
+const RENEWAL_MAX: Duration = Duration::from_secs(5);
+/// The longest lease of a new daemon, which does not know how much of the lease its predecessor has used.
+const UNCONFIRMED_MAX: Duration = Duration::from_secs(30);
+
+fn leases(core: &Core, view: &View) -> Vec<(ObjectId, Lease)> {
+    view.backups.keys().filter_map(|id| Some((*id, Lease::of(view, *id, core.id)?))).collect()
+}
+
+/// Runs while a policy asks for failovers, and otherwise has no timer.
+pub(super) async fn run(core: &Core) {
+    let mut views = core.consensus.cluster_views();
+    let is_needed = |view: &View| {
+        view.backups.values().any(|it| it.policy.restore_after_ms.is_some())
+            || !leases(core, view).is_empty()
+    };
+    while views.wait_for(|view| is_needed(view)).await.is_ok() {
+        let renewed = watch::Sender::new(Instant::now());
+        let work = Box::pin(join(renew(core, &renewed), enforce(core, &renewed)));
+        tokio::select! {
+            biased;
+            () = async { drop(views.wait_for(|view| !is_needed(view)).await) } => {}
+            _ = work => {}
+        }
+    }
+}
+
+async fn renew(core: &Core, renewed: &watch::Sender<Instant>) {
+    loop {
+        let asked = Instant::now();
+        let shortest = leases(core, &core.consensus.view()).iter().map(|(_, it)| it.term).min();
+        let is_due =
+            shortest.is_some_and(|it| renewed.borrow().elapsed() >= (it / 8).min(RENEWAL_MAX));
+        if shortest.is_none() {
+            renewed.send_replace(asked);
+        }
+        if (is_due || !core.holds.is_confirmed())
+            && propose::read_barrier(core).await.is_ok()
+            && is_up(&core.consensus.view(), core.id)
+        {
+            renewed.send_replace(asked);
+            core.holds.confirm();
+        }
+        sleep(TICK).await;
+    }
+}
+
+async fn enforce(core: &Core, renewed: &watch::Sender<Instant>) {
+    // Each hold, with the time at which its users are killed.
+    let mut fenced: BTreeMap<ObjectId, (Hold, Instant)> = BTreeMap::new();
+    loop {
+        let since = *renewed.borrow();
+        let (view, mut expired) = (core.consensus.view(), Vec::new());
+        let longest = if core.holds.is_confirmed() { Duration::MAX } else { UNCONFIRMED_MAX };
+        for (id, Lease { term, grace }) in leases(core, &view) {
+            if since.elapsed() >= term.min(longest) || is_revoked(&view, id, core.id) {
+                expired.push(id);
+                fenced.entry(id).or_insert_with(|| {
+                    tracing::warn!(volume_id = %id, "stopping the users of a volume that may fail over");
+                    (core.holds.hold(vec![id], wait_reason(&view, id)), since + term.min(longest) + grace)
+                });
+            }
+        }
+        let is_leaving = |id| {
+            is_revoked(&view, id, core.id)
+                || !holds(&view, id, core.id)
+                    && swarm_data::volume_users::user(&view, core.id, id).is_some()
+        };
+        fenced.retain(|id, _| expired.contains(id) || is_leaving(*id));
+        drop(view);
+        for (id, (hold, deadline)) in &fenced {
+            if Instant::now() >= *deadline && !hold.is_quiet() {
+                kill_writers(core, *id).await;
+            }
+        }
+        sleep(TICK).await;
+    }
+}
+
+async fn kill_writers(core: &Core, id: ObjectId) {
+    let volumes = core.volumes.clone();
+    let Some(dir) = core.work.run(move || volumes.find(id)).await else { return };
+    for runtime in core.runtimes.iter() {
+        let writers = runtime.writers(vec![dir.path.clone()]).await.unwrap_or_default();
+        let kills = writers.iter().map(|it| runtime.stop(it.run, Signal::KILL, Duration::ZERO));
+        // The next tick repeats a kill that has failed.
+        drop(tokio::time::timeout(TICK, futures::future::join_all(kills)).await);
+    }
+}

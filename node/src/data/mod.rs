@@ -1,0 +1,16 @@
+//! Users' data on this node: volumes and folders, their copies, their moves, and the tasks that may write to them.
+//!
+//! These modules act, and `swarm_data` decides. See docs/design/data.md.
+
+mod fence;
+pub mod folders;
+pub mod holds;
+pub(crate) mod inventory;
+pub mod lost_data;
+pub(crate) mod own_copies;
+mod positions;
+pub mod storage_quota;
+pub mod transfers;
+pub mod volume_backup;
+pub mod volume_mounts;
+pub mod volumes;

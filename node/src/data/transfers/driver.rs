@@ -1,0 +1,224 @@
+//! Takes this node's steps of each transfer. The step is in the replicated state, so a restart continues it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
+use swarm_control::transfer::PATIENCE;
+use swarm_data::copies::Ancestor;
+use swarm_data::holders::slots;
+use swarm_data::origin::Origin;
+use swarm_model::id::ObjectId;
+use swarm_model::transfer::{Transfer, TransferReport, TransferStep};
+use swarm_volumes::Error;
+use tokio::time::{Instant, sleep};
+
+use super::report::{self, RETRY};
+use super::{expiry, images, link};
+use crate::core::Core;
+use crate::data::{inventory, volume_backup, volumes};
+
+/// How long the target tries to reach the source while the users are stopped.
+const STOPPED_PATIENCE: Duration = Duration::from_secs(10);
+/// The pause after a failure of the disk.
+const DISK_RETRY: Duration = Duration::from_secs(5);
+
+/// Runs until the daemon exits.
+pub(crate) async fn run(core: Arc<Core>) {
+    let work = async {
+        let (mut views, volumes) = (core.consensus.cluster_views(), core.volumes.clone());
+        let mut found = core.work.run(move || volumes.transfers()).await;
+        let (mut driven, mut running) = (BTreeSet::new(), FuturesUnordered::new());
+        let mut expiring = expiry::run(&core).boxed();
+        loop {
+            found.extend(
+                views
+                    .borrow_and_update()
+                    .transfers
+                    .values()
+                    .filter(|it| it.occupies(core.id))
+                    .map(|it| it.id),
+            );
+            for id in std::mem::take(&mut found) {
+                if driven.insert(id) {
+                    running.push(drive(&core, id).map(move |()| id).boxed());
+                }
+            }
+            tokio::select! {
+                biased;
+                Some(id) = running.next() => {
+                    driven.remove(&id);
+                }
+                Ok(()) = views.changed() => {}
+                () = &mut expiring => {}
+            }
+        }
+    };
+    core.tasks.token().run_until_cancelled(work).await;
+}
+
+/// Returns when the transfer needs nothing more of this node, and has left no files.
+async fn drive(core: &Arc<Core>, id: ObjectId) {
+    // After a power cut, the replica may show a step that this node has already taken.
+    report::catch_up(core).await;
+    loop {
+        let transfer =
+            core.consensus.view().transfers.get(&id).filter(|it| it.occupies(core.id)).cloned();
+        let Some(transfer) = transfer else { break };
+        if matches!(transfer.step, TransferStep::Switched { .. }) {
+            Box::pin(rename(core, transfer)).await;
+        } else if transfer.to != core.id {
+            report::until(core, id, report::is_decided).await;
+        } else if transfer.is_pause() {
+            // A daemon of an earlier version has begun it.
+            report::send(core, id, TransferReport::Failed("the node has restarted".to_owned()))
+                .await;
+        } else {
+            let filled = Box::pin(fill(core, &transfer)).await;
+            report::send(
+                core,
+                id,
+                filled.map_or_else(TransferReport::Failed, |()| TransferReport::Complete),
+            )
+            .await;
+        }
+    }
+    loop {
+        let volumes = core.volumes.clone();
+        let Err(error) = core.work.run(move || volumes.forget_transfer(id)).await else { return };
+        tracing::warn!(%error, "cannot remove the files of an ended move or restore yet");
+        sleep(DISK_RETRY).await;
+    }
+}
+
+/// Completes the new data, and waits until the users have stopped.
+async fn fill(core: &Arc<Core>, transfer: &Arc<Transfer>) -> Result<(), String> {
+    let (volumes, id) = (core.volumes.clone(), transfer.id);
+    if !core.work.run(move || volumes.is_complete(id)).await {
+        charge(core, transfer)?;
+        if transfer.is_move() {
+            let _images = undecided(core, id, images::provide(core, transfer).boxed()).await?;
+            fetch(core, transfer).await?;
+        } else {
+            undecided(core, id, volume_backup::fill::restore(core, transfer).boxed()).await?;
+        }
+        let (volumes, transfer) = (core.volumes.clone(), transfer.clone());
+        core.work.run(move || volumes.complete(&transfer)).await.map_err(|it| it.to_string())?;
+    }
+    report::filled(core, transfer).await?;
+    report::until(core, id, |view, it| {
+        report::is_stopped(view, it) || report::is_decided(view, it)
+    })
+    .await;
+    Ok(())
+}
+
+/// Drops `work` if the transfer ends first.
+async fn undecided<T>(
+    core: &Core,
+    id: ObjectId,
+    work: BoxFuture<'_, Result<T, String>>,
+) -> Result<T, String> {
+    tokio::select! {
+        done = work => done,
+        () = report::until(core, id, report::is_decided) => Err("it has ended".to_owned()),
+    }
+}
+
+/// Applies the storage quotas of the volumes' namespaces.
+fn charge(core: &Core, transfer: &Transfer) -> Result<(), String> {
+    let view = core.consensus.view();
+    let is_from_backups = transfer
+        .parts
+        .iter()
+        .all(|it| Origin::parse(&it.origin).is_some_and(|it| !it.repository.is_empty()));
+    for volume in transfer.parts.iter().filter_map(|it| view.objects.get(&it.volume)) {
+        let budget = core.storage.budget(volume.spec.namespace().clone());
+        // A restore of backups counts the room of the data that it replaces.
+        if !is_from_backups && !budget.has_room(1) {
+            return Err(format!(
+                "namespace {} has used up its storage quota",
+                volume.spec.namespace()
+            ));
+        }
+        core.volumes.set_budget(volume.id, budget);
+    }
+    Ok(())
+}
+
+/// Fetches the files of a move, over as many connections as it takes.
+async fn fetch(core: &Arc<Core>, transfer: &Arc<Transfer>) -> Result<(), String> {
+    let mut broken_since = None;
+    loop {
+        let began = Instant::now();
+        let was_filling = report::is_filling(core, transfer.id);
+        let Err(error) = link::fetch(core, transfer).await else { return Ok(()) };
+        let step = core.consensus.view().transfers.get(&transfer.id).map(|it| it.step.clone());
+        let patience = match (&error, step) {
+            (Error::Link(_), Some(TransferStep::Filling)) => {
+                // A long attempt has brought the copy further.
+                broken_since.take_if(|_| began.elapsed() > PATIENCE / 10);
+                PATIENCE
+            }
+            (Error::Link(_), Some(TransferStep::Stopping)) => {
+                broken_since.take_if(|_| was_filling);
+                core.stretch(STOPPED_PATIENCE)
+            }
+            _final => Duration::ZERO,
+        };
+        if broken_since.get_or_insert_with(Instant::now).elapsed() >= patience {
+            return Err(error.to_string());
+        }
+        sleep(RETRY).await;
+    }
+}
+
+/// Puts the new data in place, or the old data aside, and reports that.
+async fn rename(core: &Arc<Core>, transfer: Arc<Transfer>) {
+    if transfer.to == core.id && !transfer.is_move() {
+        note_descent(core, &transfer).await;
+    }
+    report::await_orphans(core, &transfer).await;
+    let (volumes, view, now, own) =
+        (core.volumes.clone(), core.consensus.view(), core.clock.now(), core.id);
+    let (id, has_left_slots) =
+        (transfer.id, transfer.to != own && transfer.parts.iter().any(|it| !it.slots.is_empty()));
+    let rename = move || {
+        if transfer.to != own {
+            let is_kept =
+                |id| view.volume_data.get(&id).is_some_and(|it| it.nodes.contains_key(&own));
+            return volumes.retire(&transfer, &is_kept, now);
+        }
+        transfer.parts.iter().enumerate().try_for_each(|(number, part)| {
+            let Some(volume) = view.objects.get(&part.volume) else { return Ok(()) };
+            volumes.install(&transfer, number, volume.spec.name().as_str(), now)
+        })
+    };
+    if let Err(error) = core.work.run(rename).await {
+        tracing::warn!(%error, "cannot switch the data of a volume yet");
+        return sleep(DISK_RETRY).await;
+    }
+    report::send(core, id, TransferReport::Renamed).await;
+    if has_left_slots {
+        // Files outside of the slots' directories stay here.
+        volumes::announce_forgotten(core).await;
+    }
+}
+
+/// Records the copies from which the restored data descend, before a task runs on them.
+async fn note_descent(core: &Arc<Core>, transfer: &Transfer) {
+    let (position, view, time) =
+        (inventory::position(core).await, core.consensus.view(), core.clock.now());
+    let ancestors = transfer.parts.iter().filter_map(|part| {
+        let origin = Origin::parse(&part.origin).filter(|it| it.volume.is_none())?;
+        let copy = Origin { discards_old: false, ..origin }.to_string();
+        let mut slots = slots(&view, part.volume, core.id);
+        slots.retain(|it| part.has_slot(*it));
+        Some((part.volume, Ancestor { copy, slots, position, time, is_restored: true }))
+    });
+    core.inventory.descend(ancestors.collect());
+    inventory::publish(core).await;
+}

@@ -1,0 +1,77 @@
+//! Gets the files of a run's volumes as of one instant. Blocking.
+
+use std::sync::Arc;
+
+use swarm_model::id::ObjectId;
+use swarm_repository::Draft;
+use swarm_volumes::{Error, Pass, SnapshotKind, converge};
+use tokio::time::Instant;
+
+use super::job::Job;
+use super::rest::{Moment, with_writers};
+use super::source::{Source, Temporary};
+use crate::core::Core;
+
+/// Completes the drafts or the snapshots among `sources`, during one rest of their writers.
+pub(super) fn capture(
+    core: &Arc<Core>,
+    sources: &mut [(Arc<Job>, Source)],
+) -> Result<Moment, String> {
+    let (mut drafts, mut snapshots, mut resting, mut live) =
+        (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    for (job, source) in sources {
+        match source {
+            Source::Directory(..) => {
+                live.push(job.id);
+                continue;
+            }
+            Source::Draft(draft) => drafts.push((&**job, &mut **draft)),
+            Source::Snapshot(place) => snapshots.push(place),
+        }
+        resting.push(job.id);
+    }
+    if resting.is_empty() {
+        return Moment::now(core, &live);
+    } else if snapshots.is_empty() {
+        return complete(core, &resting, &mut drafts);
+    }
+    let name = format!("backup-{:x}", core.draw());
+    let (made, moment) = with_writers(core, &resting, |writers, limit| {
+        core.volumes.snapshot(
+            &resting,
+            &name,
+            SnapshotKind::Temporary,
+            core.clock.now(),
+            limit,
+            writers,
+        )
+    })?;
+    for (place, snapshot) in snapshots.into_iter().zip(made) {
+        *place = Some(Temporary { core: core.clone(), snapshot });
+    }
+    Ok(moment)
+}
+
+fn complete(
+    core: &Core,
+    ids: &[ObjectId],
+    drafts: &mut [(&Job, &mut Draft)],
+) -> Result<Moment, String> {
+    let mut refresh = |pass, deadline| {
+        let read = drafts
+            .iter_mut()
+            .try_for_each(|(job, draft)| job.repository.refresh(draft, pass, deadline));
+        read.map_err(|error| match error {
+            swarm_repository::Error::Torn(entry) => Error::Torn { entry },
+            swarm_repository::Error::Late => Error::FrozenTooLong,
+            other => Error::Other(other.to_string()),
+        })
+    };
+    let done = with_writers(core, ids, |writers, limit| {
+        converge(&mut || refresh(Pass::Live, None))?;
+        writers.freeze().map_err(Error::Other)?;
+        let read = refresh(Pass::Still(swarm_volumes::now()), Instant::now().checked_add(limit));
+        read.and(writers.thaw().map_err(Error::Other))
+    });
+    done.map(|((), moment)| moment)
+}

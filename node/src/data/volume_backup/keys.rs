@@ -1,0 +1,101 @@
+//! Both ends of [`Method::BackupKeys`].
+//!
+//! Only managers can decrypt the keys of a plan. A node with data keeps a copy that is encrypted with its own key,
+//! so its backups go on without managers.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use swarm_data::holders::is_entrusted;
+use swarm_model::backup::{BackupKeys, BackupPlan, CLUSTER};
+use swarm_model::id::{NodeId, ObjectId};
+use swarm_model::meta::Version;
+use swarm_model::view::View;
+use swarm_net::ca::SealKey;
+use swarm_net::frame;
+use swarm_net::rpc::{Method, Refusal, RefusalCode};
+use tokio::time::timeout;
+
+use crate::core::Core;
+use crate::membership::key_distribution::other_managers;
+use crate::membership::sealing;
+
+const DEADLINE: Duration = Duration::from_secs(6);
+
+/// The directory with this node's small files for a plan.
+pub(super) fn dir(core: &Core, id: ObjectId) -> PathBuf {
+    core.data_dir.join("backup-state").join(id.to_string())
+}
+
+/// The directory with the files for a backup of the cluster.
+pub(crate) fn stage(core: &Core) -> PathBuf {
+    dir(core, CLUSTER).join("stage")
+}
+
+/// Stores a small file of a plan. Without it, the next start of the daemon asks the cluster.
+pub(super) async fn store(core: &Core, id: ObjectId, name: &'static str, bytes: Vec<u8>) {
+    let dir = dir(core, id);
+    let write = move || {
+        std::fs::create_dir_all(&dir)
+            .and_then(|()| swarm_file::write_bytes(&dir.join(name), &bytes))
+    };
+    core.work.run(write).await.ok();
+}
+
+pub(super) async fn load(core: &Core, id: ObjectId, name: &str) -> Option<swarm_file::Bytes> {
+    let path = dir(core, id).join(name);
+    core.work.run(move || swarm_file::read_bytes(&path)).await.ok()
+}
+
+pub(crate) async fn of(core: &Core, id: ObjectId, plan: &BackupPlan) -> Result<BackupKeys, String> {
+    let parse = |text: &[u8]| {
+        serde_json::from_slice(text).map_err(|_secret| "the stored password is damaged".to_owned())
+    };
+    if core.keys.keys().is_some() {
+        return parse(Box::pin(sealing::open(core, id, &plan.sealed)).await?.as_slice());
+    }
+    let key = SealKey::of_node(core.identity.borrow().key(), "backups");
+    let context = format!("{id} {}", plan.version);
+    if let Some(text) = load(core, id, "keys").await.and_then(|it| key.open(&context, &it).ok()) {
+        return parse(&text);
+    }
+    let mut last = "no manager is known".to_owned();
+    for manager in other_managers(core) {
+        let body = frame::encode(&(id, plan.version));
+        match core.transport.call(manager, Method::BackupKeys, body, core.stretch(DEADLINE)).await {
+            Ok(text) => {
+                store(core, id, "keys", key.seal(&context, &text).unwrap_or_default()).await;
+                return parse(&text);
+            }
+            Err(error) => last = error.to_string(),
+        }
+    }
+    Err(format!("cannot get the password of the backups from a manager: {last}"))
+}
+
+/// Answers a node that has the data of the volume, or restores them.
+pub(crate) async fn serve(core: Arc<Core>, caller: NodeId, body: Bytes) -> Result<Bytes, Refusal> {
+    let (id, version): (ObjectId, Version) =
+        frame::decode(&body).map_err(|it| Refusal::new(RefusalCode::Malformed, it.to_string()))?;
+    let find = |view: &View| {
+        let mut transfers = view.transfers.values().filter(|it| {
+            it.to == caller && !it.is_pause() && !it.is_move() && it.result().is_none()
+        });
+        let is_needed = is_entrusted(view, id, caller)
+            || transfers.any(|it| it.parts.iter().any(|it| swarm_data::origin::source(it) == id));
+        view.backups.get(&id).filter(|it| is_needed && it.version == version).cloned()
+    };
+    // The caller's replica may be ahead.
+    drop(timeout(DEADLINE / 2, core.consensus.views().wait_for(|it| find(it).is_some())).await);
+    let refusal = || {
+        Refusal::new(
+            RefusalCode::NotFound,
+            "no task has used the volume on this node, or the settings have changed",
+        )
+    };
+    let plan = find(&core.consensus.view()).ok_or_else(refusal)?;
+    let text = sealing::open(&core, id, &plan.sealed).await;
+    Ok(text.map_err(|why| Refusal::new(RefusalCode::Unavailable, why))?.as_slice().to_vec().into())
+}

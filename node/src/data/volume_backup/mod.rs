@@ -1,0 +1,23 @@
+//! Snapshots and scheduled backups of volumes, and the schedule of the cluster's own backups.
+//!
+//! docs/design/backups.md has the rules. The format is in `swarm_repository`, and the switch to restored data in
+//! [`crate::data::transfers`].
+
+mod absence;
+mod capture;
+pub(crate) mod fill;
+mod job;
+pub(crate) mod keys;
+pub mod messages;
+pub(crate) mod peer;
+mod points;
+mod progress;
+mod rescue;
+mod rest;
+mod run;
+pub(crate) mod schedule;
+pub(crate) mod server;
+mod snapshot;
+mod source;
+pub(crate) mod state;
+pub mod target;

@@ -1,0 +1,50 @@
+//! Loads and stores how this node's backups of a plan went.
+
+use swarm_model::backup::{BackupPlan, BackupReport};
+use swarm_model::id::ObjectId;
+
+use super::keys;
+use super::messages::RestorePoints;
+use super::state::Progress;
+use crate::core::Core;
+
+/// This node's progress with a plan: from memory, from its disk, or from the cluster.
+pub(super) async fn progress(core: &Core, id: ObjectId, plan: &BackupPlan) -> Progress {
+    if let Some(known) = core.backups.of(id, plan) {
+        return known;
+    }
+    let stored = keys::load(core, id, "report")
+        .await
+        .and_then(|it| swarm_net::frame::decode::<BackupReport>(&it).ok());
+    let reports = plan.reports.get(&core.id).cloned().into_iter().chain(stored);
+    let report = reports.filter(|it| it.since == plan.since).max_by_key(|it| it.good_at);
+    let report = report.unwrap_or(BackupReport { since: plan.since, ..BackupReport::default() });
+    let found = core.backups.of(id, plan).unwrap_or(Progress { report, ..Progress::default() });
+    core.backups.progress.send_modify(|all| drop(all.insert(id, found.clone())));
+    found
+}
+
+pub(super) async fn record(
+    core: &Core,
+    id: ObjectId,
+    plan: &BackupPlan,
+    result: &Result<RestorePoints, String>,
+) {
+    let Progress { mut report, mut failures, attempted, attempted_slots } =
+        progress(core, id, plan).await;
+    report.error = swarm_alerts::one_line(
+        &result.as_ref().map_or_else(Clone::clone, |it| it.warnings.join("; ")),
+    );
+    if let Ok(made) = result {
+        (report.good_at, failures) = (made.points.last().map(|it| it.time), None);
+    } else {
+        failures = Some((plan.version, core.clock.now(), failures.map_or(0, |it| it.2) + 1));
+    }
+    if !report.error.is_empty() {
+        tracing::warn!(volume_id = %id, error = report.error, "a backup has a problem");
+    }
+    keys::store(core, id, "report", swarm_net::frame::encode(&report).into()).await;
+    core.backups.progress.send_modify(|all| {
+        drop(all.insert(id, Progress { report, failures, attempted, attempted_slots }))
+    });
+}

@@ -1,0 +1,39 @@
+//! The files that one backup stores.
+
+use std::fs::File;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use swarm_data::guard::{Step, judge};
+use swarm_repository::Draft;
+use swarm_volumes::Snapshot;
+
+use crate::core::Core;
+
+/// What a job stores.
+pub(super) enum Source {
+    /// A directory, as it is while the job reads it. A backup of the cluster also has the state.
+    Directory(PathBuf, Option<File>),
+    /// The volume itself, of which the target already has most.
+    Draft(Box<Draft>),
+    /// A snapshot that shares the volume's blocks, which keeps the freeze short. `None` until the freeze.
+    Snapshot(Option<Temporary>),
+}
+
+/// A snapshot that is removed after its backup.
+pub(super) struct Temporary {
+    pub(super) core: Arc<Core>,
+    pub(super) snapshot: Snapshot,
+}
+
+impl Drop for Temporary {
+    fn drop(&mut self) {
+        let Self { core, snapshot: Snapshot { volume, name, .. } } = self;
+        // The next start of the daemon removes what is left.
+        if let Ok(verdict) =
+            judge(&core.consensus.view(), *volume, core.id, Step::RemoveSnapshot(name))
+        {
+            core.volumes.remove_snapshot(&verdict, *volume, name).ok();
+        }
+    }
+}
