@@ -112,10 +112,11 @@ impl Feed {
             }
         };
         let mut new: Vec<Arc<Item>> = drafts.into_iter().filter_map(item).collect();
-        new.sort_by_key(Arc::as_ptr);
+        // All nodes report the removals of one revision in the same order.
+        new.sort_by(|one, other| one.key.cmp(&other.key));
         new.shrink_to_fit();
         for old in self.rendered.remove(source).unwrap_or_default() {
-            if new.binary_search_by_key(&Arc::as_ptr(&old), Arc::as_ptr).is_err() {
+            if new.binary_search_by(|it| it.key.cmp(&old.key)).is_err() {
                 self.remove(&old, revision);
             }
         }
