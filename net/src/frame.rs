@@ -154,7 +154,7 @@ mod tests {
     fn each_fault_has_its_own_error() {
         let good = encode(&Sample::Full { id: 1, name: "x".into(), body: vec![] });
         assert_eq!(decode::<Sample>(&[]), Err(FrameError::Empty));
-        assert_eq!(decode::<Sample>(&[14, 0]), Err(FrameError::Version { found: 14 }));
+        assert_eq!(decode::<Sample>(&[15, 0]), Err(FrameError::Version { found: 15 }));
         assert!(matches!(decode::<Sample>(&good[..3]), Err(FrameError::Malformed { .. })));
         assert!(matches!(decode::<Sample>(&[FORMAT, 77]), Err(FrameError::Malformed { .. })));
         let long = [&good[..], &[0]].concat();

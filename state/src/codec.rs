@@ -512,8 +512,8 @@ mod tests {
         assert_eq!(
             (bytes(&plain), bytes(&big)),
             (
-                [97, 144, 138, 138, 138, 138, 138, 138, 138, 139, 139, 139, 139],
-                [411, 411, 1327, 1327, 1327, 1327, 1327, 1327, 1327, 1328, 1328, 1328, 1328]
+                [97, 144, 138, 138, 138, 138, 138, 138, 138, 139, 139, 139, 139, 139],
+                [411, 411, 1327, 1327, 1327, 1327, 1327, 1327, 1327, 1328, 1328, 1328, 1328, 1328]
             )
         );
     }
@@ -523,8 +523,8 @@ mod tests {
         let good = encode_command(&small()).expect("small");
         assert!(matches!(decode_command(&[]), Err(CodecError::Empty)));
         assert!(matches!(
-            decode_command(&[14, 1]),
-            Err(CodecError::UnknownFormat { found: 14, known: 13 })
+            decode_command(&[15, 1]),
+            Err(CodecError::UnknownFormat { found: 15, known: 14 })
         ));
         assert!(matches!(decode_command(&good[..5]), Err(CodecError::Malformed(_))));
         let long = [good, vec![0]].concat();

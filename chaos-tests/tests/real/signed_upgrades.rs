@@ -16,7 +16,7 @@ const WITNESS: &str =
 
 async fn run(machine: &Machine, line: &str) -> Result<String> {
     let line =
-        format!("cd $SWARM_DATA_DIR/..; PATH=$PWD:$PATH; {}", line.replace("0.12.0", VERSION));
+        format!("cd $SWARM_DATA_DIR/..; PATH=$PWD:$PATH; {}", line.replace("0.13.0", VERSION));
     pages::run(&machine.data_dir, &line).await
 }
 
@@ -55,7 +55,7 @@ async fn only_signed_programs_run_and_only_the_key_or_root_changes_the_rules() -
     ensure!(ran.contains("/swarm.staged") && !ran.contains("/next"), "the source has run: {ran}");
     run(it, &sign("9.0.0")).await?;
     fails(it, "swarm upgrade next", "was signed as 9.0.0").await?;
-    run(it, &sign("0.0.1 --downgrade-from 0.12.0 --next-key new.pub")).await?;
+    run(it, &sign("0.0.1 --downgrade-from 0.13.0 --next-key new.pub")).await?;
     fails(it, "swarm upgrade --all next", "runs again").await?;
     ensure!(run(it, "swarm trust ls").await? == keys, "a failed upgrade has replaced the key");
 

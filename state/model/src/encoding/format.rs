@@ -31,11 +31,14 @@ pub enum Format {
     Twelfth,
     /// Since 0.12.0: encryption at rest and signatures.
     Thirteenth,
+    /// Since 0.13.0: default policies and second targets of backups, and backups of folders.
+    Fourteenth,
 }
 
 /// The formats from the third onwards, newest first. Each format is paired with the first release that can read
 /// it.
-const SINCE: [(Release, Format); 11] = [
+const SINCE: [(Release, Format); 12] = [
+    (Release(0, 13), Format::Fourteenth),
     (Release(0, 12), Format::Thirteenth),
     (Release(0, 11), Format::Twelfth),
     (Release(0, 10), Format::Eleventh),
@@ -51,7 +54,7 @@ const SINCE: [(Release, Format); 11] = [
 
 impl Format {
     /// All formats, oldest first.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 14] = [
         Self::First,
         Self::Second,
         Self::Third,
@@ -65,9 +68,10 @@ impl Format {
         Self::Eleventh,
         Self::Twelfth,
         Self::Thirteenth,
+        Self::Fourteenth,
     ];
     /// The newest format, which can express every value.
-    pub const NEWEST: Self = Self::Thirteenth;
+    pub const NEWEST: Self = Self::Fourteenth;
 
     /// The version byte of this format. `first` is the version byte of the first format.
     pub const fn version(self, first: u8) -> u8 {
@@ -108,7 +112,8 @@ mod tests {
         assert_eq!(Format::of_program("0.9.0"), Format::Tenth);
         assert_eq!(Format::of_program("0.10.0"), Format::Eleventh);
         assert_eq!(Format::of_program("0.11.0"), Format::Twelfth);
-        for new in ["0.12.0-rc.1", "1.0.0", env!("CARGO_PKG_VERSION")] {
+        assert_eq!(Format::of_program("0.12.0"), Format::Thirteenth);
+        for new in ["0.13.0-rc.1", "1.0.0", env!("CARGO_PKG_VERSION")] {
             assert_eq!(Format::of_program(new), Format::NEWEST, "{new}");
         }
     }

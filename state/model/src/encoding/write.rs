@@ -89,7 +89,8 @@ impl Writer {
             | Format::Tenth
             | Format::Eleventh
             | Format::Twelfth
-            | Format::Thirteenth => {
+            | Format::Thirteenth
+            | Format::Fourteenth => {
                 self.named |= is_declaration(owner.0);
                 if self.named {
                     Layout::Named
