@@ -10,6 +10,7 @@ mod content;
 mod control;
 mod crypto;
 mod directory;
+mod download;
 mod draft;
 mod error;
 mod index;

@@ -43,7 +43,7 @@ pub(crate) fn run(
     let (tree, top) =
         top.ok_or_else(|| Error::Files(format!("the backup has no directory {sub:?}")))?;
     std::thread::scope(|scope| {
-        let queue = Prefetch::new(scope, store);
+        let queue = Prefetch::new(scope, store)?;
         let mut restore = Restore { reader, queue, unpacker, linked: BTreeSet::new() };
         restore.directory(tree, sub, 0, TREE_MAX)?;
         restore.queue.start();
@@ -99,7 +99,7 @@ impl Restore<'_, '_> {
 
     /// Takes the oldest steps. Returns whether there were any.
     fn write_batch(&mut self) -> Result<bool, Error> {
-        let Some(steps) = self.queue.pop() else { return Ok(false) };
+        let Some(steps) = self.queue.pop(|id| self.unpacker.is_hole(id)) else { return Ok(false) };
         for step in steps {
             self.reader.store.control.check()?;
             match step {

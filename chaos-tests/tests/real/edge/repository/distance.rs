@@ -56,9 +56,31 @@ fn most_requests(kib: usize, delay: Duration) -> Result<usize> {
 
 #[test]
 fn a_restore_sends_several_requests_at_once_unless_the_link_is_slow() -> Result<()> {
-    let far = most_requests(20_000, Duration::from_millis(100))?;
-    let slow = most_requests(2500, Duration::from_millis(2100))?;
+    let far = most_requests(40_000, Duration::from_millis(100))?;
+    let slow = most_requests(6000, Duration::from_millis(2100))?;
     ensure!(far > 1 && slow == 1, "{far} and {slow} requests at once");
+    Ok(())
+}
+
+#[test]
+fn the_requests_of_a_restore_follow_the_packs_and_not_the_changed_files() -> Result<()> {
+    let rig = Rig::new()?;
+    rig.sh("head -c 6000K /dev/urandom | split -d -a 3 -b 20K - source/")?;
+    let mut backup = rig.backup(0)?;
+    for round in 1..=4 {
+        rig.sh(&format!("for f in source/*{round}; do echo changed >>$f; done"))?;
+        backup = rig.backup(round)?;
+    }
+    let requests = Arc::new(AtomicUsize::new(0));
+    let counter = requests.clone();
+    rig.hook(move |verb, path| {
+        counter.fetch_add(usize::from(verb == "read" && path.contains("/data/")), SeqCst);
+        Ok(())
+    });
+    same(&rig.restored(&backup)?, &rig.source()?)?;
+    // One for the directories, three for the first backup, and one for each later backup. A busy machine can
+    // store chunks out of order, which widens some gaps.
+    ensure!(requests.load(SeqCst) <= 10, "{requests:?} requests");
     Ok(())
 }
 
