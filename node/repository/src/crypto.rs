@@ -5,6 +5,7 @@ use std::fmt;
 use aes::cipher::{BlockEncrypt as _, KeyInit as _, KeyIvInit as _, StreamCipher as _};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use poly1305::universal_hash::UniversalHash as _;
 use ring::digest::{SHA256, digest};
 use ring::rand::{SecureRandom as _, SystemRandom};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -94,7 +95,11 @@ impl Key {
     fn tag(&self, nonce: &[u8], data: &[u8]) -> [u8; 16] {
         let mut key = [&self.0[48..], nonce].concat();
         aes::Aes128Enc::new(self.0[32..48].into()).encrypt_block((&mut key[16..]).into());
-        poly1305::Poly1305::new(key[..].into()).compute_unpadded(data).into()
+        let mut mac = poly1305::Poly1305::new(key[..].into());
+        // Whole blocks get no padding, and this call takes four of them at once.
+        let (blocks, rest) = data.split_at(data.len() - data.len() % poly1305::BLOCK_SIZE);
+        mac.update_padded(blocks);
+        mac.compute_unpadded(rest).into()
     }
 
     pub(crate) fn seal(&self, plain: &[u8]) -> Vec<u8> {
