@@ -69,7 +69,7 @@ pub(crate) fn write(store: &Store, source: Source<'_>) -> Result<Index, Error> {
             started.map_err(|why| Error::Files(format!("cannot start a thread: {why}")))?;
         }
         source(&index, &mut |kind, plain| {
-            let id = Id::of(plain);
+            let id = kind.id(plain)?;
             if !is_stored(store, &index, kind, id) && new.insert((kind, id)) {
                 if index.count() + new.len() > BLOBS_MAX {
                     return Err(Error::Full(format!(

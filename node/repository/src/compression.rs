@@ -3,9 +3,9 @@
 //! Each frame has one block. With more blocks, the encoder can meet literals or lengths that are all equal, and
 //! asserts that they are not.
 
-use std::io::Read as _;
+use std::io::{self, ErrorKind, Read};
 
-use ruzstd::decoding::StreamingDecoder;
+use ruzstd::decoding::{FrameDecoder, StreamingDecoder};
 use ruzstd::encoding::{CompressionLevel, FrameCompressor, Matcher, Sequence};
 
 const BLOCK: usize = (128 << 10) - 1;
@@ -110,4 +110,26 @@ pub(crate) fn expand(mut packed: &[u8], most: usize, window: u64) -> Option<Vec<
         frame.take(most.checked_sub(plain.len())? as u64 + 1).read_to_end(&mut plain).ok()?;
     }
     (plain.len() <= most).then_some(plain)
+}
+
+/// Reads the content of a series of frames, without holding all of it.
+pub(crate) struct Frames<'a>(StreamingDecoder<&'a [u8], FrameDecoder>);
+
+impl<'a> Frames<'a> {
+    pub(crate) fn new(packed: &'a [u8]) -> Option<Self> {
+        StreamingDecoder::new_with_max_window_size(packed, WINDOW_MAX).ok().map(Self)
+    }
+}
+
+impl Read for Frames<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        loop {
+            let count = self.0.read(buffer)?;
+            let rest = *self.0.get_ref();
+            if count > 0 || buffer.is_empty() || rest.is_empty() {
+                return Ok(count);
+            }
+            *self = Self::new(rest).ok_or(ErrorKind::InvalidData)?;
+        }
+    }
 }

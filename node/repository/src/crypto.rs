@@ -50,7 +50,7 @@ impl Serialize for Id {
 
 impl<'de> Deserialize<'de> for Id {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        Self::parse(<&str>::deserialize(from)?)
+        Self::parse(&String::deserialize(from)?)
             .ok_or_else(|| serde::de::Error::custom("invalid id"))
     }
 }

@@ -114,7 +114,7 @@ impl Draft {
     ) -> Result<(), Error> {
         self.top = None;
         let top = self.files.walk(store, pass, deadline, &mut |kind, plain| {
-            let id = Id::of(plain);
+            let id = kind.id(plain)?;
             if !backup::is_stored(store, &self.index, kind, id) {
                 self.spool.put((kind, id), plain).map_err(|why| spool_failed(&why))?;
             }

@@ -26,6 +26,7 @@ mod s3;
 mod snapshot;
 mod store;
 mod tree;
+mod tree_blob;
 mod unpack;
 mod verify;
 mod walk;

@@ -14,10 +14,11 @@ use crate::directory::TEMPORARY;
 use crate::error::{Error, intact};
 use crate::index::{self, Place};
 use crate::pack::{self, Kind, PACK_MIN, Pack, Packer, narrow};
-use crate::reader::{Reader, nodes};
+use crate::reader::Reader;
 use crate::snapshot::Snapshot;
 use crate::store::Store;
 use crate::tree::time_text;
+use crate::tree_blob::nodes;
 
 /// The packs that are rewritten before their room is freed.
 const BATCH: usize = 16;
@@ -55,6 +56,7 @@ impl Survey<'_> {
         self.keep(place);
         let (mut is_complete, mut below) = (true, Vec::new());
         for node in nodes(&json)? {
+            let node = node?;
             below.extend(node.subtree);
             for id in node.content.into_iter().flatten() {
                 let index = &self.reader.index;

@@ -10,6 +10,7 @@ use crate::control::locked;
 use crate::crypto::{Id, Key, OVERHEAD};
 use crate::error::{Error, intact};
 use crate::store::Store;
+use crate::tree_blob::{EXPANDED_MAX, is_packed, measure};
 
 /// The size at which a pack is complete. A rate limit lowers it to the bytes of four seconds.
 const PACK: usize = 4 << 20;
@@ -23,6 +24,24 @@ const HEADER_MAX: u32 = 16 << 20;
 pub(crate) enum Kind {
     Data,
     Tree,
+}
+
+impl Kind {
+    fn is_packed(self, content: &[u8]) -> bool {
+        self == Self::Tree && is_packed(content)
+    }
+
+    /// The id of a blob of this kind.
+    pub(crate) fn id(self, content: &[u8]) -> Result<Id, Error> {
+        if !self.is_packed(content) {
+            return Ok(Id::of(content));
+        }
+        measure(content).map(|(id, _length)| id).ok_or_else(too_large)
+    }
+}
+
+fn too_large() -> Error {
+    Error::Files("a directory has too many files for a backup".to_owned())
 }
 
 /// A chunk of a file, or a directory.
@@ -42,10 +61,14 @@ pub(crate) struct Blob {
 }
 
 impl Blob {
-    /// The content, if `sealed` is an intact copy of this blob. See [`expand`] for `window`.
+    /// The content, if `sealed` is an intact copy of this blob. See [`expand`] for `window`. A large
+    /// directory stays packed.
     pub(crate) fn open(&self, key: &Key, sealed: &[u8], window: u64) -> Option<Vec<u8>> {
         let mut plain = key.open(sealed)?;
-        if self.uncompressed_length > 0 {
+        if self.kind.is_packed(&plain) && self.uncompressed_length as usize > EXPANDED_MAX {
+            let (id, _length) = measure(&plain)?;
+            return (id == self.id).then_some(plain);
+        } else if self.uncompressed_length > 0 {
             plain = expand(&plain, self.uncompressed_length as usize, window)?;
         }
         (Id::of(&plain) == self.id).then_some(plain)
@@ -122,12 +145,18 @@ impl<'a> Packer<'a> {
     }
 
     pub(crate) fn add(&self, kind: Kind, id: Id, plain: &[u8]) -> Result<(), Error> {
-        let packed = self.store.compress(plain, kind == Kind::Tree);
-        let sealed = self.store.key.seal(packed.as_deref().unwrap_or(plain));
+        let key = &self.store.key;
+        let (sealed, uncompressed_length) = if kind.is_packed(plain) {
+            let (_id, length) = measure(plain).ok_or_else(too_large)?;
+            (key.seal(plain), narrow(length))
+        } else if let Some(packed) = self.store.compress(plain, kind == Kind::Tree) {
+            (key.seal(&packed), narrow(plain.len()))
+        } else {
+            (key.seal(plain), 0)
+        };
         if sealed.len() > FILE_MAX - 2 * PACK {
-            return Err(Error::Files("a directory has too many files for a backup".to_owned()));
+            return Err(too_large());
         }
-        let uncompressed_length = packed.map_or(0, |_| narrow(plain.len()));
         let rate =
             usize::try_from(self.store.control.rate()).ok().filter(|it| *it > 0).unwrap_or(PACK);
         let mut open = locked(&self.open[kind as usize]);

@@ -7,7 +7,8 @@ use crate::index::{Index, Place};
 use crate::pack::{self, Kind};
 use crate::snapshot::Snapshot;
 use crate::store::Store;
-use crate::tree::{Node, TREE_MAX, Tree, unquote};
+use crate::tree::{Node, TREE_MAX, unquote};
+use crate::tree_blob::{JSON_MAX, nodes};
 
 /// Packs are read in parts of this size, and this many parts stay in memory.
 const PART: usize = 512 << 10;
@@ -42,8 +43,9 @@ impl<'a> Reader<'a> {
         self.store.control.check()?;
         let (pack, blob) = (self.index.pack(place).id, *self.index.blob(place));
         let (offset, length) = (blob.offset as usize, blob.length as usize);
+        let most = if blob.kind == Kind::Tree { JSON_MAX } else { TREE_MAX + PART };
         // A larger blob of restic's is not damaged, and must not be removed as such.
-        if length.max(blob.uncompressed_length as usize) > TREE_MAX + PART {
+        if length > TREE_MAX + PART || blob.uncompressed_length as usize > most {
             return Err(Error::Files(
                 "a backup has a directory with too many files: use restic".to_owned(),
             ));
@@ -99,20 +101,11 @@ impl<'a> Reader<'a> {
         for name in path.split('/').filter(|it| !it.is_empty()) {
             let Some(tree) = node.subtree else { return Ok(None) };
             let is_it = |it: &Node| unquote(&it.name).is_some_and(|it| it == name.as_bytes());
-            let Some(found) = nodes(&self.unlocked(Kind::Tree, tree)?)?.into_iter().find(is_it)
-            else {
-                return Ok(None);
-            };
-            node = found;
+            let blob = self.unlocked(Kind::Tree, tree)?;
+            let found = nodes(&blob)?.find(|it| it.as_ref().ok().is_none_or(is_it));
+            let Some(found) = found else { return Ok(None) };
+            node = found?;
         }
         Ok(Some(node))
     }
-}
-
-pub(crate) fn nodes(json: &[u8]) -> Result<Vec<Node>, Error> {
-    let tree = serde_json::from_slice::<Tree>(json);
-    Ok(tree
-        .map_err(|why| Error::Damaged(format!("a directory is invalid: {why}")))?
-        .nodes
-        .unwrap_or_default())
 }

@@ -6,15 +6,21 @@ use std::path::Path;
 use swarm_file::DiskReserve;
 use swarm_images::files::DEPTH_MAX;
 
+use crate::compression::WINDOW_MAX;
 use crate::crypto::Id;
 use crate::error::Error;
 use crate::pack::Kind;
 use crate::prefetch::Prefetch;
-use crate::reader::{Reader, nodes};
+use crate::reader::Reader;
 use crate::snapshot::Snapshot;
 use crate::store::Store;
 use crate::tree::{Node, TREE_MAX};
+use crate::tree_blob::{is_packed, nodes};
 use crate::unpack::Unpacker;
+
+/// The limit for a directory and its parents. A backup counts only the earlier entries of the parents, and needs
+/// no history for decompression, so its limit would not do.
+const ROOM: u64 = 4 * TREE_MAX as u64;
 
 /// A call of the [`Unpacker`].
 enum Step {
@@ -45,7 +51,7 @@ pub(crate) fn run(
     std::thread::scope(|scope| {
         let queue = Prefetch::new(scope, store)?;
         let mut restore = Restore { reader, queue, unpacker, linked: BTreeSet::new() };
-        restore.directory(tree, sub, 0, TREE_MAX)?;
+        restore.directory(tree, sub, 0, ROOM)?;
         restore.queue.start();
         while restore.write_batch()? {}
         restore.unpacker.finish(&top)
@@ -53,17 +59,19 @@ pub(crate) fn run(
 }
 
 impl Restore<'_, '_> {
-    fn directory(&mut self, tree: Id, name: &str, depth: usize, room: usize) -> Result<(), Error> {
-        let json = self.reader.unlocked(Kind::Tree, tree)?;
-        let Some(room) = room.checked_sub(json.len()).filter(|_| depth <= DEPTH_MAX) else {
+    fn directory(&mut self, tree: Id, name: &str, depth: usize, room: u64) -> Result<(), Error> {
+        let blob = self.reader.unlocked(Kind::Tree, tree)?;
+        // A directory that is not packed is parsed at once.
+        let length = blob.len() as u64;
+        let memory = length + if is_packed(&blob) { WINDOW_MAX } else { length };
+        let Some(room) = room.checked_sub(memory).filter(|_| depth <= DEPTH_MAX) else {
             let why = "the directories are too large or too deeply nested";
             return Err(Error::Files(format!("cannot restore the directory {name:?}: {why}")));
         };
-        self.queue.charge(json.len());
-        let entries = nodes(&json)?;
-        drop(json);
 
-        for mut node in entries {
+        for node in nodes(&blob)? {
+            let mut node = node?;
+            self.queue.charge(node.text_bytes());
             let subtree =
                 (node.kind == "dir").then(|| (node.subtree.unwrap_or_default(), node.name.clone()));
             let needs_content = node.kind == "file"

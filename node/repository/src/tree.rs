@@ -8,7 +8,7 @@ use time::format_description::well_known::Rfc3339;
 
 use crate::crypto::Id;
 
-/// The most bytes in the JSON of a directory and its parents together.
+/// The most memory that a directory and its parents take together in a backup.
 pub(crate) const TREE_MAX: usize = 96 << 20;
 /// The directory of a snapshot that stands for the saved one, whose owner and mode would otherwise have no place.
 pub(crate) const ROOT: &str = "data";
@@ -63,6 +63,15 @@ pub(crate) struct Node {
     pub(crate) content: Option<Vec<Id>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) subtree: Option<Id>,
+}
+
+impl Node {
+    /// About the memory that the texts and the attributes take.
+    pub(crate) fn text_bytes(&self) -> usize {
+        let texts = self.name.len() + self.kind.len() + self.mtime.len() + self.linktarget.len();
+        let values = self.extended_attributes.iter().chain([&self.linktarget_raw]);
+        texts + values.map(|it| it.to_string().len()).sum::<usize>()
+    }
 }
 
 fn is_zero(number: &u64) -> bool {

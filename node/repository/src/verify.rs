@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::error::Error;
 use crate::pack::Kind;
-use crate::reader::{Reader, nodes};
+use crate::reader::Reader;
 use crate::snapshot::Snapshot;
 use crate::store::Store;
+use crate::tree_blob::nodes;
 
 /// What an entry takes on a disk besides its content, at most.
 const BLOCK: u64 = 4096;
@@ -20,7 +21,9 @@ pub(crate) fn run(store: &Store, snapshot: &Snapshot, sub: &str) -> Result<u64, 
     let (mut trees, mut sizes, mut linked, mut bytes) =
         (vec![top], BTreeMap::new(), BTreeSet::new(), 0);
     while let Some(tree) = trees.pop() {
-        for node in nodes(&reader.unlocked(Kind::Tree, tree)?)? {
+        let blob = reader.unlocked(Kind::Tree, tree)?;
+        for node in nodes(&blob)? {
+            let node = node?;
             trees.extend(node.subtree);
             if node.links > 1 && !linked.insert((node.device_id, node.inode)) {
                 continue;

@@ -26,14 +26,18 @@ use crate::pack::Kind;
 use crate::round::Round;
 use crate::store::Store;
 use crate::tree::{Node, ROOT, TREE_MAX, TYPES, go_mode, quote, time_text};
+use crate::tree_blob::TreeWriter;
 
-/// The bytes of an id in the JSON of a directory.
-const ID_BYTES: usize = 67;
+/// The most chunks of a file. Each takes 67 bytes in the JSON of its directory.
+const CHUNKS_MAX: usize = TREE_MAX / 67;
+/// The memory that a name takes besides its text.
+const NAME_BYTES: usize = 32;
 
 /// The name of an entry in the top directory, and the file that is saved in its place.
 pub(crate) type Substitute<'a> = Option<(&'a str, &'a File)>;
 
 struct Walk<'a> {
+    store: &'a Store,
     substitute: Substitute<'a>,
     chunker: Chunker<'a>,
     /// Set if the walk is one of several.
@@ -59,9 +63,11 @@ pub(crate) fn run<'a>(
         fs::open(dir, DIRECTORY, Mode::empty()).map_err(|why| Error::of_file("open", dir, &why))?;
     let (path, links) = (PathBuf::from("."), BTreeMap::new());
     let chunker = Chunker::new(store, sink, round.as_ref());
-    let mut walk = Walk { substitute, chunker, round, path, links, link_bytes: 0, bytes: 0 };
+    let mut walk = Walk { store, substitute, chunker, round, path, links, link_bytes: 0, bytes: 0 };
     let node = walk.node(root, ROOT.as_bytes(), TREE_MAX - 4096)?.unwrap_or_default();
-    Ok((walk.tree(&node)?, walk.bytes))
+    let mut top = TreeWriter::new(store);
+    top.push(&node, TREE_MAX).ok_or_else(|| walk.failed(&TOO_LARGE))?;
+    Ok((walk.tree(top)?, walk.bytes))
 }
 
 impl Walk<'_> {
@@ -76,12 +82,13 @@ impl Walk<'_> {
         rest.ok_or_else(|| self.failed(&TOO_LARGE))
     }
 
-    fn tree(&mut self, nodes: &[u8]) -> Result<Id, Error> {
+    fn tree(&mut self, nodes: TreeWriter<'_>) -> Result<Id, Error> {
         // Only the directories of the last pass are stored.
         if self.round.as_ref().is_some_and(|it| it.changes.pass == Pass::Live) {
             return Ok(Id::default());
         }
-        let id = (self.chunker.sink)(Kind::Tree, &[b"{\"nodes\":[", nodes, b"]}\n"].concat())?;
+        let blob = nodes.finish().ok_or_else(|| self.failed(&TOO_LARGE))?;
+        let id = (self.chunker.sink)(Kind::Tree, &blob)?;
         self.round.iter_mut().for_each(|it| it.needed.push((Kind::Tree, id)));
         Ok(id)
     }
@@ -121,7 +128,7 @@ impl Walk<'_> {
             node.linktarget_raw =
                 target.to_str().err().map(|_| to_base64(target.as_bytes())).unwrap_or_default();
         } else if kind == FileType::RegularFile {
-            self.file(found, &about, room, &mut node)?;
+            self.file(found, &about, &mut node)?;
         } else if kind == FileType::Directory {
             let dir = self.reopen(found)?;
             node.extended_attributes = self.attributes(&dir)?;
@@ -137,35 +144,36 @@ impl Walk<'_> {
                 self.failed(&format!("directories are nested more than {DEPTH_MAX} levels deep"))
             );
         }
-        let (mut names, mut nodes) = (Vec::new(), Vec::new());
+        let (mut names, mut nodes) = (Vec::new(), TreeWriter::new(self.store));
         let entries = match fs::Dir::read_from(dir) {
-            Err(Errno::NOENT) => return self.tree(&[]),
+            Err(Errno::NOENT) => return self.tree(nodes),
             entries => entries.map_err(|why| self.failed(&why))?,
         };
         for entry in entries {
             let name = entry.map_err(|why| self.failed(&why))?.file_name().to_bytes().to_vec();
-            room = self.rest(room, name.len() + 32)?;
+            room = self.rest(room, name.len() + NAME_BYTES)?;
             names.extend(is_name(&name).then_some(name));
         }
         names.sort_unstable();
         names.dedup();
         for name in names {
+            room += name.len() + NAME_BYTES;
             self.path.push(OsStr::from_bytes(&name));
             let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
             let node =
                 match fs::openat2(dir, &name[..], flags, Mode::empty(), ResolveFlags::NO_XDEV) {
-                    Ok(found) => self.node(found, &name, room)?,
+                    Ok(found) => self.node(found, &name, room.saturating_sub(nodes.memory()))?,
                     Err(Errno::NOENT | Errno::XDEV) => None,
                     Err(why) => return Err(self.failed(&why)),
                 };
             if let Some(node) = node {
-                room = self.rest(room, node.len() + 1)?;
-                nodes.extend((!nodes.is_empty()).then_some(b','));
-                nodes.extend(node);
+                let pushed = nodes.push(&node, room.saturating_sub(self.link_bytes));
+                pushed.ok_or_else(|| self.failed(&TOO_LARGE))?;
+                self.rest(room, nodes.memory())?;
             }
             self.path.pop();
         }
-        self.tree(&nodes)
+        self.tree(nodes)
     }
 
     /// The extended attributes of an open file or directory.
@@ -206,13 +214,7 @@ impl Walk<'_> {
     }
 
     /// Adds the content and the attributes of a regular file to its `node`.
-    fn file(
-        &mut self,
-        found: File,
-        about: &Metadata,
-        room: usize,
-        node: &mut Node,
-    ) -> Result<(), Error> {
+    fn file(&mut self, found: File, about: &Metadata, node: &mut Node) -> Result<(), Error> {
         let key = (about.dev(), about.ino());
         let mut seen = self.round.as_mut().and_then(|it| it.seen.remove(&key)).unwrap_or_default();
         if !seen.stamp.is_some_and(|it| it.matches(about)) {
@@ -224,7 +226,7 @@ impl Walk<'_> {
                     }
                     None => (&own, about.len()),
                 };
-            let source = Source { file, path: &self.path, size, chunks_max: room / ID_BYTES };
+            let source = Source { file, path: &self.path, size, chunks_max: CHUNKS_MAX };
             seen.chunks = self.chunker.read(source, &seen.chunks)?;
             seen.attributes = self.attributes(&own)?;
             seen.stamp = self.round.as_ref().and_then(|it| it.changes.stamp(about));

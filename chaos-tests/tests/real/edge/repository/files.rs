@@ -84,6 +84,19 @@ fn what_restic_has_written_or_pruned_is_read_and_continued() -> Result<()> {
     Ok(())
 }
 
+#[test(needs(LONG, RESTIC))]
+fn a_directory_whose_entries_exceed_the_memory_for_them_survives() -> Result<()> {
+    let rig = furnished()?;
+    // Each link takes 24 KB of JSON, as much as 100 files.
+    let target = "\u{1}".repeat(4000);
+    for number in 0..4400 {
+        std::os::unix::fs::symlink(&target, rig.path(&format!("source/link{number}")))?;
+    }
+    rig.backup(1)?;
+    rig.repository.prune(&[])?;
+    rig.judge(&rig.source()?)
+}
+
 #[test]
 fn data_of_any_shape_are_compressed_correctly() -> Result<()> {
     let (rig, mut state, mut total) = (Rig::new()?, 1u64, 0);
