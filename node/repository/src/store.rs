@@ -132,7 +132,7 @@ impl Store {
     /// Repeats a call after errors that may pass. This is the only back-off.
     fn attempt<T>(&self, path: &str, call: &dyn Fn(&str) -> io::Result<T>) -> Result<T, Error> {
         use ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem};
-        let is_long = locked(&self.operation).is_long && locked(&self.suspects).is_empty();
+        let is_long = self.is_patient(path);
         let mut pauses =
             PAUSES_MS.into_iter().take(if is_long { PAUSES_MS.len() } else { EARLY_PAUSES });
         loop {
@@ -146,8 +146,9 @@ impl Store {
                 Err(error) => error,
             };
             self.control.check()?;
-            let is_final =
-                matches!(error.kind(), InvalidInput | PermissionDenied | ReadOnlyFilesystem);
+            // A target that has worked may refuse while it restarts, or while its disk is mounted again.
+            let is_final = !is_long
+                && matches!(error.kind(), InvalidInput | PermissionDenied | ReadOnlyFilesystem);
             match (Error::of_target(path, &error), pauses.next()) {
                 (Error::Unavailable(_), Some(ms)) if !is_final => {
                     self.control.back_off(Duration::from_millis(ms))?
@@ -155,6 +156,15 @@ impl Store {
                 (error, _) => return Err(error),
             }
         }
+    }
+
+    /// Whether a call gets all pauses. A check or a prune that has waited in vain for one file fails anyway.
+    fn is_patient(&self, path: &str) -> bool {
+        let is_suspect = id_of(path).is_some_and(|id| self.is_suspect(id));
+        let has_suspects = !locked(&self.suspects).is_empty();
+        let operation = locked(&self.operation);
+        let has_waited = if operation.is_exclusive { has_suspects } else { is_suspect };
+        operation.is_long && !has_waited
     }
 
     /// Forgets what the previous operation has seen.
@@ -287,7 +297,12 @@ impl Store {
         if locked(&self.operation).withheld.contains(path) {
             return Ok(());
         }
-        self.attempt(path, &|path| self.backend.remove(path))
+        // Some targets allow writes, but never a removal.
+        let refusal = self.attempt(path, &|full| match self.backend.remove(full) {
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => Ok(Some(error)),
+            other => other.map(|()| None),
+        })?;
+        refusal.map_or(Ok(()), |error| Err(Error::of_target(path, &error)))
     }
 
     /// Tries once to remove a file, even after a cancellation.

@@ -209,13 +209,14 @@ fn a_backup_and_restics_prune_exclude_each_other() -> Result<()> {
 
 #[test]
 fn a_backup_that_is_under_way_outlasts_an_outage() -> Result<()> {
-    let (rig, mut failures) = (Rig::new()?, 0..8);
-    rig.random("file", 20)?;
-    rig.hook(move |_, path| match path.contains("index/") && failures.next().is_some() {
-        true => Err(ErrorKind::ConnectionRefused.into()),
-        false => Ok(()),
-    });
-    same(&rig.restored(&rig.backup(1)?)?, &rig.source()?)
+    use ErrorKind::{ConnectionRefused, InvalidInput, PermissionDenied, ReadOnlyFilesystem};
+    let rig = Rig::new()?;
+    for kind in [ConnectionRefused, InvalidInput, PermissionDenied, ReadOnlyFilesystem] {
+        rig.random("file", 20)?;
+        fail(&rig, "write", "index/", kind, 8);
+        same(&rig.restored(&rig.backup(1)?)?, &rig.source()?)?;
+    }
+    Ok(())
 }
 
 /// Fails the next `count` calls of `verb` below `dir`.
