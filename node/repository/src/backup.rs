@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::mpsc::sync_channel;
 use std::sync::{Mutex, OnceLock};
+use std::time::Duration;
 
 use crate::content::Sink;
 use crate::control::locked;
@@ -22,6 +23,8 @@ const WRITERS: usize = 3;
 const QUEUE: usize = 8;
 /// A larger blob is written at once, so that the queue stays small.
 const QUEUED_MAX: usize = 2 << 20;
+/// The pauses before the target is asked again for files that it has not listed.
+const LISTING_PAUSES_MS: [u64; 3] = [1000, 4000, 10_000];
 
 pub(crate) fn run(
     store: &Store,
@@ -88,18 +91,22 @@ pub(crate) fn write(store: &Store, source: Source<'_>) -> Result<Index, Error> {
     })?;
     check()?;
     index.replace(store, &BTreeSet::new(), packer.finish()?)?;
-    // The disk may have been unmounted or emptied meanwhile.
-    let stored = index::stored(store)?;
-    if let Some(lost) =
-        index.packs.iter().find(|it| !it.is_damaged && stored.get(&it.id) != Some(&it.size()))
-    {
-        return Err(Error::Unavailable(format!(
-            "{} has vanished during the backup",
-            pack::path(lost.id)
-        )));
-    }
-    if store.ids("keys")?.is_empty() {
-        return Err(Error::Unavailable("the repository has vanished during the backup".to_owned()));
+    // The disk may have been unmounted or emptied meanwhile. One short listing does not show that.
+    let mut pauses = LISTING_PAUSES_MS.into_iter();
+    while let Some(lost) = unlisted(store, &index)? {
+        let vanished = || Error::Unavailable(format!("{lost} has vanished during the backup"));
+        store.control.back_off(Duration::from_millis(pauses.next().ok_or_else(vanished)?))?;
     }
     Ok(index)
+}
+
+/// Names something that a backup needs, and that the target does not list.
+fn unlisted(store: &Store, index: &Index) -> Result<Option<String>, Error> {
+    let stored = index::stored(store)?;
+    let lost =
+        index.packs.iter().find(|it| !it.is_damaged && stored.get(&it.id) != Some(&it.size()));
+    match lost {
+        Some(lost) => Ok(Some(pack::path(lost.id))),
+        None => Ok(store.ids("keys")?.is_empty().then(|| "the repository".to_owned())),
+    }
 }

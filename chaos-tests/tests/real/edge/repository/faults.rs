@@ -282,6 +282,17 @@ fn the_packs_of_a_failed_first_backup_are_pruned() -> Result<()> {
 }
 
 #[test]
+fn a_backup_outlasts_a_short_listing() -> Result<()> {
+    let rig = Rig::new()?;
+    for dir in ["data", "keys"] {
+        rig.random("file", 20)?;
+        fail(&rig, "list", dir, ErrorKind::UnexpectedEof, 3);
+        same(&rig.restored(&rig.backup(1)?)?, &rig.source()?)?;
+    }
+    Ok(())
+}
+
+#[test]
 fn a_short_listing_removes_nothing() -> Result<()> {
     let rig = Rig::new()?;
     for (second, count) in [(1, usize::MAX), (2, 1)] {
