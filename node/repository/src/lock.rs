@@ -6,6 +6,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use time::OffsetDateTime;
 
 use crate::control::{Control, locked, now};
 use crate::crypto::Id;
@@ -35,14 +36,19 @@ pub(crate) fn hold(
     }
     store.reset(is_exclusive);
     let (mut file, done) = (None, Control::default());
-    let result = renew(store, is_exclusive, &mut file).and_then(|until| {
+    let lease =
+        write(store, is_exclusive).and_then(|new| confirm(store, is_exclusive, new, &mut file));
+    let result = lease.and_then(|until| {
         store.note_lease(Ok(until));
         std::thread::scope(|scope| {
             let _stop = done.cancel_on_drop();
             let renewal = std::thread::Builder::new().spawn_scoped(scope, || {
                 while done.pause(RENEWAL).is_ok() {
                     store.note_long();
-                    store.note_lease(renew(store, is_exclusive, &mut file));
+                    // Without a new lock, the previous one protects the operation until its lease ends.
+                    if let Ok(new) = write(store, is_exclusive) {
+                        store.note_lease(confirm(store, is_exclusive, new, &mut file));
+                    }
                 }
             });
             renewal.map_err(|why| Error::Files(format!("cannot start a thread: {why}")))?;
@@ -57,17 +63,35 @@ pub(crate) fn hold(
     result
 }
 
-/// Writes a lock, and then looks for others: of two programs, at least one sees the other. Returns the end of
-/// the lease.
-fn renew(store: &Store, is_exclusive: bool, file: &mut Option<String>) -> Result<i64, Error> {
-    let (until, previous) = (now().unix_timestamp() + LEASE_SECONDS, file.clone());
-    let now = now().unix_timestamp_nanos();
-    let lock = json!({"time": time_text(now), "exclusive": is_exclusive, "username": OWNER});
+/// A lock of this node.
+struct Lock {
+    time: OffsetDateTime,
+    /// `None` if the target has no room for the file.
+    path: Option<String>,
+}
+
+fn write(store: &Store, is_exclusive: bool) -> Result<Lock, Error> {
+    let time = now();
+    let text = time_text(time.unix_timestamp_nanos());
+    let lock = json!({"time": text, "exclusive": is_exclusive, "username": OWNER});
     match store.save("locks", lock.to_string().as_bytes()) {
         // A prune must be able to make room.
-        Err(Error::Full(_)) if is_exclusive => {}
-        saved => *file = Some(format!("locks/{}", saved?)),
+        Err(Error::Full(_)) if is_exclusive => Ok(Lock { time, path: None }),
+        saved => Ok(Lock { time, path: Some(format!("locks/{}", saved?)) }),
     }
+}
+
+/// Looks for other locks after `new` was written: of two programs, at least one sees the other. Returns the end
+/// of the lease.
+fn confirm(
+    store: &Store,
+    is_exclusive: bool,
+    new: Lock,
+    file: &mut Option<String>,
+) -> Result<i64, Error> {
+    let (until, previous) = (new.time.unix_timestamp() + LEASE_SECONDS, file.clone());
+    let now = new.time.unix_timestamp_nanos();
+    *file = new.path.or_else(|| previous.clone());
     let listed = store.list("locks")?;
     let is_listed = |path: &String| {
         listed.iter().any(|it| path.strip_prefix("locks/") == Some(it.name.as_str()))
