@@ -2,11 +2,13 @@
 //!
 //! A repository has one writing node. A lock of this program is therefore left from a crash, and is removed.
 
+use std::collections::VecDeque;
 use std::sync::Mutex;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 use time::OffsetDateTime;
+use tokio::time::Instant;
 
 use crate::control::{Control, locked, now};
 use crate::crypto::Id;
@@ -23,6 +25,21 @@ const LEASE_SECONDS: i64 = 1200;
 
 /// The repositories that this process writes to. A cancelled operation may still wait for its last call.
 static BUSY: Mutex<Vec<u64>> = Mutex::new(Vec::new());
+
+/// The latest locks that could not be read, and since when.
+static UNREADABLE: Mutex<VecDeque<(Id, Instant)>> = Mutex::new(VecDeque::new());
+const UNREADABLE_MAX: usize = 1024;
+
+/// The least age of an unreadable lock. A lock never changes: a renewal writes a file with another name.
+fn least_age(id: Id) -> Duration {
+    let mut all = locked(&UNREADABLE);
+    if let Some((_id, since)) = all.iter().find(|(known, _since)| *known == id) {
+        return since.elapsed();
+    }
+    all.push_front((id, Instant::now()));
+    all.truncate(UNREADABLE_MAX);
+    Duration::ZERO
+}
 
 /// Does `work` under a lock.
 pub(crate) fn hold(
@@ -106,8 +123,14 @@ fn confirm(
         if file.as_ref() == Some(&path) {
             continue;
         }
-        let other: Value = serde_json::from_slice(&store.load("locks", id)?).unwrap_or_default();
+        let loaded = store.load("locks", id);
+        let other: Value =
+            serde_json::from_slice(loaded.as_deref().unwrap_or_default()).unwrap_or_default();
         let Some(time) = other["time"].as_str().and_then(parse_time) else {
+            if least_age(id) >= STALE {
+                continue;
+            }
+            loaded?;
             // Its owner may have released the lock, or replaced it with a new one.
             if store
                 .list("locks")?
@@ -117,7 +140,7 @@ fn confirm(
                 continue;
             }
             return Err(Error::Unavailable(format!(
-                "{path} cannot be read: delete it if no program uses the repository"
+                "{path} cannot be read: try again in 30 minutes, or delete it if no program uses the repository"
             )));
         };
         if other["username"] == OWNER {

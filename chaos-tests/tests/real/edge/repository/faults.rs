@@ -321,3 +321,20 @@ fn an_unreadable_or_hidden_lock_stops_a_prune() -> Result<()> {
     refused(rig.repository.prune(&[]), "does not list the lock")?;
     Ok(rig.repository.prune(&[]).map(drop)?)
 }
+
+#[test]
+fn an_unreadable_lock_is_stale_after_half_an_hour() -> Result<()> {
+    let clock =
+        tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build()?;
+    clock.block_on(async {
+        let rig = Rig::new()?;
+        rig.target.write(&format!("r/locks/{}", "b".repeat(64)), "unreadable".into())?;
+        for _ in 0..2 {
+            refused(rig.backup(1), "cannot be read")?;
+            tokio::time::advance(Duration::from_secs(901)).await;
+        }
+        rig.backup(1)?;
+        rig.repository.prune(&[])?;
+        anyhow::Ok(())
+    })
+}
