@@ -1,5 +1,7 @@
 //! What users see of autolock: the state of each node, and which nodes return from a power cut. Pure.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 use swarm_model::autolock::{Autolock, UnlockMethods};
 use swarm_model::id::NodeId;
@@ -26,9 +28,9 @@ impl AutolockStatus {
         NodeName { id: node.id, hostname: node.hostname.clone(), hostname_shared }.to_string()
     }
 
-    /// Whether most managers and witnesses start without a person after a power cut of all nodes.
+    /// Whether most voters start without a person after a power cut of all nodes.
     pub fn keeps_quorum(&self) -> bool {
-        let voters = || self.nodes.iter().filter(|it| it.role != Role::Worker);
+        let voters = || self.nodes.iter().filter(|it| it.role != Role::Worker && !it.standby);
         2 * voters().filter(|it| it.unattended).count() > voters().count()
     }
 }
@@ -69,18 +71,26 @@ pub struct AutolockNode {
     pub unattended: bool,
     /// What has failed on the node.
     pub error: String,
+    /// Whether it is a manager or witness without a vote.
+    #[serde(default)]
+    pub standby: bool,
 }
 
-pub(crate) fn of(view: &View) -> AutolockStatus {
-    under(view, &view.autolock.clone().unwrap_or_default())
+pub(crate) fn of(view: &View, voters: &BTreeSet<NodeId>) -> AutolockStatus {
+    let mut status = under(view, &view.autolock.clone().unwrap_or_default());
+    for node in &mut status.nodes {
+        node.standby = node.role != Role::Worker && !voters.contains(&node.id);
+    }
+    status
 }
 
 /// The nodes that return by themselves now, but not between a change to `methods` and their own conversion.
 /// Managers and hubs refuse a removed method at once, also to a node that is down or cannot set up another one.
 pub(super) fn stranded_by(view: &View, methods: UnlockMethods) -> Vec<String> {
     let state = view.autolock.as_deref().cloned().unwrap_or_default();
+    let before = under(view, &state);
     let after = under(view, &Autolock { methods: Some(methods), ..state });
-    let both = of(view).nodes.into_iter().zip(&after.nodes);
+    let both = before.nodes.into_iter().zip(&after.nodes);
     let stranded = both.filter(|(old, new)| old.unattended && !new.unattended);
     stranded.map(|(_, new)| after.name_of(new)).collect()
 }
@@ -102,6 +112,7 @@ fn under(view: &View, state: &Autolock) -> AutolockStatus {
             id: node.id,
             hostname: node.description.hostname.clone(),
             role: node.spec.role,
+            standby: false,
             status: node.status.reachability,
             files: match it.key {
                 _ if state.number > 0 && !state.is_done(node.id) => FileState::Pending,
@@ -153,5 +164,23 @@ mod tests {
         check("tpm,peers,hub", ["tpm,peers,hub", "peers,hub"], "hub", &[]);
         check("peers", ["peers", "peers"], "key", &[]);
         check("off", ["plain", "plain"], "tpm", &[]);
+    }
+
+    #[test]
+    fn only_voters_count_for_the_quorum_after_a_power_cut() {
+        // Of four managers, the first two have a TPM.
+        let mut view = View::default();
+        let mut state = Autolock { methods: "tpm".parse().ok(), ..Autolock::default() };
+        for (id, has) in (1..=4).map(NodeId::from_raw).zip(["tpm", "tpm", "key", "key"]) {
+            let (key, methods) = (Some(SealingKeyId::from_raw(1)), has.parse().unwrap());
+            state.nodes.insert(id, NodeLock { key, methods, ..NodeLock::default() });
+            view.nodes.insert(id, Arc::new(sample::node(id, Role::Manager)));
+        }
+        view.autolock = Some(Arc::new(state));
+        let keeps = |voters: [u128; 3]| {
+            of(&view, &BTreeSet::from(voters.map(NodeId::from_raw))).keeps_quorum()
+        };
+        assert!(keeps([1, 2, 3]));
+        assert!(!keeps([2, 3, 4]));
     }
 }

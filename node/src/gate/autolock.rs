@@ -20,7 +20,7 @@ fn unavailable(reason: String) -> ProposeError {
 impl Pass {
     /// The setting of autolock, and the state of each node.
     pub fn autolock(&self) -> AutolockStatus {
-        status::of(&self.gate.backend.view())
+        status::of(&self.gate.backend.view(), &self.gate.backend.consensus().voters)
     }
 
     fn key_holder(&self) -> Result<Arc<Core>, ProposeError> {
