@@ -10,7 +10,7 @@ use imbl::{OrdMap, Vector};
 
 use swarm_model::id::RequestId;
 use swarm_model::meta::Revision;
-use swarm_model::outcome::Outcome;
+use swarm_model::outcome::{Done, Outcome, Rejection};
 use swarm_model::units::Timestamp;
 
 /// Number of answers that are always kept: ten seconds' worth at 3,000 requests per second.
@@ -23,7 +23,8 @@ const YOUNG: Duration = Duration::from_secs(30);
 const DROPPED_MOST: usize = 2;
 
 /// A request, the leader's time and the revision at which it was first applied, and its answer.
-pub(super) type Entry = (RequestId, Timestamp, Revision, Outcome);
+/// Rejections are rare and large, so they are boxed. The box does not change the stored form.
+pub(super) type Entry = (RequestId, Timestamp, Revision, Result<Done, Box<Rejection>>);
 
 /// A queue of answers, with an index by request.
 #[derive(Debug, Clone, Default)]
@@ -41,7 +42,7 @@ impl Requests {
 
     /// The earlier answer to `request`.
     pub(super) fn answer(&self, request: RequestId) -> Option<Outcome> {
-        self.find(request).map(|(.., outcome)| outcome.clone())
+        self.find(request).map(|(.., outcome)| outcome.clone().map_err(|it| *it))
     }
 
     /// The revision at which `request` was applied.
@@ -63,7 +64,7 @@ impl Requests {
         revision: Revision,
         outcome: Outcome,
     ) {
-        self.push((request, now, revision, outcome));
+        self.push((request, now, revision, outcome.map_err(Box::new)));
         for _ in 0..DROPPED_MOST {
             let Some(&(oldest, at, ..)) = self.by_age.front() else { return };
             let kept = if now.since(at) <= YOUNG { KEPT_MOST } else { KEPT_LEAST };
@@ -92,7 +93,6 @@ impl Requests {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use swarm_model::outcome::Done;
 
     /// Adds `count` more answers, all at the time `at`.
     fn answer(requests: &mut Requests, count: usize, at: u64) {
@@ -138,5 +138,14 @@ mod tests {
         answer(&mut requests, KEPT_MOST - KEPT_LEAST, 150_000);
         assert!(requests.by_age.len() < KEPT_MOST, "{}", requests.by_age.len());
         assert!(requests.entries().iter().all(|it| requests.revision(it.0) == Some(it.2)));
+    }
+
+    #[test]
+    fn an_answer_is_small_and_keeps_its_rejection() {
+        let (mut requests, id) = (Requests::default(), RequestId::from_raw(1));
+        requests.remember(id, Timestamp::from_millis(0), Revision(1), Err(Rejection::Outdated));
+        let entries = requests.entries();
+        assert!(size_of_val(&entries[0]) <= 64);
+        assert_eq!(Requests::from_entries(entries).answer(id), Some(Err(Rejection::Outdated)));
     }
 }
