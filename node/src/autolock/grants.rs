@@ -1,5 +1,6 @@
 //! The managers' part: they give running nodes the keys for their slots, and locked members the missing half.
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -111,14 +112,14 @@ pub(crate) async fn serve_grant(
     Ok(frame::encode(&key.grant(from.node_id, &subnets)))
 }
 
-/// Decides about a genuine ticket for `subnets`, and returns the role of its node. Pure.
+/// Decides about a genuine ticket for `subnets`. Pure.
 fn judge(
     view: &View,
     ask: &UnlockAsk,
     subnets: &[UnlockSubnet],
     from: IpAddr,
-) -> Result<Role, String> {
-    let (Some(node), Some(state)) = (view.nodes.get(&ask.node), &view.autolock) else {
+) -> Result<(), String> {
+    let (Some(_member), Some(state)) = (view.nodes.get(&ask.node), &view.autolock) else {
         return Err("this node is not a member of the cluster".to_owned());
     };
     if state.methods.is_some_and(|it| !it.peers) {
@@ -128,8 +129,13 @@ fn judge(
     } else if !subnets.iter().any(|it| it.contains(from)) {
         Err(format!("{from} is outside the subnet in which this node last ran"))
     } else {
-        Ok(node.spec.role)
+        Ok(())
     }
+}
+
+/// Whether a manager that has run for `uptime` unlocks `node` although no leader confirms its replica. Pure.
+fn decides_alone(voters: &BTreeSet<NodeId>, node: NodeId, uptime: Duration) -> bool {
+    voters.contains(&node) || uptime >= VOTERS_FIRST
 }
 
 /// Answers [`Method::Unlock`].
@@ -144,7 +150,7 @@ pub(crate) async fn serve_unlock(
     let (subnets, half) = key.redeem(ask.node, &ask.ticket).ok_or_else(forged)?;
     // The replica may lack a removal. After a power cut, however, no leader exists until voters are unlocked.
     let is_current = propose::read_barrier(&core).await.is_ok();
-    let role = judge(&core.consensus.view(), &ask, &subnets, from.ip()).map_err(|reason| {
+    judge(&core.consensus.view(), &ask, &subnets, from.ip()).map_err(|reason| {
         tracing::warn!(peer = %ask.node, %from, reason, "refused to unlock a node");
         Refusal::new(RefusalCode::NotAllowed, reason)
     })?;
@@ -153,8 +159,8 @@ pub(crate) async fn serve_unlock(
         return Err(unavailable("the node still seems to run, so this disk may be a copy"));
     }
     let (now, start) = (core.clock.now(), core.started_at);
-    if !is_current && role == Role::Worker && now.since(start).max(start.since(now)) < VOTERS_FIRST
-    {
+    let uptime = now.since(start).max(start.since(now));
+    if !is_current && !decides_alone(&core.consensus.status_now().voters, ask.node, uptime) {
         return Err(unavailable("the manager waits for a leader"));
     }
     tracing::info!(peer = %ask.node, %from, "unlocking a node");
@@ -195,5 +201,14 @@ mod tests {
         assert!(!allows("peers", 1, 1, home), "an old copy");
         assert!(!allows("peers", 1, 2, [10, 0, 1, 9]), "another subnet");
         assert!(!allows("tpm", 1, 2, home), "the method was removed");
+    }
+
+    #[test]
+    fn a_node_without_a_vote_waits_for_the_election() {
+        let [voter, standby] = [1, 2].map(NodeId::from_raw);
+        let voters = BTreeSet::from([voter]);
+        assert!(decides_alone(&voters, voter, Duration::ZERO));
+        assert!(!decides_alone(&voters, standby, VOTERS_FIRST / 2));
+        assert!(decides_alone(&voters, standby, VOTERS_FIRST), "tasks need no quorum");
     }
 }
