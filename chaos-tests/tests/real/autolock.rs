@@ -216,6 +216,19 @@ async fn a_hub_unlocks_until_the_node_or_the_site_is_removed() -> Result<()> {
     swarm(site, 0, "unlock", &key).await?.ok().map(drop)
 }
 
+#[test]
+async fn no_node_needs_a_key_that_nobody_has_read() -> Result<()> {
+    let cluster = &mut Cluster::start(1, 0).await?;
+    let request = serde_json::json!({"Methods": "key", "Attended": true});
+    cluster.client(0).post::<AutolockStatus>("/v1/autolock/update", &request).await?;
+    reboot(cluster, 0).await?;
+    cluster.settled().await?;
+    ensure!(run(cluster, 0, "autolock").await?.contains("nobody has read"));
+    ensure!(!autolock::is_on(&cluster.node(0).dir));
+    run(cluster, 0, "unlock-key").await?;
+    all(cluster, FileState::Encrypted, "key").await
+}
+
 async fn docker(cluster: &Cluster, line: &str) -> Result<String> {
     let host = format!("unix://{}/docker.sock", cluster.nodes()[0].dir.display());
     let mut shell = tokio::process::Command::new("sh");

@@ -14,7 +14,7 @@ use swarm_net::rpc::{Method, Refusal};
 
 use super::grants::{is_manager, malformed};
 use super::unlock_key::UnlockKey;
-use super::{local, status};
+use super::{local, status, unread};
 use crate::backend::ProposeError;
 use crate::core::Core;
 use crate::membership::sealing;
@@ -33,7 +33,8 @@ pub(super) static TPM_FAILED: tokio::sync::Notify = tokio::sync::Notify::const_n
 pub struct AutolockRequest {
     /// `off`, or a list of `key`, `tpm`, `tpm:PCR+PCR`, `peers` and `hub`. Omitted: the methods stay.
     pub methods: Option<String>,
-    /// Replace the unlock key by a random one.
+    /// Replace the unlock key by a random one. Unless the cluster starts by itself, the nodes use a random key
+    /// only after `GET /v1/unlock-key`.
     pub rotate: bool,
     /// Replace the unlock key by this one: `SWMKEY-1-` and 32 random bytes in base64 without padding. A client
     /// that draws the key has it even if the response is lost.
@@ -72,7 +73,7 @@ impl AutolockRequest {
     }
 }
 
-/// The edit for `request`.
+/// The edit for `request`. Marks a key that it draws as unread, if a power cut could make that key unobtainable.
 pub(crate) async fn plan(
     core: &Core,
     request: &AutolockRequest,
@@ -121,6 +122,14 @@ pub(crate) async fn plan(
         }
         let sealed = sealing::seal(core, UnlockKey::secret(new.id()), new.bytes().to_vec().into());
         key = Some((new.id(), sealed.await?));
+        let starts_alone = wanted.hub || wanted.peers && !starters.is_empty();
+        if request.unlock_key.is_none()
+            && !request.dry_run
+            && !starts_alone
+            && view.all_run("0.13.0")
+        {
+            unread::hold(core, new.id()).await?;
+        }
     }
     Ok(AutolockEdit::Set { expected, methods, starters, key })
 }

@@ -22,7 +22,7 @@ use super::hub::{AskHub, MEMBERSHIP};
 use super::key_file::{FILE, FIRST, KeyFile, newest};
 use super::messages::LockAsk;
 use super::unlock_key::UnlockKey;
-use super::{local, slots};
+use super::{local, slots, unread};
 use crate::core::Core;
 use crate::error_text::with_sources;
 use crate::{encryption, propose};
@@ -41,6 +41,7 @@ struct Goal {
     lock: Option<(UnlockMethods, SealingKeyId)>,
     is_starter: bool,
     /// Whether a starter has yet to store the change. Until then, it could not unlock this node with a new key.
+    /// The node also waits until a user has read the key.
     waits: bool,
     /// Whether all starters went down before they had stored the change.
     is_stuck: bool,
@@ -68,7 +69,7 @@ impl Goal {
             number: state.number,
             lock: state.methods.zip(state.key()),
             is_starter,
-            waits: methods.peers && !is_starter && lags,
+            waits: methods.peers && !is_starter && lags || unread::is_held(&view),
             addr: core.addr(),
             authority: oldest_ca(&view, cluster).to_vec().into(),
             managers: nodes.filter(|it| is_manager(&view, *it)).collect(),
@@ -188,7 +189,7 @@ fn succeeded(keys: Keys, current: Option<Key>) -> Keys {
     Keys { current, older: keys.current.into_iter().chain(keys.older).collect(), accepts_plain }
 }
 
-/// Returns false if the node has to wait for a starter. Adds the failures of single slots to `problems`.
+/// Returns false if the node has to wait. Adds the failures of single slots to `problems`.
 async fn encrypt(
     core: &Arc<Core>,
     ask_hub: AskHub,

@@ -14,6 +14,7 @@ mod slots;
 pub(crate) mod status;
 pub(crate) mod tpm;
 mod unlock_key;
+pub(crate) mod unread;
 
 pub use control::{AutolockRequest, ChangeError};
 pub use hub::{AskHub, HubQuestion};

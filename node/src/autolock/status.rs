@@ -106,6 +106,7 @@ fn under(view: &View, state: &Autolock) -> AutolockStatus {
     };
     let by_peers = state.methods.is_none_or(|it| it.peers)
         && view.nodes.values().any(|it| it.spec.role == Role::Manager && starts_alone(it.id));
+    let is_unread = super::unread::is_held(view);
     let nodes = view.nodes.values().map(|node| {
         let it = report(node.id);
         AutolockNode {
@@ -122,7 +123,7 @@ fn under(view: &View, state: &Autolock) -> AutolockStatus {
             methods: it.key.map(|_| it.methods.to_string()).unwrap_or_default(),
             key_id: it.key.map(|it| it.short()).unwrap_or_default(),
             unattended: starts_alone(node.id) || it.methods.peers && by_peers,
-            error: it.problem,
+            error: if is_unread { super::unread::REASON.to_owned() } else { it.problem },
         }
     });
     let mut nodes: Vec<_> = nodes.collect();

@@ -8,7 +8,7 @@ use swarm_model::node::Role;
 
 use super::pass::Pass;
 use crate::autolock::{
-    AutolockRequest, AutolockStatus, ChangeError, UnlockKey, control, grants, status,
+    AutolockRequest, AutolockStatus, ChangeError, UnlockKey, control, grants, status, unread,
 };
 use crate::backend::ProposeError;
 use crate::core::Core;
@@ -59,7 +59,9 @@ impl Pass {
             let Some(id) = id else { return Ok(None) };
             let core = self.key_holder()?;
             self.check_contact().await.map_err(unavailable)?;
-            grants::open(&core, id).await.map(Some).map_err(unavailable)
+            let key = grants::open(&core, id).await.map_err(unavailable)?;
+            unread::release(&core, id);
+            Ok(Some(key))
         })
     }
 }

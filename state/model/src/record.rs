@@ -15,6 +15,9 @@ use crate::meta::Version;
 /// Begins the keys `data/VOLUME/NODE`, under which nodes list their copies of volumes.
 pub const COPIES: &str = "data/";
 
+/// Begins the keys `autolock/unread/ID`, which mark the unlock keys that no user has read yet.
+pub const UNREAD_KEYS: &str = "autolock/unread/";
+
 /// All records, by key. A key is a path, such as `site/berlin-7`.
 pub type Records = OrdMap<Arc<str>, Arc<Record>>;
 
@@ -72,8 +75,9 @@ pub fn holder(key: &str) -> Option<(ObjectId, NodeId)> {
 
 /// Whether a hub or a site has stored a record.
 pub fn has_federation(records: &Records) -> bool {
-    let mut ends = records.get_min().into_iter().chain(records.get_max());
-    ends.any(|(key, _)| !key.starts_with(COPIES))
+    let first = records.keys().find(|key| !key.starts_with(UNREAD_KEYS));
+    let mut ends = first.into_iter().chain(records.get_max().map(|(key, _)| key));
+    ends.any(|key| !key.starts_with(COPIES) && !key.starts_with(UNREAD_KEYS))
 }
 
 /// Applies all edits or none. Changed records get the version `at`.
