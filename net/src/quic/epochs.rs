@@ -126,7 +126,8 @@ pub(super) async fn tell_epoch(shared: &Shared, node: NodeId, addr: SocketAddr) 
     has_expired
 }
 
-/// Sends this manager's epoch to `node`, whose certificate has expired, if `node` is in an older epoch.
+/// Sends this manager's epoch to `node`, if `node` is in an older epoch. Its certificate has expired, or is from a
+/// CA that was replaced.
 ///
 /// This is needed after a backup was restored. The restored manager is a new node, and a worker renews its
 /// certificate with that manager only after the worker has adopted the manager's epoch. The connection to `node`
@@ -140,6 +141,8 @@ pub(super) async fn tell_expired(shared: &Shared, node: NodeId, addr: SocketAddr
         let config = shared.expired_dial_config();
         let dialed = shared.endpoint.connect_with(config, addr, &server_name(node)).ok()?;
         let connection = dialed.await.ok()?;
+        // The handshake checks no name under an unknown CA, and another node may have the address by now.
+        expiry::certificate(&connection).filter(|(_, shown)| shown.node_id == node)?;
         let mut first_stream = connection.accept_uni().await.ok()?;
         let hello = first_stream.read_to_end(limits::HELLO_SIZE).await.ok()?;
         let hello: Hello = frame::decode(&hello).ok()?;

@@ -9,6 +9,7 @@ use std::time::{Duration, SystemTime};
 
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use rustls::client::Resumption;
+use rustls::client::danger::ServerCertVerifier;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, UnixTime};
 use rustls::server::NoServerSessionStorage;
@@ -61,7 +62,7 @@ pub(crate) struct Credentials {
     pub(crate) roots: Arc<RootCertStore>,
     /// The node's certificate (DER).
     pub(crate) certificate: Vec<u8>,
-    /// Dials with all checks except the expiry of the peer's certificate. Such a connection must carry no calls.
+    /// Also accepts an expired certificate, or one of a replaced CA. Such a connection must carry no calls.
     pub(crate) dial_expired: quinn::ClientConfig,
     rpc: quinn::ClientConfig,
     raft: quinn::ClientConfig,
@@ -78,14 +79,17 @@ impl Credentials {
         clock: &WallClock,
         members: &Arc<dyn Members>,
     ) -> Result<Self, Error> {
-        let dial = |lane| client(lane, |config| member_config(config, identity, members), clock);
+        let verifier = trust::of_servers(roots(identity)?, members.clone())?;
+        let outdated = trust::Outdated { verifier: verifier.clone() };
+        let dial =
+            |lane| client(lane, |config| member_config(config, identity, verifier.clone()), clock);
         Ok(Self {
             accept: server(identity, clock, members)?,
             roots: roots(identity)?,
             certificate: identity.cert_der().to_vec(),
             dial_expired: client(
                 Lane::Rpc,
-                |config| member_config(config, identity, members),
+                |config| member_config(config, identity, Arc::new(outdated)),
                 &WallClock(Arc::new(BeforeExpiry)),
             )?,
             rpc: dial(Lane::Rpc)?,
@@ -166,11 +170,11 @@ type Verifying = rustls::ConfigBuilder<ClientConfig, rustls::WantsVerifier>;
 fn member_config(
     config: Verifying,
     identity: &Identity,
-    members: &Arc<dyn Members>,
+    verifier: Arc<dyn ServerCertVerifier>,
 ) -> Result<ClientConfig, Error> {
     config
         .dangerous()
-        .with_custom_certificate_verifier(trust::of_servers(roots(identity)?, members.clone())?)
+        .with_custom_certificate_verifier(verifier)
         .with_client_auth_cert(chain(identity), key(identity))
         .map_err(|error| Error::certificate(WHAT, error))
 }

@@ -136,6 +136,13 @@ pub(super) fn of_clients(
     Ok(Arc::new(Trust::<dyn ClientCertVerifier> { members, verifier }))
 }
 
+/// Also accepts a present or former member whose CA is unknown, which [`Trust`] reports as expired. Anybody can
+/// make such a certificate, so the connection proves nothing about the peer.
+#[derive(Debug)]
+pub(super) struct Outdated {
+    pub(super) verifier: Arc<dyn ServerCertVerifier>,
+}
+
 /// Implements the signature checks of both rustls traits by delegating to the inner verifier.
 macro_rules! signatures_by_verifier {
     () => {
@@ -173,6 +180,26 @@ impl ServerCertVerifier for Trust<WebPkiServerVerifier> {
         now: UnixTime,
     ) -> Result<ServerCertVerified, TlsError> {
         self.check(leaf, now, |inner, at| inner.verify_server_cert(leaf, chain, name, ocsp, at))
+    }
+
+    signatures_by_verifier!();
+}
+
+impl ServerCertVerifier for Outdated {
+    fn verify_server_cert(
+        &self,
+        leaf: &CertificateDer<'_>,
+        chain: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, TlsError> {
+        match self.verifier.verify_server_cert(leaf, chain, name, ocsp, now) {
+            Err(TlsError::InvalidCertificate(CertificateError::Expired)) => {
+                Ok(ServerCertVerified::assertion())
+            }
+            verified => verified,
+        }
     }
 
     signatures_by_verifier!();

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use swarm_model::epoch::Epoch;
 use swarm_model::node::Role;
 
 use super::{DAY, ManualClock, NOW, Node, any_port, identity, node, root};
@@ -15,7 +16,7 @@ use crate::conformance::LONG;
 use crate::quic::tls::Credentials;
 use crate::quic::{expiry, join_call, probe_call};
 use crate::rpc::Method;
-use crate::transport::{CallError, Members, Transport};
+use crate::transport::{CallError, Members, Membership, Transport};
 
 const BODY: Bytes = Bytes::from_static(b"x");
 
@@ -111,6 +112,26 @@ async fn a_node_that_missed_two_replacements_still_finds_the_managers() {
     two.mesh.set_address(one.id, one.addr);
     let answer = two.mesh.call_uncertified(one.id, Method::RenewExpired, BODY, LONG).await;
     assert_eq!(answer.expect("two bridges link the first CA to the third"), BODY);
+}
+
+#[tokio::test]
+async fn an_excluded_manager_is_told_after_the_ca_was_replaced() {
+    let (old, newer) = (root(1), Epoch::FIRST.next(7));
+    let new = old.successor(NOW).expect("created");
+    let own = renewed(&identity(&old, 1, Role::Manager), &new);
+    let manager = node(&own.among(authorities(&[&new], &old, &new)), any_port());
+    let excluded = node(&identity(&old, 2, Role::Manager), any_port());
+    manager.members.set(manager.id, Membership::Member(Role::Manager));
+    manager.members.set(excluded.id, Membership::Removed);
+    manager.members.set_epoch(newer);
+    excluded.members.set_epoch(Epoch::FIRST);
+
+    manager.mesh.tell_epoch(excluded.id, excluded.addr);
+    let met = excluded.members.foreign().await;
+    assert_eq!((met.node, met.epoch, met.left_out), (manager.id, newer, true));
+    excluded.mesh.set_address(manager.id, manager.addr);
+    let call = excluded.mesh.call(manager.id, Method::Propose, BODY, LONG);
+    call.await.expect_err("its CA is still refused");
 }
 
 #[tokio::test]
