@@ -2,7 +2,7 @@
 //! kind of connection on which the caller needs no certificate. The node knows the cluster's CA from its join
 //! token or from its old certificate.
 //!
-//! Nothing is sent before the peer has presented a manager certificate signed by that CA.
+//! No secret is sent before the peer has presented a manager certificate signed by that CA.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -15,6 +15,7 @@ use quinn::Connection;
 use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
 use swarm_model::clock::Clock;
+use swarm_model::epoch::Epoch;
 use swarm_model::id::NodeId;
 use tokio::time::{Instant, timeout_at};
 
@@ -94,7 +95,7 @@ pub async fn join_anywhere(
     ask_each(addrs, fallback, &Trusted::Token(ca_digest), Method::Join, body, deadline, clock).await
 }
 
-/// Like [`join_call`], but trusts the managers of any cluster that has ever used one of the CAs in `known` (DER),
+/// Like [`join_call`], but trusts the members of any cluster that has ever used one of the CAs in `known` (DER),
 /// even if that CA has since been replaced. An attacker may have the key of a replaced CA, so `body` must not
 /// contain a secret.
 ///
@@ -107,10 +108,29 @@ pub async fn probe_call(
     deadline: Duration,
     clock: Arc<dyn Clock>,
 ) -> Result<Bytes, Error> {
+    let trusted = members_of(known);
+    Ok(ask_each(addrs, None, &trusted, Method::Join, body, deadline, clock).await?.body)
+}
+
+/// The node that answers at `addr`, and its epoch. `known` is as for [`probe_call`], and the node's certificate
+/// may have expired. No call is made, so the node records nothing.
+pub async fn identify(
+    addr: SocketAddr,
+    known: &[Vec<u8>],
+    deadline: Duration,
+) -> Option<(NodeId, Option<Epoch>)> {
+    let clock: Arc<dyn Clock> = Arc::new(tls::BeforeExpiry);
+    let (trusted, until) = (members_of(known), Instant::now() + deadline);
+    let (connection, epoch) = connect(addr, None, &trusted, until, &clock).boxed().await.ok()?;
+    let shown = expiry::certificate(&connection);
+    connection.close(codes::DONE, b"");
+    shown.map(|(_, certificate)| (certificate.node_id, epoch))
+}
+
+fn members_of(known: &[Vec<u8>]) -> Trusted {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(known.iter().map(|ca| CertificateDer::from(&ca[..])));
-    let trusted = Trusted::Successors(Arc::new(roots));
-    Ok(ask_each(addrs, None, &trusted, Method::Join, body, deadline, clock).await?.body)
+    Trusted::AnyRole(Arc::new(roots))
 }
 
 /// Sends the request of a locked node to a manager of the CA `authority` (DER), or of a successor of that CA.
@@ -253,7 +273,7 @@ async fn ask(
     };
     let hosts = fallback.map_or(&[][..], |it| &it.hosts);
     let (connection, tcp) = fall_back(udp.boxed(), hosts, &tcp).await.map_err(Attempt::Next)?;
-    let connection = connection?;
+    let (connection, _epoch) = connection?;
     let node = expiry::certificate(&connection).map(|it| it.1.node_id);
     let asking = attempt(&connection, method, body, until);
     let result = timeout_at(until, asking).await;
@@ -279,7 +299,7 @@ async fn connect(
     trusted: &Trusted,
     until: Instant,
     clock: &Arc<dyn Clock>,
-) -> Result<Connection, Attempt> {
+) -> Result<(Connection, Option<Epoch>), Attempt> {
     let check = Arc::new(ManagerCheck::new(trusted, addr));
     let config = tls::client(
         Lane::Join,
@@ -312,12 +332,12 @@ async fn connect(
         let mut first_stream = connection.accept_uni().await.map_err(|error| error.to_string())?;
         let hello = first_stream.read_to_end(limits::HELLO_SIZE).await;
         let hello = hello.map_err(|error| error.to_string())?;
-        frame::decode::<Hello>(&hello).map_err(|error| error.to_string())?;
-        Ok(connection)
+        let hello = frame::decode::<Hello>(&hello).map_err(|error| error.to_string())?;
+        Ok((connection, hello.epoch))
     };
     let reason =
         match timeout_at(until.min(Instant::now() + limits::HANDSHAKE_DEADLINE), dialing).await {
-            Ok(Ok(connection)) => return Ok(connection),
+            Ok(Ok(greeted)) => return Ok(greeted),
             Ok(Err(reason)) => reason,
             Err(_elapsed) => "no answer".to_owned(),
         };

@@ -29,6 +29,8 @@ pub(super) enum Trusted {
     Token([u8; 32]),
     /// The managers of a cluster that has ever used one of these CAs, regardless of the cluster's current CA.
     Successors(Arc<RootCertStore>),
+    /// Like [`Self::Successors`], but nodes of any role. Such a peer must get no secret.
+    AnyRole(Arc<RootCertStore>),
     /// Only the manager `node`, which must also be in the member list `members`. A certificate signed by a CA is
     /// not enough, because an attacker may have the CA's key.
     Member { node: NodeId, roots: Arc<RootCertStore>, members: Arc<dyn Members> },
@@ -103,13 +105,16 @@ impl ManagerCheck {
                     return Err(Error::CaReplaced { addr });
                 }
             }
-            Trusted::Successors(roots) | Trusted::Member { roots, .. } => {
+            Trusted::Successors(roots)
+            | Trusted::AnyRole(roots)
+            | Trusted::Member { roots, .. } => {
                 self.verify(leaf, chain, roots, now)?;
             }
         }
         let NodeCertificate { node_id, role, public_key, .. } = NodeCertificate::read(leaf)?;
         let status = match &self.trusted {
             Trusted::Token(_) | Trusted::Successors(_) => Some(CallerStatus::Member(role)),
+            Trusted::AnyRole(_) => return Ok(()),
             // Without this check, one manager could impersonate other managers.
             Trusted::Member { node, .. } if *node != node_id => {
                 return Err(Error::OtherNode { addr });

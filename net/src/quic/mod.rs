@@ -72,7 +72,7 @@ use crate::tunnel::{Internet, Service, TcpPort};
 pub use contacts::{Contact, Contacts, Reach};
 pub(crate) use framed::{FrameReader, FrameWriter};
 pub(crate) use hello::{Hello, read_closing_message};
-pub use join::{Answered, Fallback, join_anywhere, join_call, probe_call, unlock_call};
+pub use join::{Answered, Fallback, identify, join_anywhere, join_call, probe_call, unlock_call};
 
 /// Configuration of a mesh.
 pub struct MeshConfig {

@@ -47,7 +47,7 @@ impl quinn::TimeSource for WallClock {
 /// A clock that always shows 1970, so that no certificate has expired. No certificate is refused as not yet valid
 /// either, because [`trust::judged_at`] checks a certificate from the future at its issue time.
 #[derive(Debug)]
-struct BeforeExpiry;
+pub(super) struct BeforeExpiry;
 
 impl Clock for BeforeExpiry {
     fn now(&self) -> Timestamp {

@@ -7,7 +7,8 @@ use bytes::Bytes;
 use swarm_model::epoch::Epoch;
 use swarm_model::node::Role;
 
-use super::{DAY, NOW, two};
+use super::{DAY, NOW, any_port, identity, node, root, two};
+use crate::quic::identify;
 use crate::rpc::Method;
 use crate::transport::{Membership, Transport};
 
@@ -31,5 +32,15 @@ async fn a_node_with_an_expired_certificate_is_told_the_newer_epoch_and_gets_no_
         assert_eq!((met.node, met.epoch, met.left_out), (manager.id, newer, false));
         expired.members.set_epoch(newer);
         call().await.expect_err("the certificate has still expired");
+    }
+}
+
+#[tokio::test]
+async fn a_worker_is_identified_only_under_its_own_ca() {
+    let (ca, epoch) = (root(1), Epoch::FIRST.next(7));
+    let worker = node(&identity(&ca, 2, Role::Worker), any_port());
+    worker.members.set_epoch(epoch);
+    for (known, expect) in [(ca, Some((worker.id, Some(epoch)))), (root(1), None)] {
+        assert_eq!(identify(worker.addr, &[known.cert_der().to_vec()], DAY).await, expect);
     }
 }
