@@ -132,5 +132,22 @@ async fn a_restored_backup_replaces_the_cluster_and_fences_its_managers() -> Res
         Swarm::at(&new, &["join-token", Role::Worker.to_string().as_str(), "-q"]).run().await?;
     ensure!(said.ok()?.starts_with("SWMTKN"), "no join token");
     cluster.node(0).restart()?;
-    fenced(&cluster, 0).await
+    fenced(&cluster, 0).await?;
+    Box::pin(restores_again(&mut cluster, &unlocked, &file)).await
+}
+
+/// Restores `file` a second time, after the worker has followed the first restore on machine 2.
+async fn restores_again(cluster: &mut Cluster, restore: &[&str], file: &str) -> Result<()> {
+    let place = cluster.add_place()?;
+    let (addr, dir) = (place.addr.to_string(), place.dir.clone());
+    let here = ["--foreground", "--listen-addr", &addr, "--advertise-addr", &addr, file];
+    let words = [restore, &here[..]].concat();
+    fails(&Swarm::at(&dir, &words).run().await?, 4, "with its leader at")?;
+    cluster.node(2).lose_machine()?;
+    cluster.node(3).spawn(&words)?;
+    wait_until("the worker follows the second restore", LONG, async || {
+        let worker: Info = cluster.nodes()[1].info().await.ok()?;
+        (worker.epoch == 3 && worker.quarantine.is_none()).then_some(())
+    })
+    .await
 }

@@ -1,6 +1,7 @@
 //! The functions through which commands call the code of the node: they prepare a data directory, run the daemon,
 //! and clean up.
 
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -102,16 +103,37 @@ fn unrecovered(error: &RecoverError) -> Failure {
     Failure::new(exit, chain(error))
 }
 
+/// The number of recoveries that the workers have followed since `backup` was made.
+///
+/// # Errors
+/// Without `force`: when the original cluster, or one that was recovered from it, is still running.
+pub(crate) async fn survey(backup: &Backup, is_drill: bool, force: bool) -> Result<u64, Failure> {
+    let (view, known) = (backup.machine.view(), backup.authorities());
+    let managers = view.nodes.values().filter(|node| node.spec.role == Role::Manager);
+    let managers: Vec<SocketAddr> =
+        managers.filter_map(|node| node.status.addr.parse().ok()).collect();
+    let check = |members: Vec<SocketAddr>| async move {
+        if force { Ok(()) } else { check_ended(backup, &members, is_drill).await }
+    };
+    let (ended, ahead) = tokio::join!(check(managers), running::workers_ahead(view, &known));
+    ended?;
+
+    // Only these workers know the manager of an earlier restore.
+    check(ahead.keys().copied().collect()).await?;
+    Ok(ahead.into_values().max().unwrap_or(0))
+}
+
 /// Fails if the original cluster is still running, because restoring the backup would shut that cluster down.
 /// A drill would not, but its tasks could write to the servers that the original uses.
 ///
 /// # Errors
 /// The message names the leader that answered.
-pub(crate) async fn check_ended(backup: &Backup, is_drill: bool) -> Result<(), Failure> {
-    let view = backup.machine.view();
-    let managers = view.nodes.values().filter(|node| node.spec.role == Role::Manager);
-    let managers: Vec<_> = managers.filter_map(|node| node.status.addr.parse().ok()).collect();
-    let leader = running::leader(&managers, &backup.authorities(), Arc::new(SystemClock)).await;
+async fn check_ended(
+    backup: &Backup,
+    members: &[SocketAddr],
+    is_drill: bool,
+) -> Result<(), Failure> {
+    let leader = running::leader(members, &backup.authorities(), Arc::new(SystemClock)).await;
     match leader {
         None => Ok(()),
         Some(leader) if is_drill => Err(Failure::new(

@@ -48,6 +48,8 @@ pub struct RestoreOptions {
     pub advertise: SocketAddr,
     /// Whether the node accepts tasks.
     pub availability: Availability,
+    /// The number of epochs that have begun since the backup. The new epoch follows them.
+    pub missed_epochs: u64,
 }
 
 /// The result of a restore.
@@ -171,8 +173,9 @@ fn begin(
         taints: Default::default(),
         link: Default::default(),
     };
-    let recovery = Recovery {
-        epoch: before.founded(node_id, u64::try_from(draw >> 64).unwrap_or_default()),
+    let draw = u64::try_from(draw >> 64).unwrap_or_default();
+    let mut recovery = Recovery {
+        epoch: before.founded(node_id, draw),
         founder: node_id,
         joins: Some(NewNode {
             id: node_id,
@@ -185,9 +188,17 @@ fn begin(
         lost: lost.map(|node| node.id).collect(),
     };
     let last = Position { index: backup.manifest.index, term: backup.manifest.term.0 };
-    let at = beyond(Position { index: last.index.max(view.revision.0), ..last });
+    let mut at = beyond(Position { index: last.index.max(view.revision.0), ..last });
     let mut machine = backup.machine.clone();
     machine.recover(Revision(at.index), clock.now(), &recovery)?;
+
+    // Each missed epoch has also used revisions, terms and tenant numbers, which the workers remember.
+    recovery.joins = None;
+    for _ in 0..options.missed_epochs {
+        at = beyond(at);
+        recovery.epoch = recovery.epoch.founded(node_id, draw);
+        machine.recover(Revision(at.index), clock.now(), &recovery)?;
+    }
     Ok(Begun { machine, at, recovery, key })
 }
 
@@ -296,7 +307,23 @@ mod tests {
             listen: addr,
             advertise: addr,
             availability,
+            missed_epochs: 0,
         }
+    }
+
+    #[test]
+    fn a_second_restore_begins_beyond_the_first() {
+        let backup = backup::read(&backup::fuzz::archive()).expect("a valid archive");
+        let founder = NodeId::from_raw(9);
+        let [first, second] = [0, 1].map(|missed_epochs| {
+            let options = RestoreOptions { missed_epochs, ..options(Path::new("unused")) };
+            begin(&options, &backup, false, founder, &SystemClock, 7 << 64).expect("a state")
+        });
+        let epoch = second.machine.view().cluster.as_ref().expect("a cluster").epoch;
+        assert_eq!(epoch.number, first.recovery.epoch.number + 1);
+        assert!(epoch == second.recovery.epoch && epoch.is_founded_by(founder));
+        assert!(second.at.index > first.at.index && second.at.term > first.at.term);
+        assert_eq!(second.recovery.lost, first.recovery.lost);
     }
 
     #[test]

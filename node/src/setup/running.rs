@@ -1,5 +1,7 @@
 //! Checks from outside whether a cluster is running: sends its managers a join request with an invalid token.
+//! Its workers show whether it was recovered after a backup.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,9 +9,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::join_all;
 use swarm_model::clock::Clock;
-use swarm_model::node::Availability;
+use swarm_model::node::{Availability, Role};
+use swarm_model::view::View;
 use swarm_net::frame;
-use swarm_net::quic::probe_call;
+use swarm_net::quic::{identify, probe_call};
 use swarm_net::rpc::RefusalCode;
 
 use crate::membership::join::JoinRequest;
@@ -17,6 +20,10 @@ use crate::membership::join::JoinRequest;
 /// Time limit for the managers' answers. It is long enough for a distant manager, because a running cluster
 /// that is overlooked would be fenced.
 const PATIENCE: Duration = Duration::from_secs(6);
+/// Maximum number of workers that are asked for their epoch. Each takes a socket.
+const WORKERS_MAX: usize = 128;
+/// A worker that claims more recoveries since a backup is ignored, so that it cannot use up the epochs.
+const RECOVERIES_MAX: u64 = 100;
 
 /// The meaning of a manager's answer.
 #[derive(Debug, PartialEq, Eq)]
@@ -65,6 +72,20 @@ pub async fn leader(
         Answer::Leads | Answer::Nothing => None,
     });
     join_all(named.map(ask)).await.iter().find_map(leads)
+}
+
+/// The workers of the saved state `view` that are in a later epoch, each with the number of recoveries since.
+pub async fn workers_ahead(view: &View, known: &[Vec<u8>]) -> BTreeMap<SocketAddr, u64> {
+    let saved = view.cluster.as_ref().map(|it| it.epoch).unwrap_or_default().number;
+    let workers = view.nodes.values().filter(|it| it.spec.role == Role::Worker);
+    let addrs: Vec<SocketAddr> =
+        workers.filter_map(|it| it.status.addr.parse().ok()).take(WORKERS_MAX).collect();
+    let ask = |addr: SocketAddr| async move {
+        let (_node, epoch) = identify(addr, known, PATIENCE).await?;
+        let recoveries = epoch?.number.saturating_sub(saved);
+        (1..=RECOVERIES_MAX).contains(&recoveries).then_some((addr, recoveries))
+    };
+    join_all(addrs.into_iter().map(ask)).await.into_iter().flatten().collect()
 }
 
 fn meaning(answer: &Result<Bytes, swarm_net::Error>) -> Answer {

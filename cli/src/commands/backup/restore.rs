@@ -128,15 +128,14 @@ impl Restore {
         let machine = interfaces::list().unwrap_or_default();
         let (listen, advertise) = (self.listen_addr.as_ref(), self.advertise_addr.as_ref());
         let decided = addresses::decide(listen, advertise, None, &machine)?;
+        let missed_epochs = Box::pin(backend::survey(&backup, self.site.drill, self.force)).await?;
         let options = RestoreOptions {
             data_dir: data_dir.to_owned(),
             listen: decided.listen,
             advertise: decided.advertise,
             availability: self.availability,
+            missed_epochs,
         };
-        if !self.force {
-            backend::check_ended(&backup, self.site.drill).await?;
-        }
         let view = backup.machine.view().clone();
         let restored = Blocking::Threads
             .run(move || backend::restore(&options, &backup, site.as_ref()))
