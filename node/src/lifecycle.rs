@@ -311,6 +311,7 @@ async fn start(
     let peers = config::load_peers(given.dir)?;
     let (store, given) = open_store(given, !peers.is_empty())?;
     let Given { dir, upgrader, config, identity, read_only, .. } = given;
+    Box::pin(quarantine::yield_to_original(dir, &identity, addresses.lost())).await?;
     let config = addresses.apply(config, &peers);
     let keys = KeyRing::open(dir)?;
     let identity = certificate::at_start(dir, identity, &keys, clock.now());

@@ -1,9 +1,28 @@
-//! Tests two daemons that run as the same node: only the process that started later continues.
+//! Tests two daemons that run as the same node. A clone that finds its original does not start. Otherwise, only
+//! the process that started later continues.
 
 use anyhow::{Result, ensure};
-use swarm_chaos::real::{Cluster, wait_until};
+use swarm_chaos::real::{Cluster, Swarm, wait_until};
 
-use crate::support::{LONG, Run, copy_dir};
+use crate::support::{LONG, Run, copy_dir, fails};
+
+#[test]
+async fn a_clone_that_finds_its_original_does_not_start() -> Result<()> {
+    let mut cluster = Cluster::start(1, 0).await?;
+    let dir = cluster.nodes()[0].dir.clone();
+    let copy = cluster.add_place()?.dir.clone();
+    cluster.node(0).stop().await?;
+    copy_dir(&dir, &copy)?;
+    cluster.node(0).restart()?;
+    cluster.node(0).serving().await?;
+
+    // No interface lists the node's loopback address, so the copy has lost it, like a clone after DHCP.
+    std::fs::write(copy.join("address.json"), r#"{"Interface": "gone0"}"#)?;
+    fails(&Swarm::at(&copy, &["daemon"]).run().await?, 1, "this data directory is a copy")?;
+    ensure!(cluster.nodes()[0].info().await?.quarantine.is_none(), "the original has stopped");
+    cluster.node(0).stop().await?;
+    fails(&Swarm::at(&copy, &["daemon"]).run().await?, 1, "this data directory is a copy")
+}
 
 #[test]
 async fn the_earlier_of_two_processes_of_one_node_stops() -> Result<()> {

@@ -99,6 +99,12 @@ impl Addresses {
         NodeConfig { listen: self.now.listen, advertise: self.now.advertise, ..config }
     }
 
+    /// The configured address, if the machine had it once and has lost it. Blocks.
+    pub(crate) fn lost(&mut self) -> Option<SocketAddr> {
+        let now = self.look(&Peers::new());
+        (self.noted.is_some() && now != Some(self.chosen)).then_some(self.chosen.advertise)
+    }
+
     /// The node's current addresses on this machine. If the interface that had a lost address is gone too, the
     /// source address of the route to `peers` is used. `None` if the machine has no replacement for a lost
     /// address. Blocks.

@@ -8,7 +8,9 @@
 
 use std::fs;
 use std::io;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use swarm_raft::Readmission;
@@ -20,6 +22,8 @@ use crate::recovery::start_count;
 
 /// The marker file.
 pub const MARKER_FILE: &str = "quarantine.json";
+/// How long a node at a new address waits for an answer from its former address.
+const ORIGINAL_PATIENCE: Duration = Duration::from_secs(1);
 
 /// Why a node's replica does not take part in the Raft group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -162,6 +166,30 @@ pub async fn enter(core: &Core, reason: &str) {
 /// process should run.
 pub(crate) async fn supersede(core: &Core, reason: &str) {
     stop(core, reason, Step::Superseded).await;
+}
+
+/// Keeps a clone from starting if its original answers at the `lost` address. The caller holds the store, and has
+/// not bound its port yet, so an answer comes from another data directory.
+///
+/// # Errors
+/// [`OpenError::Superseded`]. The marker also stops later starts, at which the original may be down.
+pub(crate) async fn yield_to_original(
+    dir: &Path,
+    own: &swarm_net::ca::Identity,
+    lost: Option<SocketAddr>,
+) -> Result<(), OpenError> {
+    let Some(addr) = lost else { return Ok(()) };
+    let known = [own.ca_der().to_vec()];
+    let found = swarm_net::quic::identify(addr, &known, ORIGINAL_PATIENCE).await;
+    if found.is_none_or(|(node, _epoch)| node != own.node_id()) {
+        return Ok(());
+    }
+    let reason =
+        format!("another process runs as this node, at {addr}: this data directory is a copy");
+    if let Err(error) = save(dir, &reason, Step::Superseded) {
+        tracing::error!(%error, "cannot record the quarantine");
+    }
+    Err(OpenError::Superseded { reason, marker: dir.join(MARKER_FILE) })
 }
 
 async fn stop(core: &Core, reason: &str, step: Step) {
