@@ -390,6 +390,7 @@ fn open_store(given: Given<'_>, peers: bool) -> Result<(Store, Given<'_>), Daemo
     if let Err(error) = swarm_file::keep_spare(dir) {
         tracing::debug!(%error, "cannot reserve space for small files");
     }
+    swarm_file::renew_copies(dir);
     config::renew(dir);
     keys::renew(dir);
     let config = given.config.offering(dir, given.offers)?;

@@ -76,8 +76,16 @@ async fn lost_log_is_not_taken_for_a_new_node() -> Result<()> {
 
 #[test]
 async fn damaged_settings_and_missing_directories_are_named() -> Result<()> {
-    let cluster = stopped().await?;
-    let dir = &cluster.nodes()[0].dir;
+    let mut cluster = stopped().await?;
+    let dir = &cluster.nodes()[0].dir.clone();
+    // The copies repair these files.
+    for name in ["node.json", "boot.json", "identity.pem", "ca.pem", "cluster-secret"] {
+        fs::write(dir.join(name), "")?;
+    }
+    cluster.node(0).restart()?;
+    cluster.node(0).serving().await?;
+    cluster.node(0).stop().await?;
+
     fs::write(dir.join("node.json"), "{\"ClusterID\":")?;
     let output = start(dir).await?;
     ensure!(output.code == 1 && output.stderr.contains("node.json"), "{output:?}");

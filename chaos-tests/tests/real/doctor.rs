@@ -45,6 +45,7 @@ async fn doctor_checks_clocks_with_a_daemon_and_the_port_without_one() -> Result
         let path = dir.join(name);
         let Ok(whole) = std::fs::read(&path) else { continue };
         std::fs::write(&path, "")?;
+        std::fs::write(dir.join(format!("{name}.new")), "")?;
         let damaged = findings(&dir).await?;
         let node = of(&damaged, "node")?;
         ensure!(node.verdict == Verdict::Bad && node.fix.contains(name), "{name}: {node:?}");

@@ -3,13 +3,14 @@
 //! A file is replaced atomically and has a CRC32C. In a text file, the checksum is a final line of white space.
 //! JSON and PEM ignore that line, so programs that do not verify the checksum can still read the file. A binary
 //! file has no room for a checksum, so its checksum is stored in a second file. A file without a checksum is
-//! accepted. One flipped bit is corrected; more damage is an error.
+//! accepted. One flipped bit is corrected; more damage is an error, unless the file has a second copy.
 //!
 //! [`DiskReserve`] keeps space on the disk free for these files. [`encoding`] decodes the text files that users
 //! write, and [`system_text`] reads those of the host. [`blocking`] runs file access from async code.
 //! [`vault`] encrypts the files that hold secrets.
 
 pub mod blocking;
+mod copies;
 mod disk_reserve;
 pub mod encoding;
 mod lock;
@@ -26,6 +27,7 @@ use std::path::{Path, PathBuf};
 
 use zeroize::Zeroizing;
 
+pub use copies::renew_copies;
 pub use disk_reserve::{Budget, DiskReserve, FILES_SHARE, RESERVE_BYTES};
 pub use lock::FileLock;
 pub use spare::keep_spare;
@@ -87,16 +89,21 @@ pub fn with_checksum(text: &[u8]) -> Bytes {
 /// The same as for [`read()`].
 pub fn read_bytes(path: &Path) -> io::Result<Bytes> {
     let bytes = load(path)?;
-    let known = match read(&beside(path)) {
+    let known = match sums(&beside(path)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(bytes),
         known => known?,
     };
-    let known = String::from_utf8_lossy(&known);
-    let mut sums = known.lines().filter_map(|sum| u32::from_str_radix(sum, 16).ok());
-    let corrected = sums.find_map(|sum| correct(&bytes, sum));
+    let corrected = known.into_iter().find_map(|sum| correct(&bytes, sum));
     corrected
         .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, Damaged { hint: String::new() }))
         .map(|(bytes, flipped)| log_correction(path, bytes, flipped))
+}
+
+/// The checksums in the checksum file `path`.
+fn sums(path: &Path) -> io::Result<Vec<u32>> {
+    let bytes = read(path)?;
+    let text = String::from_utf8_lossy(&bytes);
+    Ok(text.lines().filter_map(|sum| u32::from_str_radix(sum, 16).ok()).collect())
 }
 
 /// Writes `bytes` to `path`, and their checksum to a second file beside it. In all other respects the same as
@@ -151,11 +158,14 @@ pub fn remove(path: &Path) -> io::Result<()> {
     remove_if_exists(&beside(path))
 }
 
-/// Removes one file of any kind, but not its checksum file. A missing file is not an error.
+/// Removes one file of any kind and its copy, but not its checksum file. A missing file is not an error.
 ///
 /// # Errors
 /// Errors of the disk.
 pub fn remove_if_exists(path: &Path) -> io::Result<()> {
+    if copies::is_kept(path) {
+        remove_if_exists(&draft(path))?;
+    }
     match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
@@ -169,7 +179,13 @@ fn beside(path: &Path) -> PathBuf {
     PathBuf::from(name)
 }
 
+/// The content of `path`, or of its copy if it is damaged.
 fn load(path: &Path) -> io::Result<Bytes> {
+    let stored = load_one(path);
+    copies::substitute(path, &stored).map_or(stored, Ok)
+}
+
+fn load_one(path: &Path) -> io::Result<Bytes> {
     for _attempt in 0..READS_MAX {
         if let Some(bytes) = load_current(File::open(path)?, path)? {
             return Ok(bytes);
@@ -201,11 +217,9 @@ pub fn draft(path: &Path) -> PathBuf {
 /// # Errors
 /// The same as for [`write()`].
 pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let fresh = draft(path);
+    let (_alone, fresh) = (copies::lock(path), draft(path));
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    let mut options = OpenOptions::new();
-    let file = options.write(true).create(true).truncate(true).mode(0o600).open(&fresh);
-    match file.and_then(|mut file| file.write_all(bytes).and_then(|()| file.sync_all())) {
+    match create(&fresh).and_then(|mut file| file.write_all(bytes).and_then(|()| file.sync_all())) {
         Err(full) if [StorageFull, QuotaExceeded].contains(&full.kind()) => {
             fs::remove_file(&fresh).ok();
             return spare::replace(dir, path, bytes).or(Err(full));
@@ -213,7 +227,13 @@ pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
         written => written?,
     }
     fs::rename(&fresh, path)?;
-    File::open(dir)?.sync_all()
+    File::open(dir)?.sync_all()?;
+    copies::keep(path, bytes);
+    Ok(())
+}
+
+fn create(path: &Path) -> io::Result<File> {
+    OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)
 }
 
 /// The error for a damaged text file.

@@ -11,7 +11,7 @@ use std::sync::{Mutex, PoisonError};
 
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
-const NAME: &str = "spare";
+pub(crate) const NAME: &str = "spare";
 /// The size of the spare: one block of most file systems.
 const BYTES: usize = 4096;
 

@@ -138,8 +138,8 @@ pub fn remove(path: &Path) -> io::Result<()> {
 pub fn convert(path: &Path, form: Form) -> io::Result<()> {
     let _alone = CONVERSION.write().unwrap_or_else(PoisonError::into_inner);
     let keys = keys_of(path);
-    remove_if_exists(&crate::draft(path))?;
-    remove_if_exists(&crate::draft(&beside(path)))?;
+    crate::copies::renew(path)?;
+    crate::copies::renew(&beside(path))?;
     let stored = match intact(path, form, &keys) {
         Err(error) if error.kind() == ErrorKind::NotFound => return crate::remove(path),
         stored => stored?,
