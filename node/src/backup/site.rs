@@ -93,6 +93,41 @@ impl SiteRequest {
         Ok((backup, Site { warnings, is_whole, is_drill, succession, repository, snapshot }))
     }
 
+    /// The last suitable backup in each readable repository of the volumes that the state in `snapshot` knows.
+    /// Volumes are often saved more frequently than the state, so only they may show that a cluster has lived on.
+    fn last_of_volumes(
+        &self,
+        backend: &Arc<dyn Backend>,
+        repository: &Repository,
+        snapshot: &Snapshot,
+    ) -> Result<Vec<Snapshot>, String> {
+        let state =
+            repository.read(snapshot, STATE, STATE_MAX).map_err(|it| unreadable(snapshot, &it))?;
+        let saved = envelope::open(&state, None).and_then(|it| backup::read(&it));
+        let saved = saved.map_err(|it| it.to_string())?;
+        let fits = |it: &Snapshot| {
+            self.at.is_none_or(|at| it.time_ms <= at.as_millis())
+                && Tags::read(&it.tags).epoch.is_some()
+        };
+
+        let (view, mut last) = (saved.machine.view(), Vec::new());
+        for (&id, plan) in view.backups.iter().filter(|(id, _)| **id != CLUSTER) {
+            let keys = sealing::open_with(&saved.keys, id, &plan.sealed);
+            let keys = keys.and_then(|it| serde_json::from_slice::<BackupKeys>(&it).ok());
+            let Some(keys) = keys else { continue };
+            let stem = repositories::stem(view, id);
+            let paths = directories(&**backend, &repositories::parent(view, id))?;
+            for path in paths.iter().filter(|it| it.starts_with(&stem)) {
+                let opened =
+                    Repository::open(backend.clone(), path, &keys.password, Control::default());
+                // The restore of the volume reports a repository that cannot be read.
+                let all = opened.and_then(|it| it.snapshots()).unwrap_or_default();
+                last.extend(all.into_iter().rfind(fits));
+            }
+        }
+        Ok(last)
+    }
+
     /// The newest suitable backup. Each manager has its own repository, named `CLUSTER-NODE`.
     fn choose(&self, backend: &Arc<dyn Backend>) -> Result<(Arc<Repository>, Snapshot), String> {
         let (mut found, mut failures) = (Vec::new(), Vec::new());
@@ -123,9 +158,12 @@ impl SiteRequest {
         let several =
             found.iter().any(|it| it.0 != *cluster).then_some("it has backups of several clusters");
         let own = Tags::read(&newest.tags);
-        let is_forked = found
-            .iter()
-            .any(|it| it.2.time_ms > own.since_ms && Tags::read(&it.2.tags).epoch != own.epoch);
+        let is_foreign = |it: &Snapshot| Tags::read(&it.tags).epoch != own.epoch;
+        let is_rival = |it: &Snapshot| it.time_ms > own.since_ms && is_foreign(it);
+        let has_choice = self.name.is_none() && found.iter().any(|it| is_foreign(&it.2));
+        let is_forked = found.iter().any(|it| is_rival(&it.2))
+            || has_choice
+                && self.last_of_volumes(backend, repository, newest)?.iter().any(is_rival);
         let fork =
             is_forked.then_some("the cluster and a restored copy of it have both made backups");
         let ahead = (Timestamp::from_millis(newest.time_ms).since(self.now) > SKEW_MAX)

@@ -267,12 +267,16 @@ async fn a_restored_copy_of_a_running_site_never_passes_for_the_site() -> Result
 
     site.start("copy", restore).await?;
     site.manager = 0;
-    let name = site.ok("backup now").await?;
+    site.ok("volume backup db").await?;
     site.manager = 2;
     site.has_data("db", &["box1"]).await?;
     for words in ["exec db.1 sh -c echo\tdb-copy>/data/mark", "volume backup db", "backup now"] {
         site.ok(words).await?;
     }
+    // So far, only the backup of a volume shows that the site has lived on.
+    site.manager = 0;
+    fails(&site.run(restore).await?, 1, "have both made backups")?;
+    let name = site.ok("backup now").await?;
     site.lose_all()?;
     fails(&site.run(restore).await?, 1, "have both made backups")?;
     site.start("box1", &format!("{restore} --from {}", name.trim())).await?;
