@@ -209,6 +209,15 @@ impl TaskRuntime for Fallback {
         Box::pin(async { Ok(disk.await?.into_iter().chain(memory.await?).collect()) })
     }
 
+    fn lease(
+        &self,
+        task: TaskId,
+        name: String,
+        dirs: Vec<PathBuf>,
+    ) -> BoxFuture<'static, Result<Option<Box<crate::ShareLease>>, Failure>> {
+        self.of(task).lease(task, name, dirs)
+    }
+
     fn paused(&self, tasks: Vec<TaskId>) -> BoxFuture<'static, BTreeSet<TaskId>> {
         // Standalone containers never run from memory.
         self.0.disk.paused(tasks)

@@ -64,6 +64,8 @@ pub use mock::{Behaviour, Condition, MockEvent, MockEventKind, MockRuntime};
 pub use outcome::{Adopted, AdoptedState, Exit, HookEnd, PodRecord, SidecarRun, Started};
 pub use probe::{Answer, ProbeStream, probe_over};
 pub use process::freeze::{Freeze, Writer};
+pub use process::lease::claim::LeaseState;
+pub use process::lease::handle::ShareLease;
 pub use process::{ProcessConfig, ProcessRuntime};
 pub use registry::Registry;
 pub use sample::{Counters, Detail, MemoryUse, ProcessSample, Samples, TaskCounters};
@@ -177,6 +179,21 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
     fn writers(&self, dirs: Vec<PathBuf>) -> BoxFuture<'static, Result<Vec<Writer>, Failure>> {
         let _unused = dirs;
         Box::pin(async { Ok(Vec::new()) })
+    }
+
+    /// Begins to acquire the lease file `name` in each of `dirs`, for a prepared or running task. The paths have
+    /// no links. `None` if this runtime has no leases.
+    ///
+    /// # Errors
+    /// When the process that holds the lease does not start.
+    fn lease(
+        &self,
+        task: TaskId,
+        name: String,
+        dirs: Vec<PathBuf>,
+    ) -> BoxFuture<'static, Result<Option<Box<ShareLease>>, Failure>> {
+        let _unused = (task, name, dirs);
+        Box::pin(async { Ok(None) })
     }
 
     /// The subset of `tasks` that is paused.

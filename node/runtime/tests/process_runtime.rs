@@ -14,6 +14,8 @@ mod execs;
 mod hooks;
 #[path = "process_runtime/isolation.rs"]
 mod isolation;
+#[path = "process_runtime/leases.rs"]
+mod leases;
 #[path = "process_runtime/ports.rs"]
 mod ports;
 mod probes;

@@ -27,6 +27,7 @@ pub mod resources;
 pub mod restart;
 pub mod secrets;
 pub mod session;
+mod shares;
 mod signatures;
 mod start;
 pub mod status_table;

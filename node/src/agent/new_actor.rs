@@ -7,7 +7,7 @@ use swarm_model::assignment::Assignment;
 use swarm_model::inputs::InputsSpec;
 use swarm_model::task_state::DesiredState;
 use swarm_model::template;
-use swarm_runtime::TaskRuntime;
+use swarm_runtime::{Launch, TaskRuntime};
 use tokio::sync::watch;
 
 use super::Options;
@@ -17,6 +17,7 @@ use super::inputs::{Inputs, Sources, TaskImages};
 use super::launch::{self, Here};
 use super::record::Record;
 use super::renewal::Renewer;
+use super::shares::Shares;
 use super::task::TaskActor;
 use super::volume_gate::VolumeGate;
 use crate::proxy;
@@ -42,6 +43,15 @@ impl Options {
         self.runtimes.find(assignment.template.runtime.runtime())
     }
 
+    fn shares(
+        &self,
+        task: &Assignment,
+        launch: &Launch,
+        order: Option<&Order>,
+    ) -> Option<Box<Shares>> {
+        Shares::of(task, (launch, order?), self.runtime_of(task)?, self.views.clone())
+    }
+
     pub(super) fn actor(
         &self,
         record: &Record,
@@ -50,8 +60,6 @@ impl Options {
     ) -> Result<TaskActor, String> {
         let assignment = &record.assignment;
         check_inputs(record)?;
-        launch::check_options(&assignment.template)?;
-        launch::check_expansion(assignment)?;
         let name = assignment.template.runtime.runtime();
         let runtime =
             self.runtimes.find(name).ok_or_else(|| format!("this node cannot run {name} tasks"))?;
@@ -89,6 +97,7 @@ impl Options {
             container: None,
         };
         let Assignment { task, slot, template, .. } = assignment;
+        let shares = self.shares(assignment, &launch, order.as_ref());
         Ok(TaskActor {
             launch: Arc::new(launch),
             secrets: launch::secrets(assignment),
@@ -116,11 +125,12 @@ impl Options {
             identities: self.identities.clone(),
             presence: None,
             inputs,
+            shares,
         })
     }
 }
 
-/// Checks that the task has its configs and addresses.
+/// Checks that the task has its configs and addresses, and that its options and templates are valid.
 fn check_inputs(record: &Record) -> Result<(), String> {
     let assignment = &record.assignment;
     let process = assignment.template.runtime.program();
@@ -138,5 +148,7 @@ fn check_inputs(record: &Record) -> Result<(), String> {
             ));
         }
     }
+    launch::check_options(&assignment.template)?;
+    launch::check_expansion(assignment)?;
     Ok(())
 }

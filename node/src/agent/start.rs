@@ -47,7 +47,11 @@ impl TaskActor {
             }
             let is_used = pauses > 0 || !matches!(beginning, Beginning::Fresh);
             let trust = records.borrow().assignment.trust.clone();
-            let (awaited, why) = match Box::pin(self.attempt(beginning, is_used, &trust)).await {
+            let attempted = Box::pin(self.attempt(beginning, is_used, &trust)).await;
+            if let Some(shares) = &mut self.shares {
+                shares.release().await;
+            }
+            let (awaited, why) = match attempted {
                 Ok(end) => return end,
                 Err(Hindrance::Rejects(error)) => {
                     self.await_end_of_delay(beginning).await;
@@ -178,6 +182,9 @@ impl TaskActor {
         if !beginning.has_run() && !self.await_folder_records().await? {
             return Ok(self.unstarted());
         }
+        if !self.await_shares().await? {
+            return Ok(self.unstarted());
+        }
         // The images were verified before the wait for a restart delay or a predecessor, which can be long.
         if self.has_other_trust(trust) {
             return Err(Hindrance::Waits(
@@ -272,6 +279,22 @@ impl TaskActor {
             () = self.wait_for(DesiredState::Shutdown) => false,
             () = gate.wait(views) => true,
         }
+    }
+
+    /// Waits until the task may write to its network shares. Returns false if the task is told to stop first.
+    async fn await_shares(&mut self) -> Result<bool, Hindrance> {
+        let Some(mut shares) = self.shares.take() else { return Ok(true) };
+        let mut desired = self.desired.clone();
+        let is_unwanted =
+            async { desired.wait_for(|it| *it >= DesiredState::Shutdown).await.is_ok() };
+        let announce = |why: String| self.announce_wait(Awaited::Files, why);
+        let acquired = tokio::select! {
+            biased;
+            true = is_unwanted => Ok(false),
+            acquired = shares.acquire(announce) => acquired.map(|()| true),
+        };
+        self.shares = Some(shares);
+        acquired.map_err(|why| Hindrance::Waits(Awaited::Files, why))
     }
 
     /// Runs the blocking operations on the task's folders; `None` if the task cannot have a folder.

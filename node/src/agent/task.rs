@@ -31,6 +31,7 @@ use super::probe::{Origin, Probes, Watcher};
 use super::renewal::Renewer;
 use super::restart::{self, LeaderCheck};
 use super::secrets::Secrets;
+use super::shares::{LOST, Shares};
 use super::status_table::StatusTable;
 use super::volume_gate::VolumeGate;
 use crate::data::storage_quota::{Ledger, STOPPED};
@@ -114,6 +115,8 @@ pub(super) struct TaskActor {
     pub(super) presence: Option<Presence>,
     /// The variables and files that the node looks up for a pod.
     pub(super) inputs: Option<Arc<super::inputs::Inputs>>,
+    /// The lease that keeps a second writer from the task's network shares.
+    pub(super) shares: Option<Box<Shares>>,
 }
 
 impl TaskActor {
@@ -344,6 +347,19 @@ impl TaskActor {
 
     /// Monitors a running task until it has ended.
     async fn supervise(&mut self, started: Started, origin: Origin) -> TaskStatus {
+        let Some(mut shares) = self.shares.take() else {
+            return self.monitor(started, origin).await;
+        };
+        let end = tokio::select! {
+            biased;
+            never = Box::pin(shares.follow()) => match never {},
+            end = Box::pin(self.monitor(started, origin)) => end,
+        };
+        shares.release().await;
+        if shares.is_lost { TaskStatus { error: LOST.to_owned(), ..end } } else { end }
+    }
+
+    async fn monitor(&mut self, started: Started, origin: Origin) -> TaskStatus {
         if let Some(order) = self.pod_order() {
             return Box::pin(self.keep_pod(&order, origin)).await;
         }

@@ -51,6 +51,11 @@ impl VolumeMounts {
         self.points.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// The mount point of the volume `id`.
+    pub(crate) fn path(&self, id: ObjectId) -> PathBuf {
+        self.dir.join(id.to_string())
+    }
+
     /// Mounts `file_system` for the volume `id`, unless it is mounted.
     ///
     /// # Errors
@@ -62,7 +67,7 @@ impl VolumeMounts {
     ) -> Result<Mounted, MountError> {
         let point = self.points().entry(id).or_default().clone();
         self.added.notify_one();
-        let path = self.dir.join(id.to_string());
+        let path = self.path(id);
         let (wanted, at) = (file_system.clone(), path.clone());
         let silent =
             || format!("cannot mount {} yet: the server does not answer", source(file_system));
@@ -75,7 +80,7 @@ impl VolumeMounts {
     async fn release(&self, id: ObjectId) {
         let idle = |point: &&Point| Arc::strong_count(point) == 1;
         let Some(point) = self.points().get(&id).filter(idle).cloned() else { return };
-        let (at, held) = (self.dir.join(id.to_string()), Arc::downgrade(&point));
+        let (at, held) = (self.path(id), Arc::downgrade(&point));
         // The table, this function and the lock are three owners. A task may have come since the first check.
         let done = change(&point, move || (held.strong_count() <= 3).then(|| unmount(&at))).await;
         drop(point);

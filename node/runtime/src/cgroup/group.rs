@@ -86,6 +86,12 @@ impl Group {
         self.frozen().0
     }
 
+    /// Freezes the task without waiting for processes that hang in the kernel. Returns `false` without cgroup v2,
+    /// because a process that v1 has frozen cannot be killed.
+    pub(crate) fn suspend(&self) -> bool {
+        self.unified.as_deref().is_some_and(|it| v2::freeze(it, true).is_ok())
+    }
+
     /// Freezes or thaws all processes of the task. Freezing waits until they are frozen. If a process does not
     /// freeze in time, all are thawed again.
     pub(crate) fn set_frozen(&self, is_frozen: bool) -> io::Result<()> {

@@ -278,8 +278,11 @@ pub(super) fn adopt(inner: &Inner) -> Result<Vec<Adopted>, Failure> {
 fn adopt_one(inner: &Inner, task: TaskId) -> Result<Option<AdoptedState>, Failure> {
     let dir = inner.run_dir(task);
     let state = settled(&dir)?;
-    // The helper of a snapshot's freeze may have been killed together with the daemon.
-    if let Some(left) = dir.launch().ok().filter(|it| it.kept().is_none() && it.group.is_frozen()) {
+    // The helper of a snapshot's freeze may have been killed together with the daemon. The holder of a lease
+    // ends its own freeze.
+    if let Some(left) = dir.launch().ok().filter(|it| it.kept().is_none() && it.group.is_frozen())
+        && !super::lease::holder::exists(&dir)
+    {
         left.group.set_frozen(false).ok();
     }
     Ok(match &state {

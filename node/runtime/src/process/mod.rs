@@ -32,6 +32,7 @@ mod isolate;
 pub mod keyring;
 mod launch_record;
 mod launcher;
+pub(crate) mod lease;
 mod listening;
 mod network;
 mod orphans;
@@ -88,6 +89,7 @@ use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 
 use self::inner::{Inner, blocking};
+use self::lease::handle::ShareLease;
 use super::{
     Adopted, Answer, Cpu, Detail, Entrance, ExecRequest, ExecSession, Exit, Failure, FileDirs,
     Launch, PodRecord, Samples, SidecarRun, Started, TaskCounters, TaskRuntime, free_ports,
@@ -225,6 +227,19 @@ impl TaskRuntime for ProcessRuntime {
         dirs: Vec<PathBuf>,
     ) -> BoxFuture<'static, Result<Vec<freeze::Writer>, Failure>> {
         self.run(move |inner| freeze::writers(inner, &dirs))
+    }
+
+    fn lease(
+        &self,
+        task: TaskId,
+        name: String,
+        dirs: Vec<PathBuf>,
+    ) -> BoxFuture<'static, Result<Option<Box<ShareLease>>, Failure>> {
+        self.run(move |inner| {
+            let dir = inner.run_dir(task);
+            let begun = ShareLease::begin(inner.supervisor().path(), dir.path(), &name, &dirs);
+            begun.map(Some).map_err(|error| Failure::io("lease a share".to_owned(), error))
+        })
     }
 
     fn paused(&self, mut tasks: Vec<TaskId>) -> BoxFuture<'static, BTreeSet<TaskId>> {

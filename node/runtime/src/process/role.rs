@@ -3,6 +3,7 @@
 use std::ffi::OsString;
 use std::process::ExitCode;
 
+use super::lease::holder;
 use super::{
     children, descriptors, exec_supervisor, freeze, prober, renew, resolvers, sockets, supervisor,
     zygote,
@@ -15,6 +16,7 @@ use super::{
 /// - a prober runs the command of a probe
 /// - a renewer replaces the configs and secrets of a running task
 /// - a thawer ends the freeze of a snapshot if the daemon dies
+/// - a holder renews the leases of a task on network shares
 /// - another helper mounts the daemon's new sockets in a running container
 /// - a further helper updates `/etc/resolv.conf` in running containers
 ///
@@ -31,6 +33,7 @@ pub fn run_if_asked(mut arguments: impl Iterator<Item = OsString>) -> Option<Exi
         asked if asked == exec_supervisor::ARGUMENT => Some(exec_supervisor::run()),
         asked if asked == prober::ARGUMENT => Some(prober::run(arguments)),
         asked if asked == freeze::ARGUMENT => Some(freeze::run(arguments)),
+        asked if asked == holder::ARGUMENT => Some(holder::run(arguments)),
         asked if asked == renew::ARGUMENT => Some(renew::run(arguments)),
         asked if asked == sockets::ARGUMENT => Some(sockets::run(arguments)),
         asked if asked == resolvers::ARGUMENT => Some(resolvers::run(arguments)),
