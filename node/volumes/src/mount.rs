@@ -182,18 +182,23 @@ fn attach(file_system: &FileSystem, at: &Path) -> Result<(), MountError> {
             &*CString::new(data.join(",")).unwrap_or_default(),
         )
     };
-    let mut done = attempt("vers=4.2");
-    for older in ["vers=4.1", "vers=4.0", "vers=3,nolock"] {
-        if options.data.contains(&ANY_VERSION)
-            && matches!(
-                done,
-                Err(Errno::PROTONOSUPPORT | Errno::INVAL | Errno::NOENT | Errno::PERM)
-            )
-        {
-            done = attempt(older);
+    match options.data.contains(&ANY_VERSION) {
+        true => negotiate(Path::new("/run/rpc.statd.pid").exists(), attempt)
+            .map_err(|error| explain(file_system, error)),
+        false => attempt("").map_err(|error| explain(file_system, error)),
+    }
+}
+
+/// Calls `attempt` with each version of NFS, until the server has one. Without rpc.statd, each lock of version 3
+/// would fail.
+fn negotiate(has_statd: bool, attempt: impl Fn(&str) -> Result<(), Errno>) -> Result<(), Errno> {
+    for version in ["vers=4.2", "vers=4.1", "vers=4.0"] {
+        match attempt(version) {
+            Err(Errno::PROTONOSUPPORT | Errno::INVAL | Errno::NOENT | Errno::PERM) => {}
+            done => return done,
         }
     }
-    done.map_err(|error| explain(file_system, error))
+    attempt(if has_statd { "vers=3" } else { "vers=3,nolock" })
 }
 
 /// The address of `server`, because the kernel resolves no names. IPv4 comes first, as in Docker.
@@ -249,6 +254,20 @@ mod tests {
         assert_eq!(options.flags, MountFlags::NOATIME | MountFlags::NOSUID);
         assert_eq!(options.data.join(","), "vers=4,password=a,,b");
         assert_eq!(Options::of(""), Options { flags: MountFlags::empty(), data: Vec::new() });
+    }
+
+    #[test]
+    fn oldest_version_of_nfs_keeps_its_locks_if_they_can_work() {
+        for (has_statd, options) in [(true, "vers=3"), (false, "vers=3,nolock")] {
+            assert_eq!(
+                negotiate(has_statd, |it| if it == options {
+                    Ok(())
+                } else {
+                    Err(Errno::PROTONOSUPPORT)
+                }),
+                Ok(())
+            );
+        }
     }
 
     #[test]
