@@ -147,6 +147,24 @@ async fn a_refusal_waits_for_the_body_of_its_request() -> Result<()> {
 }
 
 #[test(needs(CONTAINERS, NETWORKS, DOCKER))]
+async fn stack_takes_no_volume_from_a_container_of_compose() -> Result<()> {
+    let (cluster, docker) = node().await?;
+    let create = "create --name db --network none --label com.docker.compose.project=shop";
+    docker.run(&format!("{create} -v shop_db:/db app:1 /bin/app")).await?;
+    let file = cluster.scratch().join("compose.yaml");
+    fs::write(
+        &file,
+        "services: {db: {image: 'app:1', command: /bin/app, volumes: ['db:/db']}}\nvolumes: {db: {}}",
+    )?;
+    let deploy = format!("stack deploy --detach -c {} shop", file.display());
+    let dir = &cluster.nodes()[0].dir;
+    let refused = crate::networks::run(dir, &deploy).await;
+    ensure!(format!("{refused:?}").contains("in use by the Docker Compose project"), "{refused:?}");
+    docker.run("rm db").await?;
+    crate::networks::run(dir, &deploy).await.map(drop)
+}
+
+#[test(needs(CONTAINERS, NETWORKS, DOCKER))]
 async fn compose_can_read_the_output_of_a_restarted_container() -> Result<()> {
     let (_cluster, docker) = node().await?;
     let run = "run -d --network none --label com.docker.compose.project=shop";

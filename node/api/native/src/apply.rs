@@ -41,8 +41,6 @@ use swarm_node::clock::RandomIds;
 pub(super) const BODY_MAX: usize = 16 << 20;
 /// How many times the change is recomputed if other users change the same objects at the same time.
 const TRIES: usize = 5;
-/// The label in which Docker Compose records the project of an object.
-const COMPOSE_LABEL: &str = "com.docker.compose.project";
 
 /// The warning for IPv4-only ports that an older member could not read.
 const NEEDS_UPGRADE: &str = "in a network with IPv6, ports on 0.0.0.0 are open over IPv6, too: \
@@ -102,7 +100,8 @@ pub(super) async fn perform(
         ));
     }
     if let Some(Set::Stack(stack)) = &set {
-        check_compose_networks(&read.view, stack, &request)?;
+        super::compose_projects::check_networks(&read.view, stack, &request)?;
+        super::compose_projects::check_volumes(&read.view, stack, &request)?;
     }
     let mut complete = complete(api, &read.view, request, pull).await?;
     let pruned = set.as_ref().filter(|_| prune);
@@ -197,28 +196,6 @@ pub(super) async fn finish(
     }
     answer.warnings.extend(complete.fallbacks);
     Ok(answer)
-}
-
-/// Refuses a stack that would take over a network of a Docker Compose project. The containers of both would write
-/// to the same volumes. A volume alone may be taken over, because users move their data to a stack that way.
-fn check_compose_networks(
-    view: &View,
-    stack: &Name,
-    request: &ApplyRequest,
-) -> Result<(), ApiError> {
-    for network in &request.networks {
-        let Some(there) = view.object_named(Kind::Network, &network.name) else { continue };
-        let labels = there.spec.labels();
-        let is_own = there.spec.owner().stack.as_deref() == Some(stack.as_str());
-        if !is_own && let Some(project) = labels.get(COMPOSE_LABEL) {
-            return Err(ApiError::conflict(format!(
-                "network {} belongs to the Docker Compose project {project}; nothing was changed: run \
-                 `docker compose down` first, or choose another name for the stack or the network",
-                network.name
-            )));
-        }
-    }
-    Ok(())
 }
 
 /// Computes the change and proposes it. Repeats both steps if another user has changed the objects meanwhile.

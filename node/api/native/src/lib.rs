@@ -21,6 +21,7 @@ mod ca;
 mod change;
 mod checkup;
 mod cluster;
+mod compose_projects;
 mod connection;
 mod consistency;
 mod containers;
