@@ -14,7 +14,9 @@ use swarm_data::volume_users::{user, uses};
 use swarm_model::actor::Actor;
 use swarm_model::command::Op;
 use swarm_model::id::{NodeId, ObjectId, RequestId};
+use swarm_model::kind::Kind;
 use swarm_model::meta::Revision;
+use swarm_model::object::Object;
 use swarm_model::task::Task;
 use swarm_model::view::View;
 use swarm_model::volume_data::VolumeData;
@@ -41,20 +43,28 @@ pub(crate) async fn run(core: Arc<Core>) {
     let (cancel, mut views) = (core.tasks.token(), core.consensus.task_views());
     let work = async {
         let mut removals = Removals::default();
+        let mut objects = OrdMap::new();
         loop {
-            let mut ids = Vec::new();
-            let has_data = |view: &Arc<View>| {
+            let (mut ids, mut gone) = (Vec::new(), Vec::new());
+            let has_work = |view: &Arc<View>| {
                 let is_here = |id: &ObjectId| view.volume_data[id].nodes.contains_key(&core.id);
                 ids = removals.follow(view).iter().copied().filter(is_here).collect();
-                !ids.is_empty()
+                gone = removed_since(&objects, view);
+                objects = view.objects.clone();
+                !ids.is_empty() || !gone.is_empty()
             };
-            if views.wait_for(has_data).await.is_err() {
+            if views.wait_for(has_work).await.is_err() {
                 return;
             }
-            for id in ids {
-                delete(&core, id).await;
+            for id in &ids {
+                delete(&core, *id).await;
             }
-            tokio::time::sleep(PAUSE).await;
+            for id in gone {
+                delete_unrecorded(&core, id).await;
+            }
+            if !ids.is_empty() {
+                tokio::time::sleep(PAUSE).await;
+            }
         }
     };
     let forgotten = Box::pin(announce_forgotten(&core));
@@ -84,6 +94,31 @@ impl Removals {
         }
         self.seen = view.volume_data.clone();
         &self.ids
+    }
+}
+
+/// The volumes among the objects `before` that `view` lacks.
+fn removed_since(before: &OrdMap<ObjectId, Arc<Object>>, view: &View) -> Vec<ObjectId> {
+    let removed = before.diff(&view.objects).filter_map(|change| match change {
+        DiffItem::Remove(id, object) => (object.spec.kind() == Kind::Volume).then_some(*id),
+        DiffItem::Add(..) | DiffItem::Update { .. } => None,
+    });
+    removed.collect()
+}
+
+/// Deletes the directory of a removed volume that was made for a task which never started. The cluster has no
+/// record of such a directory, so one with files stays.
+async fn delete_unrecorded(core: &Core, id: ObjectId) {
+    let (volumes, before) = (core.volumes.clone(), core.volumes.unused(id));
+    let Ok(verdict) = judge(&core.consensus.view(), id, core.id, Step::Delete(None)) else {
+        return;
+    };
+    let delete = move || match volumes.has_only_directories(id) {
+        true => volumes.delete(&verdict, before, &id.to_string(), None),
+        false => Ok(()),
+    };
+    if let Err(error) = core.work.run(delete).await {
+        tracing::warn!(volume_id = %id, %error, "cannot delete the directory of a removed volume");
     }
 }
 

@@ -295,6 +295,23 @@ impl Volumes {
         self.check_empty(id, "").is_ok()
     }
 
+    /// Whether the volume has a directory on this node that contains at most directories, like those of subpaths.
+    pub fn has_only_directories(&self, id: ObjectId) -> bool {
+        let mut unread = vec![self.own(id).join(DATA)];
+        while let Some(dir) = unread.pop() {
+            let Ok(entries) = fs::read_dir(dir) else { return false };
+            for entry in entries {
+                match entry {
+                    Ok(entry) if entry.file_type().is_ok_and(|it| it.is_dir()) => {
+                        unread.push(entry.path())
+                    }
+                    Ok(_) | Err(_) => return false,
+                }
+            }
+        }
+        true
+    }
+
     /// Renames a volume's directory, so that it can be deleted later. Call this while holding the lock on `given`.
     pub(crate) fn discard(&self, id: ObjectId) -> Result<(), Error> {
         let own = self.own(id);

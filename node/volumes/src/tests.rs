@@ -41,6 +41,18 @@ fn archive(entries: &[(EntryType, &str, &str)]) -> Vec<u8> {
 }
 
 #[test]
+fn directories_of_subpaths_are_told_from_files() {
+    let home = tempfile::tempdir().unwrap();
+    let volumes = Volumes::new(home.path());
+    assert!(!volumes.has_only_directories(A));
+    let subpath = volumes.provide(A, "pgdata").unwrap().path.join("0/db");
+    fs::create_dir_all(&subpath).unwrap();
+    assert!(volumes.has_only_directories(A));
+    symlink(".", subpath.join("link")).unwrap();
+    assert!(!volumes.has_only_directories(A));
+}
+
+#[test]
 fn a_volume_is_made_once_and_removed_with_its_files() {
     let home = tempfile::tempdir().unwrap();
     let volumes = Volumes::new(home.path());
