@@ -209,8 +209,7 @@ fn storage_quota_stops_the_writer_and_the_tenant_can_recover() -> Result<()> {
         let tasks = "swarm -n shop service ps --no-trunc web";
         node.soon_says(tasks, "Failed.*storage quota is 20MiB")?;
         node.soon_says(tasks, "Preparing.*storage quota is 20MiB")?;
-        let cleaner =
-            "--restart-condition none --ulimit fsize=0 -v data:/data app:1 busybox rm /data/big";
+        let cleaner = "--restart-condition none -v data:/data app:1 busybox rm /data/big";
         ends_up(node, "cleaner", cleaner, "Complete")?;
         node.soon_says(tasks, "Running +Running")?;
         node.says("swarm -n shop service ps -q quiet | wc -l", "^1$")?;

@@ -1,15 +1,16 @@
 //! The latest measurements, and what follows from them. No I/O.
 //!
-//! Above the quota, tasks whose files grow are stopped, and new tasks wait. The exception is a *cleaner*: a task
-//! whose file size limit is 0. It lets users delete files in a volume.
+//! Above the quota, tasks whose files grow are stopped, and new tasks wait. The exception is a [`Cleaner`],
+//! which lets users delete files in a volume.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use swarm_file::Budget;
 use swarm_model::id::TaskId;
 use swarm_model::namespace::Namespace;
+use swarm_model::restart::RestartCondition;
 use swarm_model::task_template::TaskTemplate;
 use swarm_model::units::Bytes;
 use tokio::sync::watch;
@@ -28,7 +29,7 @@ pub(super) struct Usage {
     pub(super) total: u64,
     /// The size of all that each started task can write to.
     pub(super) tasks: BTreeMap<TaskId, u64>,
-    pub(super) cleaners: BTreeSet<TaskId>,
+    pub(super) cleaners: BTreeMap<TaskId, Cleaner>,
 }
 
 #[derive(Debug, Default)]
@@ -36,6 +37,8 @@ struct Account {
     usage: Usage,
     /// The total up to which cleaners run. It is set once the excess has stopped growing.
     ceiling: Option<u64>,
+    /// Whether this excess has passed its first ceiling. The second and last one is for [`Cleaner::Limited`].
+    has_overrun: bool,
     /// What imports have written since the measurement.
     imported: AtomicU64,
     /// The tasks that are being stopped, with the reason.
@@ -43,7 +46,7 @@ struct Account {
 }
 
 impl Account {
-    fn refusal(&self, namespace: &Namespace, is_cleaner: bool) -> Option<String> {
+    fn refusal(&self, namespace: &Namespace, cleaner: Option<Cleaner>) -> Option<String> {
         let Usage { quota, total, .. } = self.usage;
         if total == UNMEASURABLE {
             return Some(format!(
@@ -51,10 +54,14 @@ impl Account {
                  the volume or container that has more"
             ));
         }
+        let (is_cleaner, remedy) = match self.has_overrun {
+            true => (cleaner == Some(Cleaner::Limited), "has --ulimit fsize=0"),
+            false => (cleaner.is_some(), "never restarts"),
+        };
         (total > self.ceiling.filter(|_| is_cleaner).unwrap_or(quota)).then(|| {
             format!(
                 "namespace {namespace} uses {} on this node, and its storage quota is {}: remove volumes, images \
-                 or services, or delete files with a task that has --ulimit fsize=0",
+                 or services, or delete files with a task that {remedy}",
                 Bytes(total.div_ceil(1 << 20).saturating_mul(1 << 20)),
                 Bytes(quota)
             )
@@ -62,10 +69,23 @@ impl Account {
     }
 }
 
-/// Whether tasks with this template cannot write to files.
-pub(super) fn is_cleaner(template: &TaskTemplate) -> bool {
-    let limit = template.runtime.container().and_then(|it| it.ulimits.get("fsize"));
-    limit.is_some_and(|it| it.hard == Some(0))
+/// A task that may start above the quota.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Cleaner {
+    /// The task never restarts, as with `docker run`.
+    OneOff,
+    /// The task cannot write to files, because its file size limit is 0.
+    Limited,
+}
+
+impl Cleaner {
+    pub(super) fn of(template: &TaskTemplate) -> Option<Self> {
+        let limit = template.runtime.container().and_then(|it| it.ulimits.get("fsize"));
+        if limit.is_some_and(|it| it.hard == Some(0)) {
+            return Some(Self::Limited);
+        }
+        (template.restart_policy.condition == RestartCondition::None).then_some(Self::OneOff)
+    }
 }
 
 /// The storage that the namespaces with a quota use on this node. Cheap to clone.
@@ -85,7 +105,7 @@ impl Ledger {
 
     /// Why a task cannot start now.
     pub(crate) fn refusal(&self, namespace: &Namespace, template: &TaskTemplate) -> Option<String> {
-        self.0.borrow().get(namespace)?.refusal(namespace, is_cleaner(template))
+        self.0.borrow().get(namespace)?.refusal(namespace, Cleaner::of(template))
     }
 
     /// Runs `work`, which writes files of the namespace, unless or until the quota is exceeded.
@@ -99,7 +119,7 @@ impl Ledger {
             let refusal = accounts
                 .borrow_and_update()
                 .get(namespace)
-                .and_then(|it| it.refusal(namespace, false));
+                .and_then(|it| it.refusal(namespace, None));
             refusal.map_or(Ok(()), Err)?;
             tokio::select! {
                 done = &mut work => return Ok(done),
@@ -130,6 +150,10 @@ impl Ledger {
             let first = || Account { usage: usage.clone(), ..Account::default() };
             let account = all.entry(namespace.clone()).or_insert_with(first);
             let before = std::mem::replace(&mut account.usage, usage.clone());
+            if !account.has_overrun && account.ceiling.is_some_and(|it| usage.total > it) {
+                (account.has_overrun, account.ceiling) = (true, None);
+            }
+            account.has_overrun &= usage.total > usage.quota;
             let settled =
                 (usage.total <= before.total).then(|| usage.total.saturating_add(CLEANERS_BYTES));
             account.ceiling = account.ceiling.or(settled).filter(|_| usage.total > usage.quota);
@@ -138,7 +162,7 @@ impl Ledger {
             for (task, bytes) in &usage.tasks {
                 let has_grown = *bytes == UNMEASURABLE || before.tasks.get(task) < Some(bytes);
                 if has_grown
-                    && let Some(why) = account.refusal(namespace, usage.cleaners.contains(task))
+                    && let Some(why) = account.refusal(namespace, usage.cleaners.get(task).copied())
                 {
                     stops.push((*task, account.stopped.insert(*task, why).is_some()));
                 }
@@ -169,4 +193,31 @@ impl Budget for Room {
     }
 
     fn invalidate(&self) {}
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_off_tasks_run_above_the_quota_until_they_add_too_much() {
+        let (ledger, namespace) = (Ledger::default(), Namespace::default());
+        for (mebibytes, expect) in [
+            (30_u64, [false, true, true]),
+            (40, [false, true, true]),
+            (50, [false, false, false]),
+            (50, [false, false, true]),
+            (70, [false, false, false]),
+            (70, [false, false, false]),
+            (10, [true, true, true]),
+            (30, [false, false, false]),
+            (30, [false, true, true]),
+        ] {
+            let usage = Usage { quota: 20 << 20, total: mebibytes << 20, ..Usage::default() };
+            ledger.record(&namespace, &usage);
+            let starts = [None, Some(Cleaner::OneOff), Some(Cleaner::Limited)]
+                .map(|it| ledger.0.borrow()[&namespace].refusal(&namespace, it).is_none());
+            assert_eq!(starts, expect, "{mebibytes}");
+        }
+    }
 }

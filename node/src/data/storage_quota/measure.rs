@@ -12,7 +12,7 @@ use swarm_model::view::View;
 use swarm_runtime::process::{KeptFiles, TaskFiles};
 use swarm_volumes::{Snapshot, SnapshotKind};
 
-use super::ledger::{UNMEASURABLE, Usage, is_cleaner};
+use super::ledger::{Cleaner, UNMEASURABLE, Usage};
 use crate::core::Core;
 use crate::disk::tree::charged_bytes_in;
 use crate::standalone_options::StandaloneOptions;
@@ -54,7 +54,7 @@ pub(super) fn namespace(core: &Core, view: &View, namespace: &Namespace, tasks: 
             let shared =
                 written.filter_map(|id| volumes.get(&id)).chain(containers.get(&task.service));
             usage.tasks.insert(task.id, sum(shared.copied().chain(private)));
-            usage.cleaners.extend(is_cleaner(&task.template).then_some(task.id));
+            usage.cleaners.extend(Cleaner::of(&task.template).map(|it| (task.id, it)));
         }
     }
     Usage { total: sum(sizes.into_values().chain([deleted])), ..usage }
