@@ -65,7 +65,10 @@ pub fn expiring(set: &Key, slots: &str) -> ResourceSpec {
 }
 
 /// The StatefulSet and the template that a claim of this name belongs to.
-fn origin<'a>(world: &'a ObjectIndex<'_>, claim: &Key) -> Option<(Cursor<'a>, Cursor<'a>)> {
+pub(crate) fn origin<'a>(
+    world: &'a ObjectIndex<'_>,
+    claim: &Key,
+) -> Option<(Cursor<'a>, Cursor<'a>)> {
     let stem = links::stem(&claim.name)?;
     world.linked(&links::claims(&claim.namespace, stem)).into_iter().find_map(|set| {
         let mut all = set.get("spec.volumeClaimTemplates").items().into_iter();

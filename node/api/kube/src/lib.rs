@@ -48,6 +48,7 @@ mod service;
 mod slot_volumes;
 mod state;
 mod storage_class;
+mod storage_terms;
 mod strategy;
 mod table;
 #[cfg(test)]

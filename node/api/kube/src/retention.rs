@@ -65,8 +65,7 @@ fn retained(world: &ObjectIndex<'_>, key: &Key) -> BTreeSet<Name> {
         }
         _ => is_kept(&key.name),
     };
-    let mut classes = world.of_kind("StorageClass", None);
-    classes.retain(|class| class.get("reclaimPolicy").str() == "Retain");
+    let classes = retaining_classes(world);
     let is_marked = |name: &Name| world.volume(key, name).is_some_and(|it| it.retained.is_some());
     claims
         .into_iter()
@@ -75,8 +74,15 @@ fn retained(world: &ObjectIndex<'_>, key: &Key) -> BTreeSet<Name> {
         .collect()
 }
 
+/// The storage classes with the reclaim policy `Retain`.
+pub(crate) fn retaining_classes<'a>(world: &'a ObjectIndex<'_>) -> Vec<Cursor<'a>> {
+    let mut classes = world.of_kind("StorageClass", None);
+    classes.retain(|class| class.get("reclaimPolicy").str() == "Retain");
+    classes
+}
+
 /// Whether a claim is of one of `classes`, or has a finalizer that would keep it in Kubernetes.
-fn keeps(classes: &[Cursor<'_>], claim: &Cursor<'_>) -> bool {
+pub(crate) fn keeps(classes: &[Cursor<'_>], claim: &Cursor<'_>) -> bool {
     let is_its_class = |class: &Cursor<'_>| match claim.get("spec.storageClassName").text() {
         Some(name) => class.key().name == name,
         None => crate::storage_class::is_default(class),

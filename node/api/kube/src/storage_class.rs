@@ -6,6 +6,8 @@ use crate::object_index::ObjectIndex;
 
 /// The provisioner of classes that only select PersistentVolumes.
 const NONE: &str = "kubernetes.io/no-provisioner";
+/// Why a claim that asks for a PersistentVolume has a directory.
+const UNBOUND: &str = "no PersistentVolume is bound";
 /// The names of provisioners and classes for a node's own disk have one of these words.
 const LOCAL: [&str; 4] = ["local", "hostpath", "standard", "default"];
 
@@ -36,8 +38,10 @@ pub(crate) fn check(world: &ObjectIndex<'_>, claim: &Cursor<'_>, has_directory: 
     let at = claim.get("spec.storageClassName");
     let default = world.of_kind("StorageClass", None).into_iter().find(is_default);
     let default = default.as_ref().map(|it| it.key().name.as_str());
-    let Some(class) = at.text().or(default).filter(|it| !it.is_empty()) else { return };
+    let Some(class) = at.text().or(default) else { return };
     let cause = match provisioner(world, class) {
+        None if has_directory && class.is_empty() => UNBOUND.to_owned(),
+        Some(name) if has_directory && name == NONE => UNBOUND.to_owned(),
         None if has_directory && !is_local(class) => "there is no such class".to_owned(),
         Some(name) if name != NONE && provisions_nothing(world, class) => {
             format!("the provisioner {name} is not called")

@@ -17,6 +17,7 @@ mod incremental;
 mod mistakes;
 mod pods;
 mod state;
+mod storage_terms;
 mod upgrade;
 mod variables;
 

@@ -313,6 +313,7 @@ fn natives<'a>(world: &ObjectIndex<'_>, keys: &'a BTreeSet<Key>) -> Made<'a> {
             kind if WORKLOADS.contains(&kind) => natives = workload::service(world, &root),
             _ => {}
         }
+        crate::storage_terms::check(world, &root);
         natives.iter_mut().for_each(|it| it.assign_to(key));
         made.insert(key, natives);
     }
