@@ -21,6 +21,7 @@ pub(crate) fn check(world: &ObjectIndex<'_>, root: &Cursor<'_>) {
     }
     if !root.is_recorded() {
         check_reservations(world, root);
+        check_sizes(world, root);
     }
 }
 
@@ -28,6 +29,44 @@ pub(crate) fn check(world: &ObjectIndex<'_>, root: &Cursor<'_>) {
 fn ephemeral<'a>(root: &Cursor<'a>) -> Vec<Cursor<'a>> {
     let volumes = template(root).get("spec.volumes").items();
     volumes.iter().filter_map(|it| it.get("ephemeral.volumeClaimTemplate").given()).collect()
+}
+
+/// The fields of a claim or a workload that ask for disk space. A PersistentVolume answers for a claim's request.
+fn sizes<'a>(world: &ObjectIndex<'_>, root: &Cursor<'a>) -> Vec<Cursor<'a>> {
+    let mut claims = Vec::from_iter(ephemeral(root).into_iter().map(|it| (true, it)));
+    let templates = root.get("spec.volumeClaimTemplates").items().into_iter();
+    claims.extend(templates.map(|it| (!claim_template::binds(world, &it), it)));
+    if root.key().kind == CLAIM {
+        claims.push((claim::is_provisioned(world, root), root.clone()));
+    }
+    let mut all = Vec::new();
+    for (has_directory, claim) in claims {
+        all.extend(has_directory.then(|| claim.get("spec.resources.requests.storage")));
+        all.push(claim.get("spec.resources.limits.storage"));
+    }
+    for list in ["spec.initContainers", "spec.containers"] {
+        let containers = template(root).get(list).items();
+        all.extend(containers.iter().map(|it| it.get("resources.requests.ephemeral-storage")));
+    }
+    all.retain(|it| !it.is_empty());
+    all
+}
+
+/// Nearly every claim has a size, so only a new or changed one gets the warning.
+fn check_sizes(world: &ObjectIndex<'_>, root: &Cursor<'_>) {
+    let declared = sizes(world, root);
+    if declared.is_empty() {
+        return;
+    }
+    let before = ObjectIndex::new(world.view);
+    let known = before.get(root.key()).map(|it| sizes(&before, &it)).unwrap_or_default();
+    for size in declared {
+        if known.iter().all(|it| quantity::units(it.str()) != quantity::units(size.str())) {
+            size.warn(
+                "neither reserves nor limits space: the files share the free space of their disk",
+            );
+        }
+    }
 }
 
 fn check_templates(world: &ObjectIndex<'_>, root: &Cursor<'_>) {

@@ -67,3 +67,14 @@ fn reservation_that_does_not_bind_is_named_in_either_order() {
     check(&[reserved(), set("storageClassName: ''")], "");
     check(&[volume("claimRef: {name: a}"), claim("")], "");
 }
+
+#[test]
+fn size_gets_a_warning_when_it_is_new() {
+    let [small, large] = [1, 2].map(|it| format!("resources: {{requests: {{storage: {it}Gi}}}}"));
+    for declare in [claim, set, ephemeral] {
+        check(&[declare(&small)], "neither reserves");
+        check(&[declare(&small), declare(&small)], "");
+        check(&[declare(&small), declare(&large)], "neither reserves");
+    }
+    check(&[web("resources: {requests: {ephemeral-storage: 1Gi}}", "")], "neither reserves");
+}
