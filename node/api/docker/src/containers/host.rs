@@ -89,6 +89,7 @@ pub(super) fn isolate(
 }
 
 fn all_mounts(host: &Host, warnings: &mut Vec<String>) -> Result<Vec<Mount>, Error> {
+    warnings.extend(host.mounts.iter().filter_map(spec::stays_writable));
     let mut all = host.mounts.iter().map(spec::mount).collect::<Result<Vec<_>, _>>()?;
     for mount in &mut all {
         if let MountSource::Tmpfs(tmpfs) = &mut mount.source {

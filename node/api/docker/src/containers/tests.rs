@@ -412,3 +412,11 @@ fn the_access_times_of_a_tmpfs_cause_a_warning() {
     let (_template, warnings) = made(request).expect("is valid");
     assert!(matches!(&warnings[..], [only] if only.contains("noatime")), "{warnings:?}");
 }
+
+#[test]
+fn a_read_only_tmpfs_causes_a_warning() {
+    let mount = json!({ "Type": "tmpfs", "Target": "/run", "ReadOnly": true });
+    let (_template, warnings) =
+        made(json!({ "HostConfig": { "Mounts": [mount] } })).expect("is valid");
+    assert!(matches!(&warnings[..], [only] if only.contains("writable")), "{warnings:?}");
+}

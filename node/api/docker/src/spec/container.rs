@@ -158,6 +158,7 @@ fn change_program(
         program.env = environment(&wanted.env, warnings)?;
     }
     for mount in wanted.mounts.iter().filter(|it| !shown.mounts.contains(it)) {
+        warnings.extend(mounts::stays_writable(mount));
         if mount.kind == "bind" && is_unexpanded(&mount.source) {
             warnings.push(format!("mount {}: {UNEXPANDED}", mount.target));
         }

@@ -20,7 +20,7 @@ mod units;
 
 pub(crate) use container::{health_probe, ulimit};
 pub(crate) use from_docker::{Client, Networks, changed, empty, targets};
-pub(crate) use mounts::from_docker as mount;
+pub(crate) use mounts::{from_docker as mount, stays_writable};
 pub(crate) use request::Request;
 pub(crate) use to_docker::{endpoint_ports, template};
 pub(crate) use types::ServiceSpec;

@@ -82,6 +82,12 @@ pub(crate) fn from_docker(mount: &Mount) -> Result<mount::Mount, Error> {
     Ok(mount::Mount { target: without_parents(&mount.target), source })
 }
 
+/// The warning for a read-only tmpfs, which the nodes cannot mount.
+pub(crate) fn stays_writable(mount: &Mount) -> Option<String> {
+    (mount.kind == "tmpfs" && mount.read_only)
+        .then(|| format!("mount {}: a tmpfs is always writable", mount.target))
+}
+
 /// Resolves `..` in a path, as Docker does. Other paths stay unchanged, so that clients read back what they sent.
 fn without_parents(path: &str) -> String {
     if path.split('/').any(|part| part == "..") { canonical::path(path) } else { path.to_owned() }
