@@ -116,3 +116,18 @@ pub(crate) fn mark(
         }
     }
 }
+
+/// Warns that `swarm apply` removes the object `key` without the files that its policy would delete.
+pub(crate) fn warn_of_kept_files(world: &ObjectIndex<'_>, key: &Key) {
+    let Some(root) = world.get(key) else { return };
+    let deletes = match key.kind.as_str() {
+        "PersistentVolumeClaim" => crate::binding::has_native(world, key, false),
+        "StatefulSet" => {
+            root.get("spec.persistentVolumeClaimRetentionPolicy.whenDeleted").str() == "Delete"
+        }
+        _ => false,
+    };
+    if deletes && retained(world, key).is_empty() {
+        root.warn("its files stay despite the policy Delete: remove them with `swarm volume rm`");
+    }
+}

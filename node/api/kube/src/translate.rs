@@ -118,6 +118,10 @@ fn remove(request: &Request, before: &ObjectIndex<'_>, after: &mut ObjectIndex<'
     let pruned = request.members.iter().filter(|_| request.prune);
     let mut gone = Vec::new();
     for key in deleted.chain(pruned).filter(|it| !after.given.contains_key(it)) {
+        // The API server applies the reclaim policies itself.
+        if !request.may_wait {
+            retention::warn_of_kept_files(after, key);
+        }
         if after.resources.remove(key).is_some() {
             gone.push(key.clone());
         }

@@ -171,6 +171,17 @@ fn volume_is_retained_by_its_class_or_a_finalizer_even_after_the_class_is_delete
 }
 
 #[test]
+fn apply_says_that_it_keeps_the_files_of_a_deleted_claim() {
+    for may_wait in [false, true] {
+        let mut state = State::default();
+        apply(&mut state, &claim());
+        let deletion = Request { delete: true, may_wait, ..patient(&claim()) };
+        let warnings = change(&mut state, &deletion).expect("is deleted").warnings;
+        assert_eq!(warnings.iter().any(|it| it.reason.contains("files stay")), !may_wait);
+    }
+}
+
+#[test]
 fn claim_for_one_pod_refuses_a_second_one() {
     let claim = object("PersistentVolumeClaim", "files", "spec: {accessModes: [ReadWriteOncePod]}");
     let claimed = "volumes: [{name: data, persistentVolumeClaim: {claimName: files}}]";
