@@ -27,6 +27,7 @@ export class ApiError extends Error {
   constructor(
     message: string,
     readonly code: string,
+    readonly status = 0,
   ) {
     super(message);
   }
@@ -34,6 +35,9 @@ export class ApiError extends Error {
 
 export const messageOf = (error: unknown) => (error instanceof Error ? error.message : String(error));
 export const hasCode = (error: unknown, code: string) => error instanceof ApiError && error.code === code;
+/** Whether a failed request has certainly changed nothing. */
+export const isRefusal = (error: unknown) =>
+  error instanceof ApiError && error.status >= 400 && error.status < 500;
 
 export interface Call {
   /** A namespace, or `*` for all that the caller may see. */
@@ -56,9 +60,9 @@ export function queryString(query: Call["query"] = {}): string {
   return pairs.length > 0 ? `?${pairs.join("&")}` : "";
 }
 
-function errorIn(body: unknown): ApiError | undefined {
+function errorIn(body: unknown, status?: number): ApiError | undefined {
   if (!isRecord(body) || "State" in body || typeof body.Code !== "string") return undefined;
-  return new ApiError(String(body.Message), body.Code);
+  return new ApiError(String(body.Message), body.Code, status);
 }
 
 export async function send(method: string, path: string, call: Call = {}): Promise<Response> {
@@ -84,7 +88,10 @@ export async function send(method: string, path: string, call: Call = {}): Promi
   if (response.status === 401 && !at && bearer && bearer === token.peek())
     setToken(null, "Your session has ended.");
   const body: unknown = await response.json().catch(() => null);
-  throw errorIn(body) ?? new ApiError(`The node answered with status ${response.status}.`, "internal");
+  throw (
+    errorIn(body, response.status) ??
+    new ApiError(`The node answered with status ${response.status}.`, "internal")
+  );
 }
 
 async function json<T>(method: string, path: string, call?: Call): Promise<T> {
@@ -95,7 +102,7 @@ async function json<T>(method: string, path: string, call?: Call): Promise<T> {
 export const get = <T>(path: string, call?: Call) =>
   json<T>("GET", path, { signal: AbortSignal.timeout(READ_TIMEOUT_MS), ...call });
 export const post = <T = Api["Written"]>(path: string, call?: Call) => json<T>("POST", path, call);
-export const remove = (path: string, call?: Call) => json<unknown>("DELETE", path, call);
+export const remove = <T = unknown>(path: string, call?: Call) => json<T>("DELETE", path, call);
 
 /** Reads the node's own replica, which needs no quorum. Events tell when to read again. */
 export const read = <T>(path: string, call?: Call) =>

@@ -9,6 +9,7 @@ const utf8 = (text: string) => [...new TextEncoder().encode(text)];
 const sha256 = async (data: number[]) => [
   ...new Uint8Array(await crypto.subtle.digest("SHA-256", new Uint8Array(data))),
 ];
+const hex = (data: number[]) => data.map((byte) => byte.toString(16).padStart(2, "0")).join("");
 const base64url = (data: number[]) =>
   btoa(String.fromCharCode(...data))
     .replaceAll("+", "-")
@@ -20,9 +21,12 @@ export const isInvitation = (secret: string) => secret.startsWith("swmi_");
 export async function newSecret(kind: "token" | "invitation") {
   const secret =
     (kind === "token" ? "swmt_" : "swmi_") + base64url([...crypto.getRandomValues(new Uint8Array(24))]);
-  const digest = (await sha256(utf8(secret))).map((byte) => byte.toString(16).padStart(2, "0")).join("");
+  const digest = hex(await sha256(utf8(secret)));
   return { secret, digest };
 }
+
+/** A password for backups. Unlike the other secrets, the cluster gets and stores it. */
+export const newPassword = () => hex([...crypto.getRandomValues(new Uint8Array(16))]);
 
 /** The code for `swarm context add`. */
 export async function codeFor(secret: string, port: Api["PortInfo"]): Promise<string> {

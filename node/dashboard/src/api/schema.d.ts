@@ -136,6 +136,25 @@ export interface components {
             WindowMs?: number;
         };
         Availability: "active" | "pause" | "drain";
+        BackupMode: "freeze" | "stop" | "live";
+        BackupSettings: {
+            AccessKey?: string | null;
+            Endpoint?: string | null;
+            Error?: string | null;
+            Keep?: string | null;
+            Mode?: components["schemas"]["BackupMode"] | null;
+            Password?: string | null;
+            Pre?: string | null;
+            QuotaBytes?: number | null;
+            RateBytes?: number | null;
+            Region?: string | null;
+            RestoreAfterMs?: number | null;
+            Schedule?: string | null;
+            SecretKey?: string | null;
+            Status?: components["schemas"]["BackupStatus"] | null;
+            Target?: string | null;
+            TimeZone?: string | null;
+        };
         BackupStatus: {
             Failed: boolean;
             LastAt?: components["schemas"]["Timestamp"] | null;
@@ -347,6 +366,11 @@ export interface components {
             CPUMilli: number;
             Memory: number;
             Name: string;
+        };
+        CopyPosition: {
+            Epoch: number;
+            Revision: number;
+            RunMs: number;
         };
         CredentialEntry: {
             CreatedAt: components["schemas"]["Timestamp"];
@@ -800,6 +824,17 @@ export interface components {
         } | {
             Volume: components["schemas"]["VolumeSource"];
         };
+        MoveRequest: {
+            DryRun?: boolean;
+            From?: string | null;
+            Slot?: number | null;
+            To?: string | null;
+            Volume?: string | null;
+        };
+        MoveResponse: {
+            Transfer?: components["schemas"]["TransferStatus"] | null;
+            Warnings: string[];
+        };
         Name: string;
         Namespace: string;
         NamespaceEntry: {
@@ -1187,6 +1222,40 @@ export interface components {
             NotBefore: components["schemas"]["Timestamp"];
             Pending: boolean;
             Record: components["schemas"]["RestartRecord"];
+        };
+        RestorePoint: {
+            ByNameOnly: boolean;
+            Bytes?: number | null;
+            Epoch?: components["schemas"]["Epoch"] | null;
+            FoundOn: components["schemas"]["NodeId"];
+            Host: string;
+            Kind: string;
+            Name: string;
+            Position?: components["schemas"]["CopyPosition"] | null;
+            Repository: string;
+            Slots: number[];
+            Time: components["schemas"]["Timestamp"];
+            With?: components["schemas"]["ObjectId"][];
+        };
+        RestorePoints: {
+            Points: components["schemas"]["RestorePoint"][];
+            Warnings: string[];
+        };
+        RestoreRequest: {
+            At?: components["schemas"]["Timestamp"] | null;
+            DiscardOld?: boolean;
+            Epoch?: components["schemas"]["Epoch"] | null;
+            From?: string | null;
+            LostOn?: components["schemas"]["NodeId"] | null;
+            Node?: string | null;
+            Slot?: number | null;
+            Source?: string | null;
+            With?: string[];
+        };
+        Restoring: {
+            Points: components["schemas"]["RestorePoint"][];
+            Transfers: components["schemas"]["ObjectId"][];
+            Warnings?: string[];
         };
         Revision: number;
         Risk: {

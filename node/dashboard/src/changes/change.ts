@@ -28,6 +28,7 @@ export interface Plan {
   effect?: string;
   forecast?: Api["Forecast"];
   differences?: Difference[];
+  warnings?: string[];
   apply: () => Promise<unknown>;
   /** What the dialog shows afterwards, such as a new token. */
   result?: () => ComponentChildren;

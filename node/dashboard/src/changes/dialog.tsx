@@ -1,7 +1,7 @@
 // Every change passes through this dialog. It applies only the plan that it shows.
 import type { LucideIcon } from "lucide-preact";
 import type { ComponentChildren } from "preact";
-import { useRef, useState } from "preact/hooks";
+import { useEffect, useRef, useState } from "preact/hooks";
 import { messageOf } from "../api/client";
 import { isRecord } from "../lib/patch";
 import { changesBlocked } from "../state/connection";
@@ -21,6 +21,35 @@ export function offer<Key extends string>(label: string, icon: LucideIcon, chang
   return { label, icon, danger: change.danger, run: () => openDialog(<ChangeDialog change={change} />) };
 }
 
+/** Like `offer`, for a change whose form needs current data. */
+export function offerLoaded<Key extends string>(
+  label: string,
+  icon: LucideIcon,
+  load: () => Promise<Change<Key>>,
+): Action {
+  return { label, icon, run: () => openDialog(<LoadingDialog title={label} load={load} />) };
+}
+
+function LoadingDialog<Key extends string>({
+  title,
+  load,
+}: {
+  title: string;
+  load: () => Promise<Change<Key>>;
+}) {
+  const { data, error, reload } = useQuery(title, load, { once: true });
+  useEffect(() => {
+    if (data) openDialog(<ChangeDialog change={data} />);
+  }, [data]);
+  return (
+    <Dialog title={title}>
+      <div class="dialog-body">
+        {error ? <Failure message={error} retry={reload} /> : <Skeleton rows={3} />}
+      </div>
+    </Dialog>
+  );
+}
+
 export function showDetails(title: string, content: ComponentChildren) {
   openDialog(
     <Dialog title={title}>
@@ -36,20 +65,23 @@ export function showDetails(title: string, content: ComponentChildren) {
   );
 }
 
-function confirm(done: string, plan: Plan, answer: unknown) {
+function confirm(done: string, plan: Plan, answer: unknown, isOpen: boolean) {
   const warnings = isRecord(answer) && Array.isArray(answer.Warnings) ? answer.Warnings.map(String) : [];
   const unseen = warnings.filter((text) => !plan.forecast?.Warnings?.includes(text));
-  if (plan.result ?? unseen.length > 0) {
+  const result = plan.result?.();
+  // A slow change may end after the user has gone on to another dialog.
+  const mayShow = isOpen || !document.querySelector("dialog");
+  if (result || (mayShow && unseen.length > 0)) {
     showDetails(
       done,
       <>
-        {plan.result?.()}
+        {result}
         <Warnings warnings={unseen} />
       </>,
     );
   } else {
-    closeDialog();
-    showToast(done);
+    if (isOpen) closeDialog();
+    showToast([done, ...unseen].join(": "));
   }
   refresh();
   invalidate();
@@ -68,6 +100,7 @@ function Preview({ plan, isOutdated }: { plan: Plan; isOutdated: boolean }) {
         {plan.differences && <Differences differences={plan.differences} />}
         {plan.forecast && <Steps forecast={plan.forecast} />}
         <Warnings warnings={plan.forecast?.Warnings} />
+        <Warnings warnings={plan.warnings} />
       </div>
       <div class="stack tight">
         <h3 class="label">Equivalent command</h3>
@@ -84,6 +117,7 @@ function ChangeDialog<Key extends string>({ change }: { change: Change<Key> }) {
   const [typed, setTyped] = useState("");
   const [failures, setFailures] = useState<unknown[]>([]);
   const [isApplying, setApplying] = useState(false);
+  const form = useRef<HTMLFormElement>(null);
 
   const fields = all.filter(([, field]) => field.shownIf?.(values) ?? true);
   const isComplete = fields.every(([key, field]) => isFilled(field, values[key]));
@@ -107,7 +141,7 @@ function ChangeDialog<Key extends string>({ change }: { change: Change<Key> }) {
     if (!mayApply) return;
     setApplying(true);
     try {
-      confirm(change.done, plan, await plan.apply());
+      confirm(change.done, plan, await plan.apply(), !!form.current);
     } catch (error) {
       setFailures([...failures, error]);
       setApplying(false);
@@ -116,7 +150,7 @@ function ChangeDialog<Key extends string>({ change }: { change: Change<Key> }) {
 
   return (
     <Dialog title={change.title} kind={change.wide ? "wide" : undefined}>
-      <form onSubmit={(event) => void submit(event)}>
+      <form ref={form} onSubmit={(event) => void submit(event)}>
         <div class="dialog-body">
           {change.warning && <Notice tone="warning">{change.warning}</Notice>}
           <div class="fields">

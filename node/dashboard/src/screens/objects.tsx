@@ -7,7 +7,7 @@ import { NamespaceTag, ServiceNames } from "../model/links";
 import { usersOf } from "../state/cluster";
 import { onTypes, useQuery } from "../state/query";
 import { isSelected } from "../state/route";
-import { ActionButton } from "../ui/actions";
+import { type Action, ActionButton, Menu } from "../ui/actions";
 import { List, where } from "../ui/list";
 import type { Column } from "../ui/table";
 import { Name, Time } from "../ui/text";
@@ -17,9 +17,12 @@ interface Props<T> {
   columns: Column<T>[];
   empty: ComponentChildren;
   show?: (object: T) => void;
+  /** The page of an object, for kinds that have one. */
+  href?: (object: T) => string;
+  actions?: (object: T) => Action[];
 }
 
-export function Objects<T extends Named>({ kind, columns, empty, show }: Props<T>) {
+export function Objects<T extends Named>({ kind, columns, empty, show, href, actions }: Props<T>) {
   const query = useQuery(kind, () => read<T[]>(`${kind}s`, { namespace: "*" }), onTypes(kind, "service"));
   const name = (it: T) =>
     show ? (
@@ -27,7 +30,7 @@ export function Objects<T extends Named>({ kind, columns, empty, show }: Props<T
         <Name text={it.Spec.Name} />
       </button>
     ) : (
-      <Name text={it.Spec.Name} />
+      <Name text={it.Spec.Name} href={href?.(it)} />
     );
   return (
     <List
@@ -36,7 +39,7 @@ export function Objects<T extends Named>({ kind, columns, empty, show }: Props<T
       rowKey={(it) => it.ID}
       empty={empty}
       text={(it) => [it.Spec.Name, it.Spec.Namespace, ...usersOf(it.ID).map((user) => user.Name)].join(" ")}
-      open={(it) => show && (() => show(it))}
+      open={(it) => href?.(it) ?? (show && (() => show(it)))}
       columns={[
         {
           title: "Name",
@@ -52,8 +55,13 @@ export function Objects<T extends Named>({ kind, columns, empty, show }: Props<T
         kind !== "volume" && { title: "Changed", width: 130, cell: (it) => <Time at={it.Meta.UpdatedAt} /> },
       ]}
       actions={{
-        count: 1,
-        cell: (it) => <ActionButton action={removeObject(kind, it)} iconFor={it.Spec.Name} />,
+        count: actions ? 2 : 1,
+        cell: (it) => (
+          <>
+            <ActionButton action={removeObject(kind, it)} iconFor={it.Spec.Name} />
+            {actions && <Menu quiet label={`Actions for ${it.Spec.Name}`} actions={actions(it)} />}
+          </>
+        ),
       }}
     />
   );

@@ -12,14 +12,17 @@ import {
   SunMoon,
 } from "lucide-preact";
 import { read } from "../api/client";
+import type { Volume } from "../api/types";
 import { createToken, inviteUser } from "../changes/access";
 import { addChannel } from "../changes/alerts";
 import { createTenant } from "../changes/namespaces";
 import { addNode, nodeActions } from "../changes/nodes";
 import { type Named, RESOURCES } from "../changes/objects";
 import { serviceActions } from "../changes/services";
+import { volumeActions } from "../changes/volumes/actions";
 import { capital } from "../lib/format";
 import { nodeLink, serviceLink } from "../model/links";
+import { volumeLink } from "../model/volumes";
 import { switchTheme } from "../state/browser";
 import { nodeName, allServices, nodes, tasksByService } from "../state/cluster";
 import { go, link } from "../state/route";
@@ -75,13 +78,25 @@ export function knownEntries(): Entry[] {
   ];
 }
 
+const volumeEntries = (volume: Volume) => [
+  place("Volume", HardDrive, volume.Spec.Name, () => volumeLink(volume), volume.Spec.Namespace),
+  ...actions(volumeActions(volume), volume.Spec.Name, volume.Spec.Namespace),
+];
+
 export async function loadEntries(): Promise<Entry[]> {
   const kinds = Object.entries(RESOURCES).filter(([, resource]) => can(`list ${resource}`, "*"));
   const lists = kinds.map(async ([kind]) => {
-    const [icon, path] = kind === "volume" ? [HardDrive, ["volumes"]] : [Layers, ["resources", `${kind}s`]];
+    if (kind === "volume")
+      return (await read<Volume[]>("volumes", { namespace: "*" })).flatMap(volumeEntries);
     const objects = await read<Named[]>(`${kind}s`, { namespace: "*" });
     return objects.map(({ Spec }) =>
-      place(capital(kind), icon, Spec.Name, () => link(path, { q: Spec.Name, ns: "" }), Spec.Namespace),
+      place(
+        capital(kind),
+        Layers,
+        Spec.Name,
+        () => link(["resources", `${kind}s`], { q: Spec.Name, ns: "" }),
+        Spec.Namespace,
+      ),
     );
   });
   return (await Promise.all(lists)).flat();

@@ -25,7 +25,8 @@ import { OverviewScreen } from "../screens/overview/screen";
 import { ResourcesScreen } from "../screens/resources";
 import { ServicesScreen } from "../screens/services/list";
 import { ServiceScreen } from "../screens/services/service";
-import { VolumesScreen } from "../screens/volumes";
+import { VolumesScreen } from "../screens/volumes/list";
+import { VolumeScreen } from "../screens/volumes/volume";
 import { route } from "../state/route";
 import { can, isHub } from "../state/session";
 
@@ -76,6 +77,7 @@ const SCREENS: Screen[] = [
     group: "Cluster",
     right: "list persistentvolumeclaims",
     view: VolumesScreen,
+    detail: { view: VolumeScreen, nameAt: 2 },
   },
   {
     id: "resources",

@@ -18,6 +18,7 @@ import { screens } from "../scenarios/screens";
 import { sessions } from "../scenarios/sessions";
 import { newCluster, states } from "../scenarios/states";
 import { terminal } from "../scenarios/terminal";
+import { volumes } from "../scenarios/volumes";
 import { addUsers, deploySite, removeAdditions } from "../site/site";
 
 const only = new RegExp(process.env.SWARM_ONLY ?? "");
@@ -44,6 +45,7 @@ try {
     edits,
     deploys,
     changes,
+    volumes,
     badInput,
     outages,
     fleet,

@@ -73,13 +73,11 @@ export const badInput: Scenario[] = [
         alerts: "activity/alerts",
         silences: "activity/silences",
         tokens: "access/tokens",
+        volume: "volumes/default/hostile",
       });
-      for (const [name, path] of Object.entries({ volume: "volumes", config: "resources/configs" })) {
-        await tab.open(path);
-        await tab.click("hostile");
-        await staysText(tab, name);
-        await tab.click("Done");
-      }
+      await tab.open("resources/configs");
+      await tab.click("hostile");
+      await staysText(tab, "config");
     },
   },
   {

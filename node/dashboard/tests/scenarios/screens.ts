@@ -75,8 +75,8 @@ export const screens: Scenario[] = [
       await tab.click("More");
       await tab.check("more", [PHONE]);
       await tab.dialog.getByRole("link", { name: "Volumes" }).click();
-      await tab.click("shop_orders");
-      await tab.sees("rack-1", tab.dialog);
+      await tab.page.getByRole("link", { name: "shop_orders" }).click();
+      await tab.sees("No backup or snapshot");
       await tab.check("volume");
     },
   },
