@@ -108,12 +108,16 @@ fn a_tenant_watches_only_its_own_until_its_grant_ends(node: &Node) -> Result<()>
     both("later")?;
     node.file_has("seen", "later.*shop")?;
     node.says("grep -cE 'bank|tuna' seen || true", "^0$")?;
-    // Watches do not take the places of other requests.
-    let many = format!(
-        "{curl}'?watch=1&n=[1-140]' -Z --parallel-immediate --parallel-max 140 --no-progress-meter"
+    // Watches do not take the places of other requests. On a busy machine, 140 handshakes at once would exceed the
+    // time that a connection has for its login.
+    let (twenty, mut clients) = (
+        format!("{curl}'?watch=1&n=[1-20]' -Z --parallel-immediate --no-progress-meter"),
+        Vec::new(),
     );
-    let _many = node.spawn(&many, "many")?;
-    node.soon_says("grep -o later many | wc -l", "^140$")?;
+    for batch in 0..7 {
+        clients.push(node.spawn(&twenty, &format!("many{batch}"))?);
+        node.soon_says(&format!("grep -o later many{batch} | wc -l"), "^20$")?;
+    }
     node.says(curl, "ConfigMapList")?;
     node.run("swarm grant rm $(swarm grant ls -n shop | awk '/user:eve/ {print $1}')")?;
     node.block_on(wait_until("the watch ends", LONG, async || watch.try_wait().ok()?)).map(drop)
