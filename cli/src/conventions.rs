@@ -8,12 +8,13 @@ use clap::{Command, CommandFactory as _};
 use crate::args::Cli;
 
 /// Lists of things that belong to the cluster or to a machine.
-const WITHOUT_NAMESPACE: [&str; 13] = [
+const WITHOUT_NAMESPACE: [&str; 14] = [
     "address ls",
     "alert channel ls",
     "alert rule ls",
     "autolock",
     "backup ls",
+    "backup passwords",
     "context ls",
     "image ls",
     "log-sink ls",
@@ -142,8 +143,8 @@ fn volumes_have_the_backup_verbs_of_the_cluster() {
     let lacking = breaking(|path, _| {
         path.starts_with("backup ") && !all.contains_key(&format!("volume {path}"))
     });
-    // `volume export` writes a volume to a file.
-    assert_eq!(lacking, ["backup create"]);
+    // `volume export` writes a volume to a file, and one list has all passwords.
+    assert_eq!(lacking, ["backup create", "backup passwords"]);
 }
 
 #[test]

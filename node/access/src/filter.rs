@@ -134,6 +134,14 @@ fn follow_services(lens: &Lens, shown: &mut View, old: &View, new: &View) {
     set(&mut shown.making_room, [&old.making_room, &new.making_room], |it| has(&it.1));
 }
 
+/// The backups of a folder are as visible as the services of its namespace.
+fn shows_folder(lens: &Lens, view: &View, id: ObjectId) -> bool {
+    view.backups.get(&id).and_then(|it| it.policy.folder()).is_some_and(|folder| {
+        let (kind, namespace) = (swarm_model::kind::Kind::Service, folder.namespace.clone());
+        lens.shows(&Place { kind, namespace, resource: None, is_global: true }.within(view))
+    })
+}
+
 fn follow_objects(lens: &Lens, shown: &mut View, old: &View, new: &View) {
     let shows = |spec: &ObjectSpec| lens.shows(&Place::of_object(spec).within(new));
     // The services of all namespaces publish their ports through the ingress network.
@@ -144,6 +152,7 @@ fn follow_objects(lens: &Lens, shown: &mut View, old: &View, new: &View) {
     let has = |id: &ObjectId| shown.objects.contains_key(id);
     map(&mut shown.object_names, [&old.object_names, &new.object_names], |_, id| has(id));
     set(&mut shown.object_owners, [&old.object_owners, &new.object_owners], |it| has(&it.1));
+    let has = |id: &ObjectId| has(id) || shows_folder(lens, new, *id);
     map(&mut shown.backups, [&old.backups, &new.backups], |id, _| has(id));
     map(&mut shown.records, [&old.records, &new.records], |key, _| {
         swarm_model::record::holder(key).is_some_and(|(volume, _)| has(&volume))

@@ -138,6 +138,9 @@ impl Judge<'_> {
             TransferEdit::Report(..) => None,
         };
         match transfer {
+            Some(it) if it.parts.iter().any(|part| part.folder.is_some()) => {
+                self.admin("restore a folder")
+            }
             // A move fills the disk and the link of a node that the caller chooses.
             Some(it) if it.is_move() => self.cluster(UPDATE, NODES),
             Some(it) => it.parts.iter().try_for_each(|part| self.data(part.volume)),

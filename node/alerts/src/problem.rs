@@ -100,7 +100,14 @@ pub(crate) fn of_plan(
     let last = good_at
         .map_or("there is none yet".to_owned(), |it| format!("the last good one is of {it}"));
     let (cause, step) = (error.unwrap_or(&last), "Check the target and the node, then try again.");
-    let Some(spec) = view.objects.get(&id).map(|it| &it.spec) else {
+    let volume =
+        view.objects.get(&id).map(|it| ("volume", it.spec.name().to_string(), it.spec.namespace()));
+    let folder = plan.policy.folder().map(|it| ("folder", it.to_string(), &it.namespace));
+    let Some((kind, name, namespace)) = volume.or(folder) else {
+        // The plans that are derived from a default have its problems.
+        if id != swarm_model::backup::CLUSTER {
+            return None;
+        }
         let summary = format!("The backup of the cluster {state}");
         return Some(new(
             rule,
@@ -109,13 +116,12 @@ pub(crate) fn of_plan(
             [&summary, cause, step, "swarm backup now"],
         ));
     };
-    let (name, namespace) = (spec.name(), spec.namespace());
     // An error names the target, which tenants must not learn.
     let cause = if view.is_tenant(namespace) { &last } else { cause };
     let option =
         if namespace.is_default() { String::new() } else { format!(" --namespace {namespace}") };
     let (summary, command) = (
-        format!("The backup of volume {name} {state}"),
+        format!("The backup of {kind} {name} {state}"),
         format!("swarm{option} volume backup {name}"),
     );
     let problem =

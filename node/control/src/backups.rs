@@ -33,7 +33,8 @@ pub struct Standing<'a> {
 
 /// The state of the plan with this id.
 pub fn standing<'a>(view: &View, id: ObjectId, plan: &'a BackupPlan) -> Standing<'a> {
-    if matches!(plan.policy.target, BackupTarget::Node(node) if !view.nodes.contains_key(&node)) {
+    let is_removed = |it: &BackupTarget| matches!(it, BackupTarget::Node(node) if !view.nodes.contains_key(node));
+    if plan.policy.targets().all(is_removed) {
         let error =
             Some("the node with the backups was removed: set another target with --backup-to");
         return Standing { good_at: None, overdue_at: None, error };

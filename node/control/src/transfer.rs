@@ -66,7 +66,7 @@ pub(crate) fn wait_reason(
     let place = node.or(service.template.standalone().map(|it| it.node));
     let holds = |it: &Transfer| is_awaited(it) || it.locks(place.unwrap_or(it.to));
     let mut transfers = view.transfers.values().filter(|it| holds(it));
-    transfers.find_map(|it| Some(it.wait_reason(&it.mount(&service.template, slot)?.name).into()))
+    transfers.find_map(|it| Some(it.wait_reason(it.mount(&service.template, slot)?).into()))
 }
 
 /// Whether a task of `slot` starts on the paused or drained `node`, because a transfer has stopped the slot there.

@@ -151,10 +151,14 @@ pub fn loss_remedy(view: &View, id: ObjectId, store: StoreName<'_>, service: &Se
     let (namespace, service) = (&service.spec.namespace, service.spec.name.as_str());
     let swarm = namespace.command();
     match store {
-        StoreName::Volume(volume) if view.backups.contains_key(&id) => format!(
-            "restore the last backup with `{swarm} volume restore {volume}`, or start empty with `{swarm} \
-             service accept-loss {service}`"
-        ),
+        StoreName::Volume(name) | StoreName::Folder(name) if view.backups.contains_key(&id) => {
+            let name =
+                view.backups[&id].policy.folder().map_or(name.to_owned(), ToString::to_string);
+            format!(
+                "restore the last backup with `{swarm} volume restore {name}`, or start empty with `{swarm} \
+                 service accept-loss {service}`"
+            )
+        }
         StoreName::Volume(volume) => remedy(namespace, volume, service),
         StoreName::Folder(_) => format!(
             "restore the folder on a node and run `{swarm} service accept-loss --node NODE {service}`, or start \

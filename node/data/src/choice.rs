@@ -9,7 +9,7 @@ use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 
 use crate::history::History;
-use crate::holders::{holds, host, is_up, name, slots};
+use crate::holders::{holds, host, is_up, slots, title};
 use crate::point::{RestorePoint, RestorePoints};
 use crate::{data_set, slot_directories};
 
@@ -50,7 +50,7 @@ pub fn choose(
 ) -> Result<BTreeMap<Option<NodeId>, Vec<Part>>, String> {
     let mut all = BTreeMap::<_, Vec<Part>>::new();
     for (id, found) in volumes {
-        let named = |why: String| format!("cannot restore volume {}: {why}", name(view, *id));
+        let named = |why: String| format!("cannot restore {}: {why}", title(view, *id));
         let points = match &wish.name {
             Some(name) => of_named_run(volumes, &found.points, name),
             None => of_complete_runs(volumes, &found.points),
@@ -158,9 +158,9 @@ pub fn mismatch(view: &View, from: NodeId, parts: &[Part]) -> Option<String> {
         let mut others = data_set::written_with(view, *id).into_iter();
         let other = others.find(|it| holds(view, *it, from) && !fits(*it))?;
         Some(format!(
-            "the tasks of volume {} also write to volume {}, which is not restored to the same instant",
-            name(view, *id),
-            name(view, other)
+            "the tasks of {} also write to {}, which is not restored to the same instant",
+            title(view, *id),
+            title(view, other)
         ))
     })
 }

@@ -11,15 +11,18 @@ use swarm_model::service::Service;
 use swarm_model::view::View;
 
 use crate::copies::Copies;
-use crate::holders::{holds, name, slots};
+use crate::holders::{holds, name, namespace, reference, slots, title};
 use crate::{slot_directories, volume_users};
 
-/// The volumes that `links` leads to from `id`, through the services that mount them.
+/// The volumes that `links` leads to from `id`, through the services that mount them. A folder that has a plan
+/// counts as a volume.
 fn closure(view: &View, id: ObjectId, links: impl Fn(&Service) -> Vec<ObjectId>) -> Vec<ObjectId> {
     let (mut all, mut open) = (BTreeSet::new(), vec![id]);
     while let Some(id) = open.pop() {
         if all.insert(id) {
-            let linked = volume_users::services(view, id).map(|it| links(it));
+            let linked = volume_users::services(view, id).map(|it| {
+                Vec::from_iter(links(it).into_iter().chain(crate::folders::plans_of(view, it)))
+            });
             open.extend(linked.filter(|it| it.contains(&id)).flatten());
         }
     }
@@ -63,13 +66,27 @@ impl<'a> DataSet<'a> {
 
     /// A folder of the set that has data on the node.
     pub fn folder(&self) -> Option<StoreName<'a>> {
+        self.find_folder(|_| true)
+    }
+
+    /// Whether each volume and folder of the set has backups.
+    pub fn is_protected(&self) -> bool {
+        let is_listed =
+            |folder: StoreName<'_>| self.volumes.iter().any(|id| title(self.view, *id) == folder);
+        self.volumes.iter().all(|it| self.view.backups.contains_key(it))
+            && self.find_folder(|it| !is_listed(it)).is_none()
+    }
+
+    fn find_folder(&self, counts: impl Fn(StoreName<'_>) -> bool) -> Option<StoreName<'a>> {
         let Self { view, node, .. } = *self;
         let numbers = self.volumes.iter().flat_map(|id| slots(view, *id, node));
         let numbers = BTreeSet::from_iter(numbers.chain([1]));
         self.services().find_map(|service| {
             let mut stores = folders(&service.spec, &service.template)
                 .flat_map(|folder| numbers.iter().map(move |it| folder.store(&service.spec, *it)));
-            stores.find(|store| store.node(view) == Some(node)).map(|store| store.name)
+            stores
+                .find(|store| store.node(view) == Some(node) && counts(store.name))
+                .map(|store| store.name)
         })
     }
 
@@ -77,7 +94,7 @@ impl<'a> DataSet<'a> {
     pub fn failover_obstacle(&self) -> Option<String> {
         let view = self.view;
         if let Some(folder) = self.folder() {
-            return Some(format!("its tasks also need {folder}, which has no backups"));
+            return Some(format!("its tasks also need {folder}, which only a command restores"));
         }
         if let Some(other) = self.volumes.iter().find(|it| !fails_over(view, **it)) {
             let name = name(view, *other);
@@ -106,9 +123,10 @@ impl<'a> DataSet<'a> {
 
     /// The command that restores the set on another node.
     pub fn restore_command(&self) -> String {
-        let names = Vec::from_iter(self.volumes.iter().map(|it| name(self.view, *it))).join(" ");
-        let first = self.volumes.first().and_then(|it| self.view.objects.get(it));
-        let swarm = first.map(|it| it.spec.namespace().command()).unwrap_or_default();
+        let names =
+            Vec::from_iter(self.volumes.iter().map(|it| reference(self.view, *it))).join(" ");
+        let first = self.volumes.first().and_then(|it| namespace(self.view, *it));
+        let swarm = first.map(|it| it.command()).unwrap_or_default();
         format!("{swarm} volume restore {names} --node NODE")
     }
 }

@@ -14,7 +14,7 @@ use swarm_model::view::View;
 
 use crate::copies::SnapshotKind;
 use crate::data_set::DataSet;
-use crate::holders::{holds, host, is_discarded, is_lost, name, slots, transfers_of};
+use crate::holders::{holds, host, is_discarded, is_lost, name, slots, title, transfers_of};
 use crate::origin::{Origin, source};
 use crate::slot_directories::{self, SlotDirectories};
 use crate::{lease, volume_users};
@@ -184,8 +184,8 @@ impl Data<'_> {
         require(
             (transfer.from, transfer.to) == (Some(node), node)
                 && !parts.is_empty()
-                && parts.iter().all(|it| consents(&it.origin)),
-            "--discard-old is only for the restore of a backup on the node that has the data",
+                && parts.iter().all(|it| it.folder.is_none() && consents(&it.origin)),
+            "--discard-old is only for the restore of a volume's backup on the node that has the data",
         )?;
         require(
             slots(view, volume, node).iter().all(|slot| parts.iter().any(|it| it.has_slot(*slot))),
@@ -226,7 +226,7 @@ impl Data<'_> {
         self.check_no_transfer(counts)?;
         require(
             self.volume == CLUSTER || holds(self.view, self.volume, self.node),
-            &format!("the data of volume {} are no longer on this node", self.name),
+            &format!("the data of {} are no longer on this node", title(self.view, self.volume)),
         )
     }
 

@@ -67,7 +67,11 @@ impl History<'_> {
         let rank = |it: &RestorePoint| (position(it), it.time);
         let (passed, open): (Vec<&RestorePoint>, Vec<_>) =
             fitting.into_iter().partition(|it| !is_ancestor(it) && self.is_diverged(it));
-        let best = open.into_iter().max_by_key(|it| rank(it)).ok_or_else(|| self.absence())?;
+        let is_near = |it: &RestorePoint| !it.target.starts_with("s3:");
+        let best = open
+            .into_iter()
+            .max_by_key(|it| (rank(it), is_near(it)))
+            .ok_or_else(|| self.absence())?;
 
         let is_rival = |it: &&RestorePoint| {
             !it.is_snapshot() && it.repository == best.repository && rank(it) > rank(best)

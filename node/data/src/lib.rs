@@ -5,11 +5,14 @@
 pub mod choice;
 pub mod copies;
 pub mod data_set;
+pub mod defaults;
+pub mod folders;
 pub mod guard;
 mod history;
 pub mod holders;
 pub mod lease;
 pub mod origin;
+pub mod passwords;
 pub mod point;
 pub mod reports;
 pub mod repositories;
@@ -18,6 +21,7 @@ pub mod retention;
 pub mod sample;
 pub mod slot_directories;
 pub mod tags;
+pub mod targets;
 #[cfg(test)]
 mod tests;
 pub mod volume_users;

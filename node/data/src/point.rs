@@ -39,6 +39,9 @@ pub struct RestorePoint {
     /// The other volumes of a backup's run. The run is complete if each has a backup with the same time.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub with: Vec<ObjectId>,
+    /// The node, directory or bucket that has a backup. Only administrators see it.
+    #[serde(default)]
+    pub target: String,
 }
 
 impl RestorePoint {
@@ -65,4 +68,7 @@ pub struct RestorePoints {
     pub points: Vec<RestorePoint>,
     /// Why the list may be incomplete, or what else has gone wrong.
     pub warnings: Vec<String>,
+    /// Why one of two targets is missing from the list. A restore can do without it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notices: Vec<String>,
 }

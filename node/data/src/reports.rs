@@ -5,7 +5,7 @@ use swarm_model::record::{self, RecordChange, RecordEdit};
 use swarm_model::view::View;
 
 use crate::copies::{Ancestor, Copies, Position, SNAPSHOTS_MAX, is_snapshot_name, key};
-use crate::holders::{is_entrusted, slots};
+use crate::holders::{is_entrusted, namespace, slots};
 use crate::lease::wanted_fence;
 
 /// The most edits in one command.
@@ -42,7 +42,7 @@ fn is_own_report(view: &View, node: NodeId, edit: &RecordEdit) -> bool {
     let Some(new) = new else { return false };
     let fence = new.fence_ms.map(std::time::Duration::from_millis);
     edit.key == key(volume, node)
-        && view.objects.contains_key(&volume)
+        && namespace(view, volume).is_some()
         && new.snapshots.len() <= SNAPSHOTS_MAX
         && new.snapshots.iter().all(|(name, _)| is_snapshot_name(name))
         && (new.fence_ms == old.fence_ms || fence <= wanted_fence(view, volume, node))

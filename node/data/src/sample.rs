@@ -47,6 +47,9 @@ pub fn view(holders: &[(u128, u32)]) -> View {
         quota_bytes,
         rate_bytes,
         restore_after_ms,
+        second_target: None,
+        subject: Default::default(),
+        inherited: None,
     };
     let reports =
         [(node(1), BackupReport { good_at: Some(minute(10)), ..BackupReport::default() })].into();

@@ -17,15 +17,19 @@ use swarm_model::template::stored;
 use swarm_model::view::View;
 use swarm_model::volume::VolumeSpec;
 
+use crate::folders;
+
 /// The words in the status of a task whose volume has no directory on the task's node any more.
 pub const VANISHED: &str = " has vanished from the disk of this node";
 
-/// The services that mount a volume, excluding services that are being removed.
+/// The services that mount a volume or write to a folder that has a plan, unless they are being removed.
 pub fn services(view: &View, volume: ObjectId) -> impl Iterator<Item = &Arc<Service>> {
-    view.services_with(Feature::Uses(volume)).filter(move |service| {
+    let of_folder =
+        folders::of_plan(view, volume).into_iter().flat_map(|it| folders::writers(view, &it.path));
+    of_folder.chain(view.services_with(Feature::Uses(volume)).filter(move |service| {
         let mut volumes = service.template.runtime.program().volumes();
         !service.removing && volumes.any(|it| it.volume == Some(volume))
-    })
+    }))
 }
 
 /// Whether `task` is unfinished and has access to a volume's data on the task's node. A volume may have a

@@ -16,6 +16,7 @@ use crate::pack::Kind;
 use crate::reader::Reader;
 use crate::snapshot::{Description, Snapshot};
 use crate::store::Store;
+use crate::unpack::Unpacker;
 use crate::{backup, lock, maintenance, restore, verify};
 
 /// An open repository. Only one node may write to it. [`Error`] describes the failures of all methods.
@@ -126,7 +127,17 @@ impl Repository {
         into: &Path,
         reserve: DiskReserve,
     ) -> Result<(), Error> {
-        restore::run(&self.0, snapshot, sub, into, reserve)
+        restore::run(&self.0, snapshot, sub, Unpacker::new(into, reserve)?)
+    }
+
+    /// Like [`Self::restore`], but creates no devices, and no programs that gain privileges.
+    pub fn restore_unprivileged(
+        &self,
+        snapshot: &Snapshot,
+        into: &Path,
+        reserve: DiskReserve,
+    ) -> Result<(), Error> {
+        restore::run(&self.0, snapshot, "", Unpacker::new(into, reserve)?.unprivileged())
     }
 
     /// The content of the file `name` at the top of a backup, unless it has more than `most` bytes.

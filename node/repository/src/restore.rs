@@ -1,9 +1,7 @@
 //! Walks through the directories of a backup. The walk runs ahead of the writes, while their chunks arrive.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 
-use swarm_file::DiskReserve;
 use swarm_images::files::DEPTH_MAX;
 
 use crate::compression::WINDOW_MAX;
@@ -41,10 +39,9 @@ pub(crate) fn run(
     store: &Store,
     snapshot: &Snapshot,
     sub: &str,
-    into: &Path,
-    reserve: DiskReserve,
+    unpacker: Unpacker,
 ) -> Result<(), Error> {
-    let (unpacker, mut reader) = (Unpacker::new(into, reserve)?, Reader::new(store)?);
+    let mut reader = Reader::new(store)?;
     let top = reader.find(snapshot, sub)?.and_then(|node| Some((node.subtree?, node)));
     let (tree, top) =
         top.ok_or_else(|| Error::Files(format!("the backup has no directory {sub:?}")))?;

@@ -43,6 +43,7 @@ pub(crate) struct Unpacker {
     link_bytes: usize,
     /// The lengths of the large chunks that are all zeros.
     holes: BTreeMap<Id, u64>,
+    is_privileged: bool,
 }
 
 impl Unpacker {
@@ -58,7 +59,12 @@ impl Unpacker {
             links: BTreeMap::new(),
             link_bytes: 0,
             holes: BTreeMap::new(),
+            is_privileged: true,
         })
+    }
+
+    pub(crate) fn unprivileged(self) -> Self {
+        Self { is_privileged: false, ..self }
     }
 
     fn failed(&self, why: &dyn Display) -> Error {
@@ -66,7 +72,10 @@ impl Unpacker {
     }
 
     /// Begins an entry of the present directory.
-    pub(crate) fn open(&mut self, node: Node) -> Result<(), Error> {
+    pub(crate) fn open(&mut self, mut node: Node) -> Result<(), Error> {
+        if !self.is_privileged && node.kind != "dir" {
+            drop_privileges(&mut node);
+        }
         let name = unquote(&node.name).filter(|it| is_name(it));
         let name =
             name.ok_or_else(|| Error::Damaged(format!("{:?} is not a file name", node.name)))?;
@@ -190,6 +199,16 @@ fn write(file: &File, at: u64, chunk: &[u8], reserve: &mut DiskReserve) -> io::R
         end = next;
     }
     Ok(())
+}
+
+/// An entry without a kind is left out.
+fn drop_privileges(node: &mut Node) {
+    node.mode &= 0o777;
+    node.extended_attributes
+        .retain(|it| it["name_raw"].is_null() && it["name"] != "security.capability");
+    if node.kind.ends_with("dev") {
+        node.kind.clear();
+    }
 }
 
 fn attributes(node: &Node) -> io::Result<Attributes> {

@@ -20,7 +20,7 @@ use swarm_volumes::Pass;
 
 use crate::content::{Chunker, Sink, Source, TOO_LARGE};
 use crate::crypto::{Id, to_base64};
-use crate::directory::{DIRECTORY, is_name};
+use crate::directory::is_name;
 use crate::error::Error;
 use crate::pack::Kind;
 use crate::round::Round;
@@ -59,18 +59,49 @@ pub(crate) fn run<'a>(
     round: Option<Round<'a>>,
     sink: Sink<'a>,
 ) -> Result<(Id, u64), Error> {
-    let root =
-        fs::open(dir, DIRECTORY, Mode::empty()).map_err(|why| Error::of_file("open", dir, &why))?;
+    let root = fs::open(dir, OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty());
+    let root = root.and_then(|it| Ok((FileType::from_raw_mode(fs::fstat(&it)?.st_mode), it)));
+    let (kind, root) = root.map_err(|why| Error::of_file("open", dir, &why))?;
     let (path, links) = (PathBuf::from("."), BTreeMap::new());
     let chunker = Chunker::new(store, sink, round.as_ref());
     let mut walk = Walk { store, substitute, chunker, round, path, links, link_bytes: 0, bytes: 0 };
-    let node = walk.node(root, ROOT.as_bytes(), TREE_MAX - 4096)?.unwrap_or_default();
-    let mut top = TreeWriter::new(store);
-    top.push(&node, TREE_MAX).ok_or_else(|| walk.failed(&TOO_LARGE))?;
-    Ok((walk.tree(top)?, walk.bytes))
+    let node = match kind {
+        FileType::Directory => {
+            walk.node(root, ROOT.as_bytes(), TREE_MAX - 4096)?.unwrap_or_default()
+        }
+        FileType::RegularFile => walk.mounted_file(root)?,
+        _ => return Err(Error::of_file("open", dir, &Errno::NOTDIR)),
+    };
+    Ok((walk.tree_of(&node)?, walk.bytes))
 }
 
 impl Walk<'_> {
+    /// The JSON of a top directory that has only `file`.
+    fn mounted_file(&mut self, file: OwnedFd) -> Result<Vec<u8>, Error> {
+        let entry = self
+            .node(file, swarm_volumes::MOUNTED_FILE.as_bytes(), TREE_MAX - 4096)?
+            .unwrap_or_default();
+        let &(_, word, bits) =
+            TYPES.iter().find(|it| it.0 == FileType::Directory).expect("is listed");
+        let top = Node {
+            name: ROOT.to_owned(),
+            kind: word.to_owned(),
+            mode: bits | 0o700,
+            atime: time_text(0),
+            mtime: time_text(0),
+            subtree: Some(self.tree_of(&entry)?),
+            ..Node::default()
+        };
+        Ok(serde_json::to_vec(&top).expect("a node has a JSON form"))
+    }
+
+    /// Stores a directory with one entry.
+    fn tree_of(&mut self, node: &[u8]) -> Result<Id, Error> {
+        let mut nodes = TreeWriter::new(self.store);
+        nodes.push(node, TREE_MAX).ok_or_else(|| self.failed(&TOO_LARGE))?;
+        self.tree(nodes)
+    }
+
     fn failed(&self, why: &dyn Display) -> Error {
         Error::of_file("save", &self.path, why)
     }

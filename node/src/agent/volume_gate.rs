@@ -96,7 +96,7 @@ impl VolumeGate {
         }
         let mut locking = view.transfers.values().filter(|it| it.locks(self.node));
         if let Some(why) =
-            locking.find_map(|it| Some(it.wait_reason(&it.mount(&task.template, task.slot)?.name)))
+            locking.find_map(|it| Some(it.wait_reason(it.mount(&task.template, task.slot)?)))
         {
             return Some(why);
         }
@@ -105,11 +105,8 @@ impl VolumeGate {
             Ok(sealed) => sealed,
             Err(error) => return Some(error.to_string()),
         };
-        let mount = sealed.iter().find_map(|part| part.mount(&task.template, task.slot))?;
-        Some(format!(
-            "volume {} may have moved: the node waits for the cluster's decision",
-            mount.name
-        ))
+        let name = sealed.iter().find_map(|part| part.mount(&task.template, task.slot))?;
+        Some(format!("volume {name} may have moved: the node waits for the cluster's decision"))
     }
 
     /// Waits until the task may start.

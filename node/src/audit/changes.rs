@@ -6,6 +6,7 @@ use swarm_access::resources::{CREATE, DELETE, UPDATE};
 use swarm_model::access::{Access, AccessEdit, Credential, Grant, Grantee};
 use swarm_model::alert::AlertEdit;
 use swarm_model::autolock::AutolockEdit;
+use swarm_model::backup::{BackupEdit, BackupSubject};
 use swarm_model::command::Op;
 use swarm_model::edit::Edit;
 use swarm_model::kind::ObjectSpec;
@@ -104,16 +105,7 @@ fn of_op(view: &View, op: &Op) -> Option<Changed> {
         }
         Op::AddAddresses(range) => changed(CREATE, None, format!("address {range}")),
         Op::RemoveAddresses(range) => changed(DELETE, None, format!("address {range}")),
-        Op::Backups(id, edit) => {
-            let swarm_model::backup::BackupEdit::Set { settings, .. } = &**edit else {
-                return None;
-            };
-            let to = settings.as_ref().map_or("off".to_owned(), |it| {
-                crate::data::volume_backup::target::text(view, &it.0.target)
-            });
-            let name = view.objects.get(id).map_or("the cluster", |it| it.spec.name().as_str());
-            changed(UPDATE, None, format!("backups of {name}: {to}"))
-        }
+        Op::Backups(id, edit) => changed(UPDATE, None, of_backups(view, id, edit)?),
         Op::EditLogSink(edit) => {
             let (verb, settings) = match (&edit.settings, view.log_sinks.get(&edit.id)) {
                 (Some(new), None) => (CREATE, new),
@@ -215,4 +207,22 @@ fn of_access(access: &Access, edit: &AccessEdit) -> Option<Changed> {
         AccessEdit::AddGrant(it) => grant(CREATE, it),
         AccessEdit::RemoveGrant(id) => grant(DELETE, access.grants().get(id)?),
     })
+}
+
+fn of_backups(view: &View, id: &swarm_model::id::ObjectId, edit: &BackupEdit) -> Option<String> {
+    let BackupEdit::Set { settings, .. } = edit else {
+        return None;
+    };
+    let to =
+        settings.as_ref().map_or("off".to_owned(), |it| swarm_data::targets::texts(view, &it.0));
+    let policy = settings.as_ref().map(|it| &it.0).or(view.backups.get(id).map(|it| &it.policy));
+    let name = match policy.map(|it| &it.subject) {
+        Some(BackupSubject::Folder(folder)) => folder.path.clone(),
+        Some(BackupSubject::Default { namespace: Some(it), .. }) => format!("all data in {it}"),
+        Some(BackupSubject::Default { namespace: None, .. }) => "all data".to_owned(),
+        Some(BackupSubject::Object) | None => {
+            view.objects.get(id).map_or("the cluster", |it| it.spec.name().as_str()).to_owned()
+        }
+    };
+    Some(format!("backups of {name}: {to}"))
 }

@@ -27,7 +27,7 @@ fn record_key(id: SealingKeyId) -> String {
 }
 
 /// Whether the current unlock key waits for its first reader.
-pub(super) fn is_held(view: &View) -> bool {
+pub(crate) fn is_held(view: &View) -> bool {
     let current = view.autolock.as_ref().and_then(|it| it.key());
     current.is_some_and(|id| view.records.contains_key(record_key(id).as_str()))
 }

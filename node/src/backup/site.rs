@@ -3,6 +3,7 @@
 //! The volumes follow once the node runs: see [`super::succession`].
 
 use std::collections::BTreeSet;
+use std::mem::discriminant;
 use std::path::Path;
 use std::sync::Arc;
 use std::{fs, io};
@@ -187,22 +188,30 @@ impl SiteRequest {
             let BackupKeys { password, .. } = serde_json::from_slice(old).ok()?;
             serde_json::to_vec(&BackupKeys { password, ..self.keys.clone() }).ok()
         };
+        let is_bucket = |it: &BackupTarget| matches!(it, BackupTarget::S3 { .. });
+        let of_cluster = view.backups.get(&CLUSTER).into_iter().flat_map(|it| it.policy.targets());
+        let former = of_cluster.min_by_key(|it| {
+            (**it != self.target, discriminant(*it) != discriminant(&self.target))
+        });
         for (&id, plan) in &view.backups {
-            let is_here =
-                view.backups.get(&CLUSTER).is_some_and(|it| it.policy.target == plan.policy.target);
-            if is_here {
-                let sealed = sealing::edit(&backup.keys, id, &plan.sealed, &with_key);
-                backup.machine.relocate_backups(id, &self.target, sealed);
+            let here = plan.policy.targets().find(|it| Some(*it) == former);
+            if let Some(old) = here {
+                let sealed = sealing::edit(&backup.keys, id, &plan.sealed, &with_key)
+                    .filter(|_| is_bucket(&self.target));
+                backup.machine.relocate_backups(id, [old, &self.target], sealed);
             }
             if self.is_drill {
                 backup.machine.make_backups_read_only(id);
             }
-            if self.is_whole && id != CLUSTER && !view.volume_data.contains_key(&id) {
+            if self.is_whole
+                && view.objects.contains_key(&id)
+                && !view.volume_data.contains_key(&id)
+            {
                 let (stem, all) = (
                     repositories::stem(&view, id),
                     directories(backend, &repositories::parent(&view, id))?,
                 );
-                if !is_here || all.iter().any(|it| it.starts_with(&stem)) {
+                if here.is_none() || all.iter().any(|it| it.starts_with(&stem)) {
                     backup.machine.expect_data(id, backup.manifest.node_id);
                 }
             }

@@ -119,8 +119,11 @@ impl Succession {
     pub fn unsaved(&self, view: &View) -> BTreeSet<String> {
         let volumes = view.objects_of(Kind::Volume).filter(|it| !view.backups.contains_key(&it.id));
         let volumes = volumes.filter(|it| lost_data::removed_holders(view, it.id).next().is_some());
-        let lost = self.former.iter().filter(|it| !view.nodes.contains_key(&it.id));
-        let folders = lost.flat_map(|it| lost_data::folders_on(view, it.id));
+        let is_unsaved = |id: ObjectId| {
+            !view.backups.contains_key(&id) && lost_data::removed_holders(view, id).next().is_some()
+        };
+        let folders = swarm_data::folders::all(view).into_iter().filter(|(id, _)| is_unsaved(*id));
+        let folders = folders.map(|(_, it)| format!("folder {}", it.path));
         volumes.map(|it| format!("volume {}", it.spec.name())).chain(folders).collect()
     }
 }

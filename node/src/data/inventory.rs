@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_data::copies::{self, Copies, SNAPSHOTS_MAX, SnapshotKind};
+use swarm_data::holders::namespace;
 use swarm_data::{lease, reports};
 use swarm_model::command::Op;
 use swarm_model::id::ObjectId;
@@ -63,13 +64,13 @@ fn edits(core: &Core, view: &View) -> Vec<RecordEdit> {
     ids.extend(view.backups.keys());
     let mut edits = Vec::new();
     for (id, node) in copies::recorded(view) {
-        if view.objects.contains_key(&id) {
+        if namespace(view, id).is_some() {
             ids.extend((node == core.id).then_some(id));
         } else if core.leader() == Some(core.id) {
             edits.extend(Copies::default().edit(view, id, node));
         }
     }
-    ids.retain(|id| view.objects.contains_key(id));
+    ids.retain(|id| namespace(view, *id).is_some());
     edits.extend(ids.into_iter().filter_map(|id| own(core, view, id).edit(view, id, core.id)));
     edits.truncate(reports::EDITS_MAX);
     edits

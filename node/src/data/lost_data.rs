@@ -41,9 +41,11 @@ pub(crate) fn vanished(namespace: &Namespace, volume: &str, service: &str) -> St
 }
 
 /// The reason why a task of `service` waits for the folder at `path`.
-pub fn vanished_folder(path: &str, service: &str) -> String {
+pub fn vanished_folder(namespace: &Namespace, path: &str, service: &str) -> String {
+    let swarm = namespace.command();
     format!(
-        "folder {path}{FOLDER_VANISHED}; bring it back, or start empty with `swarm service accept-loss {service}`"
+        "folder {path}{FOLDER_VANISHED}; bring it back, or start empty with `{swarm} service accept-loss \
+         {service}`"
     )
 }
 

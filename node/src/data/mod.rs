@@ -6,6 +6,7 @@ mod fence;
 pub mod folders;
 pub mod holds;
 pub(crate) mod inventory;
+mod live_files;
 pub mod lost_data;
 pub(crate) mod own_copies;
 mod positions;

@@ -125,6 +125,23 @@ impl Pass {
         self.gate.backend.view().backups.get(&id).cloned()
     }
 
+    /// The defaults for backups that cover `namespace`. No filtered view has them.
+    pub fn backup_defaults(
+        &self,
+        namespace: &swarm_model::namespace::Namespace,
+    ) -> Vec<(ObjectId, BackupPlan)> {
+        let view = self.gate.backend.view();
+        swarm_data::defaults::covering(&view, namespace)
+            .into_iter()
+            .map(|(id, it)| (id, it.clone()))
+            .collect()
+    }
+
+    /// The sealed keys of all present and former plans.
+    pub fn backup_keys(&self) -> Vec<swarm_data::passwords::KeptKeys> {
+        swarm_data::passwords::all(&self.gate.backend.view())
+    }
+
     /// Why `node` is not removed without force, if it stores backups.
     pub fn loses_backups(&self, node: NodeId) -> Option<String> {
         crate::data::volume_backup::target::loses_backups(&self.gate.backend.view(), node)

@@ -82,6 +82,7 @@ pub async fn run(core: Arc<Core>) {
                 lineage::run(&core).boxed(),
                 released_volumes::run(&core).boxed(),
                 transfers::run(&core, term).boxed(),
+                crate::data::volume_backup::inheritance::run(&core).boxed(),
             ];
             FuturesUnordered::from_iter(loops).next().await;
         };

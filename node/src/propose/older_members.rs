@@ -6,7 +6,6 @@
 use swarm_model::access::AccessEdit;
 use swarm_model::command::Op;
 use swarm_model::edit::Edit;
-use swarm_model::failover::FailoverSpec;
 use swarm_model::id::NodeId;
 use swarm_model::object::ObjectSpec;
 use swarm_model::runtime::RuntimeSpec;
@@ -30,9 +29,7 @@ pub(super) fn adapt(view: &View, own: NodeId, mut op: Op) -> Op {
             container.identity = None;
         }
         if !spec.failover.is_default() && !all_read(view, own, &*spec) {
-            let is_asked = spec.owner.resource.is_none();
-            let after_ms = spec.failover.after_ms.filter(|_| is_asked);
-            spec.failover = FailoverSpec { after_ms, ..FailoverSpec::default() };
+            spec.failover.drop_derived(spec.owner.resource.is_none());
         }
         // Version 0.6.0 accepted this option, and runs every container without a profile.
         if let RuntimeSpec::Container(container) = &mut spec.task_template.runtime

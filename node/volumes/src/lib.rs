@@ -14,6 +14,7 @@ mod copy_tests;
 mod entries;
 mod error;
 mod exchange;
+mod folder;
 mod group;
 mod import;
 mod mount;
@@ -28,6 +29,7 @@ mod tree;
 
 pub use error::Error;
 pub use exchange::Peer;
+pub use folder::{Folder, MOUNTED_FILE, replaced_suffix};
 pub use group::give_to_group;
 pub use mount::{MountError, is_read_only, mount, source, unmount};
 pub use pack::SkippedFiles;

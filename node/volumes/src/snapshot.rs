@@ -253,6 +253,7 @@ impl Volumes {
     /// When the disk fails.
     pub fn scratch_file(&self) -> Result<File, Error> {
         let dir = self.nameless(NEW, ObjectId::from_raw(0));
+        create(&self.dir)?;
         let file = fs::create_dir(&dir).and_then(|()| File::create_new(dir.join(DATA)));
         swarm_runtime::remove_tree(&dir).ok();
         file.map_err(Error::io("create", &dir))

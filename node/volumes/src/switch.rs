@@ -21,7 +21,7 @@ const COMPLETE: &str = "complete";
 const SEALED: &str = "sealed";
 
 impl Volumes {
-    fn transfer_dir(&self, id: ObjectId) -> PathBuf {
+    pub(crate) fn transfer_dir(&self, id: ObjectId) -> PathBuf {
         self.dir.join("transfers").join(id.to_string())
     }
 
@@ -153,7 +153,7 @@ impl Volumes {
     ) -> Result<(), Error> {
         let kind = if transfer.is_move() { SnapshotKind::Moved } else { SnapshotKind::Diverged };
         self.end_imports(transfer);
-        for part in &transfer.parts {
+        for part in transfer.parts.iter().filter(|it| it.folder.is_none()) {
             for entry in entries(part) {
                 self.put_aside(transfer.id, part.volume, entry, kind, now)?;
             }
@@ -196,6 +196,7 @@ impl Volumes {
     /// When the disk fails.
     pub fn forget_transfer(&self, id: ObjectId) -> Result<(), Error> {
         self.deletions.notify_one();
+        self.forget_folders(id)?;
         self.remove_whole(&self.transfer_dir(id), id)
     }
 }

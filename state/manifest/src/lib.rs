@@ -3,6 +3,7 @@
 //!
 //! Reading a file needs no node. Files and variables come in through [`compose::Host`].
 
+pub mod backup_rule;
 pub mod byte_order_mark;
 pub mod compose;
 pub mod docker;

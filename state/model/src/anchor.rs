@@ -206,7 +206,7 @@ pub fn stores<'a>(
 pub struct Folder<'a> {
     /// The source of the mount; may contain templates.
     pub path: &'a str,
-    /// Whether the source is relative in the service's file.
+    /// Whether the spec declares it: see [`declare_folders`].
     pub is_declared: bool,
 }
 
@@ -225,7 +225,7 @@ pub fn folders<'a>(
     spec: &'a ServiceSpec,
     template: &'a TaskTemplate,
 ) -> impl Iterator<Item = Folder<'a>> {
-    written_binds(template).filter_map(|(mount, bind)| {
+    kept_binds(spec, template).filter_map(|(mount, bind)| {
         let is_declared = spec.declares_folder(mount, bind);
         let may_be_created = bind.create && !is_system(&bind.path);
         (is_declared || may_be_created).then_some(Folder { path: &bind.path, is_declared })
@@ -235,9 +235,40 @@ pub fn folders<'a>(
 /// The sources of the writable bind mounts that a task may leave behind when it moves to another node.
 pub fn loose_binds(spec: &ServiceSpec) -> Vec<&str> {
     let template = &spec.task_template;
-    let loose = written_binds(template)
+    let loose = kept_binds(spec, template)
         .filter(|(mount, bind)| !spec.declares_folder(mount, bind) && !is_system(&bind.path));
     loose.map(|(_, bind)| bind.path.as_str()).collect()
+}
+
+/// Declares each writable bind mount outside of the operating system's paths as a folder, unless its source is in
+/// `except`.
+pub fn declare_folders(spec: &mut ServiceSpec, except: &[&str]) {
+    // Docker's client makes the relative sources of a stack absolute.
+    let may_be_relative = spec.owner.stack.is_some() && spec.failover.folders.is_none();
+    let is_global = matches!(spec.mode, ServiceMode::Global {} | ServiceMode::GlobalJob {});
+    let is_placed = is_global || !spec.slot_volumes.is_empty();
+    let is_temporary =
+        |path: &str| ["/tmp/", "/var/tmp/"].iter().any(|it| format!("{path}/").starts_with(it));
+    let mut new = loose_binds(spec);
+    new.retain(|path| {
+        !except.contains(path) && (may_be_relative || !is_placed && !is_temporary(path))
+    });
+    if new.is_empty() {
+        return;
+    }
+    let held = kept_binds(spec, &spec.task_template)
+        .filter(|(mount, bind)| spec.declares_folder(mount, bind) || new.contains(&&*bind.path));
+    let mut targets = Vec::from_iter(held.map(|(mount, _)| mount.target.clone()));
+    targets.sort();
+    spec.failover.folders = Some(targets);
+}
+
+/// The writable bind mounts that are not scratch.
+fn kept_binds<'a>(
+    spec: &'a ServiceSpec,
+    template: &'a TaskTemplate,
+) -> impl Iterator<Item = (&'a Mount, &'a BindSource)> {
+    written_binds(template).filter(|(mount, _)| !spec.failover.scratch.contains(&mount.target))
 }
 
 /// The bind mounts to which a task may write. A standalone container has none that count, as it never moves.
@@ -315,6 +346,19 @@ mod tests {
         check(&spec, &[("/srv/data", true)], &["/srv/given"]);
         spec.failover.folders = Some(vec!["/at/srv/given".to_owned(), "/at/srv/read".to_owned()]);
         check(&spec, &[("/srv/data", false), ("/srv/given", true)], &["/srv/data"]);
+    }
+
+    #[test]
+    fn each_writable_folder_is_declared_unless_it_is_scratch_or_of_the_system() {
+        let paths = ["/mnt/db", "/mnt/old", "/mnt/cache", "/tmp/x", "/var/log/x", "/mnt/x.sock"];
+        let mut spec = spec(&paths.map(|it| (it, false, false)));
+        spec.failover.scratch = vec!["/at/mnt/cache".to_owned()];
+        for (except, held) in
+            [(&["/mnt/old"][..], &paths[..1]), (&[], &paths[..2]), (&[], &paths[..2])]
+        {
+            declare_folders(&mut spec, except);
+            assert_eq!(Vec::from_iter(folders(&spec, &spec.task_template).map(|it| it.path)), held);
+        }
     }
 
     #[test]

@@ -1,23 +1,29 @@
 //! Scheduled backups of volumes and of the cluster: their policies, and the results that the nodes report.
 //!
-//! A policy is not part of the volume's spec, because each deploy of a file would reset it.
+//! A policy is not part of the volume's spec, because each deploy of a file would reset it. A file can only vary
+//! the default policy.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+pub use crate::backup_keep::BackupKeep;
 use crate::config::Data;
 use crate::id::{NodeId, ObjectId};
 use crate::meta::Version;
+use crate::name::Name;
+use crate::namespace::Namespace;
 use crate::schedule::Cron;
 use crate::units::Timestamp;
 
 /// Stands for the cluster where a plan is found by the id of its volume.
 pub const CLUSTER: ObjectId = ObjectId::from_raw(0);
 
-const HOUR_MS: u64 = 3_600_000;
+/// The longest time that a failover may wait.
+pub const RESTORE_AFTER_MAX_MS: u64 = 366 * 24 * 3_600_000;
+/// The most entries in [`BackupReport::places`].
+pub const PLACES_MAX: usize = 16;
 
 /// Where backups are stored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,6 +43,8 @@ pub enum BackupTarget {
         /// The region in signatures.
         region: String,
     },
+    /// The data directory of a member that the node with the data chooses.
+    AnotherNode,
 }
 
 /// How a backup gets files that fit together.
@@ -51,73 +59,6 @@ pub enum BackupMode {
     Stop,
     /// The files are read while they may change.
     Live,
-}
-
-/// Which backups stay. The newest one always does. Days, weeks and months are those of UTC.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BackupKeep([u32; 6]);
-
-/// The rules of [`BackupKeep`]. `hours` keeps all backups of that many hours before the newest one. The others
-/// keep the newest backup of that many periods.
-const RULES: [&str; 6] = ["hours", "last", "hourly", "daily", "weekly", "monthly"];
-
-impl Default for BackupKeep {
-    fn default() -> Self {
-        Self([24, 0, 0, 7, 4, 0])
-    }
-}
-
-impl BackupKeep {
-    /// For each of `times`, in any order, whether its backup stays.
-    pub fn kept(&self, times: &[Timestamp]) -> Vec<bool> {
-        let [hours, counts @ ..] = self.0;
-        let mut order: Vec<_> = times.iter().copied().zip(0..times.len()).collect();
-        order.sort_unstable();
-        let newest = order.last().map_or(0, |it| it.0.as_millis());
-        let (mut kept, mut seen) = (vec![false; times.len()], [const { BTreeSet::new() }; 5]);
-        for (time, index) in order.into_iter().rev() {
-            let (ms, day) = (time.as_millis(), time.as_millis() / HOUR_MS / 24);
-            let month =
-                time.to_string().bytes().take(7).fold(0, |all, it| all << 8 | u64::from(it));
-            kept[index] = newest - ms <= u64::from(hours) * HOUR_MS;
-            // Day 0 was a Thursday.
-            for (rule, period) in
-                [ms, ms / HOUR_MS, day, (day + 3) / 7, month].into_iter().enumerate()
-            {
-                kept[index] |=
-                    seen[rule].len() < counts[rule] as usize && seen[rule].insert(period);
-            }
-        }
-        kept
-    }
-}
-
-impl FromStr for BackupKeep {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let mut counts = [0; 6];
-        for part in text.split(',') {
-            let (name, count) = part.trim().split_once('=').unwrap_or(("last", part.trim()));
-            let rule = RULES.iter().position(|it| *it == name);
-            let Some((rule, count @ 1..)) = rule.zip(count.parse::<u32>().ok()) else {
-                return Err(format!(
-                    "\"{part}\" does not say which backups to keep: write a number above 0, or a list like \
-                     daily=7,weekly=4 of {}",
-                    RULES.join(", ")
-                ));
-            };
-            counts[rule] = count;
-        }
-        Ok(Self(counts))
-    }
-}
-
-impl fmt::Display for BackupKeep {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let used = RULES.iter().zip(self.0).filter(|it| it.1 > 0);
-        f.write_str(&Vec::from_iter(used.map(|(name, count)| format!("{name}={count}"))).join(","))
-    }
 }
 
 /// What users set.
@@ -141,6 +82,123 @@ pub struct BackupPolicy {
     pub rate_bytes: u64,
     /// After how long a time without its node the volume is restored on another one; `None` means never.
     pub restore_after_ms: Option<u64>,
+    /// A further target, which gets the same instants.
+    #[serde(default)]
+    pub second_target: Option<BackupTarget>,
+    /// What is saved.
+    #[serde(default)]
+    pub subject: BackupSubject,
+    /// Set if the leader derives the policy from a default.
+    #[serde(default)]
+    pub inherited: Option<Inheritance>,
+}
+
+impl BackupPolicy {
+    /// One target or two.
+    pub fn targets(&self) -> impl Iterator<Item = &BackupTarget> {
+        [&self.target].into_iter().chain(&self.second_target)
+    }
+
+    /// Whether both policies write to one of their targets.
+    pub fn shares_target(&self, other: &Self) -> bool {
+        self.targets().any(|own| other.targets().any(|it| it == own))
+    }
+
+    /// The folder that is saved, if it is one.
+    pub fn folder(&self) -> Option<&BackupFolder> {
+        match &self.subject {
+            BackupSubject::Folder(folder) => Some(folder),
+            BackupSubject::Object | BackupSubject::Default { .. } => None,
+        }
+    }
+}
+
+/// What a plan is for.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum BackupSubject {
+    /// The volume with the plan's id, or the cluster.
+    #[default]
+    Object,
+    /// A folder. The plan has the id of the folder's record.
+    Folder(BackupFolder),
+    /// The data that have no policy of their own. Each of them gets a plan that is derived from this one.
+    Default {
+        /// `None` for the whole cluster.
+        namespace: Option<Namespace>,
+        /// The data whose backups a user has turned off.
+        excluded: BTreeSet<ObjectId>,
+    },
+}
+
+/// A folder on one node, identified by one of the slots that write to it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupFolder {
+    /// The namespace of the service.
+    pub namespace: Namespace,
+    /// The service.
+    pub service: Name,
+    /// The slot's number.
+    pub slot: u32,
+    /// The source of the bind mount.
+    pub path: String,
+}
+
+impl fmt::Display for BackupFolder {
+    /// The name that commands take if the path alone is ambiguous.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{}:{}", self.service, self.slot, self.path)
+    }
+}
+
+/// How a policy was derived from a default.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Inheritance {
+    /// A checksum of the default's sealed keys.
+    pub keys: u128,
+    /// It outlasts the services that have declared it, so that their removal prunes no backup.
+    pub rule: BackupRuleSpec,
+}
+
+/// What a file or a claim changes in the default policy. A field without a value changes nothing.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct BackupRuleSpec {
+    /// Whether the data get no backups.
+    pub is_off: bool,
+    /// A cron expression.
+    pub schedule: Option<String>,
+    /// Which backups stay, like `daily=7,weekly=4`.
+    pub keep: Option<String>,
+    /// What happens to the tasks.
+    pub mode: Option<BackupMode>,
+    /// A shell command that runs in the writing tasks first.
+    pub pre: Option<String>,
+    /// After how long a time without its node a volume is restored on another one; 0 means never.
+    pub restore_after_ms: Option<u64>,
+}
+
+impl BackupRuleSpec {
+    /// `policy` with these changes.
+    ///
+    /// # Errors
+    /// Why a value is invalid, for users.
+    pub fn vary(&self, mut policy: BackupPolicy) -> Result<BackupPolicy, String> {
+        if let Some(text) = &self.schedule {
+            policy.schedule = text.parse::<Cron>().map_err(|why| why.to_string())?;
+        }
+        if !policy.schedule.is_ever_due() {
+            return Err("the schedule is never due".to_owned());
+        } else if self.restore_after_ms > Some(RESTORE_AFTER_MAX_MS) {
+            return Err("the time until a restore must be at most 366d".to_owned());
+        }
+        policy.keep = self.keep.as_deref().map_or(Ok(policy.keep), str::parse)?;
+        policy.mode = self.mode.unwrap_or(policy.mode);
+        policy.pre = self.pre.clone().unwrap_or(policy.pre);
+        policy.restore_after_ms =
+            self.restore_after_ms.or(policy.restore_after_ms).filter(|it| *it > 0);
+        Ok(policy)
+    }
 }
 
 /// The secrets of a plan.
@@ -171,6 +229,9 @@ pub struct BackupReport {
     pub checked_at: Option<Timestamp>,
     /// Why the last run failed; empty after a success.
     pub error: String,
+    /// Where the node has stored backups, the latest first. Empty if the policy has one fixed target.
+    #[serde(default)]
+    pub places: Vec<BackupTarget>,
 }
 
 /// The backups of one volume, or of the cluster.
@@ -203,30 +264,4 @@ pub enum BackupEdit {
     },
     /// A node reports its results.
     Report(NodeId, BackupReport),
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn each_rule_keeps_the_newest_backup_of_its_periods() {
-        let hours = [0, 95, 96, 800, 810, 830, 831];
-        let times = hours.map(|it| Timestamp::from_millis(it * HOUR_MS));
-        for (rules, expected) in [
-            ("last=1", &[831][..]),
-            ("hours=24", &[810, 830, 831]),
-            ("daily=2", &[810, 831]),
-            ("weekly=9", &[95, 96, 831]),
-            ("hourly=2,monthly=2", &[96, 830, 831]),
-        ] {
-            let keep: BackupKeep = rules.parse().unwrap();
-            let kept = hours.into_iter().zip(keep.kept(&times)).filter(|it| it.1);
-            assert_eq!(Vec::from_iter(kept.map(|it| it.0)), expected, "{rules}");
-            assert_eq!(keep.to_string(), rules);
-        }
-        for bad in ["", "0", "daily=0", "yearly=1", "daily=-1"] {
-            assert!(bad.parse::<BackupKeep>().is_err(), "{bad}");
-        }
-    }
 }

@@ -16,6 +16,7 @@ pub mod authority;
 pub mod autolock;
 pub mod autoscale;
 pub mod backup;
+mod backup_keep;
 pub mod catalog;
 pub mod clock;
 pub mod cluster;

@@ -385,11 +385,11 @@ impl ServiceSpec {
     /// Total size of the spec's strings, in bytes.
     pub fn weight(&self) -> usize {
         let dependencies = self.depends_on.iter().map(|name| name.as_str().len() + 1);
-        let folders = self.failover.folders.iter().flatten().map(|target| target.len() + 1);
         let rules = self.run_rules.as_ref().map(|it| it.weight());
         let rules = self.slot_volumes.iter().map(SlotVolumeSpec::weight).chain(rules);
-        let lists =
-            dependencies.chain(folders).chain(rules).sum::<usize>() + self.task_metadata.weight();
+        let lists = dependencies.chain(rules).sum::<usize>()
+            + self.failover.weight()
+            + self.task_metadata.weight();
         weight(&self.all_labels()) + self.task_template.weight() + lists
     }
 }

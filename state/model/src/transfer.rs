@@ -4,11 +4,12 @@
 //! This module only has the records. docs/design/transfers.md says who takes each step.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
 use crate::id::{NodeId, ObjectId, ServiceId};
-use crate::mount::VolumeSource;
+use crate::mount::{MountSource, VolumeSource};
 use crate::slot::Slot;
 use crate::task_template::TaskTemplate;
 use crate::template::stored;
@@ -48,6 +49,18 @@ pub struct TransferPart {
     pub slots: BTreeMap<u32, String>,
     /// The backup or the snapshot to restore. Empty in a move.
     pub origin: String,
+    /// Set if `volume` is the record of a folder.
+    #[serde(default)]
+    pub folder: Option<FolderPart>,
+}
+
+/// A folder that is restored.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FolderPart {
+    /// The source of the bind mounts.
+    pub path: String,
+    /// The records of the other slots that write to it, or to a folder in it, on the old node.
+    pub sharers: Vec<ObjectId>,
 }
 
 /// The steps of a transfer. It can fail in the first two.
@@ -135,8 +148,8 @@ impl Transfer {
             && self.parts.iter().any(|it| it.volume == volume)
     }
 
-    /// The mount through which a task with `template` in `slot` has access to the data.
-    pub fn mount<'a>(&self, template: &'a TaskTemplate, slot: Slot) -> Option<&'a VolumeSource> {
+    /// The volume or folder through which a task with `template` in `slot` has access to the data.
+    pub fn mount<'a>(&self, template: &'a TaskTemplate, slot: Slot) -> Option<&'a str> {
         self.parts.iter().find_map(|part| part.mount(template, slot))
     }
 
@@ -155,20 +168,49 @@ impl Transfer {
     /// Why a user of `volume` waits.
     pub fn wait_reason(&self, volume: &str) -> String {
         let other = if self.is_pause() { "backed up" } else { "restored" };
-        format!("volume {volume} is being {}", if self.is_move() { "moved" } else { other })
+        let kind = if volume.starts_with('/') { "folder" } else { "volume" };
+        format!("{kind} {volume} is being {}", if self.is_move() { "moved" } else { other })
     }
 }
 
 impl TransferPart {
-    /// The mount through which a task with `template` in `slot` has access to this part.
-    pub fn mount<'a>(&self, template: &'a TaskTemplate, slot: Slot) -> Option<&'a VolumeSource> {
+    /// A part that is a volume.
+    pub fn new(volume: ObjectId, slots: BTreeMap<u32, String>, origin: String) -> Self {
+        Self { volume, slots, origin, folder: None }
+    }
+
+    /// The keys of the part's records in `View::volume_data`.
+    pub fn records(&self) -> impl Iterator<Item = ObjectId> {
+        [self.volume]
+            .into_iter()
+            .chain(self.folder.iter().flat_map(|it| it.sharers.iter().copied()))
+    }
+
+    /// The volume or folder through which a task with `template` in `slot` has access to this part.
+    pub fn mount<'a>(&self, template: &'a TaskTemplate, slot: Slot) -> Option<&'a str> {
+        if let Some(folder) = &self.folder {
+            return template.runtime.program().mounts.iter().find_map(|mount| {
+                match &mount.source {
+                    MountSource::Bind(bind) => {
+                        let is_above = !bind.read_only
+                            && bind.path != "/"
+                            && Path::new(&folder.path).starts_with(&bind.path);
+                        (is_above || Path::new(&bind.path).starts_with(&folder.path))
+                            .then_some(&*bind.path)
+                    }
+                    MountSource::Tmpfs(_) | MountSource::Volume(_) => None,
+                }
+            });
+        }
         let is_other = slot.ordinal().is_some_and(|number| !self.has_slot(number));
         let is_own_directory = |mount: &VolumeSource| {
             let top = mount.subpath.as_deref().and_then(|it| it.split('/').next());
             ["{{.Task.Index}}", "{{.Task.Slot}}"].iter().any(|it| top == Some(&stored(it)))
         };
         let mut mounts = template.runtime.program().volumes();
-        mounts.find(|it| it.volume == Some(self.volume) && !(is_other && is_own_directory(it)))
+        mounts
+            .find(|it| it.volume == Some(self.volume) && !(is_other && is_own_directory(it)))
+            .map(|it| &*it.name)
     }
 
     /// Whether the part includes the data of the slot `number`, if its node has them.
@@ -178,6 +220,10 @@ impl TransferPart {
 
     /// Whether the two parts have files in common if they are on one node.
     pub fn overlaps(&self, other: &Self) -> bool {
+        if let Some((own, other)) = self.folder.as_ref().zip(other.folder.as_ref()) {
+            return Path::new(&own.path).starts_with(&other.path)
+                || Path::new(&other.path).starts_with(&own.path);
+        }
         self.volume == other.volume
             && (self.slots.is_empty() || self.slots.keys().any(|it| other.has_slot(*it)))
     }

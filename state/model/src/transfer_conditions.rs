@@ -45,14 +45,20 @@ impl Transfer {
         let rivals = view.transfers.values().filter(|it| it.id != self.id);
         let rivals: Vec<_> = rivals.filter(|it| self.nodes().any(|id| it.occupies(id))).collect();
         self.parts.iter().find_map(|part| {
-            let Some(volume) = view.objects.get(&part.volume) else {
-                return Some("the volume was removed".to_owned());
+            let saved = view.backups.get(&part.volume).and_then(|it| it.policy.folder());
+            let name = match (&part.folder, view.objects.get(&part.volume)) {
+                (None, Some(volume)) => volume.spec.name().as_str(),
+                (None, None) => return Some("the volume was removed".to_owned()),
+                (Some(folder), _) if saved.is_some_and(|it| it.path == folder.path) => &folder.path,
+                (Some(_), _) => {
+                    return Some("the backups of the folder were turned off".to_owned());
+                }
             };
-            let (name, data) = (volume.spec.name(), view.volume_data.get(&part.volume));
+            let data = view.volume_data.get(&part.volume);
             if let Some(rival) =
                 rivals.iter().find(|it| it.parts.iter().any(|it| it.overlaps(part)))
             {
-                return Some(rival.wait_reason(name.as_str()));
+                return Some(rival.wait_reason(name));
             }
             let has_data = |node: NodeId| {
                 data.and_then(|it| it.nodes.get(&node)).is_some_and(|slots| {

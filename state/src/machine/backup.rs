@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use swarm_model::alert::TEXT_MAX;
-use swarm_model::backup::{BackupEdit, BackupPlan, BackupReport, CLUSTER};
+use swarm_model::backup::{
+    BackupEdit, BackupPlan, BackupReport, BackupSubject, BackupTarget, CLUSTER, PLACES_MAX,
+};
 use swarm_model::event::{Action, Subject};
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::node::Role;
@@ -22,20 +24,24 @@ impl Change<'_> {
                 return DONE;
             }
         };
+        let old = self.view.backups.get(&id).cloned();
+        let policy =
+            settings.as_ref().map(|(policy, _)| policy).or(old.as_ref().map(|it| &it.policy));
         if id != CLUSTER
+            && policy.is_none_or(|it| it.subject == BackupSubject::Object)
             && self.view.objects.get(&id).is_none_or(|it| it.spec.kind() != Kind::Volume)
         {
             return Err(Rejection::NotFound { kind: Kind::Volume, reference: id.to_string() });
         }
-        let old = self.view.backups.get(&id).cloned();
         if old.as_ref().map(|it| it.version) != version {
             let reason = "the settings of the backups were changed meanwhile: try again".to_owned();
             return Err(Rejection::Access { reason });
         }
         if let Some((policy, sealed)) = settings {
             self.check_sealed(&sealed, old.as_ref().map(|it| &it.sealed))?;
-            let same = old.filter(|it| it.policy.target == policy.target);
-            let is_read_only = same.as_ref().is_some_and(|it| it.is_read_only);
+            let is_read_only =
+                old.as_ref().is_some_and(|it| it.is_read_only && it.policy.shares_target(&policy));
+            let same = old.filter(|it| it.policy.targets().eq(policy.targets()));
             let (since, reports) =
                 same.map_or((self.now, BTreeMap::new()), |it| (it.since, it.reports.clone()));
             let plan = BackupPlan {
@@ -67,6 +73,10 @@ impl Change<'_> {
         let Some(plan) = plan else { return };
         let what = if report.error.is_empty() { "done" } else { "failed" };
         report.error.truncate(report.error.floor_char_boundary(TEXT_MAX));
+        report.places.truncate(PLACES_MAX);
+        report.places.retain(|place| {
+            matches!(place, BackupTarget::Node(_)) || plan.policy.targets().any(|it| it == place)
+        });
         let reports = &mut Arc::make_mut(plan).reports;
         // The managers take turns, so the cluster has one result.
         if id == CLUSTER {

@@ -47,11 +47,18 @@ impl Machine {
         Ok(())
     }
 
-    /// Before a recovery: the backups of the plan `id` are now at `target`, and perhaps have other keys.
-    pub fn relocate_backups(&mut self, id: ObjectId, target: &BackupTarget, sealed: Option<Data>) {
+    /// Before a recovery: the backups of the plan `id` have moved from `old` to `new`, and may have other keys.
+    pub fn relocate_backups(
+        &mut self,
+        id: ObjectId,
+        [old, new]: [&BackupTarget; 2],
+        sealed: Option<Data>,
+    ) {
         if let Some(plan) = self.view.backups.get_mut(&id).map(Arc::make_mut) {
             plan.version = Revision(self.view.revision.0 + 1).into();
-            plan.policy.target = target.clone();
+            let targets =
+                [&mut plan.policy.target].into_iter().chain(&mut plan.policy.second_target);
+            targets.filter(|it| **it == *old).for_each(|it| it.clone_from(new));
             plan.sealed = sealed.unwrap_or_else(|| plan.sealed.clone());
         }
     }

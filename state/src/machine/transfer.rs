@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use swarm_model::event::{Action, Subject};
-use swarm_model::id::NodeId;
+use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::kind::Kind;
 use swarm_model::outcome::{Done, Outcome, Rejection};
 use swarm_model::spec_error::SpecError;
@@ -96,7 +96,9 @@ impl Change<'_> {
                 if let Some(reason) = transfer.obstacle(self.view) {
                     return Some(TransferStep::Failed(reason));
                 }
-                transfer.parts.iter().for_each(|part| self.switch(transfer, part));
+                for part in &transfer.parts {
+                    part.records().for_each(|id| self.switch(transfer, part, id));
+                }
                 let members = transfer.nodes().filter(|it| self.view.nodes.contains_key(it));
                 Some(TransferStep::Switched { pending: members.collect() })
             }
@@ -113,8 +115,8 @@ impl Change<'_> {
     }
 
     /// Gives the slots of `part` to the target.
-    fn switch(&mut self, transfer: &Transfer, part: &TransferPart) {
-        let data = Arc::make_mut(self.view.volume_data.entry(part.volume).or_default());
+    fn switch(&mut self, transfer: &Transfer, part: &TransferPart, record: ObjectId) {
+        let data = Arc::make_mut(self.view.volume_data.entry(record).or_default());
         let old = transfer.from.and_then(|from| data.nodes.remove(&from)).unwrap_or_default();
         let (mut moved, staying): (BTreeSet<u32>, BTreeSet<u32>) =
             old.into_iter().partition(|number| part.has_slot(slot_of(*number)));

@@ -3,7 +3,6 @@
 //! The translators derive fields that such a node refuses. A file that it accepted before must still be accepted.
 
 use serde_json::Value;
-use swarm_model::failover::FailoverSpec;
 use swarm_model::ingress::INGRESS;
 use swarm_model::runtime::RuntimeSpec;
 use swarm_model::task_template::TaskTemplate;
@@ -60,9 +59,7 @@ fn needs_isolation(template: &TaskTemplate) -> bool {
 fn without_derived(request: &ApplyRequest) -> ApplyRequest {
     let mut request = request.clone();
     for spec in &mut request.services {
-        let is_asked = spec.owner.resource.is_none();
-        let after_ms = spec.failover.after_ms.filter(|_| is_asked);
-        spec.failover = FailoverSpec { after_ms, ..FailoverSpec::default() };
+        spec.failover.drop_derived(spec.owner.resource.is_none());
         spec.ipv4_only_ports.clear();
         if let RuntimeSpec::Container(container) = &mut spec.task_template.runtime {
             container.apparmor_profile.take_if(|profile| profile == UNCONFINED);

@@ -1,9 +1,11 @@
 //! The part of `swarm backup restore` that concerns scheduled backups: the target, new machines, and volumes.
 
+use std::collections::VecDeque;
 use std::path::Path;
 use std::time::Duration;
 
 use clap::Args;
+use swarm_data::holders;
 use swarm_file::blocking::Blocking;
 use swarm_model::backup::BackupKeys;
 use swarm_model::id::{NodeId, ObjectId};
@@ -139,16 +141,21 @@ impl SiteOptions {
                 .save(data_dir)
                 .map_err(|why| Failure::failed(format!("cannot note the progress: {why}")))?;
         }
-        for (lost, ids) in succession.due(&view) {
-            let names = Vec::from_iter(
-                ids.iter().filter_map(|it| Some(view.objects.get(it)?.spec.name().as_str())),
-            );
-            let client =
-                &client.clone().within(view.objects.get(&ids[0]).map(|it| it.spec.namespace()));
+        let mut due = VecDeque::from(succession.due(&view));
+        while let Some((lost, ids)) = due.pop_front() {
+            let names = Vec::from_iter(ids.iter().map(|it| holders::name(&view, *it)));
+            let client = &client.clone().within(holders::namespace(&view, ids[0]));
             if let Err(failure) =
                 restore(client, &succession, (lost, &ids), &names.join(", ")).await
             {
                 warning(&format!("volume {} is not restored: {failure}", names.join(", ")));
+                // A folder that needs a user's help must not keep the other data away.
+                let (volumes, folders): (Vec<ObjectId>, Vec<_>) =
+                    ids.iter().partition(|it| view.objects.contains_key(*it));
+                let parts = [volumes].into_iter().chain(folders.into_iter().map(|it| vec![it]));
+                due.extend(
+                    parts.filter(|it| (1..ids.len()).contains(&it.len())).map(|it| (lost, it)),
+                );
             }
         }
         let view = settled(client).await?;

@@ -85,6 +85,9 @@ pub(super) struct UpdateOptions {
     /// How long a task waits for a node that is down before it is replaced [default: 0s; 5m for jobs]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse, help_heading = "Restart")]
     reschedule_after: Option<Duration>,
+    /// The targets of bind mounts that hold no task on its node, and get no backups; '' for none
+    #[arg(long, value_name = "TARGET", help_heading = "Restart")]
+    scratch: Option<Vec<String>>,
     /// Like --update-parallelism, for rollbacks [default: 1]
     #[arg(long, value_name = "N")]
     rollback_parallelism: Option<u32>,
@@ -147,6 +150,9 @@ impl UpdateOptions {
         if let Some(span) = self.reschedule_after {
             let is_default = span.is_zero() && !spec.mode.is_job();
             spec.failover.after_ms = (!is_default).then(|| duration::millis(span));
+        }
+        if let Some(targets) = &self.scratch {
+            spec.failover.scratch = targets.iter().filter(|it| !it.is_empty()).cloned().collect();
         }
         if let Some(share) = self.canary {
             spec.update.canary = Some(share).filter(|share| some(*share));

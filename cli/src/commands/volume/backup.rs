@@ -20,13 +20,14 @@ use crate::output::{line, note, warning};
 /// The node has the time limits of each step.
 pub(super) const PATIENCE: Duration = Duration::from_secs(7 * 24 * 3600);
 
-const COLUMNS: [Column; 6] = [
+const COLUMNS: [Column; 7] = [
     ("Name", "NAME", Cut::No),
     ("Kind", "KIND", Cut::No),
     ("Time", "TIME", Cut::No),
     ("Host", "NODE", Cut::No),
     ("Slots", "SLOTS", Cut::No),
     ("Bytes", "SIZE", Cut::No),
+    ("Target", "TARGET", Cut::No),
 ];
 
 /// The API's path for the backups of a volume.
@@ -85,7 +86,11 @@ pub(crate) async fn list(client: &Client, base: &str, show: &ShowOptions) -> Res
     {
         let [target, schedule, zone, keep] =
             [set.target, set.schedule, set.time_zone, set.keep].map(Option::unwrap_or_default);
-        note(&format!("Target: {target}   Schedule: {schedule} ({zone})   Keep: {keep}"));
+        let second = set.second_target.map(|it| format!(", {it}")).unwrap_or_default();
+        let origin = if set.is_inherited { "   (from the default)" } else { "" };
+        note(&format!(
+            "Target: {target}{second}   Schedule: {schedule} ({zone})   Keep: {keep}{origin}"
+        ));
         set.error.iter().for_each(|it| warning(&format!("the last run: {it}")));
     }
     let found: RestorePoints = client.get(&format!("{base}/points"), &[]).await?;
@@ -99,7 +104,7 @@ pub(crate) async fn list(client: &Client, base: &str, show: &ShowOptions) -> Res
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  swarm volume backup now --check pgdata")]
 pub(crate) struct Now {
-    /// Name or id
+    /// Name or id, or the absolute path of a folder
     pub(super) volume: String,
     #[command(flatten)]
     pub(super) options: RunOptions,
@@ -109,7 +114,7 @@ pub(crate) struct Now {
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  swarm volume backup ls pgdata")]
 pub(crate) struct Backups {
-    /// Name or id
+    /// Name or id, or the absolute path of a folder
     pub(super) volume: String,
     #[command(flatten)]
     pub(super) show: ShowOptions,

@@ -71,9 +71,10 @@ impl S3Options {
 
 #[derive(Debug, Args)]
 pub(crate) struct BackupOptions {
-    /// Where the backups go: a node, the absolute path of a directory, or s3://BUCKET/PATH
+    /// Where the backups go: a node, another-node, the absolute path of a directory, or s3://BUCKET/PATH. Give it
+    /// twice for two targets
     #[arg(long, value_name = "TARGET", value_parser = clap::builder::NonEmptyStringValueParser::new())]
-    backup_to: Option<String>,
+    backup_to: Vec<String>,
     /// When they are made, like '0 * * * *' or '@every 15m' [default: 0 2 * * *]
     #[arg(long, value_name = "CRON")]
     backup_schedule: Option<String>,
@@ -84,7 +85,7 @@ pub(crate) struct BackupOptions {
     /// [default: hours=24,daily=7,weekly=4]
     #[arg(long, value_name = "RULES")]
     backup_keep: Option<String>,
-    /// Read their password from the first line of this file [default: a new one, which is shown once]
+    /// Read their password from the first line of this file [default: a new one, which is printed]
     #[arg(long, value_name = "FILE", visible_alias = "password-file")]
     backup_password_file: Option<PathBuf>,
     /// The most that a target node stores for each node [default: a quarter of its disk]
@@ -93,7 +94,7 @@ pub(crate) struct BackupOptions {
     /// The most that a node sends in a second [default: 0, no limit]
     #[arg(long, value_name = "SIZE", value_parser = quantity::bytes)]
     backup_rate: Option<Bytes>,
-    /// Make no more backups, and forget the password; the backups stay at their target
+    /// Make no more backups; the earlier ones stay at their target
     #[arg(long, conflicts_with_all = ["backup_to", "backup_schedule", "backup_keep"])]
     backup_off: bool,
     #[command(flatten)]
@@ -101,18 +102,19 @@ pub(crate) struct BackupOptions {
 }
 
 impl BackupOptions {
-    /// Adds these options to `new`, and stores it below the API's path `base`.
+    /// Adds these options to `new`, and stores it below the API's path `base`. Returns whether a target or a key
+    /// is new.
     ///
     /// # Errors
-    /// When the node refuses. A target that does not answer only causes a warning.
+    /// When the node refuses.
     pub(crate) async fn apply(
         self,
         client: &Client,
         base: &str,
         mut new: BackupSettings,
-    ) -> Result<(), Failure> {
+    ) -> Result<bool, Failure> {
         // Variables that happen to be set must not replace the stored key.
-        if self.backup_to.as_ref().is_some_and(|it| it.starts_with("s3:"))
+        if self.backup_to.iter().any(|it| it.starts_with("s3:"))
             || self.s3.endpoint.is_some()
             || self.s3.s3_credentials_file.is_some()
         {
@@ -122,8 +124,8 @@ impl BackupOptions {
         // restic, too, ignores the spaces around a password in a file.
         new.password = password.map(|it| it.lines().next().unwrap_or_default().trim().to_owned());
         let is_new_way =
-            self.backup_to.is_some() || new.access_key.is_some() || new.password.is_some();
-        new.target = self.backup_to.or(self.backup_off.then(String::new));
+            !self.backup_to.is_empty() || new.access_key.is_some() || new.password.is_some();
+        new.target = self.backup_to.first().cloned().or(self.backup_off.then(String::new));
         (new.endpoint, new.region) = (self.s3.endpoint, self.s3.region);
         (new.schedule, new.time_zone, new.keep) =
             (self.backup_schedule, self.backup_timezone, self.backup_keep);
@@ -131,10 +133,21 @@ impl BackupOptions {
             (self.backup_quota.map(|it| it.0), self.backup_rate.map(|it| it.0));
         if new == BackupSettings::default() {
             return Err(Failure::usage("nothing to change: give an option like --backup-to"));
+        } else if self.backup_to.len() > 2 {
+            return Err(Failure::usage("backups have at most two targets"));
+        } else if new.is_inherited
+            && new != (BackupSettings { is_inherited: true, ..Default::default() })
+        {
+            return Err(Failure::usage("--backup-default takes no other settings"));
         }
         let path = format!("{base}/policy");
         let old: BackupSettings = client.get(&path, &[]).await?;
-        let needs_password = old.target.is_none() && new.password.is_none() && !self.backup_off;
+        if !self.backup_to.is_empty() {
+            new.second_target =
+                self.backup_to.get(1).cloned().or(old.second_target.map(|_| String::new()));
+        }
+        let needs_password =
+            old.target.is_none() && new.password.is_none() && !self.backup_to.is_empty();
         let drawn = needs_password.then(|| format!("{:032x}", rand::random::<u128>()));
         new.password = new.password.or(drawn.clone());
         let written: Result<Written, Failure> = client.post(&path, &[], &new).await;
@@ -143,19 +156,18 @@ impl BackupOptions {
             .as_ref()
             .is_err_and(|it| !matches!(it.exit, Exit::Unreachable | Exit::TimedOut));
         if let Some(password) = drawn.filter(|_| !is_refused) {
-            note("The password of the backups is shown only now. Keep it outside the cluster:");
+            note("Keep the password of the backups outside the cluster:");
             line(&password)?;
         }
         written?.warnings.iter().for_each(|it| warning(it));
-        if is_new_way {
-            let found = client.get::<RestorePoints>(&format!("{base}/points"), &[]).await;
-            found
-                .map_or_else(|it| vec![it.message], |it| it.warnings)
-                .iter()
-                .for_each(|it| warning(it));
-        }
-        Ok(())
+        Ok(is_new_way)
     }
+}
+
+/// Warns if the backups below the API's path `base` cannot be listed.
+pub(crate) async fn check_target(client: &Client, base: &str) {
+    let found = client.get::<RestorePoints>(&format!("{base}/points"), &[]).await;
+    found.map_or_else(|it| vec![it.message], |it| it.warnings).iter().for_each(|it| warning(it));
 }
 
 #[cfg(test)]

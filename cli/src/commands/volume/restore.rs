@@ -23,7 +23,7 @@ use crate::output::{line, note, warning};
     swarm volume restore pgdata --at 14:00\n  \
     swarm volume restore pgdata uploads --node box2")]
 pub(crate) struct Restore {
-    /// Names or ids
+    /// Names or ids, or the absolute paths of folders
     #[arg(required = true, value_name = "VOLUME")]
     volumes: Vec<String>,
     /// The last copy up to this time, like 14:00, '2026-01-31 14:00' or 2h (ago)

@@ -1,24 +1,35 @@
 //! `swarm volume update`: sets up the backups of a volume.
 
 use clap::Args;
-use swarm_manifest::duration;
+use swarm_manifest::backup_rule::node_loss;
 use swarm_model::backup::BackupMode;
+use swarm_model::namespace::Namespace;
 use swarm_native::types::BackupSettings;
 
-use super::backup_options::BackupOptions;
+use super::backup_options::{BackupOptions, check_target};
 use crate::client::Client;
 use crate::exit::Failure;
 
-/// Set up scheduled backups of a volume
+/// Set up scheduled backups of a volume, of a folder, or of all data
 ///
 /// The first backup starts at once. Options that are left out keep their values, also across deploys.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
-    swarm volume update pgdata --backup-to box2\n  \
+    swarm volume update --all --backup-to another-node --backup-to /mnt/nas/backups\n  \
     swarm volume update pgdata --backup-to s3://bucket/site7 --backup-schedule '0 * * * *'")]
 pub(crate) struct Update {
-    /// Name or id
-    volume: String,
+    /// Name or id, or the absolute path of a folder
+    #[arg(required_unless_present = "scope", conflicts_with = "scope")]
+    volume: Option<String>,
+    /// Set the default for all present and future volumes and folders of the cluster
+    #[arg(long, group = "scope")]
+    all: bool,
+    /// Set the default for one namespace
+    #[arg(long, group = "scope", value_name = "NAMESPACE")]
+    all_in: Option<Namespace>,
+    /// Drop the own settings, and follow the default again
+    #[arg(long, conflicts_with_all = ["scope", "mode", "backup_pre", "on_node_loss"])]
+    backup_default: bool,
     #[command(flatten)]
     options: BackupOptions,
     /// Run this shell command in each task that writes to the volume first; '' removes it
@@ -39,14 +50,6 @@ pub(crate) struct Update {
     on_node_loss: Option<u64>,
 }
 
-fn node_loss(text: &str) -> Result<u64, String> {
-    match text.split_once(':') {
-        None if text == "wait" => Ok(0),
-        Some(("restore", time)) => Ok(duration::millis(duration::parse(time)?).max(1)),
-        _ => Err("write wait, or a time like restore:10m".to_owned()),
-    }
-}
-
 impl Update {
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let modes = [
@@ -57,10 +60,19 @@ impl Update {
         let mode = modes.into_iter().find(|it| it.0).map(|it| it.1);
         let new = BackupSettings {
             mode,
+            is_inherited: self.backup_default,
             pre: self.backup_pre,
             restore_after_ms: self.on_node_loss,
             ..BackupSettings::default()
         };
-        self.options.apply(client, &super::backup::base(&self.volume), new).await
+        let is_default = self.all || self.all_in.is_some();
+        let name = self
+            .volume
+            .unwrap_or_else(|| format!("*{}", self.all_in.as_ref().map_or("", Namespace::as_str)));
+        let base = super::backup::base(&name);
+        if self.options.apply(client, &base, new).await? && !is_default {
+            check_target(client, &base).await;
+        }
+        Ok(())
     }
 }

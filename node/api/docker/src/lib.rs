@@ -39,7 +39,6 @@ mod scope;
 mod services;
 mod session;
 mod spec;
-mod stack_folders;
 mod system;
 mod tasks;
 mod transfers;

@@ -188,8 +188,7 @@ async fn requested(
         request.wanted.name = format!("service-{:08x}", rand::random::<u32>());
     }
     let networks = networks(&call.node, &request.wanted, before).await?;
-    let (mut spec, mut warnings) = request.apply(before, call.version, networks)?;
-    crate::stack_folders::declare(&mut spec, before);
+    let (spec, mut warnings) = request.apply(before, call.version, networks)?;
     if let Some(container) = spec.task_template.runtime.container() {
         warnings.extend(logins::unshared(call, &container.image).await);
     }

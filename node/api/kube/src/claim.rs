@@ -15,6 +15,10 @@ use crate::state::DELETION_CANCELLED;
 
 /// The native volume for a claim; empty if the claim is bound to a PersistentVolume.
 pub(crate) fn volume(world: &ObjectIndex<'_>, root: &Cursor<'_>) -> Vec<Native> {
+    if crate::data_rules::checked(root).is_some() && !is_provisioned(world, root) {
+        root.get("metadata.annotations")
+            .refuse("the claim binds a PersistentVolume: set swarm/backup-… on the workload");
+    }
     claim_template::check_name(world, root, is_provisioned(world, root));
     if world.view.is_tenant(&root.key().home()) && binding::asked(root).is_some() {
         root.get("spec.volumeName")

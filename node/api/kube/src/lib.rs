@@ -13,6 +13,7 @@ mod claim;
 pub mod claim_template;
 mod cursor;
 mod data;
+mod data_rules;
 mod dependents;
 pub mod dormant;
 mod drift;

@@ -47,6 +47,7 @@ pub(crate) fn service(world: &ObjectIndex<'_>, root: &Cursor<'_>) -> Vec<Native>
     service.priority = crate::pod::priority(world, &pods);
     service.failover.identity = kind == "StatefulSet";
     service.failover.after_ms = crate::pod::tolerations::patience(&pods, mode.is_job());
+    crate::data_rules::declare(world, root, &pods, &mut service.failover);
     if mode.is_job() {
         job::configure(world, root, job.as_ref(), &mut service);
         if kind != "CronJob" && !is_replaced {

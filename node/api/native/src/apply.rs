@@ -434,12 +434,13 @@ async fn service(
     pull: bool,
 ) -> Result<(ServiceSpec, Vec<String>), ApiError> {
     let there = view.service_declared_as(&spec);
+    let relative = spec.failover.folders.clone().unwrap_or_default();
     let mut spec = services::declared(api, view, spec, there.map(|there| &**there))?;
     if let Some(there) = there.filter(|_| !pull) {
         image_pins::keep_pins(&mut spec, &there.spec);
     }
     let before = there.map(|there| &**there);
-    let kept = before.map(|it| super::required_sources::keep(view, &mut spec, it));
+    let kept = before.map(|it| super::required_sources::keep(view, &mut spec, it, &relative));
     let (mut spec, mut warnings) = image_pins::pin_with(api, spec, before, secrets, pull).await?;
     warnings.extend(kept.into_iter().flatten());
     if !spec.ipv4_only_ports.is_empty() && !all_read(view, api.backend.node_id(), &spec) {

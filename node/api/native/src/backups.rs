@@ -8,16 +8,16 @@ use futures::future::join_all;
 use http::StatusCode;
 use swarm_control::node_names::NodeNames;
 use swarm_data::choice::{self, Wish};
-use swarm_data::holders::is_up;
+use swarm_data::holders::{is_entrusted, is_up};
 use swarm_model::backup::{BackupTarget, CLUSTER};
 use swarm_model::id::{NodeId, ObjectId, RequestId};
 use swarm_model::name::Name;
 use swarm_model::view::View;
-use swarm_node::data::transfers::{plan_copy, plan_restore};
+use swarm_node::data::transfers::{plan_copy, plan_restore, replaced_suffix};
 use swarm_node::data::volume_backup::messages::{BackupAsk, BackupOrder};
 use swarm_node::remote::request::Reach;
 
-use crate::backup_policy::{require_admin, subject, volume};
+use crate::backup_policy::{data, require_admin, subject};
 use crate::errors::ApiError;
 use crate::request::{Json, Params, Write};
 use crate::state::Api;
@@ -36,7 +36,10 @@ async fn ask(api: &Api, orders: Orders) -> (RestorePoints, Vec<ApiError>) {
         let ask = Reach::Backup(BackupAsk { id, revision: view.revision, order });
         match session::call(api, &place, ask).await? {
             end if end.code == 0 => {
-                serde_json::from_str(&end.message).map_err(|it| ApiError::internal(it.to_string()))
+                let mut found: RestorePoints = serde_json::from_str(&end.message)
+                    .map_err(|it| ApiError::internal(it.to_string()))?;
+                found.points.iter_mut().for_each(|it| it.found_on = node);
+                Ok(found)
             }
             end => Err(ApiError::conflict(format!("node {place}: {}", end.message))),
         }
@@ -44,7 +47,8 @@ async fn ask(api: &Api, orders: Orders) -> (RestorePoints, Vec<ApiError>) {
     let (mut all, mut failures) = (RestorePoints::default(), Vec::new());
     for result in join_all(calls).await {
         match result {
-            Ok(RestorePoints { points, warnings }) => {
+            Ok(RestorePoints { points, warnings, notices }) => {
+                all.notices.extend(notices);
                 all.points.extend(points);
                 all.warnings.extend(warnings);
             }
@@ -76,12 +80,14 @@ async fn snapshots(api: &Api, id: ObjectId) -> RestorePoints {
     let view = api.backend.view();
     let holders = holders(&view, id);
     let nodes = view.nodes.values().filter(|it| !it.is_witness());
-    let nodes = nodes.map(|it| it.id).filter(|it| id != CLUSTER && is_up(&view, *it));
+    let nodes =
+        nodes.map(|it| it.id).filter(|it| view.objects.contains_key(&id) && is_up(&view, *it));
     let (own, others): (Orders, Orders) =
         nodes.map(|it| (it, id, BackupOrder::Snapshots)).partition(|it| holders.contains(&it.0));
     let (mut all, failures) = ask(api, own).await;
     all.warnings.extend(failures.into_iter().map(|it| it.body().message));
     all.points.extend(ask(api, others).await.0.points);
+    all.points.retain(|it| it.is_snapshot());
     all
 }
 
@@ -90,10 +96,12 @@ async fn add_backups(api: &Api, id: ObjectId, node: Option<NodeId>, all: &mut Re
     let Some(plan) = api.backend.backup_plan(id) else { return };
     let view = api.backend.view();
     let mut nodes = node.map_or_else(|| holders(&view, id), |it| vec![it]);
-    nodes.retain(|it| is_up(&view, *it));
+    nodes.retain(|it| {
+        is_up(&view, *it) && (node.is_some() || id != CLUSTER && is_entrusted(&view, id, *it))
+    });
     if nodes.is_empty() {
         nodes.push(api.backend.node_id());
-    } else if !matches!(plan.policy.target, BackupTarget::Directory(_)) {
+    } else if !plan.policy.targets().any(|it| matches!(it, BackupTarget::Directory(_))) {
         nodes.truncate(1);
     }
     let (mut found, failures) =
@@ -102,10 +110,14 @@ async fn add_backups(api: &Api, id: ObjectId, node: Option<NodeId>, all: &mut Re
     if !api.backend.rights().is_admin() {
         // An earlier volume with this name may have been another tenant's.
         found.points.retain(|it| !it.by_name_only);
-        found.warnings.fill("some backups cannot be read: ask an administrator".to_owned());
+        found.points.iter_mut().for_each(|it| it.target.clear());
+        for texts in [&mut found.warnings, &mut found.notices] {
+            texts.fill("some backups cannot be read: ask an administrator".to_owned());
+        }
     }
     all.points.extend(found.points);
     all.warnings.extend(found.warnings);
+    all.notices.extend(found.notices);
 }
 
 /// The volume of the path, and the further ones of the body.
@@ -114,9 +126,9 @@ async fn volumes(
     reference: Path<String>,
     with: &[String],
 ) -> Result<BTreeSet<ObjectId>, ApiError> {
-    let (first, view) = (subject(api, Some(reference)).await?, api.backend.view());
+    let first = subject(api, Some(reference)).await?;
     let checked = |id| api.backend.check_rewrite(id).map(|()| id).map_err(ApiError::forbidden);
-    with.iter().map(|it| volume(&view, it)).chain([Ok(first)]).map(|id| checked(id?)).collect()
+    with.iter().map(|it| data(api, it)).chain([Ok(first)]).map(|id| checked(id?)).collect()
 }
 
 /// Lists snapshots and backups.
@@ -133,6 +145,7 @@ pub(super) async fn list(
     let mut all = snapshots(&api, id).await;
     add_backups(&api, id, None, &mut all).await;
     all.points.sort_by_key(|it| it.time);
+    all.warnings.append(&mut all.notices);
     Ok(answer::json(StatusCode::OK, &all))
 }
 
@@ -171,6 +184,9 @@ pub(super) async fn snapshot(
 ) -> Result<Response, ApiError> {
     params.allow(&[])?;
     let (ids, view) = (volumes(&api, reference, &asked.with).await?, api.backend.view());
+    if !ids.iter().all(|id| view.objects.contains_key(id)) {
+        return Err(ApiError::conflict("a folder has no snapshots: use `swarm volume backup now`"));
+    }
     let name = asked.name.unwrap_or_else(|| {
         api.backend.now().to_string().replace(['-', ':', 'Z'], "").replace(['T', '.'], "-")
     });
@@ -252,6 +268,7 @@ pub(super) async fn restore(
         found.push((id, candidates(&api, id, &wish).await));
     }
     let (mut begun, mut view) = (Restoring::default(), api.backend.view());
+    begun.warnings.extend(found.iter().flat_map(|(_, it)| it.notices.clone()));
     for (from, parts) in
         choice::choose(&view, &found, &wish, api.backend.now()).map_err(ApiError::conflict)?
     {
@@ -266,10 +283,21 @@ pub(super) async fn restore(
         }
         write.request = RequestId::from_raw(id.raw().wrapping_add(1));
         begun.transfers.push(id);
+        begun.warnings.extend(parts.iter().filter_map(|(part, ..)| old_folder(&view, *part, id)));
         begun.points.extend(parts.into_iter().map(|it| it.2));
     }
     begun.points.dedup();
     Ok(answer::json(StatusCode::OK, &begun))
+}
+
+/// Where the files stay that `transfer` replaces, if `id` is a folder.
+fn old_folder(view: &View, id: ObjectId, transfer: ObjectId) -> Option<String> {
+    let path =
+        swarm_data::folders::of_plan(view, id)?.path.trim_end_matches("/.").trim_end_matches('/');
+    Some(format!(
+        "any files that this replaces stay in {path}{} until you delete them",
+        replaced_suffix(transfer)
+    ))
 }
 
 /// The copies among which a restore chooses. A named snapshot needs no target.
@@ -288,7 +316,7 @@ async fn restore_copy(
     (source, new): (&str, ObjectId),
     wish: &Wish,
 ) -> Result<Response, ApiError> {
-    let source = volume(&api.backend.view(), source)?;
+    let source = data(api, source)?;
     api.backend.check_rewrite(source).map_err(ApiError::forbidden)?;
     let found = candidates(api, source, wish).await;
     let (view, id, now) =

@@ -4,14 +4,13 @@ use std::collections::BTreeSet;
 
 use swarm_data::copies::{Copies, SnapshotKind};
 use swarm_data::data_set::{DataSet, fails_over};
-use swarm_data::holders::{host, is_in_transfer, is_lost};
+use swarm_data::holders::{self, host, is_in_transfer, is_lost};
 use swarm_data::lease::promised_fence;
-use swarm_data::volume_users;
-use swarm_model::id::NodeId;
+use swarm_data::{defaults, folders, volume_users};
+use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::kind::Kind;
 use swarm_model::object::Object;
 use swarm_model::view::View;
-use swarm_node::data::lost_data;
 
 use crate::types::{Risk, RiskKind};
 
@@ -21,10 +20,16 @@ const NAMES_MAX: usize = 5;
 pub(super) fn all(view: &View) -> Vec<Risk> {
     let mut risks = Vec::new();
     for volume in view.objects_of(Kind::Volume) {
-        let mut nodes = view.volume_data.get(&volume.id).into_iter().flat_map(|it| it.nodes.keys());
-        let stranded = nodes.find_map(|node| stranded(view, volume, *node));
-        let messages = diverged(view, volume).into_iter().chain(stranded);
+        let messages = diverged(view, volume).into_iter();
         risks.extend(messages.map(|message| risk(volume.spec.name().as_str(), message)));
+    }
+    for id in view.backups.keys() {
+        let mut nodes = view.volume_data.get(id).into_iter().flat_map(|it| it.nodes.keys());
+        risks.extend(
+            nodes
+                .find_map(|node| stranded(view, *id, *node))
+                .map(|it| risk(holders::name(view, *id), it)),
+        );
     }
     risks.extend(without_backup(view));
     risks
@@ -55,20 +60,20 @@ fn diverged(view: &View, volume: &Object) -> Vec<String> {
 }
 
 /// What keeps a volume with backups on `node` if that is lost.
-fn stranded(view: &View, volume: &Object, node: NodeId) -> Option<String> {
-    let (id, name) = (volume.id, volume.spec.name());
-    view.nodes.get(&node).and(view.backups.get(&id))?;
+fn stranded(view: &View, id: ObjectId, node: NodeId) -> Option<String> {
+    let title = holders::title(view, id);
+    view.nodes.get(&node).and(holders::namespace(view, id))?;
     let (set, place) = (DataSet::of(view, id, node), host(view, node));
-    if is_lost(view, node) {
-        let is_restorable =
-            set.folder().is_none() && set.volumes.iter().all(|it| view.backups.contains_key(it));
-        if is_restorable && set.volumes.first() == Some(&id) && !is_in_transfer(view, id) {
-            return Some(format!(
-                "volume {name} is on {place}, which is down: start that node, or turn it off and return to the \
+    if is_lost(view, node)
+        && set.is_protected()
+        && set.volumes.first() == Some(&id)
+        && !is_in_transfer(view, id)
+    {
+        return Some(format!(
+            "{title} is on {place}, which is down: start that node, or turn it off and return to the \
                  last backup with `{}`",
-                set.restore_command()
-            ));
-        }
+            set.restore_command()
+        ));
     }
     let why = match set.failover_obstacle() {
         _ if !fails_over(view, id) => return None,
@@ -76,29 +81,34 @@ fn stranded(view: &View, volume: &Object, node: NodeId) -> Option<String> {
         None if promised_fence(view, id, node).is_some() => return None,
         None => format!("{place} has not confirmed the policy: start and upgrade all nodes"),
     };
-    Some(format!("volume {name} cannot fail over, as {why}"))
+    Some(format!("{title} cannot fail over, as {why}"))
 }
 
 fn without_backup(view: &View) -> Vec<Risk> {
+    let is_unsaved = |id| view.backups.get(&id).is_none_or(|plan| plan.is_read_only);
     let volumes = view.objects_of(Kind::Volume).filter(|it| {
         view.volume_data.contains_key(&it.id)
-            && view.backups.get(&it.id).is_none_or(|plan| plan.is_read_only)
+            && is_unsaved(it.id)
+            && !defaults::rule(view, it.id, None).is_off
             && volume_users::services(view, it.id).next().is_some()
     });
     let volumes = volumes.map(|it| match it.spec.namespace() {
         namespace if namespace.is_default() => format!("volume {}", it.spec.name()),
         namespace => format!("volume {} (-n {namespace})", it.spec.name()),
     });
-    // The record of a folder has no object.
-    let of_folders = view.volume_data.iter().filter(|(id, _)| !view.objects.contains_key(*id));
-    let nodes = BTreeSet::from_iter(of_folders.flat_map(|(_, data)| data.nodes.keys().copied()));
-    let folders = nodes.into_iter().flat_map(|node| lost_data::folders_on(view, node));
+    let folders = folders::all(view)
+        .into_iter()
+        .filter(|(id, it)| is_unsaved(*id) && !defaults::rule(view, *id, Some(it)).is_off);
+    let (plain, others): (Vec<_>, Vec<_>) =
+        folders.map(|(_, it)| it).partition(folders::can_be_saved);
+    let [plain, others] =
+        [plain, others].map(|all| all.into_iter().map(|it| format!("folder {}", it.path)));
     let kinds = [
         (
-            BTreeSet::from_iter(volumes),
-            "set a target with `swarm volume update VOLUME --backup-to TARGET`",
+            BTreeSet::from_iter(volumes.chain(plain)),
+            "set a target with `swarm volume update --all --backup-to TARGET`, or with a name instead of --all",
         ),
-        (BTreeSet::from_iter(folders), "use a volume, or save the files with another program"),
+        (BTreeSet::from_iter(others), "use a volume, or a path without a template"),
     ];
     let used = kinds.into_iter().filter(|(names, _)| !names.is_empty());
     used.map(|(names, remedy)| {

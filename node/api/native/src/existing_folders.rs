@@ -11,7 +11,7 @@ use futures::FutureExt;
 use futures::future::{OptionFuture, join, join_all};
 use swarm_control::node_names::NodeNames;
 use swarm_control::taints;
-use swarm_model::anchor::{folders, stores};
+use swarm_model::anchor::{Folder, folders, stores};
 use swarm_model::cluster::WorkerChanges;
 use swarm_model::command::{Command, Op};
 use swarm_model::edit::Edit;
@@ -76,11 +76,50 @@ pub(super) async fn record(
             ops.push(Op::ReportVolume { node, volume, has_data: true });
         }
     }
+    if let Op::EditAll { edits } = op {
+        for edit in edits {
+            if let Edit::UpdateService { id, spec, .. } = edit
+                && let Some(before) = view.services.get(id)
+            {
+                ops.extend(of_running(api, before, spec).await);
+            }
+        }
+    }
+    commit(api, write, ops).await.map(|()| warnings)
+}
+
+/// The records for the folders that begin to hold the slots of `before`. The same change may replace
+/// their tasks.
+pub(super) async fn of_running(api: &Api, before: &Service, spec: &ServiceSpec) -> Vec<Op> {
+    let paths = super::declared_data::newly_held(&before.spec, spec);
+    let held = survey(api, paths.into_iter().map(str::to_owned).collect()).await.held;
+    let (view, mut ops) = (api.backend.view(), BTreeMap::new());
+    for (path, holders) in &held {
+        let running = view.tasks_of(before.id).filter(|it| it.is_active() && it.status.runs());
+        let mut slots = Vec::from_iter(running.filter_map(|it| it.node.zip(it.slot.ordinal())));
+        if let ([], [only]) = (&slots[..], &holders.nodes[..]) {
+            slots.push((*only, 1));
+        }
+        for (node, slot) in slots {
+            let store = Folder { path, is_declared: true }.store(spec, slot);
+            if holders.nodes.contains(&node) && store.node(&view).is_none() {
+                ops.insert(store.id, Op::ReportVolume { node, volume: store.id, has_data: true });
+            }
+        }
+    }
+    ops.into_values().collect()
+}
+
+/// Commits records of folders.
+///
+/// # Errors
+/// When the cluster refuses one, or does not answer.
+pub(super) async fn commit(api: &Api, write: &Write, ops: Vec<Op>) -> Result<(), ApiError> {
     for record in ops {
         let request = RequestId::from_raw(api.backend.draw_id());
         api.try_propose(write, request, record).await.map_err(|error| api.refused(error))?;
     }
-    Ok(warnings)
+    Ok(())
 }
 
 /// The records for the folders of the services that `op` creates. Returns none if the cluster would refuse `op`,

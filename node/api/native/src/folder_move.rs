@@ -199,7 +199,7 @@ mod tests {
         let mq = add(&mut view, 1, "mq", &["/srv/config", "/srv/data"], OLD);
         put_task(&mut view, &mq, ObservedState::Running, String::new());
         check(&view, &mq, &[]);
-        let why = lost_data::vanished_folder("/srv/data", "mq");
+        let why = lost_data::vanished_folder(&Default::default(), "/srv/data", "mq");
         put_task(&mut view, &mq, ObservedState::Preparing, why);
         check(&view, &mq, &[&mq]);
     }

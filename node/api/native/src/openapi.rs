@@ -183,6 +183,7 @@ use super::{
         volumes::copy,
         super::backup_policy::show,
         super::backup_policy::update,
+        super::backup_policy::passwords,
         super::backups::list,
         super::backups::run,
         super::backups::snapshot,

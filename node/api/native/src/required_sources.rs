@@ -10,7 +10,12 @@ use swarm_model::view::View;
 
 /// Lets `spec` require the sources that `before` requires. A writable source is created if it is relative in its
 /// file, or if no task has run with it. Returns a warning for each changed mount.
-pub(super) fn keep(view: &View, spec: &mut ServiceSpec, before: &Service) -> Vec<String> {
+pub(super) fn keep(
+    view: &View,
+    spec: &mut ServiceSpec,
+    before: &Service,
+    relative: &[String],
+) -> Vec<String> {
     if spec.owner.stack.is_none() {
         return Vec::new();
     }
@@ -18,7 +23,6 @@ pub(super) fn keep(view: &View, spec: &mut ServiceSpec, before: &Service) -> Vec
     let mut history = view.histories.get(&before.id).into_iter().flat_map(|it| it.records());
     let has_run = history.any(|it| it.proven)
         || view.tasks_of(before.id).any(|it| it.status.state == ObservedState::Running);
-    let relative = spec.failover.folders.clone().unwrap_or_default();
     for mount in &mut spec.task_template.runtime.program_mut().mounts {
         let MountSource::Bind(bind) = &mut mount.source else { continue };
         let required = MountSource::Bind(BindSource { create: false, ..bind.clone() });

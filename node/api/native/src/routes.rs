@@ -82,6 +82,7 @@ fn of_backups() -> Vec<Route> {
     vec![
         get("/v1/backup/policy", Right(GET, BACKUPS), policy::show),
         post("/v1/backup/policy", Right(CREATE, BACKUPS), policy::update),
+        post("/v1/backup/passwords", Right(CREATE, BACKUPS), policy::passwords),
         get("/v1/backup/points", Right(GET, BACKUPS), backups::list),
         post("/v1/backup/points", Right(CREATE, BACKUPS), backups::run),
         get("/v1/volumes/{ref}/backup/policy", Right(GET, VOLUMES), policy::show),

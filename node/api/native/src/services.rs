@@ -162,6 +162,8 @@ pub(super) fn declared(
         // The account's socket takes this place, so the policy has no mount of the node to judge.
         runtime.program_mut().mounts.retain(|it| it.target != "/var/run/docker.sock");
     }
+    super::declared_data::complete(api, view, &mut spec, before.map(|it| &*it.spec))
+        .map_err(|why| ApiError::invalid(format!("service {}: {why}", spec.name)))?;
     let spec = spec.declared().map_err(invalid)?;
     runs::check_zone(&spec).map_err(invalid)?;
     check_container(&spec).map_err(invalid)?;
@@ -258,6 +260,8 @@ pub(super) async fn update(
     let mut spec = ask_for_newest(&api.backend.view(), Some(change.reference()), spec);
     if let Some(before) = &before {
         swarm_control::keep_order(&api.backend.view(), &before.spec, &mut spec);
+        let records = Box::pin(existing_folders::of_running(&api, before, &spec)).await;
+        Box::pin(existing_folders::commit(&api, change.write(), records)).await?;
     }
     let op = |id| Op::UpdateService { id, version, spec: Box::new(spec), steered: true };
     let mut answer = change.service(op).await?;

@@ -25,7 +25,8 @@ use super::{answer, resolve};
 /// A transfer as clients see it.
 pub(super) fn status(view: &View, transfer: &Transfer) -> TransferStatus {
     let names = NodeNames::of(view);
-    let volumes = transfer.parts.iter().filter_map(|it| view.objects.get(&it.volume));
+    let volumes =
+        transfer.parts.iter().map(|it| (it.volume, swarm_data::holders::name(view, it.volume)));
     let users = transfer.from.filter(|_| transfer.step == TransferStep::Filling);
     let stopped = transfer.stopped.iter().filter_map(|(service, slot)| {
         view.tasks_in(*service, *slot).find(|task| task.takes_slot())
@@ -38,7 +39,10 @@ pub(super) fn status(view: &View, transfer: &Transfer) -> TransferStatus {
             .parts
             .iter()
             .any(|it| Origin::parse(&it.origin).is_some_and(|it| it.discards_old)),
-        volumes: volumes.map(|it| (it.id.to_string(), it.spec.name().to_string())).collect(),
+        volumes: volumes
+            .filter(|(_, name)| !name.is_empty())
+            .map(|(id, name)| (id.to_string(), name.to_owned()))
+            .collect(),
         from: transfer.from.map(|it| names.get(it)),
         to: names.get(transfer.to),
         state: transfer.state().to_owned(),

@@ -137,10 +137,19 @@ export interface components {
         };
         Availability: "active" | "pause" | "drain";
         BackupMode: "freeze" | "stop" | "live";
+        BackupRuleSpec: {
+            IsOff?: boolean;
+            Keep?: string | null;
+            Mode?: components["schemas"]["BackupMode"] | null;
+            Pre?: string | null;
+            RestoreAfterMs?: number | null;
+            Schedule?: string | null;
+        };
         BackupSettings: {
             AccessKey?: string | null;
             Endpoint?: string | null;
             Error?: string | null;
+            IsInherited?: boolean;
             Keep?: string | null;
             Mode?: components["schemas"]["BackupMode"] | null;
             Password?: string | null;
@@ -150,6 +159,7 @@ export interface components {
             Region?: string | null;
             RestoreAfterMs?: number | null;
             Schedule?: string | null;
+            SecondTarget?: string | null;
             SecretKey?: string | null;
             Status?: components["schemas"]["BackupStatus"] | null;
             Target?: string | null;
@@ -486,8 +496,12 @@ export interface components {
         };
         FailoverSpec: {
             AfterMs?: number | null;
+            Backups?: {
+                [key: string]: components["schemas"]["BackupRuleSpec"];
+            };
             Folders?: string[] | null;
             Identity?: boolean;
+            Scratch?: string[];
         };
         FailureAction: "pause" | "continue" | "rollback";
         FailureRule: {
@@ -1234,10 +1248,12 @@ export interface components {
             Position?: components["schemas"]["CopyPosition"] | null;
             Repository: string;
             Slots: number[];
+            Target?: string;
             Time: components["schemas"]["Timestamp"];
             With?: components["schemas"]["ObjectId"][];
         };
         RestorePoints: {
+            Notices?: string[];
             Points: components["schemas"]["RestorePoint"][];
             Warnings: string[];
         };

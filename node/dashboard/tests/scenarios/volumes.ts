@@ -34,7 +34,7 @@ async function schedule(tab: Tab, target: string): Promise<void> {
   await tab.check("volume-schedule");
   const command = await shownText(tab);
   await tab.click("Save");
-  await tab.sees("shown only now", tab.dialog);
+  await tab.sees("Keep the password", tab.dialog);
   const password = await shownText(tab);
   await tab.click("Done");
   await local.run(command.replace("books", "journal"));

@@ -44,7 +44,7 @@ fn descend(view: &mut View, number: u128, point: &RestorePoint, revision: u64) {
 
 /// The names of the chosen copies of `data`, and of `log` if there is a second list.
 fn taken(view: &View, lists: &[&[RestorePoint]], wish: &Wish) -> Result<String, String> {
-    let lists = lists.iter().map(|it| RestorePoints { points: it.to_vec(), warnings: Vec::new() });
+    let lists = lists.iter().map(|it| RestorePoints { points: it.to_vec(), ..Default::default() });
     let found = Vec::from_iter([VOLUME, LOG].into_iter().zip(lists));
     let parts = choose(view, &found, wish, minute(70))?.into_values().flatten();
     Ok(Vec::from_iter(parts.map(|(_, _, point)| point.name)).join(" "))
@@ -146,7 +146,7 @@ fn a_restore_takes_the_newest_backup_of_the_same_data() {
                     repository: repository(&view, VOLUME, node(writer)),
                     ..RestorePoint::default()
                 });
-        let found = RestorePoints { points: points.into(), warnings: Vec::new() };
+        let found = RestorePoints { points: points.into(), ..Default::default() };
         let chosen = choose(&view, &[(VOLUME, found)], &wish, minute(70));
         chosen.map_or_else(|why| why, |it| it.into_values().flatten().map(|it| it.2.name).collect())
     };

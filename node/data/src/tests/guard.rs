@@ -44,7 +44,12 @@ fn promise(view: &mut View) {
 
 fn restoring(origin: &str, to: u128) -> View {
     let mut view = view(&[(1, 1)]);
-    let parts = vec![TransferPart { volume: VOLUME, slots: [].into(), origin: origin.to_owned() }];
+    let parts = vec![TransferPart {
+        volume: VOLUME,
+        slots: [].into(),
+        origin: origin.to_owned(),
+        folder: None,
+    }];
     let (step, since, stopped) = (TransferStep::Filling, minute(0), Vec::new());
     let transfer =
         Transfer { id: TRANSFER, from: Some(node(1)), to: node(to), parts, step, since, stopped };

@@ -1,6 +1,7 @@
 //! The rules, on small states.
 
 mod choice;
+mod defaults;
 mod guard;
 mod retention;
 

@@ -1,11 +1,12 @@
 //! Owner, mode, time and extended attributes of a file. The attributes are set in a fixed order. The owner comes
 //! first, because changing the owner clears set-user-ID bits and capabilities.
 
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, AsRawFd as _};
 
 use rustix::fs::{
-    AtFlags, Gid, Mode, Stat, Timespec, Timestamps, Uid, XattrFlags, chmodat, chownat, fchmod,
-    fchown, fgetxattr, flistxattr, flistxattr_query, fremovexattr, fsetxattr, futimens, utimensat,
+    AtFlags, FileType, Gid, Mode, OFlags, Stat, Timespec, Timestamps, Uid, XattrFlags, chmod,
+    chownat, fchmod, fchown, fgetxattr, flistxattr, flistxattr_query, fremovexattr, fsetxattr,
+    fstat, futimens, openat, utimensat,
 };
 use rustix::io::Errno;
 
@@ -206,6 +207,15 @@ impl Attributes {
     /// The same as for [`Attributes::set`].
     pub fn set_node(&self, dir: impl AsFd + Copy, name: &std::ffi::OsStr) -> Result<(), Errno> {
         self.set_link(dir, name)?;
-        chmodat(dir, name, Mode::from_raw_mode(self.mode), AtFlags::empty())
+        // A task that reaches `dir` may have replaced the entry with a link.
+        let entry =
+            openat(dir, name, OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())?;
+        if matches!(
+            FileType::from_raw_mode(fstat(&entry)?.st_mode),
+            FileType::Symlink | FileType::RegularFile
+        ) {
+            return Err(Errno::LOOP);
+        }
+        chmod(format!("/proc/self/fd/{}", entry.as_raw_fd()), Mode::from_raw_mode(self.mode))
     }
 }

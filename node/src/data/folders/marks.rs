@@ -60,7 +60,7 @@ pub(crate) fn mark_created(path: &Path) {
 }
 
 /// The content of `path`, if it is a file, or a directory with entries, that other nodes do not share.
-pub(super) fn local_content(path: &Path) -> Option<Content> {
+pub(crate) fn local_content(path: &Path) -> Option<Content> {
     let has_entries = || std::fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_some());
     let is_used = || rustix::fs::getxattr(path, USED, &mut [0u8; 8][..]).is_ok();
     let has_content = (path.is_file() || has_entries()) && holds(path, true);
@@ -73,8 +73,9 @@ fn holds(path: &Path, is_declared: bool) -> bool {
         Ok(_) => true,
         Err(error) => error == Errno::NOTSUP && path.is_dir(),
     };
-    rustix::fs::statfs(path)
-        .is_ok_and(|of| !is_shared(path, shared::kind(&of)) && (is_declared || is_created()))
+    (path.is_dir() || path.is_file())
+        && rustix::fs::statfs(path)
+            .is_ok_and(|of| !is_shared(path, shared::kind(&of)) && (is_declared || is_created()))
 }
 
 fn is_shared(path: &Path, kind: u32) -> bool {

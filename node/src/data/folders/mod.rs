@@ -153,7 +153,11 @@ pub(crate) async fn missing(view: &View, task: TaskId, work: Blocking) -> Option
             continue;
         }
         return Some(if Some(node) == task.node {
-            Missing::Vanished(lost_data::vanished_folder(folder.path, service.spec.name.as_str()))
+            Missing::Vanished(lost_data::vanished_folder(
+                &service.spec.namespace,
+                folder.path,
+                service.spec.name.as_str(),
+            ))
         } else {
             Missing::Moved(elsewhere(store.name))
         });

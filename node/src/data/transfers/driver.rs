@@ -193,6 +193,9 @@ async fn rename(core: &Arc<Core>, transfer: Arc<Transfer>) {
             return volumes.retire(&transfer, &is_kept, now);
         }
         transfer.parts.iter().enumerate().try_for_each(|(number, part)| {
+            if part.folder.is_some() {
+                return volumes.install_folder(id, number);
+            }
             let Some(volume) = view.objects.get(&part.volume) else { return Ok(()) };
             volumes.install(&transfer, number, volume.spec.name().as_str(), now)
         })

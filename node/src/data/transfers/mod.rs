@@ -9,3 +9,4 @@ pub(crate) mod plan;
 mod report;
 
 pub use plan::{plan_copy, plan_drain, plan_move, plan_restore};
+pub use swarm_volumes::replaced_suffix;

@@ -1,13 +1,14 @@
 //! Finds the data that must move together, and the node that gets them. This module only reads the state.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 use swarm_control::node_names::NodeNames;
 use swarm_data::choice::{Part, Wish};
 use swarm_data::holders::{is_up, transfers_of};
 use swarm_data::origin::Origin;
 use swarm_data::point::RestorePoint;
-use swarm_data::{slot_directories, volume_users};
+use swarm_data::{folders, holders, slot_directories, volume_users};
 use swarm_model::anchor::{Store, StoreName, stores};
 use swarm_model::command::Op;
 use swarm_model::id::{NodeId, ObjectId};
@@ -15,7 +16,7 @@ use swarm_model::node::Node;
 use swarm_model::object::Declaration as _;
 use swarm_model::service::Service;
 use swarm_model::slot::Slot;
-use swarm_model::transfer::{Transfer, TransferEdit, TransferPart, TransferStep};
+use swarm_model::transfer::{FolderPart, Transfer, TransferEdit, TransferPart, TransferStep};
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 use swarm_model::volume::VolumeSpec;
@@ -56,7 +57,7 @@ pub fn plan_move(
         match transfer.parts.iter_mut().find(|it| it.volume == volume) {
             Some(part) if slots.is_empty() => part.slots.clear(),
             Some(part) => part.slots.append(&mut slots),
-            None => transfer.parts.push(TransferPart { volume, slots, origin: String::new() }),
+            None => transfer.parts.push(TransferPart::new(volume, slots, String::new())),
         }
         next = left_behind(view, &transfer)
             .filter(|it| matches!(it.name, StoreName::Volume(_)))
@@ -127,10 +128,31 @@ pub fn plan_restore(
             (None, Some(from)) if to != Some(from) => slot_directories::on(view, volume, from),
             (None, _) => BTreeMap::new(),
         };
-        transfer.parts.push(TransferPart { volume, slots, origin });
+        transfer.parts.push(TransferPart {
+            volume,
+            slots,
+            origin,
+            folder: folder_part(view, volume, from),
+        });
     }
+    // The backup of a folder includes the folders in it.
+    transfer.parts.sort_by_key(|it| it.folder.as_ref().map(|it| it.path.len()));
+    let mut covered = BTreeSet::new();
+    transfer.parts.retain(|part| {
+        let is_needed = part.folder.is_none() || !covered.contains(&part.volume);
+        covered.extend(part.records());
+        is_needed
+    });
     check_source(view, &transfer)?;
     Ok(Op::Transfer(Box::new(TransferEdit::Begin(with_target(view, transfer, to)?))))
+}
+
+/// What a restore of `id` from the node `from` replaces, if `id` is a folder.
+fn folder_part(view: &View, id: ObjectId, from: Option<NodeId>) -> Option<FolderPart> {
+    let path = folders::of_plan(view, id)?.path.clone();
+    let records = from.into_iter().flat_map(|from| folders::records_on(view, from));
+    let sharers = records.filter(|(other, inner)| *other != id && inner.starts_with(&path));
+    Some(FolderPart { sharers: sharers.map(|(other, _)| other).collect(), path })
 }
 
 /// The command that fills the volume `new` with a copy of `source`, by default on the node that has listed it.
@@ -144,15 +166,19 @@ pub fn plan_copy(
     (new, to): (ObjectId, Option<NodeId>),
     now: Timestamp,
 ) -> Result<Op, String> {
-    let namespace = |id| view.objects.get(&id).map(|it| it.spec.namespace());
-    if new == source || view.volume_data.contains_key(&new) || namespace(new) != namespace(source) {
+    let namespace = |id| holders::namespace(view, id);
+    if new == source
+        || !view.objects.contains_key(&new)
+        || view.volume_data.contains_key(&new)
+        || namespace(new) != namespace(source)
+    {
         return Err(
             "a copy is restored only into a volume without data, in the same namespace".to_owned()
         );
     }
     let (mut transfer, origin) =
         (draft(id, None, now), Origin { volume: Some(source), ..point.origin() }.to_string());
-    transfer.parts.push(TransferPart { volume: new, slots: BTreeMap::new(), origin });
+    transfer.parts.push(TransferPart::new(new, BTreeMap::new(), origin));
     let transfer = with_target(view, transfer, to.or(Some(point.found_on)))?;
     Ok(Op::Transfer(Box::new(TransferEdit::Begin(transfer))))
 }
@@ -192,7 +218,7 @@ fn followers<'a>(view: &'a View, transfer: &Transfer) -> Vec<(&'a Service, Slot)
                 view.tasks_of(service.id).filter(|it| it.is_active() && transfer.from.is_some());
             for slot in numbers.into_iter().map(Slot::Replica).chain(tasks.map(|it| it.slot)) {
                 let follows = |it: Store<'_>| {
-                    it.id == part.volume
+                    part.records().any(|id| id == it.id)
                         && part.has_slot(it.number)
                         && it.node_for(view, service) == transfer.from
                 };
@@ -219,7 +245,7 @@ fn left_behind<'a>(view: &'a View, transfer: &Transfer) -> Option<Store<'a>> {
                 && !transfer
                     .parts
                     .iter()
-                    .any(|it| it.volume == store.id && it.has_slot(store.number))
+                    .any(|it| it.records().any(|id| id == store.id) && it.has_slot(store.number))
         })
     })
 }
@@ -303,8 +329,16 @@ fn refusal(
     if !node.takes_tasks() {
         return Some("it accepts no tasks".to_owned());
     }
+    let mut paths = transfer.parts.iter().filter_map(|it| Some(&it.folder.as_ref()?.path));
+    let is_taken = |path: &Path| {
+        folders::records_on(view, node.id)
+            .any(|(_, it)| it.starts_with(path) || path.starts_with(it))
+    };
+    if let Some(path) = paths.find(|path| is_taken(Path::new(path))) {
+        return Some(format!("it has other data in folder {path}"));
+    }
     let barrier = |part: &TransferPart| {
-        let namespace = view.objects.get(&part.volume)?.spec.namespace();
+        let namespace = holders::namespace(view, part.volume)?;
         view.namespaces.fence(namespace).check(node).err().map(|it| it.to_string())
     };
     // An earlier transfer may have brought a user's other volume to some node.

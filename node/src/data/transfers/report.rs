@@ -78,9 +78,10 @@ pub(super) async fn filled(core: &Core, transfer: &Transfer) -> Result<(), Strin
 pub(super) async fn await_orphans(core: &Core, transfer: &Transfer) {
     let has_orphan = || {
         let view = core.consensus.view();
-        let mut tasks =
-            transfer.parts.iter().flat_map(|it| view.tasks_with(Feature::Uses(it.volume)));
-        tasks.any(|task| {
+        let folders = transfer.parts.iter().filter_map(|it| it.folder.as_ref());
+        let writers = folders.flat_map(|it| swarm_data::folders::writers(&view, &it.path));
+        let tasks = transfer.parts.iter().flat_map(|it| view.tasks_with(Feature::Uses(it.volume)));
+        tasks.chain(writers.flat_map(|it| view.tasks_of(it.id))).any(|task| {
             let status = core.board.get().and_then(|board| board.status(task.id));
             status.is_some_and(|it| !it.state.is_terminal())
                 && transfer.mount(&task.template, task.slot).is_some()

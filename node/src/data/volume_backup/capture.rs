@@ -21,15 +21,16 @@ pub(super) fn capture(
         (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     for (job, source) in sources {
         match source {
-            Source::Directory(..) => {
+            Source::Cluster(..) | Source::Live(_) => {
                 live.push(job.id);
                 continue;
             }
-            Source::Draft(draft) => drafts.push((&**job, &mut **draft)),
-            Source::Snapshot(place) => snapshots.push(place),
+            Source::Draft(draft, _) => drafts.push((&**job, &mut **draft)),
+            Source::Snapshot(place) => snapshots.push((job.id, place)),
         }
         resting.push(job.id);
     }
+    resting.dedup();
     if resting.is_empty() {
         return Moment::now(core, &live);
     } else if snapshots.is_empty() {
@@ -46,8 +47,11 @@ pub(super) fn capture(
             writers,
         )
     })?;
-    for (place, snapshot) in snapshots.into_iter().zip(made) {
-        *place = Some(Temporary { core: core.clone(), snapshot });
+    let made = Vec::from_iter(
+        made.into_iter().map(|snapshot| Arc::new(Temporary { core: core.clone(), snapshot })),
+    );
+    for (id, place) in snapshots {
+        *place = made.iter().find(|it| it.snapshot.volume == id).cloned();
     }
     Ok(moment)
 }

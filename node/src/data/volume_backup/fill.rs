@@ -5,16 +5,18 @@ use std::path::Path;
 use std::sync::Arc;
 
 use swarm_data::guard::{Step, judge};
-use swarm_data::holders::{name, slots};
+use swarm_data::holders::{name, namespace, slots};
 use swarm_data::origin::{Origin, source};
 use swarm_file::{Budget, DiskReserve, RESERVE_BYTES};
 use swarm_model::id::ObjectId;
 use swarm_model::transfer::{Transfer, TransferPart};
 use swarm_repository::{Error, Repository, Snapshot};
 
-use super::points::Access;
+use super::access::Access;
 use crate::core::Core;
+use crate::data::folders::marks::local_content;
 use crate::data::holds::Hold;
+use crate::data::live_files;
 use crate::data::storage_quota::{await_turn, restore_budget};
 use crate::data::volumes::await_unused;
 use crate::propose;
@@ -37,6 +39,10 @@ pub(crate) async fn restore(core: &Arc<Core>, transfer: &Arc<Transfer>) -> Resul
         false => None,
     };
     for (number, part) in transfer.parts.iter().enumerate() {
+        if part.folder.is_some() {
+            Box::pin(fill_folder(core, transfer, number)).await?;
+            continue;
+        }
         let (volumes, id) = (core.volumes.clone(), transfer.id);
         let dir =
             core.work.run(move || volumes.stage(id, number)).await.map_err(|it| it.to_string())?;
@@ -60,6 +66,43 @@ pub(crate) async fn restore(core: &Arc<Core>, transfer: &Arc<Transfer>) -> Resul
         });
     }
     Ok(())
+}
+
+/// A folder is outside of the storage quotas.
+async fn fill_folder(core: &Arc<Core>, transfer: &Transfer, number: usize) -> Result<(), String> {
+    let (node, id, plan) = (core.clone(), transfer.id, transfer.parts[number].volume);
+    let from = transfer.from;
+    let prepare = move || {
+        let view = node.consensus.view();
+        let folder = swarm_data::folders::of_plan(&view, plan).ok_or(super::access::OFF)?;
+        let path = live_files::resolve(&node, &view, folder)?;
+        // The disk of a removed node may be in this machine now.
+        if from.is_none_or(|it| !view.nodes.contains_key(&it)) && local_content(&path).is_some() {
+            return Err(format!(
+                "{} has files on this node, which may be newer: move them away, or keep them with `{} service \
+                 accept-loss --node {} {}`",
+                folder.path,
+                folder.namespace.command(),
+                node.id.short(),
+                folder.service
+            ));
+        }
+        node.volumes.stage_folder(id, number, &path).map_err(|it| it.to_string())
+    };
+    let stage = core.work.run(prepare).await?;
+    let view = core.consensus.view();
+    let is_confined = swarm_data::folders::of_plan(&view, plan)
+        .is_none_or(|it| live_files::is_confined(&view, it));
+    drop(view);
+    let unpack = move |repository: &Repository, backup: &Snapshot, _all: &str| {
+        let (into, reserve) = (stage.path(), DiskReserve::new(RESERVE_BYTES));
+        match is_confined {
+            true => repository.restore_unprivileged(backup, &into, reserve)?,
+            false => repository.restore(backup, "", &into, reserve)?,
+        }
+        stage.sync().map_err(|it| Error::Files(it.to_string()))
+    };
+    read_backup(core, &transfer.parts[number], unpack).await.map(drop)
 }
 
 /// All slots start once a vanished directory is back, so none may be left out of its restore.
@@ -129,15 +172,12 @@ async fn read_backup<T: Send + 'static>(
     let access = Access::new(core, id, None, false).await?;
     let _cancel = access.control.cancel_on_drop();
     let work = move || -> Result<Vec<T>, Error> {
-        let repository = access.open(&path)?;
-        let backup = repository.snapshots()?.into_iter().find(|it| it.id.starts_with(&name));
-        let backup =
-            backup.ok_or_else(|| Error::Files(format!("backup {name} no longer exists")))?;
+        let (repository, backup) = access.find(&path, &name)?;
         entries.iter().map(|entry| read(&repository, &backup, entry)).collect()
     };
     core.work.run(work).await.map_err(|error| {
         let view = core.consensus.view();
-        let is_tenant = view.objects.get(&id).is_some_and(|it| view.is_tenant(it.spec.namespace()));
+        let is_tenant = namespace(&view, id).is_some_and(|it| view.is_tenant(it));
         // This error names the target, which tenants must not learn.
         if is_tenant && matches!(error, Error::Unavailable(_)) {
             tracing::warn!(volume_id = %id, %error, "cannot read a backup");

@@ -1,13 +1,15 @@
-//! The part of a run that belongs to one plan: its repository, and the checks and prunes of it.
+//! The part of a run that belongs to one plan and target: its repository, and the checks and prunes of it.
 
-use std::sync::Arc;
+use std::io::Seek as _;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+use swarm_control::backups::next;
 use swarm_data::guard::{Extent, Step, Verdict, judge};
 use swarm_data::holders::{is_discarded, slots};
-use swarm_data::repositories;
 use swarm_data::retention::{self, Dated};
 use swarm_data::tags::{self, Tags};
+use swarm_data::{repositories, targets};
 use swarm_file::{DiskReserve, RESERVE_BYTES};
 use swarm_model::backup::{BackupMode, BackupPlan, BackupReport, BackupTarget, CLUSTER};
 use swarm_model::id::ObjectId;
@@ -17,16 +19,17 @@ use swarm_model::view::View;
 use swarm_repository::{CancelGuard, Description, Error, Repository};
 use tokio::runtime::Handle;
 
+use super::access::Access;
 use super::messages::{BackupRun, RestorePoint, RestorePoints};
-use super::points::{self, Access};
 use super::progress::progress;
 use super::rest::Moment;
 use super::source::Source;
 use super::state::Progress;
-use super::{keys, target};
+use super::{keys, points};
 use crate::backup::stage;
 use crate::core::Core;
 use crate::data::inventory;
+use crate::data::live_files::LiveFiles;
 use crate::propose;
 
 const WEEK: Duration = Duration::from_secs(7 * 24 * 3600);
@@ -77,7 +80,7 @@ pub(super) struct Review {
     /// Whether a second attempt would succeed, or would store damaged data again.
     pub(super) must_repeat: bool,
     /// Whether a prune follows, and whether it is urgent.
-    prune: Option<bool>,
+    pub(super) prune: Option<bool>,
     warning: Option<String>,
 }
 
@@ -87,6 +90,9 @@ pub(super) struct Job {
     pub(super) id: ObjectId,
     view: Arc<View>,
     access: Access,
+    /// The target in the policy, and the place that it stands for.
+    pub(super) target: BackupTarget,
+    pub(super) place: BackupTarget,
     pub(super) repository: Repository,
     before: BackupReport,
     pub(super) has_failed_before: bool,
@@ -97,6 +103,7 @@ impl Job {
     pub(super) async fn open(
         core: &Arc<Core>,
         id: ObjectId,
+        target: &BackupTarget,
         occasion: Occasion,
     ) -> Result<Self, String> {
         let is_new = matches!(occasion, Occasion::Asked(BackupRun { init: true, .. }));
@@ -108,12 +115,25 @@ impl Job {
             );
         }
         let Progress { report: before, failures, .. } = progress(core, id, &access.plan).await;
-        let (path, may_init) =
-            (repositories::repository(&view, id, core.id), is_new || before.good_at.is_none());
-        let Access { backend, password, control, .. } = access.clone();
+        let policy = &access.plan.policy;
+        let target = policy
+            .targets()
+            .find(|it| *it == target)
+            .ok_or_else(|| Error::Cancelled.to_string())?;
+        let place = targets::for_writing(&view, policy, target, (core.id, &before))?;
+        // While one of two targets fails, the other gets its backups on schedule.
+        let is_current = policy.second_target.is_some()
+            && before.good_at.and_then(|it| next(policy, it)) > Some(core.clock.now());
+        let (path, may_init) = (
+            repositories::repository(&view, id, core.id),
+            is_new || !targets::has_used(policy, &before, &place),
+        );
+        let (backend, password, control) =
+            (access.backend(&place)?, access.keys.password.clone(), access.control.clone());
         // A new leader has no repository yet, but must find those of the earlier ones.
-        let has_earlier =
-            id == CLUSTER && !is_new && access.plan.reports.values().any(|it| it.good_at.is_some());
+        let has_earlier = id == CLUSTER
+            && !is_new
+            && access.plan.reports.values().any(|it| targets::has_used(policy, it, &place));
         let parent = repositories::parent(&view, id);
         let open = move || match may_init {
             true if has_earlier && backend.list(&parent).is_ok_and(|it| it.is_empty()) => {
@@ -122,23 +142,25 @@ impl Job {
             true => Repository::open_or_init(backend, &path, &password, control),
             false => Repository::open(backend, &path, &password, control),
         };
-        let place = target::text(&view, &access.plan.policy.target);
+        let (target, name) = (target.clone(), targets::text(&view, &place));
         match attend(core, id, &access, core.work.run(open)).await {
             Ok(repository) => Ok(Self {
                 core: core.clone(),
                 id,
                 view,
                 access,
+                target,
+                place,
                 repository,
                 before,
-                has_failed_before: failures.is_some(),
+                has_failed_before: failures.is_some() && !is_current,
                 occasion,
             }),
             // The bare mount point of a missing disk must not pass for the target.
             Err(Error::Missing) => Err(format!(
-                "the earlier backups have vanished from {place}: bring them back, or make a backup with --init"
+                "the earlier backups have vanished from {name}: bring them back, or make a backup with --init"
             )),
-            Err(error) => Err(format!("{place}: {error}")),
+            Err(error) => Err(format!("{name}: {error}")),
         }
     }
 
@@ -159,6 +181,10 @@ impl Job {
         self.access.control.cancel_on_drop()
     }
 
+    pub(super) fn has_target(&self, target: &BackupTarget) -> bool {
+        self.access.plan.policy.targets().any(|it| it == target)
+    }
+
     fn path(&self) -> String {
         repositories::repository(&self.view, self.id, self.core.id)
     }
@@ -166,7 +192,7 @@ impl Job {
     fn explain(&self, error: &Error) -> String {
         match error {
             Error::Files(why) => why.clone(),
-            _ => format!("{}: {error}", target::text(&self.view, &self.access.plan.policy.target)),
+            _ => format!("{}: {error}", targets::text(&self.view, &self.place)),
         }
     }
 
@@ -174,9 +200,9 @@ impl Job {
     pub(super) fn begin(&self, has_reflinks: bool) -> Result<Source, Error> {
         let (volumes, failed) =
             (&self.core.volumes, |it: swarm_volumes::Error| Error::Files(it.to_string()));
-        let dir = volumes.files(self.id).map_err(failed)?;
+        let files = LiveFiles::of(&self.core, self.id).map_err(Error::Files)?;
         if self.access.plan.policy.mode == BackupMode::Live {
-            return Ok(Source::Directory(dir, None));
+            return Ok(Source::Live(files));
         } else if has_reflinks {
             return Ok(Source::Snapshot(None));
         }
@@ -184,7 +210,7 @@ impl Job {
             volumes.scratch_file().map_err(failed)?,
             DiskReserve::beyond(SPOOL_MIN, RESERVE_BYTES),
         );
-        Ok(Source::Draft(Box::new(self.repository.draft(&dir, spool, reserve)?)))
+        Ok(Source::Draft(Box::new(self.repository.draft(&files.path, spool, reserve)?), files))
     }
 
     /// Completes the backup, as a part of a run for the volumes `run`.
@@ -208,14 +234,17 @@ impl Job {
         let (time_ms, host) = (moment.time.as_millis(), core.description.hostname.clone());
         let about = Description { time_ms, host, tags: tags.write() };
         let made = match source {
-            Source::Directory(dir, state) => {
-                repository.backup_with(&dir, state.as_ref().map(|it| (stage::STATE, it)), &about)
+            Source::Cluster(dir, state) => {
+                let mut state = state.lock().unwrap_or_else(PoisonError::into_inner);
+                state.rewind().map_err(|it| Error::Files(it.to_string()))?;
+                repository.backup_with(&dir, Some((stage::STATE, &state)), &about)
             }
-            Source::Draft(draft) => repository.finish(*draft, &about),
+            Source::Live(files) => repository.backup(&files.path, &about),
+            Source::Draft(draft, _files) => repository.finish(*draft, &about),
             Source::Snapshot(Some(copy)) => repository.backup(&copy.snapshot.path, &about),
             Source::Snapshot(None) => Err(Error::Files("there is no copy".to_owned())),
         };
-        Ok(points::of_backup(core, &self.path(), &made?))
+        Ok(points::of_backup(core, (&targets::text(&self.view, &self.place), &self.path()), &made?))
     }
 
     /// Makes room after a `failure`, or else reads data back if that is due.
@@ -268,11 +297,11 @@ impl Job {
         let mut warnings =
             if *id == CLUSTER { stage::warnings(&keys::stage(core)) } else { Vec::new() };
         warnings.extend(warning);
-        if *id != CLUSTER && self.access.plan.policy.target == BackupTarget::Node(core.id) {
-            let same = "the backups are on the same node as the data: choose another target with --backup-to";
+        if *id != CLUSTER && self.place == BackupTarget::Node(core.id) {
+            let same = "the backups are on the same node as the data: use --backup-to another-node";
             warnings.push(same.to_owned());
         }
-        Ok(RestorePoints { points: vec![point], warnings })
+        Ok(RestorePoints { points: vec![point], warnings, notices: Vec::new() })
     }
 
     /// Prunes a full target. Damage stops a prune until a check has removed it.
@@ -340,7 +369,8 @@ impl Job {
     fn expired(&self, now: Timestamp) -> Result<(Vec<String>, usize), Error> {
         let (core, all, view) =
             (&self.core, self.repository.snapshots()?, self.core.consensus.view());
-        let points = Vec::from_iter(all.iter().map(|it| points::of_backup(core, &self.path(), it)));
+        let points =
+            Vec::from_iter(all.iter().map(|it| points::of_backup(core, ("", &self.path()), it)));
         let dates = Vec::from_iter(
             points
                 .iter()
@@ -359,7 +389,9 @@ impl Job {
             };
             let mut last =
                 own.iter().filter_map(newest).chain(ancestors.iter().max_by_key(|it| it.position));
-            last.any(|it| it.copy == point.origin().to_string())
+            last.any(|it| {
+                it.copy == point.origin().to_string() || Some(it.position) == point.position
+            })
         };
         let old = (0..all.len()).filter(|index| !kept[*index] && !is_needed(&points[*index]));
         Ok((old.map(|index| all[index].id.clone()).collect(), all.len()))

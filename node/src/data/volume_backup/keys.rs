@@ -8,10 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use swarm_data::holders::is_entrusted;
+use swarm_data::holders::{is_entrusted, namespace};
+use swarm_data::origin::{Origin, source};
 use swarm_model::backup::{BackupKeys, BackupPlan, CLUSTER};
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::meta::Version;
+use swarm_model::transfer::TransferPart;
 use swarm_model::view::View;
 use swarm_net::ca::SealKey;
 use swarm_net::frame;
@@ -49,10 +51,11 @@ pub(super) async fn load(core: &Core, id: ObjectId, name: &str) -> Option<swarm_
     core.work.run(move || swarm_file::read_bytes(&path)).await.ok()
 }
 
+pub(super) fn parse(text: &[u8]) -> Result<BackupKeys, String> {
+    serde_json::from_slice(text).map_err(|_secret| "the stored password is damaged".to_owned())
+}
+
 pub(crate) async fn of(core: &Core, id: ObjectId, plan: &BackupPlan) -> Result<BackupKeys, String> {
-    let parse = |text: &[u8]| {
-        serde_json::from_slice(text).map_err(|_secret| "the stored password is damaged".to_owned())
-    };
     if core.keys.keys().is_some() {
         return parse(Box::pin(sealing::open(core, id, &plan.sealed)).await?.as_slice());
     }
@@ -79,12 +82,18 @@ pub(crate) async fn of(core: &Core, id: ObjectId, plan: &BackupPlan) -> Result<B
 pub(crate) async fn serve(core: Arc<Core>, caller: NodeId, body: Bytes) -> Result<Bytes, Refusal> {
     let (id, version): (ObjectId, Version) =
         frame::decode(&body).map_err(|it| Refusal::new(RefusalCode::Malformed, it.to_string()))?;
+    let reads_backup = |part: &TransferPart| {
+        source(part) == id
+            && Origin::parse(&part.origin).is_some_and(|it| !it.repository.is_empty())
+    };
     let find = |view: &View| {
         let mut transfers = view.transfers.values().filter(|it| {
             it.to == caller && !it.is_pause() && !it.is_move() && it.result().is_none()
         });
-        let is_needed = is_entrusted(view, id, caller)
-            || transfers.any(|it| it.parts.iter().any(|it| swarm_data::origin::source(it) == id));
+        let is_needed =
+            is_entrusted(view, id, caller) || transfers.any(|it| it.parts.iter().any(reads_backup));
+        // A worker can report data under any id, also under that of the cluster or of a default.
+        namespace(view, id)?;
         view.backups.get(&id).filter(|it| is_needed && it.version == version).cloned()
     };
     // The caller's replica may be ahead.

@@ -4,8 +4,10 @@
 //! [`crate::data::transfers`].
 
 mod absence;
+mod access;
 mod capture;
 pub(crate) mod fill;
+pub(crate) mod inheritance;
 mod job;
 pub(crate) mod keys;
 pub mod messages;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use swarm_data::holders::{host, is_entrusted};
+use swarm_data::holders::{host, is_entrusted, namespace};
 use swarm_data::repositories::{parent, repository};
 use swarm_model::backup::{BackupTarget, CLUSTER};
 use swarm_model::id::{NodeId, ObjectId};
@@ -193,13 +193,16 @@ fn check(
         _ if id == CLUSTER && !is_manager || path.split('/').count() > DEPTH_MAX => false,
         StoreVerb::List | StoreVerb::Read(..) => is_in(parent(view, id)),
         StoreVerb::Write(_) | StoreVerb::Remove => {
-            is_in(repository(view, id, caller)) && (id == CLUSTER || is_entrusted(view, id, caller))
+            is_in(repository(view, id, caller))
+                && (id == CLUSTER
+                    || namespace(view, id).is_some() && is_entrusted(view, id, caller))
         }
     };
-    let plan = view
-        .backups
-        .get(&id)
-        .filter(|it| is_allowed && it.policy.target == BackupTarget::Node(own));
+    let is_target = |it: &BackupTarget| {
+        *it == BackupTarget::Node(own)
+            || *it == BackupTarget::AnotherNode && !view.nodes.is_witness(own)
+    };
+    let plan = view.backups.get(&id).filter(|it| is_allowed && it.policy.targets().any(is_target));
     plan.map(|it| it.policy.quota_bytes).ok_or_else(refusal)
 }
 

@@ -1,78 +1,25 @@
-//! Connects to the target of a plan, and lists backups and snapshots.
+//! Lists backups and snapshots.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_data::tags::Tags;
-use swarm_data::{holders, repositories};
-use swarm_model::backup::{BackupKeys, BackupPlan, BackupTarget};
+use swarm_data::{holders, repositories, targets};
+use swarm_model::backup::{BackupKeys, BackupTarget};
 use swarm_model::id::ObjectId;
 use swarm_model::units::Timestamp;
-use swarm_repository::{Backend, Control, Error, Repository};
+use swarm_repository::Error;
 use swarm_volumes::SnapshotKind;
 
+use super::access::Access;
 use super::messages::{RestorePoint, RestorePoints};
-use super::peer::Peer;
-use super::{keys, target};
 use crate::core::Core;
 
 const LIST_DEADLINE: Duration = Duration::from_secs(300);
 
-/// What it takes to open the repositories of a plan.
-#[derive(Clone)]
-pub(super) struct Access {
-    pub(super) plan: Arc<BackupPlan>,
-    pub(super) backend: Arc<dyn Backend>,
-    pub(super) password: String,
-    pub(super) control: Control,
-}
-
-impl Access {
-    /// The rate of the policy applies only if `is_limited`.
-    pub(super) async fn new(
-        core: &Arc<Core>,
-        id: ObjectId,
-        lent: Option<BackupKeys>,
-        is_limited: bool,
-    ) -> Result<Self, String> {
-        let view = core.consensus.view();
-        let plan = view
-            .backups
-            .get(&id)
-            .cloned()
-            .ok_or("backups are off: set a target with --backup-to")?;
-        let keys = match lent {
-            Some(keys) => keys,
-            None => keys::of(core, id, &plan).await?,
-        };
-        let control = Control::new(if is_limited { plan.policy.rate_bytes } else { 0 });
-        let backend: Arc<dyn Backend> = match plan.policy.target {
-            BackupTarget::Node(node) if !view.nodes.contains_key(&node) => {
-                return Err(
-                    "the node with the backups was removed: set another target with --backup-to"
-                        .to_owned(),
-                );
-            }
-            BackupTarget::Node(node) => Arc::new(Peer {
-                core: core.clone(),
-                id,
-                node,
-                runtime: tokio::runtime::Handle::current(),
-            }),
-            ref other => target::outside(other, &keys, &control)?,
-        };
-        Ok(Self { plan, backend, password: keys.password, control })
-    }
-
-    /// Blocking.
-    pub(super) fn open(&self, path: &str) -> Result<Repository, Error> {
-        Repository::open(self.backend.clone(), path, &self.password, self.control.clone())
-    }
-}
-
 pub(super) fn of_backup(
     core: &Core,
-    path: &str,
+    (place, path): (&str, &str),
     backup: &swarm_repository::Snapshot,
 ) -> RestorePoint {
     let Tags { slots, is_live, epoch, position, with, .. } = Tags::read(&backup.tags);
@@ -89,6 +36,7 @@ pub(super) fn of_backup(
         by_name_only: false,
         position,
         with,
+        target: place.to_owned(),
     }
 }
 
@@ -98,49 +46,80 @@ pub(super) async fn backups(
     id: ObjectId,
     lent: Option<BackupKeys>,
 ) -> Result<RestorePoints, String> {
-    let view = core.consensus.view();
-    let (access, node) = (Access::new(core, id, lent, false).await?, core.clone());
+    let access = Access::new(core, id, lent, false).await?;
     let _cancel = access.control.cancel_on_drop();
     let turn =
         tokio::time::timeout(LIST_DEADLINE, core.backups.lists.clone().acquire_owned()).await;
     let turn = turn.map_err(|_late| "earlier lists still wait for their targets")?;
     let list = move || {
         let _turn = turn;
-        let (parent, stem) = (repositories::parent(&view, id), repositories::stem(&view, id));
-        let place = target::text(&view, &access.plan.policy.target);
-        let dirs = access
-            .backend
-            .list(&parent)
-            .map_err(|it| format!("cannot list the backups at {place}: {it}"))?;
-        let mut all = RestorePoints::default();
-        let mut locked = None;
-        for path in
-            dirs.iter().filter(|it| it.size.is_none()).map(|it| format!("{parent}/{}", it.name))
-        {
-            let by_name_only = !path.starts_with(&stem);
-            let listed = access.open(&path).and_then(|it| it.listing());
-            if let (Ok((_, Some(damage))), false) = (&listed, by_name_only) {
-                all.warnings.push(format!("{path}: {damage}"));
-            }
-            match listed.map(|it| it.0) {
-                Ok(found) => all.points.extend(
-                    found
-                        .iter()
-                        .map(|it| RestorePoint { by_name_only, ..of_backup(&node, &path, it) }),
-                ),
-                Err(Error::Missing) => {}
-                Err(error) if by_name_only => locked = Some(format!("{path}: {error}")),
-                Err(error) => all.warnings.push(format!("{path}: {error}")),
-            }
-        }
-        // Earlier volumes with this name usually have other passwords.
-        all.warnings.extend(locked.filter(|_| all.points.is_empty()));
-        Ok(all)
+        at_targets(&access)
     };
     let listed = tokio::time::timeout(LIST_DEADLINE, core.work.run(list)).await;
     listed.unwrap_or_else(|_late| {
         Err("the target has not listed its backups within 5 minutes".to_owned())
     })
+}
+
+/// If one target has backups and no fault, the faults of the other do not stand in the way of a restore.
+fn at_targets(access: &Access) -> Result<RestorePoints, String> {
+    let (view, policy) = (access.core.consensus.view(), &access.plan.policy);
+    if targets::is_fixed(policy) {
+        return at_place(access, &policy.target);
+    }
+    let (mut all, mut is_one_whole) = (RestorePoints::default(), false);
+    for target in policy.targets() {
+        let (points, warnings) = (all.points.len(), all.warnings.len());
+        for place in targets::for_reading(&view, target) {
+            let found = at_place(access, &place)
+                .unwrap_or_else(|why| RestorePoints { warnings: vec![why], ..Default::default() });
+            all.points.extend(found.points);
+            all.warnings.extend(
+                found.warnings.into_iter().filter(|_| targets::is_known(&access.plan, &place)),
+            );
+        }
+        is_one_whole |= all.points.len() > points && all.warnings.len() == warnings;
+    }
+    if is_one_whole {
+        all.notices = std::mem::take(&mut all.warnings);
+    }
+    let stores =
+        view.nodes.keys().filter(|it| targets::is_known(&access.plan, &BackupTarget::Node(**it)));
+    let silent =
+        stores.filter(|it| !holders::is_up(&view, **it)).map(|it| holders::host(&view, *it));
+    all.notices.extend(silent.map(|it| format!("{it} is down, so its backups are not listed")));
+    Ok(all)
+}
+
+fn at_place(access: &Access, place: &BackupTarget) -> Result<RestorePoints, String> {
+    let (view, backend) = (access.core.consensus.view(), access.backend(place)?);
+    let (parent, stem) =
+        (repositories::parent(&view, access.id), repositories::stem(&view, access.id));
+    let place = targets::text(&view, place);
+    let dirs =
+        backend.list(&parent).map_err(|it| format!("cannot list the backups at {place}: {it}"))?;
+    let mut all = RestorePoints::default();
+    let mut locked = None;
+    for path in dirs.iter().filter(|it| it.size.is_none()).map(|it| format!("{parent}/{}", it.name))
+    {
+        let by_name_only = !path.starts_with(&stem);
+        let listed = access.open(backend.clone(), &path).and_then(|it| it.listing());
+        if let (Ok((_, Some(damage))), false) = (&listed, by_name_only) {
+            all.warnings.push(format!("{path}: {damage}"));
+        }
+        match listed.map(|it| it.0) {
+            Ok(found) => all.points.extend(found.iter().map(|it| RestorePoint {
+                by_name_only,
+                ..of_backup(&access.core, (&place, &path), it)
+            })),
+            Err(Error::Missing) => {}
+            Err(error) if by_name_only => locked = Some(format!("{path}: {error}")),
+            Err(error) => all.warnings.push(format!("{path}: {error}")),
+        }
+    }
+    // Earlier volumes with this name usually have other passwords.
+    all.warnings.extend(locked.filter(|_| all.points.is_empty()));
+    Ok(all)
 }
 
 /// The snapshots on this node.

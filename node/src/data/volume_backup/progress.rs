@@ -1,6 +1,6 @@
 //! Loads and stores how this node's backups of a plan went.
 
-use swarm_model::backup::{BackupPlan, BackupReport};
+use swarm_model::backup::{BackupPlan, BackupReport, BackupTarget};
 use swarm_model::id::ObjectId;
 
 use super::keys;
@@ -24,19 +24,45 @@ pub(super) async fn progress(core: &Core, id: ObjectId, plan: &BackupPlan) -> Pr
     found
 }
 
-pub(super) async fn record(
-    core: &Core,
-    id: ObjectId,
-    plan: &BackupPlan,
-    result: &Result<RestorePoints, String>,
-) {
+/// What a run has done for one plan.
+#[derive(Debug, Default)]
+pub(super) struct Outcome {
+    pub(super) made: RestorePoints,
+    /// The places that have got a backup.
+    pub(super) places: Vec<BackupTarget>,
+    pub(super) failures: Vec<String>,
+    /// Whether a target has failed after it had answered.
+    pub(super) has_failed_late: bool,
+}
+
+impl Outcome {
+    /// A success only if all targets have their backup.
+    pub(super) fn result(&self) -> Result<RestorePoints, String> {
+        let mut reasons = self.failures.clone();
+        reasons.dedup();
+        if reasons.is_empty() {
+            return Ok(self.made.clone());
+        }
+        reasons
+            .extend(self.made.points.iter().map(|it| format!("only {} has the backup", it.target)));
+        Err(reasons.join("; "))
+    }
+}
+
+pub(super) async fn record(core: &Core, id: ObjectId, plan: &BackupPlan, outcome: &Outcome) {
     let Progress { mut report, mut failures, attempted, attempted_slots } =
         progress(core, id, plan).await;
     report.error = swarm_alerts::one_line(
-        &result.as_ref().map_or_else(Clone::clone, |it| it.warnings.join("; ")),
+        &outcome.result().map_or_else(std::convert::identity, |it| it.warnings.join("; ")),
     );
-    if let Ok(made) = result {
-        (report.good_at, failures) = (made.points.last().map(|it| it.time), None);
+    report.good_at = outcome.made.points.last().map(|it| it.time).or(report.good_at);
+    outcome
+        .places
+        .iter()
+        .for_each(|place| swarm_data::targets::note(&plan.policy, &mut report, place));
+    // Each retry for a full target would displace a backup at the other one.
+    if outcome.failures.is_empty() || outcome.has_failed_late && !outcome.places.is_empty() {
+        failures = None;
     } else {
         failures = Some((plan.version, core.clock.now(), failures.map_or(0, |it| it.2) + 1));
     }

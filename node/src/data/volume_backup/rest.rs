@@ -17,6 +17,7 @@ use tokio::runtime::Handle;
 
 use crate::core::Core;
 use crate::data::holds::Hold;
+use crate::data::live_files::LiveFiles;
 use crate::data::volumes::await_unused;
 
 const FREEZE_MAX: Duration = Duration::from_secs(10);
@@ -50,8 +51,8 @@ pub(super) fn with_writers<T>(
     mut copy: impl FnMut(&mut dyn Freezer, Duration) -> Result<T, Error>,
 ) -> Result<(T, Moment), String> {
     let view = core.consensus.view();
-    let dirs: Result<Vec<_>, _> = ids.iter().map(|id| core.volumes.files(*id)).collect();
-    let dirs = dirs.map_err(|it| it.to_string())?;
+    let dirs: Result<Vec<_>, _> = ids.iter().map(|id| LiveFiles::of(core, *id)).collect();
+    let dirs = dirs?.into_iter().flat_map(|it| it.sources).collect();
     let stops =
         |id: &&ObjectId| view.backups.get(*id).is_some_and(|it| it.policy.mode == BackupMode::Stop);
     let stop_reason =
@@ -104,8 +105,16 @@ impl Freezer for Rest<'_> {
                 .flatten()
                 .ok_or("the tasks have not stopped")?;
             (self.moment, self.hold) = (Some(Moment::now(core, self.ids)?), Some(hold));
-            return Ok(());
+            // A folder may have further writers, which use none of the volumes.
+            if self
+                .ids
+                .iter()
+                .all(|id| swarm_data::folders::of_plan(&core.consensus.view(), *id).is_none())
+            {
+                return Ok(());
+            }
         }
+        let hold = self.hold.take();
         let turn = core.backups.freezing.lock().unwrap_or_else(PoisonError::into_inner);
         // This writes to the disk, which must not prolong the freeze.
         self.moment = Some(Moment::now(core, self.ids)?);
@@ -119,7 +128,7 @@ impl Freezer for Rest<'_> {
         held.map_err(|error| {
             format!("cannot freeze the tasks that write to the volume: {error}; {ADVICE}")
         })?;
-        self.freeze = Some((freeze, turn));
+        (self.freeze, self.hold) = (Some((freeze, turn)), hold);
         Ok(())
     }
 

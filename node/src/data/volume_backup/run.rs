@@ -1,7 +1,7 @@
 //! One run: opens the repositories, stores the volumes as of one instant, reads a part back, and prunes.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use futures::future::{join_all, select_all};
 use swarm_data::copies::Ancestor;
@@ -11,14 +11,17 @@ use swarm_repository::Error;
 use tokio::sync::oneshot;
 
 use super::capture::capture;
-use super::job::{Job, Occasion};
-use super::messages::{RestorePoint, RestorePoints};
-use super::progress::record;
+use super::job::{Job, Occasion, Review};
+use super::messages::RestorePoint;
+use super::progress::{Outcome, record};
 use super::source::Source;
 use super::{keys, snapshot};
 use crate::core::Core;
+use crate::data::live_files::LiveFiles;
 
-type Results = BTreeMap<ObjectId, Result<RestorePoints, String>>;
+type Results = BTreeMap<ObjectId, Outcome>;
+/// The backups, by the positions of their jobs.
+type Made = BTreeMap<usize, Result<RestorePoint, Error>>;
 
 /// Starts a run for the plans that the caller has claimed. It goes on if the caller stops waiting.
 pub(super) fn start(
@@ -36,7 +39,7 @@ pub(super) fn start(
         }
         for (&id, result) in &results {
             // A run that the daemon's stop has cancelled is no failure.
-            let counts = result.is_ok() || !node.tasks.token().is_cancelled();
+            let counts = result.failures.is_empty() || !node.tasks.token().is_cancelled();
             if let Some(plan) = view.backups.get(&id).filter(|_| counts) {
                 record(&node, id, plan, result).await;
             }
@@ -54,10 +57,23 @@ async fn run(core: &Arc<Core>, ids: &[ObjectId], occasion: Occasion) -> Results 
     let (mut results, mut jobs) = (Results::new(), Vec::new());
     // No task is frozen for a target that does not answer.
     for &id in ids {
-        let _turn = core.backups.runs.acquire().await;
-        match Job::open(core, id, occasion).await {
-            Ok(job) => jobs.push(Arc::new(job)),
-            Err(why) => drop(results.insert(id, Err(why))),
+        let Some(plan) = core.consensus.view().backups.get(&id).cloned() else {
+            results.entry(id).or_default().failures.push(super::access::OFF.to_owned());
+            continue;
+        };
+        let node = core.clone();
+        if plan.policy.folder().is_some()
+            && let Err(why) = core.work.run(move || LiveFiles::of(&node, id).map(drop)).await
+        {
+            results.entry(id).or_default().failures.push(why);
+            continue;
+        }
+        for target in plan.policy.targets() {
+            let _turn = core.backups.runs.acquire().await;
+            match Job::open(core, id, target, occasion).await {
+                Ok(job) => jobs.push(Arc::new(job)),
+                Err(why) => results.entry(id).or_default().failures.push(why),
+            }
         }
     }
     if occasion == Occasion::Retry && !results.is_empty() {
@@ -75,14 +91,14 @@ async fn run(core: &Arc<Core>, ids: &[ObjectId], occasion: Occasion) -> Results 
         _ = select_all(jobs.iter().map(|job| Box::pin(job.outdated()))) => Err(Error::Cancelled.to_string()),
     };
     if let Err(why) = prepared {
-        results.extend(opened.into_iter().map(|id| (id, Err(why.clone()))));
+        opened.into_iter().for_each(|id| results.entry(id).or_default().failures.push(why.clone()));
         return results;
     }
 
     let _turn = core.backups.runs.acquire().await;
     let mut made = Box::pin(save(core, &jobs, ids)).await;
-    let reviews = jobs.iter().map(|job| {
-        let failure = made[&job.id].as_ref().err().cloned();
+    let reviews = jobs.iter().zip(made.values()).map(|(job, made)| {
+        let failure = made.as_ref().err().cloned();
         job.work(move |job| job.review(failure))
     });
     let reviews = join_all(reviews).await;
@@ -90,31 +106,61 @@ async fn run(core: &Arc<Core>, ids: &[ObjectId], occasion: Occasion) -> Results 
     if reviews.iter().any(|it| it.must_repeat) {
         made = Box::pin(save(core, &jobs, ids)).await;
     }
-    for (job, review) in jobs.iter().zip(reviews) {
-        let made = made[&job.id].clone();
-        results.insert(job.id, job.work(move |job| job.conclude(made, review)).await);
-    }
+    conclude(&jobs, &made, reviews, &mut results).await;
     results
 }
 
-/// Makes a backup for each job. The run is complete if these are all of `ids`, and none fails.
-async fn save(
-    core: &Arc<Core>,
-    jobs: &[Arc<Job>],
-    ids: &[ObjectId],
-) -> BTreeMap<ObjectId, Result<RestorePoint, Error>> {
-    let (volumes, mut made, mut sources) = (core.volumes.clone(), BTreeMap::new(), Vec::new());
-    let has_reflinks = core.work.run(move || volumes.has_reflinks()).await;
+async fn conclude(jobs: &[Arc<Job>], made: &Made, reviews: Vec<Review>, results: &mut Results) {
+    let good = Vec::from_iter(
+        jobs.iter().zip(made.values()).filter(|(_, it)| it.is_ok()).map(|(job, _)| job),
+    );
+    for (number, (job, mut review)) in jobs.iter().zip(reviews).enumerate() {
+        // A target that lacks a part of the run must keep its last complete one, which is no longer the ancestor.
+        let is_lacking = |other: &Arc<Job>| {
+            other.has_target(&job.target)
+                && !good.iter().any(|it| it.id == other.id && it.target == job.target)
+        };
+        review.prune.take_if(|_| good.iter().any(|it| is_lacking(it)));
+
+        let made = made[&number].clone();
+        let concluded = job.work(move |job| job.conclude(made, review)).await;
+        let outcome = results.entry(job.id).or_default();
+        match concluded {
+            Ok(made) => {
+                outcome.made.points.extend(made.points);
+                outcome.made.warnings.extend(made.warnings);
+                outcome.places.push(job.place.clone());
+            }
+            Err(why) => {
+                outcome.failures.push(why);
+                outcome.has_failed_late = true;
+            }
+        }
+    }
+}
+
+/// Makes a backup for each job. The run is complete if each of `ids` has got one.
+async fn save(core: &Arc<Core>, jobs: &[Arc<Job>], ids: &[ObjectId]) -> Made {
+    let (volumes, mut made, mut sources, mut numbers) =
+        (core.volumes.clone(), Made::new(), Vec::new(), Vec::new());
+    let are_volumes = ids.iter().all(|id| core.consensus.view().objects.contains_key(id));
+    let has_reflinks = are_volumes && core.work.run(move || volumes.has_reflinks()).await;
+    let state = &if ids == [CLUSTER] { Some(stage_cluster(core).await) } else { None };
     let begun = jobs.iter().map(|job| async move {
-        match job.id {
-            CLUSTER => stage_cluster(core).await.map_err(Error::Files),
-            _ => job.work(move |job| job.begin(has_reflinks)).await,
+        match state.clone() {
+            Some(state) => {
+                state.map(|it| Source::Cluster(keys::stage(core), it)).map_err(Error::Files)
+            }
+            None => job.work(move |job| job.begin(has_reflinks)).await,
         }
     });
-    for (job, source) in jobs.iter().zip(join_all(begun).await) {
+    for (number, source) in join_all(begun).await.into_iter().enumerate() {
         match source {
-            Ok(source) => sources.push((job.clone(), source)),
-            Err(error) => drop(made.insert(job.id, Err(error))),
+            Ok(source) => {
+                sources.push((jobs[number].clone(), source));
+                numbers.push(number);
+            }
+            Err(error) => drop(made.insert(number, Err(error))),
         }
     }
 
@@ -122,19 +168,18 @@ async fn save(
         (core.clone(), Vec::from_iter(jobs.iter().map(|job| job.cancel_on_drop())));
     let (moment, sources) = core.work.run(move || (capture(&node, &mut sources), sources)).await;
     cancels.into_iter().for_each(|it| it.disarm());
-    let stored = sources.into_iter().map(|(job, source)| {
-        let (moment, ids) = (moment.clone(), ids.to_vec());
-        async move {
-            (
-                job.id,
-                job.work(move |job| job.store(source, &moment.map_err(Error::Files)?, ids)).await,
-            )
-        }
-    });
-    made.extend(join_all(stored).await);
+    let stored =
+        sources.into_iter().map(|(job, source)| {
+            let (moment, ids) = (moment.clone(), ids.to_vec());
+            async move {
+                job.work(move |job| job.store(source, &moment.map_err(Error::Files)?, ids)).await
+            }
+        });
+    made.extend(numbers.into_iter().zip(join_all(stored).await));
 
     let ancestors = ids.iter().filter(|it| **it != CLUSTER).map(|id| {
-        let point = made.get(id)?.as_ref().ok()?;
+        let mut own = jobs.iter().zip(made.values()).filter(|(job, _)| job.id == *id);
+        let point = own.find_map(|(_, it)| it.as_ref().ok())?;
         let (copy, slots) = (point.origin().to_string(), point.slots.clone());
         Some((
             *id,
@@ -151,8 +196,8 @@ async fn save(
     made
 }
 
-/// Writes the files of the cluster's backup.
-async fn stage_cluster(core: &Arc<Core>) -> Result<Source, String> {
+/// Writes the files of the cluster's backup. Returns the one with the state.
+async fn stage_cluster(core: &Arc<Core>) -> Result<Arc<Mutex<std::fs::File>>, String> {
     let dir = keys::stage(core);
     let empty = move || {
         use std::os::unix::fs::DirBuilderExt as _;
@@ -161,5 +206,5 @@ async fn stage_cluster(core: &Arc<Core>) -> Result<Source, String> {
     };
     core.work.run(empty).await.map_err(|it| format!("cannot prepare the backup: {it}"))?;
     let state = Box::pin(crate::backup::stage::fill(core, &keys::stage(core))).await?;
-    Ok(Source::Directory(keys::stage(core), Some(state)))
+    Ok(Arc::new(Mutex::new(state)))
 }

@@ -26,7 +26,7 @@ use crate::data::inventory;
 const TICK: Duration = Duration::from_secs(15);
 /// The pause after a failure. It doubles seven times.
 const RETRY: Duration = Duration::from_secs(30);
-/// How long after a change of the volumes' plans or nodes the cluster is backed up.
+/// How long after a change of the volumes' plans or nodes, or of its own keys, the cluster is backed up.
 const SETTLE: Duration = Duration::from_secs(60);
 /// A last backup that is further in the future shows that the clock was set back.
 const AHEAD_MAX: Duration = Duration::from_secs(60);
@@ -80,10 +80,11 @@ async fn follow(core: &Arc<Core>) {
         };
         if before.backups.is_empty() {
             changed_at = view.backups.values().map(|it| it.since).max();
-        } else if view
-            .backups
-            .keys()
-            .any(|id| *id != CLUSTER && layout(&before, *id) != layout(&view, *id))
+        } else if cluster_keys(&before) != cluster_keys(&view)
+            || view
+                .backups
+                .keys()
+                .any(|id| *id != CLUSTER && layout(&before, *id) != layout(&view, *id))
         {
             changed_at = Some(core.clock.now());
         }
@@ -128,6 +129,17 @@ async fn follow(core: &Arc<Core>) {
         }
         before = view;
     }
+}
+
+/// Changes when the unlock key, the CA or the key of the secrets is replaced.
+fn cluster_keys(view: &View) -> impl PartialEq {
+    let of_cluster =
+        view.cluster.as_ref().map(|it| (it.authority.number, it.sealing_key.map(|key| key.id)));
+    (
+        of_cluster,
+        view.autolock.as_ref().and_then(|it| it.key()),
+        crate::autolock::unread::is_held(view),
+    )
 }
 
 /// Starts a run if one `is_due`, or if the data were restored since the last one: a site that is restored from the

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use swarm_data::data_set::backup_group;
-use swarm_data::holders::holds;
+use swarm_data::holders::{holds, namespace};
 use swarm_model::id::NodeId;
 use swarm_net::frame;
 use swarm_net::transport::MessageStream;
@@ -26,7 +26,11 @@ const POINTS_MAX: usize = 2000;
 /// because any worker can report that it is one.
 pub(crate) async fn lend_keys(core: &Core, to: NodeId, ask: &mut BackupAsk) {
     let view = core.consensus.view();
-    let plan = view.backups.get(&ask.id).filter(|_| !holds(&view, ask.id, to)).cloned();
+    let is_eligible = namespace(&view, ask.id)
+        .zip(view.nodes.get(&to))
+        .is_some_and(|(home, node)| view.namespaces.fence(home).check(node).is_ok());
+    let plan =
+        view.backups.get(&ask.id).filter(|_| is_eligible && !holds(&view, ask.id, to)).cloned();
     if let (BackupOrder::Backups(lent), Some(plan)) = (&mut ask.order, plan) {
         *lent = keys::of(core, ask.id, &plan).await.ok();
     }
@@ -96,7 +100,7 @@ async fn perform(
             )
             .await
             .ok();
-            answer = result.ok_or("the daemon is stopping")??;
+            answer = result.ok_or("the daemon is stopping")?.result()?;
         }
     }
     answer.points.sort_by_key(|it| it.time);

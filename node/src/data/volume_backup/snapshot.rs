@@ -13,21 +13,19 @@ use swarm_volumes::SnapshotKind;
 
 use super::rest::with_writers;
 use crate::core::Core;
+use crate::data::live_files::LiveFiles;
 
 /// Time limit for the command.
 const PATIENCE: Duration = Duration::from_secs(3600);
 
-/// The directory of a volume on this node.
-async fn directory(core: &Core, id: ObjectId) -> Result<PathBuf, String> {
-    let volumes = core.volumes.clone();
-    let found = core.work.run(move || volumes.find(id)).await;
-    found
-        .map(|it| it.path)
-        .ok_or_else(|| "the volume's directory is missing on its node".to_owned())
+/// The paths through which tasks write to a volume or a folder on this node.
+async fn sources(core: &Arc<Core>, id: ObjectId) -> Result<Vec<PathBuf>, String> {
+    let node = core.clone();
+    core.work.run(move || LiveFiles::of(&node, id).map(|it| it.sources)).await
 }
 
 /// Runs the commands of the volumes' policies, each once in each task that writes to its volume.
-pub(super) async fn prepare(core: &Core, ids: &[ObjectId]) -> Result<(), String> {
+pub(super) async fn prepare(core: &Arc<Core>, ids: &[ObjectId]) -> Result<(), String> {
     let (view, mut done) = (core.consensus.view(), BTreeSet::new());
     for id in ids {
         let Some(command) =
@@ -36,10 +34,8 @@ pub(super) async fn prepare(core: &Core, ids: &[ObjectId]) -> Result<(), String>
             continue;
         };
         for runtime in core.runtimes.iter() {
-            let mut writers = runtime
-                .writers(vec![directory(core, *id).await?])
-                .await
-                .map_err(|it| it.to_line())?;
+            let mut writers =
+                runtime.writers(sources(core, *id).await?).await.map_err(|it| it.to_line())?;
             writers.sort_by_key(|it| {
                 (0..64).position(|position| it.task.container(position) == it.run)
             });
@@ -91,7 +87,7 @@ async fn outcome(mut session: ExecSession) -> Result<(), String> {
 pub(super) async fn take(core: &Arc<Core>, ids: Vec<ObjectId>, name: String) -> Result<(), String> {
     let view = core.consensus.view();
     for id in &ids {
-        directory(core, *id).await?;
+        sources(core, *id).await?;
         if let Some(volume) = view.objects.get(id) {
             core.volumes.set_budget(*id, core.storage.budget(volume.spec.namespace().clone()));
         }

@@ -2,22 +2,25 @@
 
 use std::fs::File;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use swarm_data::guard::{Step, judge};
 use swarm_repository::Draft;
 use swarm_volumes::Snapshot;
 
 use crate::core::Core;
+use crate::data::live_files::LiveFiles;
 
 /// What a job stores.
 pub(super) enum Source {
-    /// A directory, as it is while the job reads it. A backup of the cluster also has the state.
-    Directory(PathBuf, Option<File>),
+    /// The files of the cluster, and its state.
+    Cluster(PathBuf, Arc<Mutex<File>>),
+    /// The files as they are while the job reads them.
+    Live(LiveFiles),
     /// The volume itself, of which the target already has most.
-    Draft(Box<Draft>),
+    Draft(Box<Draft>, LiveFiles),
     /// A snapshot that shares the volume's blocks, which keeps the freeze short. `None` until the freeze.
-    Snapshot(Option<Temporary>),
+    Snapshot(Option<Arc<Temporary>>),
 }
 
 /// A snapshot that is removed after its backup.

@@ -3,8 +3,9 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use swarm_data::holders::host;
-use swarm_model::backup::{BackupKeys, BackupTarget};
+use swarm_data::holders::title;
+use swarm_data::targets::relies_on;
+use swarm_model::backup::{BackupKeys, BackupSubject, BackupTarget, CLUSTER};
 use swarm_model::id::NodeId;
 use swarm_model::view::View;
 use swarm_repository::{Backend, Control, Directory, S3, S3Settings};
@@ -41,23 +42,19 @@ pub fn parse(
     }
 }
 
-/// A target as users write it.
-pub fn text(view: &View, target: &BackupTarget) -> String {
-    match target {
-        BackupTarget::Node(id) => host(view, *id),
-        BackupTarget::Directory(path) => path.clone(),
-        BackupTarget::S3 { bucket, prefix, .. } => format!("s3://{bucket}/{prefix}"),
-    }
-}
-
 /// Why `node` is not removed without force, if it is a target.
 pub fn loses_backups(view: &View, node: NodeId) -> Option<String> {
-    let (id, _plan) =
-        view.backups.iter().find(|it| it.1.policy.target == BackupTarget::Node(node))?;
-    let what = view
-        .objects
-        .get(id)
-        .map_or("the cluster".to_owned(), |it| format!("volume {}", it.spec.name()));
+    let (&id, plan) = view.backups.iter().find(|(id, plan)| relies_on(view, **id, plan, node))?;
+    let what = match plan.policy.subject {
+        BackupSubject::Object if id == CLUSTER => "the cluster".to_owned(),
+        BackupSubject::Object | BackupSubject::Folder(_) => title(view, id).to_string(),
+        BackupSubject::Default { .. } => "a default policy".to_owned(),
+    };
+    if plan.policy.targets().all(|it| *it != BackupTarget::Node(node)) {
+        return Some(format!(
+            "stores the last backup of {what}: drain the node and make another backup, or discard it with --force"
+        ));
+    }
     Some(format!(
         "stores the backups of {what}: set another target with --backup-to, or discard them with --force"
     ))
@@ -73,7 +70,9 @@ pub fn outside(
     control: &Control,
 ) -> Result<Arc<dyn Backend>, String> {
     match target.clone() {
-        BackupTarget::Node(_) => Err("only members reach the backups on a node".to_owned()),
+        BackupTarget::Node(_) | BackupTarget::AnotherNode => {
+            Err("only members reach the backups on a node".to_owned())
+        }
         BackupTarget::Directory(path) => Ok(Arc::new(Directory::new(Path::new(&path)))),
         BackupTarget::S3 { bucket, prefix, endpoint, region } => {
             let BackupKeys { access_key, secret_key, .. } = keys.clone();

@@ -1,11 +1,11 @@
 //! Tells from a file's metadata whether it has changed since an earlier pass, or during a freeze.
 
-use std::fs::{File, Metadata};
+use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-use rustix::fs::{fstatfs, syncfs};
+use rustix::fs::{Mode, OFlags, fstatfs, syncfs};
 
 use crate::error::Error;
 
@@ -69,7 +69,10 @@ impl Changes {
     /// When the disk fails.
     pub fn begin(root: &Path, pass: Pass) -> Result<Self, Error> {
         let mut settled = Duration::ZERO;
-        let dir = File::open(root).map_err(Error::io("open", root))?;
+        // A task may have replaced a folder by a link or a pipe.
+        let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+        let dir =
+            rustix::fs::open(root, flags, Mode::empty()).map_err(Error::errno("open", root))?;
         let kind = fstatfs(&dir).map_or(0, |it| i128::from(it.f_type) & 0xffff_ffff);
         if pass == Pass::Live && TRACKS_MAPPINGS.map(i128::from).contains(&kind) {
             settled = now().saturating_sub(CTIME_STEP);

@@ -2,14 +2,16 @@
 
 use std::path::Path;
 
+use swarm_model::failover::ALL_DATA;
 use swarm_model::labels::Labelled as _;
 use swarm_model::mount::{BindSource, Mount, MountSource, TmpfsSource, VolumeSource};
+use swarm_model::service::ServiceSpec;
 
 use super::diagnostic::{Fault, Notes};
 use super::host::Host;
 use super::item::{Item, Value};
 use super::keys::{BIND, MOUNT, TMPFS, VOLUME_USE};
-use super::objects::{Objects, Volume};
+use super::objects::{Objects, Volume, backup_rule};
 use super::paths::{WAS_RELATIVE, is_path};
 use super::section::Section;
 use crate::docker::mounts::{Options, file_mode, tmpfs};
@@ -47,9 +49,26 @@ pub(super) fn mounts(
     mounts
 }
 
+/// Adds to `spec` which of its mounts are data, and how they are backed up.
+pub(super) fn declare_data(
+    spec: &mut ServiceSpec,
+    service: &Section<'_>,
+    objects: &Objects,
+    notes: &mut Notes,
+) {
+    let (failover, program) = (&mut spec.failover, spec.task_template.runtime.program_mut());
+    failover.folders = take_folders(&mut program.mounts);
+    failover.scratch = service.texts("x-swarm-scratch", notes);
+    let rules = program
+        .volumes()
+        .filter_map(|it| Some((it.name.clone(), objects.backups.get(&it.name)?.clone())));
+    failover.backups =
+        rules.chain(backup_rule(service, notes).map(|it| (ALL_DATA.to_owned(), it))).collect();
+}
+
 /// The targets of the writable bind mounts whose source is relative in its file; `None` if nothing is writable.
 /// Removes the marks from the sources.
-pub(super) fn take_folders(mounts: &mut [Mount]) -> Option<Vec<String>> {
+fn take_folders(mounts: &mut [Mount]) -> Option<Vec<String>> {
     let mut folders: Option<Vec<String>> = None;
     for mount in mounts {
         let MountSource::Bind(bind) = &mut mount.source else { continue };
@@ -222,6 +241,9 @@ fn long(
             }
         }
         Some("tmpfs") => {
+            if read_only {
+                notes.warn(&item.place, "volumes: read_only has no effect on a tmpfs".to_owned());
+            }
             let options = section.section("tmpfs", TMPFS, notes);
             let size = options.parsed("size", notes, quantity::bytes);
             let mode = options.read("mode", notes, |item, _| item.parsed(file_mode));

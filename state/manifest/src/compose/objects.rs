@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use swarm_model::backup::BackupRuleSpec;
 use swarm_model::config::{ConfigSpec, Data, TEMPLATE_DRIVER};
 use swarm_model::container;
 use swarm_model::file_system::FileSystem;
@@ -72,6 +73,8 @@ pub(super) enum Volume {
 pub(super) struct Objects {
     pub(super) networks: BTreeMap<String, Network>,
     pub(super) volumes: BTreeMap<String, Volume>,
+    /// By the name of a volume in the cluster.
+    pub(super) backups: BTreeMap<String, BackupRuleSpec>,
     pub(super) configs: BTreeMap<String, Declared<ConfigSpec>>,
     pub(super) secrets: BTreeMap<String, Declared<SecretSpec>>,
 }
@@ -134,7 +137,18 @@ impl Scope<'_> {
             objects.networks.extend(network.map(|network| (key.to_owned(), network)));
         }
         for (key, item) in list(file, "volumes", notes) {
-            let volume = self.volume(key, item, notes);
+            let section = Section::new(item, &format!("volume {key}"), VOLUME, notes);
+            let volume = self.volume(key, &section, notes);
+            match volume.as_ref().zip(backup_rule(&section, notes)) {
+                Some((Volume::Named(it), rule)) => {
+                    drop(objects.backups.insert(it.name.to_string(), rule))
+                }
+                Some(_) => {
+                    let reason = "set x-swarm-backup on the services that mount this volume";
+                    notes.kept::<()>(Err(section.fault(section.place(), reason)));
+                }
+                None => {}
+            }
             objects.volumes.extend(volume.map(|volume| (key.to_owned(), volume)));
         }
         for (key, item) in list(file, "configs", notes) {
@@ -219,12 +233,11 @@ impl Scope<'_> {
         Some(Network::Cluster(Declared { name, spec: Some(spec) }))
     }
 
-    fn volume(&self, key: &str, item: &Item, notes: &mut Notes) -> Option<Volume> {
-        let section = Section::new(item, &format!("volume {key}"), VOLUME, notes);
+    fn volume(&self, key: &str, section: &Section<'_>, notes: &mut Notes) -> Option<Volume> {
         let template = section.text("name", notes).filter(|name| name.contains("{{"));
         let name = match template.filter(|_| !section.flag("external", notes)) {
             Some(template) => Err(template),
-            None => match self.identity(key, &section, notes)? {
+            None => match self.identity(key, section, notes)? {
                 (name, true) => return Some(Volume::Named(Declared { name, spec: None })),
                 (name, false) => Ok(name),
             },
@@ -262,7 +275,7 @@ impl Scope<'_> {
             }
         };
         let spec = VolumeSpec { file_system, ..VolumeSpec::new(name.clone(), labels) };
-        check(&section, &spec, notes);
+        check(section, &spec, notes);
         Some(Volume::Named(Declared { name, spec: Some(spec) }))
     }
 
@@ -314,6 +327,15 @@ impl Scope<'_> {
         check(&section, &spec, notes);
         Some(Declared { name, spec: Some(spec) })
     }
+}
+
+/// What a service or a volume changes in the default policy for backups.
+pub(super) fn backup_rule(section: &Section<'_>, notes: &mut Notes) -> Option<BackupRuleSpec> {
+    const KEY: &str = "x-swarm-backup";
+    let rule = crate::backup_rule::parse(section.labels(KEY, notes));
+    notes
+        .kept(rule.map_err(|why| section.fault(section.place_of(KEY), &format!("{KEY}: {why}"))))
+        .flatten()
 }
 
 /// The objects that are declared under the top-level `key`, with their names. Extension keys (`x-`) are skipped.

@@ -76,7 +76,8 @@ impl Project<'_> {
                     && is_chosen(bind)
                 {
                     warnings.extend(self.replace(declared, program, bind, &mount.target)?);
-                    let folders = service.failover.folders.iter_mut();
+                    let folders =
+                        service.failover.folders.iter_mut().chain([&mut service.failover.scratch]);
                     folders.for_each(|all| all.retain(|it| *it != mount.target));
                 } else {
                     program.mounts.push(mount);

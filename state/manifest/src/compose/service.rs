@@ -18,7 +18,7 @@ use super::item::Field;
 use super::keys::{DEPLOY, SERVICE};
 use super::logging;
 use super::membership::{Joined, joined};
-use super::mounts::{mounts, take_folders};
+use super::mounts::{declare_data, mounts};
 use super::objects::{Objects, Scope};
 use super::ports::{Ports, ports};
 use super::section::Section;
@@ -70,7 +70,7 @@ impl Scope<'_> {
         let mode = deploy::mode(&section, &deploy, is_awaited, notes);
         let mut spec = ServiceSpec::new(name, mode, template);
         spec.ipv4_only_ports = ipv4_only;
-        spec.failover.folders = take_folders(&mut spec.task_template.runtime.program_mut().mounts);
+        declare_data(&mut spec, &section, objects, notes);
         spec.labels = self.labels(deploy.labels("labels", notes));
         let needs = others.needs.get(key).into_iter().flatten();
         let needs: Result<Vec<Name>, _> = needs.map(|name| named(name)).collect();

@@ -21,6 +21,9 @@ struct Listed {
     node: String,
     /// Empty for a snapshot.
     repository: String,
+    /// Earlier versions do not say it.
+    #[serde(default)]
+    target: String,
 }
 
 impl World {
@@ -30,12 +33,20 @@ impl World {
         text.lines().map(|line| serde_json::from_str(line).context(line.to_owned())).collect()
     }
 
+    /// The machine that `target` names.
+    fn store(&self, target: &str) -> Option<usize> {
+        self.machines.iter().position(|it| it.name == target)
+    }
+
     /// Fails if a backup has vanished. The default retention keeps all backups of a day.
     pub(super) async fn remember_backups(&mut self, desk: usize) -> Result<()> {
         let mut listed = BTreeSet::new();
         for &volume in database::volumes(&self.plan) {
             let backups =
                 self.copies(desk, volume).await?.into_iter().filter(|it| !it.repository.is_empty());
+            // What `another-node` stores ends with that node.
+            let backups = backups
+                .filter(|it| self.store(&it.target).is_none_or(|_| it.target == self.target()));
             listed.extend(backups.map(|it| (volume, it.name)));
         }
         // With a disk in each machine, the list has only the backups of one disk.
@@ -111,18 +122,26 @@ impl World {
     }
 
     async fn check_with_restic(&mut self, backups: &[&Listed]) -> Result<()> {
-        for (repository, node) in
-            BTreeSet::from_iter(backups.iter().map(|it| (&it.repository, &it.node)))
+        for (repository, node, target) in
+            BTreeSet::from_iter(backups.iter().map(|it| (&it.repository, &it.node, &it.target)))
         {
             let writer =
                 self.machines.iter().position(|it| it.name == *node).context(node.clone())?;
-            let (on, target) = match (self.plan.has(P::ToNode), self.plan.has(P::ToS3)) {
-                (true, _) => (STORE, "$SWARM_DATA_DIR/backups".to_owned()),
-                (false, true) => (writer, Bucket::for_restic()),
-                (false, false) => (writer, self.target()),
+            let store = self.store(target).or(self.plan.has(P::ToNode).then_some(STORE));
+            let (on, target) = match (store, self.plan.has(P::ToS3)) {
+                (Some(store), _) => (store, "$SWARM_DATA_DIR/backups".to_owned()),
+                (None, true) => (writer, Bucket::for_restic()),
+                (None, false) => (writer, self.target()),
             };
+            let password =
+                match repository.rsplit_once('/').filter(|_| self.plan.has(P::DefaultPolicy)) {
+                    Some((dir, _)) => format!(
+                        "printf {dir} | openssl sha256 -r -hmac \"$(cat $S/password)\" | cut -c-64"
+                    ),
+                    None => "cat $S/password".to_owned(),
+                };
             let line = format!(
-                "restic --no-cache --no-lock -p $S/password -r {target}/{repository} check --read-data"
+                "{password} | restic --no-cache --no-lock -r {target}/{repository} check --read-data"
             );
             self.insist(on, &line).await.map_err(blame_backup)?;
         }

@@ -66,6 +66,10 @@ named! {
         Scheduled = "scheduled",
         /// A backup of the first volume takes several seconds.
         SlowBackups = "slow-backups",
+        /// One policy covers the volumes and the folder.
+        DefaultPolicy = "default-policy",
+        /// `another-node` is the second target.
+        TwoTargets = "two-targets",
     }
 }
 

@@ -95,6 +95,7 @@ impl Plan {
         let is_of_backups = |it: &P| {
             TARGETS.contains(it)
                 || matches!(it, P::Failover | P::BackupStop | P::Scheduled | P::SlowBackups)
+                || matches!(it, P::DefaultPolicy | P::TwoTargets)
         };
         self.site
             .iter()

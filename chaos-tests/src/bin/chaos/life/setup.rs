@@ -90,13 +90,15 @@ impl World {
             (P::Failover, " --on-node-loss restore:5s"),
             (P::BackupStop, " --backup-stop"),
             (P::SlowBackups, " --backup-rate 200k"),
+            (P::TwoTargets, " --backup-to another-node"),
         ] {
             // A folder cannot fail over, so the option would be refused.
             let is_refused = property == P::Failover && self.plan.has(P::Folder);
             options += if self.plan.has(property) && !is_refused { option } else { "" };
         }
         let volumes = database::volumes(&self.plan);
-        for volume in volumes {
+        for &volume in volumes {
+            let volume = if self.plan.has(P::DefaultPolicy) { "--all" } else { volume };
             self.insist(desk, &format!("swarm $N volume update {volume} {options}")).await?;
         }
         if !volumes.is_empty() {

@@ -157,6 +157,11 @@ fn task_moves(manager: &Guest<'_>, worker: &mut Guest<'_>, server: &Guest<'_>) -
     manager.run(&writer("mover", "nfs4", ""))?;
     server.await_output("cat /srv/nfs4/mover-guest2", "guest2")?;
     manager.run("swarm node update --availability active guest1")?;
+
+    // The task outlives its daemon, and its lease keeps the successor waiting.
+    worker.run("systemctl stop swarm")?;
+    manager.await_output("swarm service ps --no-trunc mover", "still writes to the share")?;
+    server.run("ls /srv/nfs4")?.lacks("mover-guest1")?;
     worker.cut_power();
     manager
         .await_output("swarm exec mover cat /www/mover-guest1 /www/mover-guest2", "guest1\nguest2")

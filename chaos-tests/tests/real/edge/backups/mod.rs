@@ -1,6 +1,7 @@
 //! Snapshots, backups and restores of volumes.
 
 mod databases;
+mod defaults;
 mod descent;
 mod faults;
 mod holds;
@@ -8,4 +9,5 @@ mod nodes;
 mod rig;
 mod room;
 mod snapshots;
+mod targets;
 mod usage;

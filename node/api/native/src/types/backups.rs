@@ -23,8 +23,15 @@ pub struct BackupStatus {
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct BackupSettings {
-    /// A node, the absolute path of a directory, or `s3://BUCKET/PATH`. Empty turns the backups off.
+    /// A node, `another-node`, the absolute path of a directory, or `s3://BUCKET/PATH`. Empty turns the backups
+    /// off.
     pub target: Option<String>,
+    /// A further target. Empty removes it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub second_target: Option<String>,
+    /// Whether the settings follow a default policy. A change with only this field returns to the default.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_inherited: bool,
     /// The URL of the S3 server; empty for AWS.
     pub endpoint: Option<String>,
     /// The region of the bucket.
@@ -45,7 +52,7 @@ pub struct BackupSettings {
     pub rate_bytes: Option<u64>,
     /// After how long a time without its node the volume is restored on another one; 0 means never.
     pub restore_after_ms: Option<u64>,
-    /// The password of the repositories. It is never shown.
+    /// The password of the repositories. Only `/v1/backup/passwords` shows it.
     pub password: Option<String>,
     /// The id of the key for S3. It is never shown.
     pub access_key: Option<String>,
@@ -60,6 +67,26 @@ pub struct BackupSettings {
 impl std::fmt::Debug for BackupSettings {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("BackupSettings").field("target", &self.target).finish_non_exhaustive()
+    }
+}
+
+/// The password of present or former backups.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct BackupPassword {
+    /// The directory with their repositories. That of a default policy has stars.
+    pub directory: String,
+    /// Their targets.
+    pub targets: String,
+    /// When the targets were set.
+    pub since: Timestamp,
+    /// The password.
+    pub password: String,
+}
+
+impl std::fmt::Debug for BackupPassword {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("BackupPassword").field("directory", &self.directory).finish_non_exhaustive()
     }
 }
 

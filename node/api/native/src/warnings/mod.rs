@@ -99,6 +99,12 @@ async fn of_service(
     warnings.extend(name_clashes::warnings(view, service));
     warnings.extend(published::warnings(api, spec).await);
     warnings.extend(firewall::warnings(api, view, before, template).await);
+    let held = previous.into_iter().flat_map(|it| crate::declared_data::newly_held(&it.spec, spec));
+    warnings.extend(held.map(|path| {
+        format!(
+            "folder {path} now keeps each task on its node: declare it as scratch if it has no data"
+        )
+    }));
     let is_new = before != Some(template);
     if is_new {
         warnings.extend(access::warnings(view, before, template));

@@ -15,6 +15,7 @@ type Settings = Api["BackupSettings"];
 /** The settings that the form shows and the node returns, with their options. */
 const OPTIONS = {
   Target: "--backup-to",
+  SecondTarget: "--backup-to",
   Endpoint: "--s3-endpoint",
   Region: "--s3-region",
   Schedule: "--backup-schedule",
@@ -32,6 +33,8 @@ const mayBackUp = (volume: Volume) =>
 const store = (volume: Volume, body: Settings) =>
   post(`volumes/${volume.ID}/backup/policy`, { namespace: namespaceOf(volume), body });
 
+const isBucket = (target?: string | null) => !!target?.trim().startsWith("s3:");
+
 function fieldsOf(old: Settings): Record<Key, Field> {
   const setting = (key: Setting, label: string, placeholder?: string): Field => ({
     label,
@@ -43,15 +46,16 @@ function fieldsOf(old: Settings): Record<Key, Field> {
   const s3: Partial<Field> = {
     half: true,
     optional: true,
-    shownIf: ({ Target = "" }) => Target.trim().startsWith("s3:"),
+    shownIf: ({ Target, SecondTarget }) => [Target, SecondTarget].some(isBucket),
   };
-  const placeholder = old.Target?.startsWith("s3:") ? "Unchanged" : undefined;
+  const placeholder = [old.Target, old.SecondTarget].some(isBucket) ? "Unchanged" : undefined;
   return {
     Target: {
       label: "Target",
       value: old.Target ?? "",
-      hint: "A node, the absolute path of a directory, or s3://BUCKET/PATH",
+      hint: "A node, another-node, the absolute path of a directory, or s3://BUCKET/PATH",
     },
+    SecondTarget: { label: "Second target", value: old.SecondTarget ?? "", optional: true },
     Endpoint: { ...setting("Endpoint", "S3 endpoint", "AWS"), ...s3 },
     Region: { ...setting("Region", "Region", "us-east-1"), ...s3 },
     AccessKey: { label: "Access key", placeholder, ...s3 },
@@ -79,7 +83,7 @@ function fieldsOf(old: Settings): Record<Key, Field> {
       label: "Password",
       kind: "secret",
       optional: true,
-      placeholder: old.Target ? "Unchanged" : "A new one, which is shown once",
+      placeholder: old.Target ? "Unchanged" : "A new one",
       hint: "If the target has earlier backups, enter their password",
     },
   };
@@ -121,8 +125,12 @@ function scheduling(volume: Volume, old: Settings): Change<Key> {
     plan: (values) => {
       const body = edited(fields, values);
       const { AccessKey, SecretKey, Password, ...open } = body;
+      // The command takes both targets if one of them changes.
+      const { Target, SecondTarget, ...others } = open;
+      const targets = (Target ?? SecondTarget) === undefined ? [] : [values.Target, values.SecondTarget];
       const options = [
-        ...(Object.entries(open) as [Setting, string][]).flatMap(([key, value]) =>
+        ...targets.flatMap((it) => option(OPTIONS.Target, it.trim())),
+        ...(Object.entries(others) as [Setting, string][]).flatMap(([key, value]) =>
           key === "Mode" ? [OPTIONS.Mode + value] : [OPTIONS[key], value],
         ),
         ...option("--s3-credentials-file", (AccessKey ?? SecretKey) ? "KEY_FILE" : ""),
@@ -134,7 +142,9 @@ function scheduling(volume: Volume, old: Settings): Change<Key> {
             ? "Nothing has changed yet."
             : body.Target
               ? "The first backup to this target starts at once."
-              : "The settings apply from the next backup.",
+              : old.IsInherited
+                ? "The volume no longer follows the default policy."
+                : "The settings apply from the next backup.",
         differences: (Object.keys(body) as Key[]).map((key) => ({
           Field: fields[key].label,
           From: old[key] || undefined,
@@ -145,7 +155,7 @@ function scheduling(volume: Volume, old: Settings): Change<Key> {
         result: () =>
           mayBeStored && (
             <>
-              <p>The password of the backups is shown only now. Keep it outside the cluster.</p>
+              <p>Keep the password of the backups outside the cluster.</p>
               <Command plain text={drawn} />
             </>
           ),
@@ -183,8 +193,7 @@ export const endBackups = (volume: Volume) =>
     danger: true,
     typedName: volume.Spec.Name,
     plan: () => ({
-      effect:
-        "The cluster forgets the settings and the password. Without the password, nobody can read the backups.",
+      effect: "The volume gets no more backups. The earlier ones stay at their target.",
       command: volumeCommand(volume, "update", volume.Spec.Name, "--backup-off"),
       apply: () => store(volume, { Target: "" }),
     }),

@@ -48,7 +48,7 @@ function Schedule({ volume }: { volume: Volume }) {
   const query = useQuery(volume.ID, () => loadSettings(volume), { everyMs: REFRESH_MS });
   return (
     <Loaded query={query}>
-      {({ Target, Schedule, TimeZone, Keep, Error }) => (
+      {({ Target, SecondTarget, Schedule, TimeZone, Keep, Error }) => (
         <>
           {Error && (
             <Notice tone="bad">
@@ -58,6 +58,7 @@ function Schedule({ volume }: { volume: Volume }) {
           <Facts
             facts={{
               Target: Target && <Name text={Target} />,
+              "Second target": SecondTarget && <Name text={SecondTarget} />,
               Schedule,
               "Time zone": TimeZone,
               Keep: Keep?.replaceAll(",", ", "),
