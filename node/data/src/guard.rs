@@ -17,7 +17,7 @@ use crate::data_set::DataSet;
 use crate::holders::{holds, host, is_discarded, is_lost, name, slots, title, transfers_of};
 use crate::origin::{Origin, source};
 use crate::slot_directories::{self, SlotDirectories};
-use crate::{lease, volume_users};
+use crate::{former, lease, volume_users};
 
 /// For how long the old data of a move or a restore stay, while their node runs.
 pub const KEPT: Duration = Duration::from_secs(24 * 3600);
@@ -53,6 +53,8 @@ pub enum Step<'a> {
     Capture,
     /// The node removes the backups that this version of the plan does not keep.
     Prune(Version),
+    /// Like [`Step::Prune`], in the repository of this former node.
+    PruneFormer(Version, NodeId),
     /// The cluster restores the data set elsewhere, after the node's machine has been silent for this long.
     Failover(Duration),
 }
@@ -124,6 +126,11 @@ pub fn judge(
             })
             .map(|()| Extent::Nothing),
         Step::Prune(version) => data.check_prune(version).map(|()| Extent::Backups),
+        Step::PruneFormer(version, writer) => {
+            let is_heir = former::nodes(view, volume, node).contains(&writer);
+            require(is_heir, "the backups belong to another node")?;
+            data.check_prune(version).map(|()| Extent::Backups)
+        }
         Step::Failover(silence) => data.check_failover(silence).map(|()| Extent::Nothing),
     };
     Ok(Verdict { volume, extent: extent? })

@@ -7,6 +7,7 @@ pub mod copies;
 pub mod data_set;
 pub mod defaults;
 pub mod folders;
+pub mod former;
 pub mod guard;
 mod history;
 pub mod holders;

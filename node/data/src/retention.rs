@@ -3,6 +3,8 @@
 use swarm_model::backup::BackupKeep;
 use swarm_model::units::Timestamp;
 
+use crate::point::RestorePoint;
+
 /// A smaller difference between the clock and the running time is no jump.
 const JUMP_MIN_MS: u64 = 600_000;
 /// A jump is believed once the node has run for this long since the backup before it.
@@ -15,6 +17,13 @@ pub struct Dated {
     pub time: Timestamp,
     /// See [`Position::run_ms`](crate::copies::Position::run_ms). Backups of earlier versions have none.
     pub run_ms: Option<u64>,
+}
+
+impl Dated {
+    /// The instant that `backup` shows.
+    pub fn of(backup: &RestorePoint) -> Self {
+        Self { time: backup.time, run_ms: backup.position.map(|it| it.run_ms) }
+    }
 }
 
 /// For each of `backups`, whether it stays. A backup goes only if `keep` gives it up both with and without the

@@ -1,6 +1,7 @@
 //! restic's locks, so that `restic prune` and a backup never run at once.
 //!
 //! A repository has one writing node. A lock of this program is therefore left from a crash, and is removed.
+//! Another node prunes as a guest, which locks as restic does.
 
 use std::collections::VecDeque;
 use std::sync::Mutex;
@@ -90,10 +91,11 @@ struct Lock {
 fn write(store: &Store, is_exclusive: bool) -> Result<Lock, Error> {
     let time = now();
     let text = time_text(time.unix_timestamp_nanos());
-    let lock = json!({"time": text, "exclusive": is_exclusive, "username": OWNER});
+    let user = if store.is_guest { "swarm prune" } else { OWNER };
+    let lock = json!({"time": text, "exclusive": is_exclusive, "username": user});
     match store.save("locks", lock.to_string().as_bytes()) {
         // A prune must be able to make room.
-        Err(Error::Full(_)) if is_exclusive => Ok(Lock { time, path: None }),
+        Err(Error::Full(_)) if is_exclusive && !store.is_guest => Ok(Lock { time, path: None }),
         saved => Ok(Lock { time, path: Some(format!("locks/{}", saved?)) }),
     }
 }
@@ -143,7 +145,7 @@ fn confirm(
                 "{path} cannot be read: try again in 30 minutes, or delete it if no program uses the repository"
             )));
         };
-        if other["username"] == OWNER {
+        if other["username"] == OWNER && !store.is_guest || previous.as_ref() == Some(&path) {
             store.discard(&path);
         } else if now.abs_diff(time) < STALE.as_nanos()
             && (is_exclusive || other["exclusive"] == true)

@@ -186,7 +186,7 @@ pub(crate) fn prune(store: &Store, forget: &[String]) -> Result<u64, Error> {
     let mut survey =
         Survey { reader: Reader::new(store)?, trees: BTreeMap::new(), is_unsure: false };
     let ((snapshots, unreadable), before) = (Snapshot::all(store)?, survey.size());
-    let (mut has_good, mut expired) = (false, Vec::new());
+    let (mut has_good, mut expired) = (store.is_guest, Vec::new());
     for snapshot in snapshots.iter().rev() {
         if has_good && forget.contains(&snapshot.id) {
             expired.push(format!("snapshots/{}", snapshot.id));

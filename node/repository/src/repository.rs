@@ -159,6 +159,12 @@ impl Repository {
         self.locked(true, || maintenance::prune(&self.0, forget))
     }
 
+    /// Prunes the repository of another node. The caller has a newer complete backup, so none has to stay.
+    pub fn prune_as_guest(mut self, forget: &[String]) -> Result<u64, Error> {
+        self.0.is_guest = true;
+        self.prune(forget)
+    }
+
     /// Whether a check has met files that are listed, but not delivered. The next backup stores their data again.
     pub fn has_withheld_files(&self) -> bool {
         !locked(&self.0.suspects).is_empty()

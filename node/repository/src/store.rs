@@ -61,6 +61,8 @@ pub(crate) struct Store {
     pub(crate) key: Key,
     /// Whether the format has compression, which came with version 2.
     compresses: bool,
+    /// Whether the repository belongs to another node.
+    pub(crate) is_guest: bool,
     operation: Mutex<Operation>,
     /// The listed files that a check or a prune has waited for in vain. Later backups do not rely on them.
     pub(crate) suspects: Mutex<BTreeSet<Id>>,
@@ -80,6 +82,7 @@ impl Store {
             control,
             key: Key::generate(),
             compresses: true,
+            is_guest: false,
             operation: Mutex::default(),
             suspects: Mutex::default(),
         };

@@ -2,6 +2,7 @@
 
 mod choice;
 mod defaults;
+mod former;
 mod guard;
 mod retention;
 

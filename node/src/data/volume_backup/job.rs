@@ -9,10 +9,10 @@ use swarm_data::guard::{Extent, Step, Verdict, judge};
 use swarm_data::holders::{is_discarded, slots};
 use swarm_data::retention::{self, Dated};
 use swarm_data::tags::{self, Tags};
-use swarm_data::{repositories, targets};
+use swarm_data::{former, repositories, targets};
 use swarm_file::{DiskReserve, RESERVE_BYTES};
 use swarm_model::backup::{BackupMode, BackupPlan, BackupReport, BackupTarget, CLUSTER};
-use swarm_model::id::ObjectId;
+use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::meta::Version;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
@@ -293,6 +293,12 @@ impl Job {
             }
             let pruned = self.prune(now, is_urgent);
             warning = warning.or(pruned.err().map(|it| format!("cannot remove old backups: {it}")));
+            // The first check comes right after a move, when the user may still want to go back.
+            let is_settled =
+                self.before.checked_at.is_some() && self.occasion != Occasion::Restored;
+            if is_urgent && is_settled && warning.is_none() {
+                self.prune_former_nodes(now);
+            }
         }
         let mut warnings =
             if *id == CLUSTER { stage::warnings(&keys::stage(core)) } else { Vec::new() };
@@ -346,17 +352,56 @@ impl Job {
         let day = |time: Timestamp| time.as_millis() / 1000 * 7 / WEEK.as_secs();
         let is_due = !old.is_empty()
             && (old.len() * 5 >= count || self.before.good_at.map(day) != Some(day(now)));
-        let stop = core.tasks.token();
-        let confirm = || {
-            Handle::current()
-                .block_on(stop.run_until_cancelled(Box::pin(propose::read_barrier(core))))
-        };
-        if !(is_due || is_urgent) || !matches!(confirm(), Some(Ok(_))) {
+        if !(is_due || is_urgent) || !self.is_current() {
             return Ok(0);
         }
         let step = Step::Prune(access.plan.version);
         judge(&core.consensus.view(), *id, core.id, step)
             .map_or(Ok(0), |verdict| self.forget(&verdict, &old))
+    }
+
+    /// Whether a linearizable read succeeds.
+    fn is_current(&self) -> bool {
+        let (stop, read) = (self.core.tasks.token(), Box::pin(propose::read_barrier(&self.core)));
+        matches!(Handle::current().block_on(stop.run_until_cancelled(read)), Some(Ok(_)))
+    }
+
+    fn dated(&self, view: &View, time: Timestamp) -> Dated {
+        let position = self.core.inventory.positions.draw(&self.core.data_dir, view);
+        Dated { time, run_ms: Some(position.run_ms) }
+    }
+
+    /// A failure does not fail the backup: a target node of an earlier version refuses these calls.
+    fn prune_former_nodes(&self, now: Timestamp) {
+        let (plan, places) = (&self.access.plan, targets::for_reading(&self.view, &self.target));
+        for node in former::nodes(&self.view, self.id, self.core.id) {
+            let Some(report) = plan.reports.get(&node) else { continue };
+            let used = places.iter().filter(|it| targets::has_used(&plan.policy, report, it));
+            for place in used.filter(|it| **it == self.target || !self.has_target(it)) {
+                if let Err(error) = self.prune_former(node, place, now) {
+                    tracing::warn!(volume_id = %self.id, %error, "cannot prune a former node's backups");
+                }
+            }
+        }
+    }
+
+    fn prune_former(&self, node: NodeId, at: &BackupTarget, now: Timestamp) -> Result<u64, Error> {
+        let Self { core, id, access, .. } = self;
+        let path = repositories::repository(&self.view, *id, node);
+        let other = access.open(access.backend(at).map_err(Error::Unavailable)?, &path)?;
+        let (all, own) = (other.snapshots()?, self.repository.snapshots()?);
+        let old = Vec::from_iter(all.iter().map(|it| points::of_backup(core, ("", &path), it)));
+        let own = Vec::from_iter(own.iter().map(|it| points::of_backup(core, ("", ""), it)));
+        if !self.is_current() {
+            return Ok(0);
+        }
+        let (view, step) = (core.consensus.view(), Step::PruneFormer(access.plan.version, node));
+        let Ok(verdict) = judge(&view, *id, core.id, step) else { return Ok(0) };
+        let now = self.dated(&view, now);
+        let expired = former::expired(&view, *id, (core.id, &own[..]), (node, &old[..]), now);
+        let ids = Vec::from_iter(expired.into_iter().map(|index| all[index].id.clone()));
+        verdict.assert_covers(*id, &Extent::Backups);
+        if ids.is_empty() { Ok(0) } else { other.prune_as_guest(&ids) }
     }
 
     fn forget(&self, verdict: &Verdict, backups: &[String]) -> Result<u64, Error> {
@@ -371,16 +416,8 @@ impl Job {
             (&self.core, self.repository.snapshots()?, self.core.consensus.view());
         let points =
             Vec::from_iter(all.iter().map(|it| points::of_backup(core, ("", &self.path()), it)));
-        let dates = Vec::from_iter(
-            points
-                .iter()
-                .map(|it| Dated { time: it.time, run_ms: it.position.map(|it| it.run_ms) }),
-        );
-        let now = Dated {
-            time: now,
-            run_ms: Some(core.inventory.positions.draw(&core.data_dir, &view).run_ms),
-        };
-        let kept = retention::kept(self.access.plan.policy.keep, &dates, now);
+        let dates = Vec::from_iter(points.iter().map(Dated::of));
+        let kept = retention::kept(self.access.plan.policy.keep, &dates, self.dated(&view, now));
         let ancestors = inventory::own(core, &view, self.id).ancestors;
         let own = slots(&view, self.id, core.id);
         let is_needed = |point: &RestorePoint| {

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use swarm_data::former;
 use swarm_data::holders::{host, is_entrusted, namespace};
 use swarm_data::repositories::{parent, repository};
 use swarm_model::backup::{BackupTarget, CLUSTER};
@@ -179,6 +180,12 @@ fn refusal() -> io::Error {
     )
 }
 
+/// The repository that `caller` may change at `path`: that of a former node, or else its own.
+fn written(view: &View, id: ObjectId, caller: NodeId, path: &str) -> String {
+    let mut all = former::nodes(view, id, caller).into_iter().map(|it| repository(view, id, it));
+    all.find(|it| Path::new(path).starts_with(it)).unwrap_or_else(|| repository(view, id, caller))
+}
+
 /// Checks a call to the node `own`, and returns the quota of the plan.
 fn check(
     view: &View,
@@ -193,7 +200,7 @@ fn check(
         _ if id == CLUSTER && !is_manager || path.split('/').count() > DEPTH_MAX => false,
         StoreVerb::List | StoreVerb::Read(..) => is_in(parent(view, id)),
         StoreVerb::Write(_) | StoreVerb::Remove => {
-            is_in(repository(view, id, caller))
+            is_in(written(view, id, caller, path))
                 && (id == CLUSTER
                     || namespace(view, id).is_some() && is_entrusted(view, id, caller))
         }
@@ -216,7 +223,7 @@ fn perform(
     let ((id, path, verb), view, root) = (call, core.consensus.view(), core.data_dir.join(DIR));
     let mut quota = check(&view, core.id, caller, call)?;
     std::fs::create_dir_all(&root)?;
-    let (store, own) = (Directory::new(&root), repository(&view, id, caller));
+    let (store, own) = (Directory::new(&root), written(&view, id, caller, path));
     let sizes = || core.backups.stored.lock().unwrap_or_else(PoisonError::into_inner);
     match verb {
         StoreVerb::List => {

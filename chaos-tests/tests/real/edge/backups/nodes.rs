@@ -115,3 +115,27 @@ async fn slots_are_restored_one_by_one() -> Result<()> {
     }
     Ok(())
 }
+
+#[test(needs(LONG, CONTAINERS, RESTIC))]
+async fn backups_of_a_former_node_expire_and_the_node_can_return() -> Result<()> {
+    let rig = Rig::start(2).await?;
+    rig.serve("").await?;
+    rig.protect("data", "--backup-to $0 --backup-keep 3").await?;
+    let former = rig.dir.join("backups").join(rig.repository("data").await?);
+    rig.ok("volume move data --to $1").await?;
+    rig.ok("volume backup data --check").await?;
+    ensure!(!walk(&former.join("snapshots")).is_empty(), "the rule keeps three backups");
+
+    for _ in 0..2 {
+        rig.ok("volume backup data --check").await?;
+    }
+    for dir in ["snapshots", "data", "locks"] {
+        ensure!(walk(&former.join(dir)).is_empty(), "{dir} has files");
+    }
+
+    rig.ok("volume move data --to $2").await?;
+    rig.ok("volume backup data --check").await?;
+    restic(&former, "check --read-data").await?;
+    rig.ok("volume restore data").await?;
+    rig.has("db", "first").await
+}
