@@ -196,7 +196,7 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
         Box::pin(async { Ok(None) })
     }
 
-    /// The subset of `tasks` that is paused.
+    /// The subset of `tasks` that is paused: by a user, or by a lease that has lapsed.
     fn paused(&self, tasks: Vec<TaskId>) -> BoxFuture<'static, BTreeSet<TaskId>> {
         let _running = tasks;
         Box::pin(async { BTreeSet::new() })

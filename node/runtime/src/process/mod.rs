@@ -244,7 +244,8 @@ impl TaskRuntime for ProcessRuntime {
 
     fn paused(&self, mut tasks: Vec<TaskId>) -> BoxFuture<'static, BTreeSet<TaskId>> {
         let found = self.run(move |inner| {
-            tasks.retain(|task| cgroup_update::is_paused(inner, *task));
+            let has_lapsed = |task| lease::holder::is_frozen(&inner.run_dir(task));
+            tasks.retain(|task| cgroup_update::is_paused(inner, *task) || has_lapsed(*task));
             Ok(tasks.into_iter().collect())
         });
         // The result is empty if the daemon is shutting down.

@@ -21,6 +21,7 @@ async fn a_lease_lasts_as_long_as_its_run_and_its_loss_kills_the_run() {
     let old = begin(runtime, shell("exec sleep 100")).await;
     let mut first = lease(old.task).await.unwrap().unwrap();
     assert_eq!(within(first.changed()).await, Some(LeaseState::Held));
+    assert!(runtime.paused(vec![old.task]).await.is_empty());
     drop(first);
 
     let new = Arc::new(shell("exec sleep 100"));

@@ -97,7 +97,12 @@ impl Member<'_> {
         loop {
             sleep_until(asked_at + health.pause(probe)).await;
             asked_at = Instant::now();
-            let answer = self.ask(&probe.check, probe.timeout_ms).await;
+            let mut answer = self.ask(&probe.check, probe.timeout_ms).await;
+            let may_stop = purpose != Purpose::Readiness && matches!(answer, Answer::Failed(_));
+            let actor = self.pod.actor;
+            if may_stop && !actor.runtime.paused(vec![actor.launch.task]).await.is_empty() {
+                answer = Answer::Unknown("its lease has frozen it".to_owned());
+            }
             successes = if answer == Answer::Passed { successes.saturating_add(1) } else { 0 };
             health.step(probe, age + (asked_at - began), answer);
             let (passes, fails) = (

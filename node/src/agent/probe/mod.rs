@@ -262,9 +262,11 @@ impl Watcher {
             if let Answer::Unknown(error) = &answer {
                 tracing::warn!(task_id = %self.task, error, "cannot probe the task");
             }
-            health.step(probe, at, answer);
-            self.note(which, health);
             let may_stop = which == Which::Health && !self.probes.only_report;
+            let counts = may_stop && matches!(answer, Answer::Failed(_));
+            let is_frozen = counts && !self.runtime.paused(vec![self.task]).await.is_empty();
+            health.step(probe, at, if is_frozen { Answer::Unknown(String::new()) } else { answer });
+            self.note(which, health);
             if may_stop && health.state == ProbeState::Failing {
                 return format!("{} ({} times in a row)", health.message, health.streak);
             }

@@ -35,6 +35,11 @@ pub(in crate::process) fn exists(dir: &RunDir) -> bool {
     File::open(dir.path().join(LOCK)).is_ok_and(|it| it.try_lock_shared().is_err())
 }
 
+/// Whether the run in `dir` has a holder, and is frozen.
+pub(in crate::process) fn is_frozen(dir: &RunDir) -> bool {
+    dir.launch().is_ok_and(|it| it.group.is_frozen()) && exists(dir)
+}
+
 /// Prints each new [`LeaseState`]. Exits after the run, or when standard input closes before the run's start.
 pub(in crate::process) fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let mut paths = arguments.map(PathBuf::from);
