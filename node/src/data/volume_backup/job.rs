@@ -5,6 +5,7 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use swarm_control::backups::next;
+use swarm_data::copies::Copies;
 use swarm_data::guard::{Extent, Step, Verdict, judge};
 use swarm_data::holders::{is_discarded, slots};
 use swarm_data::retention::{self, Dated};
@@ -419,13 +420,21 @@ impl Job {
         let dates = Vec::from_iter(points.iter().map(Dated::of));
         let kept = retention::kept(self.access.plan.policy.keep, &dates, self.dated(&view, now));
         let ancestors = inventory::own(core, &view, self.id).ancestors;
+        // Another node may have restored one of these backups, and the data may have moved back since.
+        let recorded = Copies::all(&view, self.id).into_iter().flat_map(|(_, it)| it.ancestors);
+        let latest = recorded
+            .max_by_key(|it| it.position)
+            .filter(|it| it.is_restored && ancestors.iter().all(|own| own.position < it.position));
         let own = slots(&view, self.id, core.id);
         let is_needed = |point: &RestorePoint| {
             let newest = |slot| {
                 ancestors.iter().filter(|it| it.slots.contains(slot)).max_by_key(|it| it.position)
             };
-            let mut last =
-                own.iter().filter_map(newest).chain(ancestors.iter().max_by_key(|it| it.position));
+            let mut last = own
+                .iter()
+                .filter_map(newest)
+                .chain(ancestors.iter().max_by_key(|it| it.position))
+                .chain(&latest);
             last.any(|it| {
                 it.copy == point.origin().to_string() || Some(it.position) == point.position
             })
