@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep};
 
 use super::absence::{Absence, sign_of_life};
 use super::points;
+use crate::backup::succession::Succession;
 use crate::core::Core;
 use crate::data::transfers::plan_restore;
 use crate::data::volumes;
@@ -159,6 +160,12 @@ async fn begin(
         ids.iter().try_for_each(|id| judge(view, *id, lost, Step::Failover(silence)).map(drop))
     };
     check(before)?;
+    let dir = core.data_dir.clone();
+    let is_left_out = before.cluster.as_ref().is_some_and(|it| it.left_out.contains_key(&lost));
+    // The restore of a site chooses the instant and the nodes.
+    if is_left_out && core.work.run(move || Succession::load(&dir).is_some()).await {
+        return Ok(());
+    }
     let (wish, mut found) = (Wish { from: Some(lost), ..Wish::default() }, Vec::new());
     for &id in ids {
         found.push((id, points::backups(core, id, None).await?));
