@@ -8,6 +8,7 @@ use futures::future::join_all;
 use http::StatusCode;
 use swarm_control::node_names::NodeNames;
 use swarm_data::choice::{self, Wish};
+use swarm_data::copies::Copies;
 use swarm_data::holders::{is_entrusted, is_up};
 use swarm_model::backup::{BackupTarget, CLUSTER};
 use swarm_model::id::{NodeId, ObjectId, RequestId};
@@ -25,6 +26,9 @@ use crate::types::{
     BackupRun, ErrorBody, RestorePoints, RestoreRequest, Restoring, SnapshotRequest,
 };
 use crate::{answer, resolve, session};
+
+/// How often a restore lists the copies if they keep changing.
+const LISTINGS_MAX: usize = 3;
 
 type Orders = Vec<(NodeId, ObjectId, BackupOrder)>;
 
@@ -247,27 +251,33 @@ pub(super) async fn restore(
     if asked.lost_on.is_some_and(|it| view.nodes.contains_key(&it)) {
         return Err(ApiError::conflict("LostOn names a node that is still a member"));
     }
-    let (wish, mut found) = (
-        Wish {
-            at: asked.at,
-            name: asked.from,
-            slot: asked.slot,
-            from: asked.lost_on,
-            to,
-            epoch: asked.epoch,
-            discards_old: asked.discard_old,
-        },
-        Vec::new(),
-    );
+    let wish = Wish {
+        at: asked.at,
+        name: asked.from,
+        slot: asked.slot,
+        from: asked.lost_on,
+        to,
+        epoch: asked.epoch,
+        discards_old: asked.discard_old,
+    };
     if let Some(source) = asked.source {
         let new = ids.first().filter(|_| ids.len() == 1 && !wish.discards_old);
         let new = new.ok_or_else(|| ApiError::invalid("Source excludes With and DiscardOld"))?;
         return Box::pin(restore_copy(&api, write, (&source, *new), &wish)).await;
     }
-    for id in ids {
-        found.push((id, candidates(&api, id, &wish).await));
+    // A backup that ends during the listing is in the record, and not in the list.
+    let (mut view, mut found) = (view, Vec::new());
+    for _attempt in 0..LISTINGS_MAX {
+        found.clear();
+        for &id in &ids {
+            found.push((id, candidates(&api, id, &wish).await));
+        }
+        let before = std::mem::replace(&mut view, api.backend.view());
+        if ids.iter().all(|id| Copies::all(&before, *id) == Copies::all(&view, *id)) {
+            break;
+        }
     }
-    let (mut begun, mut view) = (Restoring::default(), api.backend.view());
+    let mut begun = Restoring::default();
     begun.warnings.extend(found.iter().flat_map(|(_, it)| it.notices.clone()));
     for (from, parts) in
         choice::choose(&view, &found, &wish, api.backend.now()).map_err(ApiError::conflict)?
