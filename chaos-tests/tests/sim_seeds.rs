@@ -2,6 +2,8 @@
 //! must replay exactly. `SWARM_SIM_SEEDS=N` runs N seeds instead of the default. `.ci/run sim` runs a thousand
 //! seeds with an optimised build, which is ten times as fast.
 
+mod lives;
+
 use std::process::Command;
 
 /// Default number of seeds.
