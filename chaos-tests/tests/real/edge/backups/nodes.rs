@@ -102,16 +102,20 @@ async fn slots_are_restored_one_by_one() -> Result<()> {
     for task in tasks {
         rig.has(task, if task == "db.2" { task } else { "later" }).await?;
     }
+    // The backup that follows a restore has the other slots of that node, too.
+    for task in tasks {
+        rig.write(task, task).await?;
+    }
+    rig.ok("volume backup data").await?;
+    for task in tasks {
+        rig.write(task, "later").await?;
+    }
     let lost = rig.files("data", 1).await?;
     rig.cluster.node(1).lose_machine()?;
     rig.ok("node rm --force $1").await?;
     rig.ok("volume restore data").await?;
     for (index, task) in tasks.into_iter().enumerate() {
-        rig.has(
-            task,
-            if index == 1 || lost.join(index.to_string()).exists() { task } else { "later" },
-        )
-        .await?;
+        rig.has(task, if lost.join(index.to_string()).exists() { task } else { "later" }).await?;
     }
     Ok(())
 }

@@ -142,7 +142,7 @@ async fn the_page_works() -> Result<()> {
     rig.serve("-v uploads:/uploads").await?;
     let page = page("docs/operate/backups.md")?
         .replace("pgdata", "data")
-        .replace("box2", "self")
+        .replace("/mnt/nas/backups", &rig.path("target").to_string_lossy())
         .replace("14:00", "0s");
     for line in [commands(&page, "First steps")?, commands(&page, "Snapshots")?].concat() {
         run(&rig.dir, &line).await?;
