@@ -135,8 +135,7 @@ impl World {
             self.count(LEADER, feature);
             target
         };
-        policy.target = target();
-        policy.second_target = has_two.then(target);
+        (policy.target, policy.second_target) = (target(), has_two.then(target));
         self.note(LEADER, &format!("keep {}, failover {:?}", policy.keep, policy.restore_after_ms));
         policy
     }
