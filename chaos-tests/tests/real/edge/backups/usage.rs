@@ -146,7 +146,7 @@ async fn the_page_works() -> Result<()> {
         .replace("14:00", "0s");
     for line in [commands(&page, "First steps")?, commands(&page, "Snapshots")?].concat() {
         run(&rig.dir, &line).await?;
-        rig.says("volume ls", " ago").await?;
+        rig.until("volume ls", |it| it.matches(" ago").count() == 2).await?;
     }
     rig.has("db", "first").await
 }
