@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use time::OffsetDateTime;
 
 use crate::error::Error;
+use crate::known_keys::KnownKeys;
 
 /// Steers the operations on a repository from other threads. Clones share their state.
 #[derive(Debug, Clone, Default)]
@@ -20,6 +21,7 @@ struct State {
     received: u64,
     /// When the rate allows the next call.
     due: Option<Instant>,
+    keys: KnownKeys,
 }
 
 /// Cancels when it is dropped.
@@ -53,6 +55,16 @@ impl Control {
     /// Limits reads and writes to `rate` bytes a second on average; 0 means no limit.
     pub fn new(rate: u64) -> Self {
         Self(Arc::new((Mutex::new(State { rate, ..State::default() }), Condvar::new())))
+    }
+
+    /// Shares the derived keys with other operations.
+    pub fn with_keys(self, keys: KnownKeys) -> Self {
+        locked(&self.0.0).keys = keys;
+        self
+    }
+
+    pub(crate) fn keys(&self) -> KnownKeys {
+        locked(&self.0.0).keys.clone()
     }
 
     /// Skips the pauses in which a target can recover, for tests whose faults do not depend on time.

@@ -75,6 +75,7 @@ pub(crate) fn from_base64(text: &Value) -> Option<Vec<u8>> {
 }
 
 /// The cipher's key, followed by the two halves `k` and `r` of the authenticator's key.
+#[derive(Clone)]
 pub(crate) struct Key([u8; 64]);
 
 impl Key {

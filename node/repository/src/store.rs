@@ -122,7 +122,7 @@ impl Store {
         for id in keys.iter().take(KEYS_MAX) {
             match self
                 .verified("keys", *id, SMALL_MAX)
-                .and_then(|file| Key::from_file(&file, password))
+                .and_then(|file| self.control.keys().open(&file, password))
             {
                 Ok(key) => return Ok(key),
                 Err(Error::WrongPassword) => {}

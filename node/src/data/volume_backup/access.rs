@@ -37,7 +37,8 @@ impl Access {
             Some(keys) => keys,
             None => keys::of(core, id, &plan).await?,
         };
-        let control = Control::new(if is_limited { plan.policy.rate_bytes } else { 0 });
+        let control = Control::new(if is_limited { plan.policy.rate_bytes } else { 0 })
+            .with_keys(core.backups.keys.clone());
         Ok(Self { core: core.clone(), id, plan, keys, control })
     }
 

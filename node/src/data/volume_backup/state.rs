@@ -32,7 +32,7 @@ pub(crate) struct Backups {
     /// The plans that have a run.
     pub(super) busy: watch::Sender<BTreeSet<ObjectId>>,
     pub(super) runs: Semaphore,
-    /// Limits the lists that users ask for. Each derives a key, which takes much memory.
+    /// Limits the lists that users ask for. Each may derive a key, which takes much memory.
     pub(super) lists: Arc<Semaphore>,
     /// Limits the snapshots that users ask for.
     pub(super) copies: Arc<Semaphore>,
@@ -41,14 +41,15 @@ pub(crate) struct Backups {
     pub(super) files: Semaphore,
     /// The sizes of the repositories that this node stores, as far as they have been measured.
     pub(super) stored: Mutex<BTreeMap<String, u64>>,
+    pub(super) keys: swarm_repository::KnownKeys,
 }
 
 impl Default for Backups {
     fn default() -> Self {
-        let (progress, busy, freezing, stored) = Default::default();
+        let (progress, busy, freezing, stored, keys) = Default::default();
         let (runs, files) = (Semaphore::new(RUNS_MAX), Semaphore::new(FILES_MAX));
         let [lists, copies] = [RUNS_MAX; 2].map(|it| Arc::new(Semaphore::new(it)));
-        Self { progress, busy, runs, lists, copies, freezing, files, stored }
+        Self { progress, busy, runs, lists, copies, freezing, files, stored, keys }
     }
 }
 
