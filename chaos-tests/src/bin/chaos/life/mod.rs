@@ -156,7 +156,22 @@ impl Outcome {
     }
 }
 
+/// Each life has a thread, because booting a machine or cutting its power blocks. Dropping the future ends the life.
 async fn live(plan: &Plan, out: &Path) -> Outcome {
+    let (plan, out, runtime) = (plan.clone(), out.to_owned(), tokio::runtime::Handle::current());
+    let (mut end, ended) = tokio::sync::oneshot::channel();
+    tokio::task::spawn_blocking(move || {
+        runtime.block_on(async {
+            tokio::select! {
+                outcome = live_here(&plan, &out) => drop(end.send(outcome)),
+                () = end.closed() => {}
+            }
+        });
+    });
+    ended.await.expect("the life has not panicked")
+}
+
+async fn live_here(plan: &Plan, out: &Path) -> Outcome {
     let mut lived = Plan { steps: Vec::new(), ..plan.clone() };
     let mut world = match World::new(plan.clone()).await {
         Ok(world) => world,

@@ -49,6 +49,9 @@ impl World {
             self.finish_all().await?;
         }
         let Some(line) = self.prepare(step.action) else { return Ok(()) };
+        if step.action.consent().is_some() {
+            self.turn_off_cut_holder()?;
+        }
         let id = self.begin(desk, &line, step.action)?;
         if step.overlaps {
             // The next step meets the command in one of its phases.
@@ -56,6 +59,16 @@ impl World {
         }
         self.finish(id).await?;
         self.pass(REST).await
+    }
+
+    /// The manual demands this before a restore by hand: nothing tells a cut link from a power cut.
+    fn turn_off_cut_holder(&mut self) -> Result<()> {
+        if self.faults.contains(&(self.holder, A::CutLink)) {
+            self.note(&format!("the user turns {} off", self.machines[self.holder].name));
+            self.machines[self.holder].cut_power()?;
+            self.faults.insert((self.holder, A::PowerCut));
+        }
+        Ok(())
     }
 
     /// Records what the user agrees to, and returns the command. Returns `None` if no machine suits the action.

@@ -147,7 +147,10 @@ impl World {
         command.args(["timeout", "-k5", "-sINT", COMMAND_PATIENCE, "env"]);
         if self.plan.steps.iter().any(|it| it.action.shifts_clock()) {
             let variables = wrong_clock("/run/clock").context("libfaketime is missing")?;
-            command.args(variables.iter().map(|(name, value)| format!("{name}={value}")));
+            // Without the cache, each look at a clock reads the file.
+            let variables = variables.iter().filter(|(name, _)| name != "FAKETIME_NO_CACHE");
+            command.args(variables.map(|(name, value)| format!("{name}={value}")));
+            command.arg("FAKETIME_CACHE_DURATION=1");
         }
         command.args(["sh", "-c", line]).env_clear().envs(Bucket::variables());
         command
