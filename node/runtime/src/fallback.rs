@@ -218,6 +218,10 @@ impl TaskRuntime for Fallback {
         self.of(task).lease(task, name, dirs)
     }
 
+    fn enforce(&self, leases: crate::Leases) -> BoxFuture<'static, Result<(), Failure>> {
+        self.0.disk.enforce(leases)
+    }
+
     fn paused(&self, tasks: Vec<TaskId>) -> BoxFuture<'static, BTreeSet<TaskId>> {
         // Standalone containers never run from memory.
         self.0.disk.paused(tasks)

@@ -66,6 +66,7 @@ pub use probe::{Answer, ProbeStream, probe_over};
 pub use process::freeze::{Freeze, Writer};
 pub use process::lease::claim::LeaseState;
 pub use process::lease::handle::ShareLease;
+pub use process::watchdog::Leases;
 pub use process::{ProcessConfig, ProcessRuntime};
 pub use registry::Registry;
 pub use sample::{Counters, Detail, MemoryUse, ProcessSample, Samples, TaskCounters};
@@ -194,6 +195,15 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
     ) -> BoxFuture<'static, Result<Option<Box<ShareLease>>, Failure>> {
         let _unused = (task, name, dirs);
         Box::pin(async { Ok(None) })
+    }
+
+    /// Has the writers of volumes killed when their leases end, even without a daemon. Replaces the earlier leases.
+    ///
+    /// # Errors
+    /// When the process that does so cannot be reached or started.
+    fn enforce(&self, leases: Leases) -> BoxFuture<'static, Result<(), Failure>> {
+        let _unused = leases;
+        Box::pin(async { Ok(()) })
     }
 
     /// The subset of `tasks` that is paused: by a user, or by a lease that has lapsed.

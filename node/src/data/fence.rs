@@ -7,19 +7,21 @@ use futures::future::join;
 use swarm_data::holders::{holds, is_up};
 use swarm_data::lease::{Lease, is_revoked, wait_reason};
 use swarm_model::id::ObjectId;
+use swarm_model::node::Role;
 use swarm_model::runtime::Signal;
 use swarm_model::view::View;
+use swarm_runtime::Leases;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use super::holds::Hold;
 use crate::core::Core;
-use crate::propose;
+use crate::{disk, propose};
 
 const TICK: Duration = Duration::from_secs(1);
 /// The longest time between two renewals.
 const RENEWAL_MAX: Duration = Duration::from_secs(5);
-/// The longest lease of a new daemon, which does not know how much of the lease its predecessor has used.
+/// The longest lease of a new daemon, in case that no watchdog knows how much its predecessor has used.
 const UNCONFIRMED_MAX: Duration = Duration::from_secs(30);
 
 fn leases(core: &Core, view: &View) -> Vec<(ObjectId, Lease)> {
@@ -41,26 +43,54 @@ pub(super) async fn run(core: &Core) {
             () = async { drop(views.wait_for(|view| !is_needed(view)).await) } => {}
             _ = work => {}
         }
+        instruct_watchdog(core, &[], Instant::now()).await;
     }
 }
 
 async fn renew(core: &Core, renewed: &watch::Sender<Instant>) {
+    let mut watched = Vec::new();
     loop {
-        let asked = Instant::now();
-        let shortest = leases(core, &core.consensus.view()).iter().map(|(_, it)| it.term).min();
+        let (asked, present) = (Instant::now(), leases(core, &core.consensus.view()));
+        let shortest = present.iter().map(|(_, it)| it.term).min();
         let is_due =
             shortest.is_some_and(|it| renewed.borrow().elapsed() >= (it / 8).min(RENEWAL_MAX));
         if shortest.is_none() {
             renewed.send_replace(asked);
         }
+        // Until its first renewal, a daemon leaves the watchdog the times of its predecessor.
+        if present != watched && core.holds.is_confirmed() {
+            let since = *renewed.borrow();
+            instruct_watchdog(core, &present, since).await;
+            watched = present;
+        }
         if (is_due || !core.holds.is_confirmed())
             && propose::read_barrier(core).await.is_ok()
             && is_up(&core.consensus.view(), core.id)
         {
+            watched = leases(core, &core.consensus.view());
+            instruct_watchdog(core, &watched, asked).await;
             renewed.send_replace(asked);
             core.holds.confirm();
         }
         sleep(TICK).await;
+    }
+}
+
+async fn instruct_watchdog(core: &Core, leases: &[(ObjectId, Lease)], renewed: Instant) {
+    let view = core.consensus.view();
+    let managers = view.nodes.values().filter(|it| it.spec.role == Role::Manager);
+    let terms = leases.iter().map(|(id, it)| (core.volumes.files_path(*id), it.term + it.grace));
+    let leases = Leases {
+        terms: terms.collect(),
+        age: renewed.elapsed(),
+        data_dir: core.data_dir.clone(),
+        memory_dir: disk::memory_dir(&core.data_dir),
+        managers: managers.map(|it| it.id).filter(|it| *it != core.id).collect(),
+    };
+    for runtime in core.runtimes.iter() {
+        if let Err(error) = runtime.enforce(leases.clone()).await {
+            tracing::warn!(%error, "cannot pass the leases of volumes to the watchdog");
+        }
     }
 }
 
@@ -97,10 +127,8 @@ async fn enforce(core: &Core, renewed: &watch::Sender<Instant>) {
 }
 
 async fn kill_writers(core: &Core, id: ObjectId) {
-    let volumes = core.volumes.clone();
-    let Some(dir) = core.work.run(move || volumes.find(id)).await else { return };
     for runtime in core.runtimes.iter() {
-        let writers = runtime.writers(vec![dir.path.clone()]).await.unwrap_or_default();
+        let writers = runtime.writers(vec![core.volumes.files_path(id)]).await.unwrap_or_default();
         let kills = writers.iter().map(|it| runtime.stop(it.run, Signal::KILL, Duration::ZERO));
         // The next tick repeats a kill that has failed.
         drop(tokio::time::timeout(TICK, futures::future::join_all(kills)).await);

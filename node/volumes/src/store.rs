@@ -168,9 +168,14 @@ impl Volumes {
         Ok(ids)
     }
 
+    /// Where the files of a volume are, or would be.
+    pub fn files_path(&self, id: ObjectId) -> PathBuf {
+        self.own(id).join(DATA)
+    }
+
     /// The directory of a volume, if the directory exists on this node.
     pub fn find(&self, id: ObjectId) -> Option<Directory> {
-        let path = self.own(id).join(DATA);
+        let path = self.files_path(id);
         let is_filled = self.own(id).join(FILLED).exists();
         path.is_dir().then_some(Directory { path, is_filled })
     }

@@ -220,7 +220,7 @@ pub(super) fn known(inner: &Inner) -> Result<Vec<TaskId>, Failure> {
     tasks_in(root).map_err(|source| Failure::at("read task directory", root, source))
 }
 
-fn tasks_in(root: &Path) -> io::Result<Vec<TaskId>> {
+pub(super) fn tasks_in(root: &Path) -> io::Result<Vec<TaskId>> {
     let entries = match fs::read_dir(root) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         entries => entries?,

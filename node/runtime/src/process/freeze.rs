@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::ffi::OsString;
 use std::io::{self, Read as _};
 use std::os::unix::process::CommandExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitCode, Stdio};
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -58,32 +58,40 @@ fn writes(container: &Container, dirs: &[PathBuf]) -> bool {
     })
 }
 
+impl Writer {
+    pub(super) fn kill(&self) {
+        supervised_task::kill_from_outside(&RunDir::new(self.dir.clone()), &self.group);
+    }
+}
+
 /// The writers of `dirs`. Blocking.
 pub(super) fn writers(inner: &Inner, dirs: &[PathBuf]) -> Result<Vec<Writer>, Failure> {
+    writers_in(&inner.config.root, inner.supervisor().path(), dirs).into_iter().collect()
+}
+
+/// The writers of `dirs` whose run directories are in `root`, and the runs that cannot be read.
+pub(super) fn writers_in(
+    root: &Path,
+    helper: &Path,
+    dirs: &[PathBuf],
+) -> Vec<Result<Writer, Failure>> {
     use super::watch::State::{Between, Prepared, Running};
-    let mut found = Vec::new();
-    for run in control::known(inner)? {
-        let dir = inner.run_dir(run);
+    let writer = |run: TaskId| {
+        let dir = RunDir::new(root.join(run.to_string()));
         let launch = match dir.launch() {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             read => read.map_err(|it| Failure::at("read launch record in", dir.path(), it))?,
         };
-        if !launch.is_sandbox()
+        let is_writer = !launch.is_sandbox()
             && launch.containers().any(|it| writes(&it, dirs))
-            && matches!(control::look(&dir)?, Prepared | Between | Running { .. })
-        {
-            let (task, helper) =
-                (launch.pod().map_or(run, |it| it.task), inner.supervisor().path().into());
-            found.push(Writer {
-                run,
-                task,
-                dir: dir.path().to_owned(),
-                group: launch.group,
-                helper,
-            });
-        }
+            && matches!(control::look(&dir)?, Prepared | Between | Running { .. });
+        let (task, dir) = (launch.pod().map_or(run, |it| it.task), dir.path().to_owned());
+        Ok(is_writer.then(|| Writer { run, task, dir, group: launch.group, helper: helper.into() }))
+    };
+    match control::tasks_in(root) {
+        Ok(runs) => runs.into_iter().filter_map(|run| writer(run).transpose()).collect(),
+        Err(error) => vec![Err(Failure::at("read task directory", root, error))],
     }
-    Ok(found)
 }
 
 /// Waits until no directory that `launch` writes to is frozen.

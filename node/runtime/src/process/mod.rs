@@ -69,6 +69,7 @@ mod terminal;
 mod usage;
 mod volatile;
 mod watch;
+pub(crate) mod watchdog;
 mod zygote;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -240,6 +241,11 @@ impl TaskRuntime for ProcessRuntime {
             let begun = ShareLease::begin(inner.supervisor().path(), dir.path(), &name, &dirs);
             begun.map(Some).map_err(|error| Failure::io("lease a share".to_owned(), error))
         })
+    }
+
+    fn enforce(&self, leases: watchdog::Leases) -> BoxFuture<'static, Result<(), Failure>> {
+        let failed = |error| Failure::io("instruct the watchdog".to_owned(), error);
+        self.run(move |inner| watchdog::order(inner, &leases).map_err(failed))
     }
 
     fn paused(&self, mut tasks: Vec<TaskId>) -> BoxFuture<'static, BTreeSet<TaskId>> {

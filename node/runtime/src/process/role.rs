@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use super::lease::holder;
 use super::{
     children, descriptors, exec_supervisor, freeze, prober, renew, resolvers, sockets, supervisor,
-    zygote,
+    watchdog, zygote,
 };
 
 /// Runs as a helper process if `arguments` ask for one of these roles:
@@ -17,6 +17,7 @@ use super::{
 /// - a renewer replaces the configs and secrets of a running task
 /// - a thawer ends the freeze of a snapshot if the daemon dies
 /// - a holder renews the leases of a task on network shares
+/// - a watchdog kills the writers of volumes that may fail over
 /// - another helper mounts the daemon's new sockets in a running container
 /// - a further helper updates `/etc/resolv.conf` in running containers
 ///
@@ -34,6 +35,7 @@ pub fn run_if_asked(mut arguments: impl Iterator<Item = OsString>) -> Option<Exi
         asked if asked == prober::ARGUMENT => Some(prober::run(arguments)),
         asked if asked == freeze::ARGUMENT => Some(freeze::run(arguments)),
         asked if asked == holder::ARGUMENT => Some(holder::run(arguments)),
+        asked if asked == watchdog::ARGUMENT => Some(watchdog::run(arguments)),
         asked if asked == renew::ARGUMENT => Some(renew::run(arguments)),
         asked if asked == sockets::ARGUMENT => Some(sockets::run(arguments)),
         asked if asked == resolvers::ARGUMENT => Some(resolvers::run(arguments)),

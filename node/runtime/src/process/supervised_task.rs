@@ -139,6 +139,14 @@ pub(super) fn shelter(launch: &LaunchRecord) -> io::Result<()> {
     launch.refuge.iter().try_for_each(|group| fork::join(&group.join("cgroup.procs")))
 }
 
+/// Kills a run without the help of its supervisor or of the daemon.
+pub(super) fn kill_from_outside(dir: &RunDir, group: &crate::cgroup::Group) {
+    group.kill();
+    if let Some(program) = dir.start().ok().and_then(|it| it.program.open()) {
+        rustix::process::pidfd_send_signal(program, Signal::KILL).ok();
+    }
+}
+
 /// Writes the start record.
 pub(super) fn record_start(
     dir: &RunDir,

@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep};
 use super::report::{self, RETRY};
 use super::{expiry, images, link};
 use crate::core::Core;
+use crate::data::volume_backup::absence::check_old_node;
 use crate::data::{inventory, volume_backup, volumes};
 
 /// How long the target tries to reach the source while the users are stopped.
@@ -99,6 +100,7 @@ async fn fill(core: &Arc<Core>, transfer: &Arc<Transfer>) -> Result<(), String> 
     let (volumes, id) = (core.volumes.clone(), transfer.id);
     if !core.work.run(move || volumes.is_complete(id)).await {
         charge(core, transfer)?;
+        check_old_node(core, transfer).await?;
         if transfer.is_move() {
             let _images = undecided(core, id, images::provide(core, transfer).boxed()).await?;
             fetch(core, transfer).await?;
@@ -113,7 +115,7 @@ async fn fill(core: &Arc<Core>, transfer: &Arc<Transfer>) -> Result<(), String> 
         report::is_stopped(view, it) || report::is_decided(view, it)
     })
     .await;
-    Ok(())
+    check_old_node(core, transfer).await
 }
 
 /// Drops `work` if the transfer ends first.

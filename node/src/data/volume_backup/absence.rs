@@ -1,11 +1,13 @@
 //! Tells a lost machine from one whose daemon is down. Tasks outlive their daemon, so its silence proves nothing.
 //!
-//! A machine that is cut off from this node looks like a lost one. Its daemon then stops the tasks.
+//! A machine that is cut off looks like a lost one. Its daemon or its watchdog then stops the tasks.
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use swarm_data::holders::{host, is_up};
 use swarm_model::id::NodeId;
+use swarm_model::transfer::Transfer;
 use tokio::time::Instant;
 
 use crate::core::Core;
@@ -16,8 +18,13 @@ const MISSES_MIN: u32 = 3;
 /// The longest pause between probes.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 
-/// The part of `node` that still answers; `None` if it is silent, or a user has removed it.
-pub(super) async fn sign_of_life(core: &Core, node: NodeId) -> Option<&'static str> {
+/// The part of `node` that still answers; `None` if it is silent, or a user has removed it. A frame
+/// `within` the last time counts too.
+pub(super) async fn sign_of_life(
+    core: &Core,
+    node: NodeId,
+    within: Duration,
+) -> Option<&'static str> {
     let addr = core.consensus.view().nodes.get(&node)?.status.addr.parse::<SocketAddr>();
     if let Ok(addr) = addr
         && core.transport.is_machine_up(addr).await
@@ -25,8 +32,29 @@ pub(super) async fn sign_of_life(core: &Core, node: NodeId) -> Option<&'static s
         return Some("machine");
     }
     // A firewall may hide the kernel's answers, but has to pass the frames of containers.
-    let paths = network::paths(core).await.ok()?;
-    paths.get(&node)?.round_trip_us.map(|_| "data plane")
+    has_data_plane(core, node, within).await.then_some("data plane")
+}
+
+async fn has_data_plane(core: &Core, node: NodeId, within: Duration) -> bool {
+    let paths = network::paths(core).await.unwrap_or_default();
+    paths.get(&node).is_some_and(|it| {
+        it.round_trip_us.is_some()
+            || it.last_heard_ms.is_some_and(|ms| Duration::from_millis(ms) < within)
+    })
+}
+
+/// Fails if a restore cannot stop the users on the old node, and that node still carries their traffic.
+pub(crate) async fn check_old_node(core: &Core, transfer: &Transfer) -> Result<(), String> {
+    let view = core.consensus.view();
+    let is_down = |it: &NodeId| view.nodes.contains_key(it) && !is_up(&view, *it);
+    let Some(old) = transfer.from.filter(is_down) else { return Ok(()) };
+    if transfer.is_move() || !has_data_plane(core, old, Duration::ZERO).await {
+        return Ok(());
+    }
+    Err(format!(
+        "only the daemon of {} is down, so its tasks may still write: start it, or turn the machine off",
+        host(&view, old)
+    ))
 }
 
 /// How long the machine of a node that is down has been silent.

@@ -3,7 +3,7 @@
 //! docs/design/backups.md has the rules. The format is in `swarm_repository`, and the switch to restored data in
 //! [`crate::data::transfers`].
 
-mod absence;
+pub(crate) mod absence;
 mod access;
 mod capture;
 pub(crate) mod fill;

@@ -93,7 +93,7 @@ async fn probe(
         if absence.needs_probe(now) {
             let sign = match signs.get(&node).copied() {
                 Some(known) => known,
-                None => sign_of_life(core, node).await,
+                None => sign_of_life(core, node, Duration::ZERO).await,
             };
             signs.insert(node, sign);
             absence.record(sign.is_some(), delay, now);
@@ -125,7 +125,7 @@ async fn report(core: &Core, (node, id): Holding, error: String) {
 fn why_waiting(view: &View, (node, id): Holding, part: &str) -> String {
     format!(
         "--on-node-loss waits: the {part} of {} has answered, so its tasks may still write. Start its daemon, \
-         turn it off, or run `{}`",
+         or turn it off and run `{}`",
         host(view, node),
         DataSet::of(view, id, node).restore_command()
     )
@@ -170,8 +170,8 @@ async fn begin(
     for &id in ids {
         found.push((id, points::backups(core, id, None).await?));
     }
-    // The last probe may be old, and listing the backups takes time.
-    if let Some(part) = sign_of_life(core, lost).await {
+    // The node's watchdog may have renewed its lease between two probes.
+    if let Some(part) = sign_of_life(core, lost, failover_delay(before, ids[0], lost)).await {
         return Err(format!("the {part} of {} answers again", host(before, lost)));
     }
     propose::read_barrier(core).await.map_err(|it| it.to_string())?;

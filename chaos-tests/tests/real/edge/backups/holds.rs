@@ -95,6 +95,33 @@ async fn a_node_behind_a_cut_link_stops_writing_before_its_volume_fails_over() -
     Ok(())
 }
 
+#[test(needs(LONG, SITE))]
+async fn without_a_daemon_a_task_runs_only_while_the_leader_reaches_its_machine() -> Result<()> {
+    let site = Site::build(2)?;
+    let mut cluster = Cluster::isolated()?;
+    site.start(&mut cluster, None).await?;
+    site.start(&mut cluster, Some(Role::Worker)).await?;
+    let mut rig = Rig::on(cluster).await?;
+    rig.serve("-p 8080:80").await?;
+    rig.protect("data", "--backup-to $0 --on-node-loss restore:1s").await?;
+    let new = rig.files("data", 0).await?;
+    let runs = |rig: &mut Rig| -> Result<bool> {
+        Ok(rig.cluster.node(1).task_processes()?.iter().any(|it| it.command.contains("sleep")))
+    };
+
+    rig.cluster.node(1).kill()?;
+    rig.says("alert ls", "--on-node-loss waits").await?;
+    rig.fails("volume restore data --node $0", "only the daemon").await?;
+    // The lease lasts for 12.5 s.
+    tokio::time::sleep(std::time::Duration::from_secs(15)).await;
+    ensure!(runs(&mut rig)?, "the task was killed without need");
+
+    ip(&format!("-n {} link set lan down", site.network("1")))?;
+    wait_until("the volume is restored", LONG, async || new.exists().then_some(())).await?;
+    ensure!(!runs(&mut rig)?, "the volume has two writers");
+    rig.has("db", "first").await
+}
+
 #[test(needs(LONG, CONTAINERS))]
 async fn a_fenced_task_goes_on_with_its_data_when_the_managers_return() -> Result<()> {
     let mut rig = Rig::start(1).await?;

@@ -11,7 +11,6 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::time::Instant;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::process::{Signal, pidfd_send_signal};
 
 use super::claim::{Claim, LeaseState, RENEWAL, TERM, word};
 use crate::SidecarRun;
@@ -19,7 +18,7 @@ use crate::cgroup::Group;
 use crate::process::children::Children;
 use crate::process::processes::{ProcessRef, now};
 use crate::process::record::RunDir;
-use crate::process::supervised_task::{detach, protect, shelter};
+use crate::process::supervised_task::{detach, kill_from_outside, protect, shelter};
 
 /// The first argument of the holder. The run directory, the file's name and the directories follow.
 pub(in crate::process) const ARGUMENT: &str = "task-lease";
@@ -136,20 +135,13 @@ impl Run {
 
             let has_lapsed = renewed.is_some_and(|it| it + TERM <= now());
             if state == Some(LeaseState::Lost) || has_lapsed && !self.group.suspend() {
-                self.kill();
+                kill_from_outside(&self.dir, &self.group);
             } else if has_lapsed {
                 is_frozen = true;
             } else if is_frozen && renewed.is_some() {
                 is_frozen = self.group.set_frozen(false).is_err();
             }
             poll(&mut [], Some(&TICK)).ok();
-        }
-    }
-
-    fn kill(&self) {
-        self.group.kill();
-        if let Some(program) = self.dir.start().ok().and_then(|it| it.program.open()) {
-            pidfd_send_signal(program, Signal::KILL).ok();
         }
     }
 
