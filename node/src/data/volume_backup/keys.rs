@@ -78,24 +78,28 @@ pub(crate) async fn of(core: &Core, id: ObjectId, plan: &BackupPlan) -> Result<B
     Err(format!("cannot get the password of the backups from a manager: {last}"))
 }
 
-/// Answers a node that has the data of the volume, or restores them.
-pub(crate) async fn serve(core: Arc<Core>, caller: NodeId, body: Bytes) -> Result<Bytes, Refusal> {
-    let (id, version): (ObjectId, Version) =
-        frame::decode(&body).map_err(|it| Refusal::new(RefusalCode::Malformed, it.to_string()))?;
+/// The plan `id`, if `caller` may get its keys.
+fn plan_for(view: &View, id: ObjectId, caller: NodeId) -> Option<Arc<BackupPlan>> {
     let reads_backup = |part: &TransferPart| {
         source(part) == id
             && Origin::parse(&part.origin).is_some_and(|it| !it.repository.is_empty())
     };
-    let find = |view: &View| {
-        let mut transfers = view.transfers.values().filter(|it| {
-            it.to == caller && !it.is_pause() && !it.is_move() && it.result().is_none()
-        });
-        let is_needed =
-            is_entrusted(view, id, caller) || transfers.any(|it| it.parts.iter().any(reads_backup));
-        // A worker can report data under any id, also under that of the cluster or of a default.
-        namespace(view, id)?;
-        view.backups.get(&id).filter(|it| is_needed && it.version == version).cloned()
-    };
+    let mut transfers = view
+        .transfers
+        .values()
+        .filter(|it| it.to == caller && !it.is_pause() && !it.is_move() && it.result().is_none());
+    let is_needed =
+        is_entrusted(view, id, caller) || transfers.any(|it| it.parts.iter().any(reads_backup));
+    // A worker can report data under any id, also under that of the cluster or of a default.
+    namespace(view, id)?;
+    view.backups.get(&id).filter(|_| is_needed).cloned()
+}
+
+/// Answers a node that has the data of the volume, or restores them.
+pub(crate) async fn serve(core: Arc<Core>, caller: NodeId, body: Bytes) -> Result<Bytes, Refusal> {
+    let (id, version): (ObjectId, Version) =
+        frame::decode(&body).map_err(|it| Refusal::new(RefusalCode::Malformed, it.to_string()))?;
+    let find = |view: &View| plan_for(view, id, caller).filter(|it| it.version == version);
     // The caller's replica may be ahead.
     drop(timeout(DEADLINE / 2, core.consensus.views().wait_for(|it| find(it).is_some())).await);
     let refusal = || {
@@ -107,4 +111,22 @@ pub(crate) async fn serve(core: Arc<Core>, caller: NodeId, body: Bytes) -> Resul
     let plan = find(&core.consensus.view()).ok_or_else(refusal)?;
     let text = sealing::open(&core, id, &plan.sealed).await;
     Ok(text.map_err(|why| Refusal::new(RefusalCode::Unavailable, why))?.as_slice().to_vec().into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use swarm_data::sample::{VOLUME, node, view};
+
+    #[test]
+    fn a_worker_gets_only_the_keys_of_its_own_volumes() {
+        let mut view = view(&[(1, 1)]);
+        let plan = plan_for(&view, VOLUME, node(1)).unwrap();
+        assert!(plan_for(&view, VOLUME, node(2)).is_none());
+
+        let data = view.volume_data.get(&VOLUME).unwrap().clone();
+        view.volume_data.insert(CLUSTER, data);
+        view.backups.insert(CLUSTER, plan);
+        assert!(plan_for(&view, CLUSTER, node(1)).is_none());
+    }
 }
