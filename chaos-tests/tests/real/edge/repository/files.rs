@@ -55,6 +55,18 @@ fn each_kind_of_file_survives_and_only_changes_are_sent() -> Result<()> {
     Ok(())
 }
 
+#[test]
+fn an_unprivileged_restore_creates_no_set_id_programs_and_no_devices() -> Result<()> {
+    let rig = Rig::new()?;
+    // Only root can create devices.
+    rig.sh("mkdir out; cd source; mkdir shared; echo 1 >program; mkfifo -m 640 pipe
+        chmod 6751 program; chmod 2775 shared; mknod null c 1 3 || true; mknod disk b 240 0 || true")?;
+    rig.repository.restore_unprivileged(&rig.backup(1)?, &rig.path("out"), 0.into())?;
+    let modes = rig.sh("cd out; stat -c '%n %a' *")?;
+    ensure!(modes == "pipe 640\nprogram 751\nshared 2775\n", "{modes}");
+    Ok(())
+}
+
 #[test(needs(RESTIC))]
 fn restic_checks_and_restores_a_backup() -> Result<()> {
     let rig = furnished()?;
