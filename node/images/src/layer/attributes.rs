@@ -1,7 +1,7 @@
 //! Owner, mode, time and extended attributes of a file. The attributes are set in a fixed order. The owner comes
 //! first, because changing the owner clears set-user-ID bits and capabilities.
 
-use std::os::fd::{AsFd, AsRawFd as _};
+use std::os::fd::{AsFd, AsRawFd as _, OwnedFd};
 
 use rustix::fs::{
     AtFlags, FileType, Gid, Mode, OFlags, Stat, Timespec, Timestamps, Uid, XattrFlags, chmod,
@@ -196,9 +196,26 @@ impl Attributes {
     /// # Errors
     /// The same as for [`Attributes::set`].
     pub fn set_link(&self, dir: impl AsFd + Copy, name: &std::ffi::OsStr) -> Result<(), Errno> {
+        self.set_unopened(dir, name, &[FileType::Symlink]).map(drop)
+    }
+
+    /// Sets the owner and time of a new entry. A task that reaches `dir` may have put another file in its place.
+    fn set_unopened(
+        &self,
+        dir: impl AsFd + Copy,
+        name: &std::ffi::OsStr,
+        kinds: &[FileType],
+    ) -> Result<OwnedFd, Errno> {
+        let entry =
+            openat(dir, name, OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())?;
+        let stat = fstat(&entry)?;
+        if !kinds.contains(&FileType::from_raw_mode(stat.st_mode)) || stat.st_nlink > 1 {
+            return Err(Errno::EXIST);
+        }
         let (uid, gid) = self.owner();
-        chownat(dir, name, uid, gid, AtFlags::SYMLINK_NOFOLLOW)?;
-        utimensat(dir, name, &self.times(), AtFlags::SYMLINK_NOFOLLOW)
+        chownat(&entry, "", uid, gid, AtFlags::EMPTY_PATH)?;
+        utimensat(dir, name, &self.times(), AtFlags::SYMLINK_NOFOLLOW)?;
+        Ok(entry)
     }
 
     /// Sets the owner, mode and time of a device or a pipe, without opening it.
@@ -206,16 +223,42 @@ impl Attributes {
     /// # Errors
     /// The same as for [`Attributes::set`].
     pub fn set_node(&self, dir: impl AsFd + Copy, name: &std::ffi::OsStr) -> Result<(), Errno> {
-        self.set_link(dir, name)?;
-        // A task that reaches `dir` may have replaced the entry with a link.
-        let entry =
-            openat(dir, name, OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())?;
-        if matches!(
-            FileType::from_raw_mode(fstat(&entry)?.st_mode),
-            FileType::Symlink | FileType::RegularFile
-        ) {
-            return Err(Errno::LOOP);
-        }
+        let kinds =
+            [FileType::Fifo, FileType::Socket, FileType::CharacterDevice, FileType::BlockDevice];
+        let entry = self.set_unopened(dir, name, &kinds)?;
         chmod(format!("/proc/self/fd/{}", entry.as_raw_fd()), Mode::from_raw_mode(self.mode))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::ffi::OsStr;
+    use std::fs;
+    use std::os::unix::fs::{MetadataExt as _, symlink};
+
+    use super::*;
+
+    #[test]
+    fn a_file_that_has_replaced_a_new_pipe_keeps_its_attributes() {
+        let scratch = tempfile::tempdir().unwrap();
+        let dir = fs::File::open(scratch.path()).unwrap();
+        let path = |name: &str| scratch.path().join(name);
+        let about = |name: &str| path(name).metadata().unwrap();
+        for name in ["new", "old"] {
+            rustix::fs::mknodat(&dir, name, FileType::Fifo, Mode::RUSR, 0).unwrap();
+        }
+        fs::write(path("file"), "").unwrap();
+        fs::create_dir(path("directory")).unwrap();
+        fs::hard_link(path("old"), path("hard")).unwrap();
+        symlink("old", path("soft")).unwrap();
+
+        let owner = (about("new").uid(), about("new").gid());
+        let attributes = Attributes::of_backup(0o707, owner, Vec::new()).unwrap();
+        for name in ["new", "file", "directory", "hard", "soft"] {
+            let before = (about(name).mode(), about(name).mtime());
+            let is_set = attributes.set_node(&dir, OsStr::new(name)).is_ok();
+            let has_changed = before != (about(name).mode(), about(name).mtime());
+            assert_eq!([is_set, has_changed], [name == "new"; 2], "{name}");
+        }
     }
 }
