@@ -7,6 +7,7 @@ use swarm_model::view::View;
 use crate::choice::{SKEW_MAX, Wish};
 use crate::copies::{Ancestor, Copies, Position};
 use crate::holders::{holds, host, slots};
+use crate::origin::Origin;
 use crate::point::RestorePoint;
 use crate::repositories::repository;
 use crate::tags;
@@ -41,10 +42,17 @@ impl History<'_> {
     ) -> Result<RestorePoint, String> {
         let Self { wish, from, .. } = self;
         let ancestor = self.ancestor().filter(|_| wish.at.is_none());
-        let is_ancestor = |it: &RestorePoint| {
+        let is_recorded = |it: &RestorePoint| {
             ancestor.as_ref().is_some_and(|(node, ancestor)| {
                 ancestor.copy == it.origin().to_string() && it.is_readable_on(Some(*node))
             })
+        };
+        let run = ancestor.as_ref().and_then(|(_, it)| self.run_of(it));
+        let is_ancestor = |it: &RestorePoint| {
+            is_recorded(it)
+                || run.as_ref().is_some_and(|(path, position)| {
+                    it.repository == *path && it.position == Some(*position)
+                })
         };
         let known = self.known_repositories();
         let fits = |it: &&RestorePoint| {
@@ -67,10 +75,9 @@ impl History<'_> {
         let rank = |it: &RestorePoint| (position(it), it.time);
         let (passed, open): (Vec<&RestorePoint>, Vec<_>) =
             fitting.into_iter().partition(|it| !is_ancestor(it) && self.is_diverged(it));
-        let is_near = |it: &RestorePoint| !it.target.starts_with("s3:");
         let best = open
             .into_iter()
-            .max_by_key(|it| (rank(it), is_near(it)))
+            .max_by_key(|it| (rank(it), !it.is_in_bucket(), is_recorded(it)))
             .ok_or_else(|| self.absence())?;
 
         let is_rival = |it: &&RestorePoint| {
@@ -104,6 +111,18 @@ impl History<'_> {
             .filter(|(_, it)| has_backups || it.is_restored)
             .filter(|(node, it)| self.concerns(&it.slots, |other| other == *node))
             .max_by_key(|(_, it)| it.position)
+    }
+
+    /// The repository and position of a restored backup, if its writer's record still names it. The backup of the
+    /// same run at the other target has them too, under another name.
+    fn run_of(self, restored: &Ancestor) -> Option<(String, Position)> {
+        let path = Origin::parse(&restored.copy).filter(|_| restored.is_restored)?.repository;
+        let mut records = Copies::all(self.view, self.volume).into_iter();
+        let (_, copies) =
+            records.find(|(node, _)| repository(self.view, self.volume, *node) == path)?;
+        let made =
+            copies.ancestors.iter().find(|it| !it.is_restored && it.copy == restored.copy)?;
+        Some((path.to_owned(), made.position))
     }
 
     fn holders(self) -> Vec<NodeId> {

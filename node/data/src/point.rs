@@ -50,6 +50,11 @@ impl RestorePoint {
         self.repository.is_empty()
     }
 
+    /// Whether the copy is in S3. A restore prefers a nearer copy of the same run.
+    pub fn is_in_bucket(&self) -> bool {
+        self.target.starts_with("s3:")
+    }
+
     /// The copy as the source of a restore.
     pub fn origin(&self) -> Origin<'_> {
         Origin { repository: &self.repository, name: &self.name, discards_old: false, volume: None }

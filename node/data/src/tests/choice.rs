@@ -76,6 +76,18 @@ fn data_that_a_restore_has_rejected_do_not_come_back() {
 }
 
 #[test]
+fn the_other_target_stands_in_for_the_one_that_a_failover_has_read() {
+    let mut view = view(&[(2, 1)]);
+    let [older, read] = [1, 2].map(|it| backup(&view, (VOLUME, 1), it, it));
+    let twin = RestorePoint { name: "twin".to_owned(), ..read.clone() };
+    descend(&mut view, 1, &read, 2);
+    assert_eq!(newest(&view, &[read.clone(), twin.clone()]), "b2");
+    descend(&mut view, 2, &read, 3);
+    assert_eq!(newest(&view, &[older.clone(), twin]), "twin");
+    assert!(newest(&view, &[older]).contains("b1 is outdated"));
+}
+
+#[test]
 fn backups_of_a_node_that_has_missed_a_failover_do_not_count() {
     let mut view = view(&[(2, 1)]);
     let points =

@@ -178,8 +178,9 @@ async fn save(core: &Arc<Core>, jobs: &[Arc<Job>], ids: &[ObjectId]) -> Made {
     made.extend(numbers.into_iter().zip(join_all(stored).await));
 
     let ancestors = ids.iter().filter(|it| **it != CLUSTER).map(|id| {
-        let mut own = jobs.iter().zip(made.values()).filter(|(job, _)| job.id == *id);
-        let point = own.find_map(|(_, it)| it.as_ref().ok())?;
+        let own = jobs.iter().zip(made.values()).filter(|(job, _)| job.id == *id);
+        let point =
+            own.filter_map(|(_, it)| it.as_ref().ok()).min_by_key(|it| it.is_in_bucket())?;
         let (copy, slots) = (point.origin().to_string(), point.slots.clone());
         Some((
             *id,
