@@ -1,6 +1,10 @@
 //! The one judge of the steps that delete a volume's data, replace them, or give them a second writer.
 //!
-//! The code that deletes takes a [`Verdict`] as an argument, and only [`judge`] makes one.
+//! The code that deletes takes a [`Verdict`] as an argument, and only [`judge`] makes one. Two steps concern
+//! many volumes and folders at once, and change only the record: see [`judge_departure`] and [`judge_loss`].
+
+mod departure;
+mod loss;
 
 use std::time::Duration;
 
@@ -12,6 +16,8 @@ use swarm_model::task::Task;
 use swarm_model::transfer::{Transfer, TransferStep};
 use swarm_model::view::View;
 
+pub use self::departure::{Departure, judge_departure};
+pub use self::loss::judge_loss;
 use crate::copies::SnapshotKind;
 use crate::data_set::DataSet;
 use crate::holders::{holds, host, is_discarded, is_lost, name, slots, title, transfers_of};

@@ -12,6 +12,7 @@ pub mod guard;
 mod history;
 pub mod holders;
 pub mod lease;
+pub mod lost_data;
 pub mod origin;
 pub mod passwords;
 pub mod point;

@@ -378,7 +378,7 @@ impl TaskActor {
             let service = self.views.borrow().services.get(&record.assignment.service).cloned();
             let namespace = service.map(|it| it.spec.namespace.clone()).unwrap_or_default();
             let why =
-                crate::data::lost_data::vanished(&namespace, &volume, &self.launch.service_name);
+                swarm_data::lost_data::vanished(&namespace, &volume, &self.launch.service_name);
             return Err(Hindrance::Waits(Awaited::Repair, why));
         }
         let progress: Progress = {

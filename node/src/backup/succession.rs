@@ -8,6 +8,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 use swarm_data::data_set;
+use swarm_data::lost_data;
 use swarm_data::tags;
 use swarm_model::epoch::Epoch;
 use swarm_model::id::{NodeId, ObjectId};
@@ -16,8 +17,6 @@ use swarm_model::labels::Labelled as _;
 use swarm_model::node::Role;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
-
-use crate::data::lost_data;
 
 const FILE: &str = "restore.json";
 

@@ -7,7 +7,7 @@ pub mod folders;
 pub mod holds;
 pub(crate) mod inventory;
 mod live_files;
-pub mod lost_data;
+pub(crate) mod node_removal;
 pub(crate) mod own_copies;
 mod positions;
 pub mod storage_quota;

@@ -10,9 +10,11 @@ use futures::stream::BoxStream;
 use swarm_access::Action;
 use swarm_access::resources::{GET, PATCH, SECRETS, UPDATE};
 use swarm_control::subnets::Routes;
+use swarm_data::guard::{Departure, judge_departure};
 use swarm_model::actor::Actor;
 use swarm_model::alert::AlertChannel;
 use swarm_model::backup::BackupPlan;
+use swarm_model::command::Op;
 use swarm_model::config::Data;
 use swarm_model::id::{NodeId, ObjectId, RequestId, TaskId};
 use swarm_model::log_sink::LogSinks;
@@ -34,6 +36,7 @@ use crate::backend::{
     Applied, Consensus, Contents, Facts, LogsError, ProposeError, ReadError, RecoveryReport,
     TaskLine, TokenRequest, Traffic,
 };
+use crate::data::node_removal;
 use crate::data::volume_backup::messages::BackupAsk;
 use crate::doctor::peer_clocks::PeerClock;
 use crate::propose::READ_PATIENCE;
@@ -142,9 +145,15 @@ impl Pass {
         swarm_data::passwords::all(&self.gate.backend.view())
     }
 
-    /// Why `node` is not removed without force, if it stores backups.
-    pub fn loses_backups(&self, node: NodeId) -> Option<String> {
-        crate::data::volume_backup::target::loses_backups(&self.gate.backend.view(), node)
+    /// Has the guard judge the departure of `node`, with the data that this request does not see. Returns the
+    /// command that removes the node.
+    ///
+    /// # Errors
+    /// What would be lost. The text follows the node's name.
+    pub fn judge_departure(&self, node: NodeId, departure: Departure) -> Result<Op, String> {
+        let (view, own) = (self.gate.backend.view(), self.gate.backend.node_id());
+        judge_departure(&view, node, departure, node_removal::keeps_records(&view, own, node))?;
+        Ok(node_removal::command(&view, own, node, departure == Departure::Forced))
     }
 
     /// Checks that the caller may interrupt the users of a volume and replace its files, as for an import.

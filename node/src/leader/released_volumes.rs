@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use swarm_data::lost_data;
 use swarm_data::volume_users;
 use swarm_model::command::Op;
 use swarm_model::edit::Edit;
@@ -15,7 +16,7 @@ use swarm_model::view::View;
 use swarm_model::volume::VolumeSpec;
 
 use crate::core::Core;
-use crate::data::{lost_data, volumes};
+use crate::data::volumes;
 
 /// Pause after a removal that failed.
 const RETRY: Duration = Duration::from_millis(500);

@@ -5,8 +5,7 @@ use axum::response::Response;
 use http::StatusCode;
 
 use swarm_control::node_names::NodeNames;
-use swarm_model::anchor::StoreName;
-use swarm_model::command::Op;
+use swarm_data::guard::judge_loss;
 use swarm_model::id::RequestId;
 use swarm_model::kind::Kind;
 use swarm_model::view::View;
@@ -15,8 +14,7 @@ use super::errors::ApiError;
 use super::request::{Params, Write};
 use super::state::Api;
 use super::types::{ErrorBody, Written};
-use super::{answer, folder_move, resolve, write_response};
-use swarm_node::data::lost_data;
+use super::{answer, resolve, write_response};
 
 /// Gives up the lost data of a service, so that its tasks start empty. Data that still exist are never touched.
 #[utoipa::path(post, path = "/v1/services/{ref}/accept-loss", tag = "services",
@@ -42,28 +40,12 @@ pub(super) async fn accept(
     let no_quorum = |_stale| ApiError::no_quorum(format!("no quorum: {}", api.standing()));
     api.barrier().await.map_err(no_quorum)?;
     let view = api.backend.view();
-    let service = view.services.get(&id);
-    let mut losses = service.map(|it| lost_data::of_service(&view, it, slot)).unwrap_or_default();
     let heir = params.text("node").map(|node| resolve::node(&view, node, api.backend.node_id()));
     let heir = heir.transpose()?.map(|node| node.id);
-    let volume = losses.iter().find(|loss| matches!(loss.name, StoreName::Volume(_)));
-    if let (Some(_), Some(loss)) = (heir, volume) {
-        let message = format!(
-            "--node is for folders: first restore {} with `swarm volume import`",
-            loss.name
-        );
-        return Err(ApiError::conflict(message));
-    }
-    if let Some((service, heir)) = service.zip(heir) {
-        let moved = folder_move::plan(&view, service, slot, heir).map_err(ApiError::conflict)?;
-        losses.retain(|loss| !moved.contains(loss));
-        losses.extend(moved);
-    }
+    let verdict = view.services.get(&id).map(|service| judge_loss(&view, service, slot, heir));
+    let losses = verdict.transpose().map_err(ApiError::conflict)?.unwrap_or_default();
     let (names, mut written, mut warnings) = (NodeNames::of(&view), None, Vec::new());
-    for (number, loss) in (0..).zip(losses) {
-        // All slots of a node share the directory that has vanished.
-        let slot = slot.filter(|_| !view.nodes.contains_key(&loss.node));
-        let op = Op::SettleLoss { data: loss.data, node: loss.node, slot, heir };
+    for (number, (loss, op)) in (0..).zip(losses) {
         // The cluster remembers the result of a request id, so each command needs its own id.
         let request = RequestId::from_raw(write.request.raw().wrapping_add(number));
         let applied = api.try_propose(&write, request, op).await.map_err(|it| api.refused(it))?;

@@ -4,6 +4,7 @@ use axum::extract::State;
 use axum::response::Response;
 use http::StatusCode;
 
+use swarm_data::guard::Departure;
 use swarm_model::cluster::{Cluster, ClusterSpec};
 use swarm_model::command::Op;
 use swarm_model::outcome::{Kind, Rejection};
@@ -17,7 +18,6 @@ use super::request::{GUARD, Json, JsonWithFields, Params, Write};
 use super::state::Api;
 use super::types::{ErrorBody, LeaveRequest, Written};
 use super::write_response;
-use swarm_node::data::lost_data;
 
 fn cluster(view: &View) -> Result<&Cluster, ApiError> {
     view.cluster.as_deref().ok_or_else(|| {
@@ -74,20 +74,10 @@ pub(super) async fn leave(
 ) -> Result<Response, ApiError> {
     params.allow(&[])?;
     let (view, node) = (api.backend.view(), api.backend.node_id());
-    let lost: Vec<_> =
-        view.volumes_on(node).map(|volume| format!("volume {}", volume.spec.name())).collect();
-    if !request.force && !lost.is_empty() {
-        return Err(ApiError::conflict(format!(
-            "node {node} has data of {}: save the data with `swarm volume export`, or discard it with --force",
-            lost.join(", ")
-        )));
-    }
-    if !request.force
-        && let Some(why) = lost_data::forgets_folders(&view, node, node)
-            .or_else(|| api.backend.loses_backups(node))
-    {
-        return Err(ApiError::conflict(format!("node {node} {why}")));
-    }
+    let departure = if request.force { Departure::Forced } else { Departure::Leave };
+    api.backend
+        .judge_departure(node, departure)
+        .map_err(|why| ApiError::conflict(format!("node {node} {why}")))?;
     if !request.force && view.nodes.len() > 1 {
         let only = Box::pin(api.backend.images_only_here()).await;
         if !only.is_empty() {

@@ -41,7 +41,6 @@ mod explain;
 mod federation;
 mod files;
 mod filters;
-mod folder_move;
 mod forward;
 pub mod fuzz;
 mod guards;

@@ -4,6 +4,8 @@ use axum::extract::{Path, State};
 use axum::response::Response;
 use http::StatusCode;
 
+use swarm_data::guard::Departure;
+use swarm_data::lost_data;
 use swarm_model::command::Op;
 use swarm_model::id::{NodeId, RequestId};
 use swarm_model::image_copies::loaded_images;
@@ -25,7 +27,6 @@ use super::state::Api;
 use super::types::{ErrorBody, ManagerStatus, NodeEntry, NodeUpdate, Written};
 use super::write_response;
 use swarm_node::backend::{Applied, ProposeError};
-use swarm_node::data::lost_data;
 use swarm_node::images::familiar;
 
 /// Filters of the list; `name` and `id` match prefixes, and `label` matches both node labels and engine labels.
@@ -269,13 +270,11 @@ pub(super) async fn remove(
              load it on another node, or discard it with --force"
         )));
     }
-    if !force
-        && let Some(why) =
-            lost_data::forgets_folders(&view, this, id).or_else(|| api.backend.loses_backups(id))
-    {
-        return Err(ApiError::conflict(format!("node {reference} {why}")));
-    }
-    let op = lost_data::removal(&view, this, id, force);
+    let departure = if force { Departure::Forced } else { Departure::Removal };
+    let op = api
+        .backend
+        .judge_departure(id, departure)
+        .map_err(|why| ApiError::conflict(format!("node {reference} {why}")))?;
     let outcome = match op {
         Op::AbandonNode { .. } => {
             "wait for the data or for `swarm service accept-loss`; see `swarm status`"

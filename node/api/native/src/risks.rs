@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_control::node_names::NodeNames;
 use swarm_control::{loss_remedy, task_name};
+use swarm_data::lost_data;
 use swarm_model::autolock::UnlockMethods;
 use swarm_model::companion;
 use swarm_model::image_copies::loaded_images;
@@ -16,7 +17,6 @@ use super::state::Api;
 use super::types::{Risk, RiskKind};
 use super::warnings::data::at_risk;
 use swarm_node::autolock::AutolockStatus;
-use swarm_node::data::lost_data;
 use swarm_node::images::familiar;
 
 /// All risks, the losses first.

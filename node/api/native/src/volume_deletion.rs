@@ -7,7 +7,7 @@ use http::StatusCode;
 
 use swarm_control::node_names::NodeNames;
 use swarm_control::task_name;
-use swarm_data::volume_users;
+use swarm_data::{lost_data, volume_users};
 use swarm_model::command::Op;
 use swarm_model::encoding::Format;
 use swarm_model::feature::Feature;
@@ -25,7 +25,6 @@ use super::state::Api;
 use super::types::ErrorBody;
 use super::{accepted_loss, resolve, session};
 use swarm_node::backend::ProposeError;
-use swarm_node::data::lost_data;
 use swarm_node::remote::request::{Reach, VolumeAsk, VolumeOperation};
 
 /// How many times a removal is evaluated again if other users change the cluster at the same time. The limit is

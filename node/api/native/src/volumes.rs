@@ -9,7 +9,7 @@ use axum::response::Response;
 
 use swarm_control::node_names::NodeNames;
 use swarm_control::task_name;
-use swarm_data::{slot_directories, volume_users};
+use swarm_data::{lost_data, slot_directories, volume_users};
 use swarm_model::encoding::Format;
 use swarm_model::feature::Feature;
 use swarm_model::id::NodeId;
@@ -29,7 +29,6 @@ use super::resolve;
 use super::session::{self, Client};
 use super::state::Api;
 use super::types::{ErrorBody, VolumeCopy, VolumeStatus, VolumeTransfer};
-use swarm_node::data::lost_data;
 use swarm_node::remote::request::{Reach, VolumeAsk, VolumeOperation};
 
 /// How long an export waits for stopping tasks: longer than the default grace period, but shorter than the

@@ -13,7 +13,7 @@ use swarm_model::view::View;
 use super::{LOG, database, report};
 use crate::copies::{Ancestor, Copies, Position, SnapshotKind};
 use crate::data_set::backup_group;
-use crate::guard::{KEPT, Step, failover_delay, judge};
+use crate::guard::{Departure, KEPT, Step, failover_delay, judge, judge_departure, judge_loss};
 use crate::lease::{Lease, wanted_fence};
 use crate::reports::are_own;
 use crate::sample::{VOLUME, minute, node, view};
@@ -172,4 +172,37 @@ fn a_worker_steers_no_restore_of_data_that_it_was_not_given() {
         let edit = copies.edit(&view, volume, node(owner)).unwrap();
         assert_eq!(are_own(&view, node(sender), &[edit]), is_allowed, "{copies:?} {owner}");
     }
+}
+
+#[test]
+fn node_departs_with_data_only_by_force() {
+    let mut view = database(&[]);
+    let service = view.services.values().next().unwrap().clone();
+    let folder = folders(&service.spec, &service.template).next().unwrap().store(&service.spec, 1);
+    view.volume_data.insert(folder.id, view.volume_data[&VOLUME].clone());
+    for (number, departure, keeps_records, words) in [
+        (1, Departure::Leave, true, "has data of volume data"),
+        (1, Departure::Removal, false, "folder /srv/www"),
+        (1, Departure::Forced, false, ""),
+        (2, Departure::Leave, false, ""),
+        (3, Departure::Leave, true, "stores the backups"),
+        (3, Departure::Removal, true, "stores the backups"),
+    ] {
+        let why = judge_departure(&view, node(number), departure, keeps_records)
+            .err()
+            .unwrap_or_default();
+        assert!(why.contains(words) && why.is_empty() == words.is_empty(), "{departure:?}: {why}");
+    }
+}
+
+#[test]
+fn loss_is_accepted_only_after_the_removal_of_the_node() {
+    let mut view = database(&[]);
+    let service = view.services.values().next().unwrap().clone();
+    take_down(&mut view);
+    assert!(judge_loss(&view, &service, None, None).unwrap().is_empty());
+    view.nodes.remove(&node(1));
+    assert_eq!(judge_loss(&view, &service, None, None).unwrap().len(), 2);
+    let why = judge_loss(&view, &service, None, Some(node(2))).unwrap_err();
+    assert!(why.contains("--node is for folders"), "{why}");
 }

@@ -13,6 +13,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarm_data::lost_data;
 use swarm_model::actor::Actor;
 use swarm_model::anchor::{self, Folder, StoreName, slot_number};
 use swarm_model::command::Op;
@@ -29,7 +30,6 @@ use swarm_runtime::blocking::Blocking;
 
 use self::marks::{claim, renew_mark};
 use crate::core::Core;
-use crate::data::lost_data;
 use crate::propose;
 
 /// The shortest time between two looks at this node's tasks.

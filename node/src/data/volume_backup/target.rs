@@ -3,11 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use swarm_data::holders::title;
-use swarm_data::targets::relies_on;
-use swarm_model::backup::{BackupKeys, BackupSubject, BackupTarget, CLUSTER};
-use swarm_model::id::NodeId;
-use swarm_model::view::View;
+use swarm_model::backup::{BackupKeys, BackupTarget};
 use swarm_repository::{Backend, Control, Directory, S3, S3Settings};
 
 /// Parses a directory or a bucket.
@@ -40,24 +36,6 @@ pub fn parse(
                 .to_owned())
         }
     }
-}
-
-/// Why `node` is not removed without force, if it is a target.
-pub fn loses_backups(view: &View, node: NodeId) -> Option<String> {
-    let (&id, plan) = view.backups.iter().find(|(id, plan)| relies_on(view, **id, plan, node))?;
-    let what = match plan.policy.subject {
-        BackupSubject::Object if id == CLUSTER => "the cluster".to_owned(),
-        BackupSubject::Object | BackupSubject::Folder(_) => title(view, id).to_string(),
-        BackupSubject::Default { .. } => "a default policy".to_owned(),
-    };
-    if plan.policy.targets().all(|it| *it != BackupTarget::Node(node)) {
-        return Some(format!(
-            "stores the last backup of {what}: drain the node and make another backup, or discard it with --force"
-        ));
-    }
-    Some(format!(
-        "stores the backups of {what}: set another target with --backup-to, or discard them with --force"
-    ))
 }
 
 /// The backend of a directory or a bucket. This sends nothing yet, but needs tokio's context.

@@ -1,10 +1,11 @@
-//! Finds the records of folders that `accept-loss --node` moves together.
+//! Judges `accept-loss`, which lets tasks start without their data, or with a copy of their folders.
 //!
 //! This module only reads the view. The user copies the files.
 
 use std::collections::BTreeSet;
 
 use swarm_model::anchor::{Folder, Store, StoreName, folders, stores};
+use swarm_model::command::Op;
 use swarm_model::feature::Feature;
 use swarm_model::id::NodeId;
 use swarm_model::service::Service;
@@ -12,14 +13,46 @@ use swarm_model::slot::Slot;
 use swarm_model::task::Task;
 use swarm_model::view::View;
 
-use swarm_node::data::lost_data::{self, Loss};
+use crate::lost_data::{self, Loss};
+
+/// The data that `service` may give up, each with the command that does so. With `slot`, only those of that slot.
+/// `heir` is the node to which the user has copied the folders. `view` must be from a linearizable read.
+///
+/// # Errors
+/// Why the tasks must not start on `heir`, for users.
+pub fn judge_loss<'a>(
+    view: &'a View,
+    service: &'a Service,
+    slot: Option<u32>,
+    heir: Option<NodeId>,
+) -> Result<Vec<(Loss<'a>, Op)>, String> {
+    let mut losses = lost_data::of_service(view, service, slot);
+    if let Some(heir) = heir {
+        if let Some(loss) = losses.iter().find(|it| matches!(it.name, StoreName::Volume(_))) {
+            return Err(format!(
+                "--node is for folders: first restore {} with `swarm volume import`",
+                loss.name
+            ));
+        }
+        let moved = plan(view, service, slot, heir)?;
+        losses.retain(|loss| !moved.contains(loss));
+        losses.extend(moved);
+    }
+    let settled = losses.into_iter().map(|loss| {
+        // All slots of a node share the directory that has vanished.
+        let slot = slot.filter(|_| !view.nodes.contains_key(&loss.node));
+        let op = Op::SettleLoss { data: loss.data, node: loss.node, slot, heir };
+        (loss, op)
+    });
+    Ok(settled.collect())
+}
 
 /// The folders that move to `heir`: all folders of the stopped or lost slots of `service`, and all folders of the
 /// slots that share one of them. With `slot`, only for that slot.
 ///
 /// # Errors
 /// When the move would fork a folder, or split a slot between nodes. The reason is for users.
-pub(super) fn plan<'a>(
+fn plan<'a>(
     view: &'a View,
     service: &'a Service,
     slot: Option<u32>,

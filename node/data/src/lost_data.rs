@@ -5,9 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use swarm_data::volume_users::{VANISHED, awaited_by};
 use swarm_model::anchor::{StoreName, folders, stores};
-use swarm_model::command::Op;
 use swarm_model::encoding::Format;
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::namespace::Namespace;
@@ -16,7 +14,8 @@ use swarm_model::service::{Service, ServiceMode};
 use swarm_model::task::Task;
 use swarm_model::view::View;
 use swarm_model::volume_data::remedy;
-use swarm_state::readers::{all_read, audience};
+
+use crate::volume_users::{VANISHED, awaited_by};
 
 /// The words in the status of a task whose folder is no longer on the task's node.
 const FOLDER_VANISHED: &str = " has vanished from this node";
@@ -33,7 +32,7 @@ pub struct Loss<'a> {
 }
 
 /// The reason why a task of `service` waits for the directory of `volume`.
-pub(crate) fn vanished(namespace: &Namespace, volume: &str, service: &str) -> String {
+pub fn vanished(namespace: &Namespace, volume: &str, service: &str) -> String {
     format!(
         "volume {volume}{VANISHED}; bring its directory back, {}",
         remedy(namespace, volume, service)
@@ -80,7 +79,7 @@ pub fn of_task<'a>(view: &View, service: &'a Service, task: &'a Task) -> Vec<Los
 
 /// The numbers of the slots of `service` that have no task on a node, or that wait for lost data. Users may copy
 /// their folders to another node. With `slot`, only that slot.
-pub fn movable_slots(view: &View, service: &Service, slot: Option<u32>) -> BTreeSet<u32> {
+pub(crate) fn movable_slots(view: &View, service: &Service, slot: Option<u32>) -> BTreeSet<u32> {
     let replicas = slot_count(service);
     let placed = view.tasks_of(service.id).filter(|task| task.holds_node());
     let placed: BTreeSet<u32> = placed.map(|task| task.slot.number()).collect();
@@ -123,23 +122,13 @@ pub fn folders_on(view: &View, node: NodeId) -> BTreeSet<String> {
     names
 }
 
-/// Why the node `id` is not removed without force: the cluster would forget the node's folders, and their tasks
-/// would start empty. `own` is this node.
-pub fn forgets_folders(view: &View, own: NodeId, id: NodeId) -> Option<String> {
-    let names = Vec::from_iter(folders_on(view, id));
-    let is_kept = matches!(removal(view, own, id, true), Op::AbandonNode { .. });
-    (!is_kept && !names.is_empty()).then(|| {
-        format!(
-            "has the data of {}, and the tasks would start empty on other nodes, because a node runs a version \
-             before 0.7.0: upgrade all nodes first, or discard the data with --force",
-            names.join(", ")
-        )
-    })
-}
-
 /// The lost directories of `service`, including those of volumes for which no task waits yet. With `slot`, only
 /// the directories of that slot.
-pub fn of_service<'a>(view: &'a View, service: &'a Service, slot: Option<u32>) -> Vec<Loss<'a>> {
+pub(crate) fn of_service<'a>(
+    view: &'a View,
+    service: &'a Service,
+    slot: Option<u32>,
+) -> Vec<Loss<'a>> {
     let mut losses = Vec::new();
     for mount in service.template.runtime.program().volumes() {
         let Some(data) = mount.volume else { continue };
@@ -163,19 +152,4 @@ pub fn removed_holders(
 ) -> impl Iterator<Item = (NodeId, &BTreeSet<u32>)> {
     let holders = view.volume_data.get(&volume).into_iter().flat_map(|data| &data.nodes);
     holders.filter(|(node, _)| !view.nodes.contains_key(*node)).map(|(node, slots)| (*node, slots))
-}
-
-/// The command with which this node, `own`, removes the node `id`. The command keeps the records of the node's
-/// data, unless a member runs a version that cannot read it.
-pub fn removal(view: &View, own: NodeId, id: NodeId, force: bool) -> Op {
-    let has_data = view.volume_data.values().any(|data| data.nodes.contains_key(&id));
-    let is_down =
-        view.nodes.get(&id).is_some_and(|it| it.status.reachability == Reachability::Down);
-    let is_allowed = force || is_down && view.volumes_on(id).next().is_none();
-    let abandon = Op::AbandonNode { id };
-    if has_data && is_allowed && all_read(&audience(view, &abandon), own, &abandon) {
-        abandon
-    } else {
-        Op::RemoveNode { id, force }
-    }
 }
