@@ -154,12 +154,17 @@ async fn stack_takes_no_volume_from_a_container_of_compose() -> Result<()> {
     let file = cluster.scratch().join("compose.yaml");
     fs::write(
         &file,
-        "services: {db: {image: 'app:1', command: /bin/app, volumes: ['db:/db']}}\nvolumes: {db: {}}",
+        "version: '3.8'\nservices: {db: {image: 'app:1', command: /bin/app, volumes: ['db:/db']}}\n\
+         volumes: {db: {}}",
     )?;
     let deploy = format!("stack deploy --detach -c {} shop", file.display());
     let dir = &cluster.nodes()[0].dir;
     let refused = crate::networks::run(dir, &deploy).await;
     ensure!(format!("{refused:?}").contains("in use by the Docker Compose project"), "{refused:?}");
+    let refused =
+        docker.run(&format!("stack deploy --resolve-image never -c {} shop", file.display())).await;
+    ensure!(format!("{refused:?}").contains("in use by the Docker Compose project"), "{refused:?}");
+    docker.run("network rm shop_default").await?;
     docker.run("rm db").await?;
     crate::networks::run(dir, &deploy).await.map(drop)
 }

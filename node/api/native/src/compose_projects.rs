@@ -3,6 +3,9 @@
 use swarm_data::volume_users;
 use swarm_model::kind::Kind;
 use swarm_model::name::Name;
+use swarm_model::object::Object;
+use swarm_model::released_labels::STACK_LABEL;
+use swarm_model::service::ServiceSpec;
 use swarm_model::view::View;
 
 use super::errors::ApiError;
@@ -32,27 +35,51 @@ pub(super) fn check_networks(
     Ok(())
 }
 
-/// Refuses a stack that would take over a volume from the containers of a Docker Compose project, because both
-/// would write to it. A volume without containers may be taken over: users move their data to a stack that way.
+/// Checks the volumes that a stack declares as objects.
 pub(super) fn check_volumes(
     view: &View,
     stack: &Name,
     request: &ApplyRequest,
 ) -> Result<(), ApiError> {
-    for volume in &request.volumes {
-        let Some(there) = view.object_named(Kind::Volume, &volume.name) else { continue };
-        if there.spec.owner().stack.as_deref() == Some(stack.as_str()) {
-            continue;
+    let mut there =
+        request.volumes.iter().filter_map(|it| view.object_named(Kind::Volume, &it.name));
+    there.try_for_each(|volume| check_takeover(view, stack.as_str(), volume))
+}
+
+/// Checks the volumes that a stack declares in new mounts. Docker's client sends no volumes: it puts the stack's
+/// label on each mount of a volume that is not external.
+pub(super) fn check_mounts(
+    view: &View,
+    spec: &ServiceSpec,
+    before: Option<&ServiceSpec>,
+) -> Result<(), ApiError> {
+    for mount in spec.task_template.runtime.program().volumes() {
+        let mut old =
+            before.into_iter().flat_map(|it| it.task_template.runtime.program().volumes());
+        if let Some(stack) = mount.labels.get(STACK_LABEL)
+            && old.all(|it| it.name != mount.name)
+            && let Some(volume) = view.object_from(spec.home(), Kind::Volume, &mount.name)
+        {
+            check_takeover(view, stack, volume)?;
         }
-        for user in volume_users::services(view, there.id) {
-            let container = user.template.runtime.container().filter(|it| it.standalone.is_some());
-            if let Some(project) = container.and_then(|it| it.labels.get(COMPOSE_LABEL)) {
-                return Err(ApiError::conflict(format!(
-                    "volume {} is in use by the Docker Compose project {project}; nothing was changed: run \
-                     `docker compose down` first, or choose another name for the stack or the volume",
-                    volume.name
-                )));
-            }
+    }
+    Ok(())
+}
+
+/// Refuses a stack that would take over a volume from the containers of a Docker Compose project, because both
+/// would write to it. A volume without containers may be taken over: users move their data to a stack that way.
+fn check_takeover(view: &View, stack: &str, volume: &Object) -> Result<(), ApiError> {
+    if volume.spec.owner().stack.as_deref() == Some(stack) {
+        return Ok(());
+    }
+    for user in volume_users::services(view, volume.id) {
+        let container = user.template.runtime.container().filter(|it| it.standalone.is_some());
+        if let Some(project) = container.and_then(|it| it.labels.get(COMPOSE_LABEL)) {
+            return Err(ApiError::conflict(format!(
+                "volume {} is in use by the Docker Compose project {project}: run `docker compose down` first, \
+                 or choose another name for the stack or the volume",
+                volume.spec.name()
+            )));
         }
     }
     Ok(())

@@ -165,6 +165,7 @@ pub(super) fn declared(
     super::declared_data::complete(api, view, &mut spec, before.map(|it| &*it.spec))
         .map_err(|why| ApiError::invalid(format!("service {}: {why}", spec.name)))?;
     let spec = spec.declared().map_err(invalid)?;
+    super::compose_projects::check_mounts(view, &spec, before.map(|it| &*it.spec))?;
     runs::check_zone(&spec).map_err(invalid)?;
     check_container(&spec).map_err(invalid)?;
     Ok(spec)
