@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use swarm_model::anchor::{self, Folder};
 use swarm_model::backup::BackupFolder;
+use swarm_model::failover::ALL_DATA;
 use swarm_model::feature::Feature;
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::service::{Service, ServiceMode, ServiceSpec};
@@ -63,9 +64,38 @@ fn records(view: &View, service: &Service, path: &str) -> Vec<Record> {
     found
 }
 
+fn services(view: &View) -> impl Iterator<Item = &Arc<Service>> {
+    view.services.values().filter(|it| !it.removing)
+}
+
+/// The written directories that no slot records, so that no plan can save them: the folders of global services,
+/// and the PersistentVolumes of StatefulSets. Those whose service has turned their backups off are left out.
+pub fn unrecorded(view: &View) -> Vec<(&ServiceSpec, &str)> {
+    let mut found = Vec::new();
+    for service in services(view) {
+        let (spec, rules) = (&*service.spec, &service.spec.failover.backups);
+        let is_wanted =
+            |name: &str| rules.get(name).or(rules.get(ALL_DATA)).is_none_or(|it| !it.is_off);
+        if matches!(spec.mode, ServiceMode::Global {} | ServiceMode::GlobalJob {})
+            && is_wanted(ALL_DATA)
+        {
+            let declared = anchor::folders(spec, &service.template).filter(|it| it.is_declared);
+            let mut paths = anchor::loose_binds(spec);
+            paths.retain(|path| {
+                !["/tmp", "/var/tmp"].iter().any(|it| Path::new(path).starts_with(it))
+            });
+            found.extend(declared.map(|it| it.path).chain(paths).map(|path| (spec, path)));
+        }
+        let bound = spec.slot_volumes.iter().filter(|it| is_wanted(&it.volume));
+        let written = bound.filter_map(|it| it.directory.as_ref()).filter(|it| !it.read_only);
+        found.extend(written.map(|it| (spec, it.path.as_str())));
+    }
+    found
+}
+
 /// The records of all folders, each with its service and path.
 fn recorded(view: &View) -> impl Iterator<Item = (Record, &ServiceSpec, &str)> {
-    view.services.values().filter(|it| !it.removing).flat_map(move |service| {
+    services(view).flat_map(move |service| {
         anchor::folders(&service.spec, &service.template).flat_map(
             move |Folder { path, .. }| {
                 records(view, service, path)

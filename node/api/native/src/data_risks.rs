@@ -103,12 +103,19 @@ fn without_backup(view: &View) -> Vec<Risk> {
         folders.map(|(_, it)| it).partition(folders::can_be_saved);
     let [plain, others] =
         [plain, others].map(|all| all.into_iter().map(|it| format!("folder {}", it.path)));
+    let unrecorded = folders::unrecorded(view)
+        .into_iter()
+        .map(|(spec, path)| format!("folder {path} of service {}", spec.name));
     let kinds = [
         (
             BTreeSet::from_iter(volumes.chain(plain)),
             "set a target with `swarm volume update --all --backup-to TARGET`, or with a name instead of --all",
         ),
         (BTreeSet::from_iter(others), "use a volume, or a path without a template"),
+        (
+            BTreeSet::from_iter(unrecorded),
+            "use a volume, or save the files with another tool and turn off the service's backups",
+        ),
     ];
     let used = kinds.into_iter().filter(|(names, _)| !names.is_empty());
     used.map(|(names, remedy)| {

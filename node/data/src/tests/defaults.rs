@@ -5,8 +5,10 @@ use std::sync::Arc;
 use swarm_model::anchor::Folder;
 use swarm_model::backup::{BackupPlan, BackupReport, BackupRuleSpec, BackupSubject, BackupTarget};
 use swarm_model::id::{ObjectId, ServiceId};
+use swarm_model::mount::BindSource;
 use swarm_model::node::Reachability;
-use swarm_model::service::Service;
+use swarm_model::service::{Service, ServiceMode};
+use swarm_model::slot_volume::SlotVolumeSpec;
 use swarm_model::view::View;
 
 use super::{LOG, database};
@@ -113,4 +115,32 @@ fn a_worker_that_only_reports_a_folder_is_not_entrusted_with_its_keys() {
     Arc::make_mut(&mut view.volume_data[&folder]).nodes = [(node(2), [].into())].into();
     assert!(settle(&mut view).contains(&folder));
     assert!(!crate::holders::is_entrusted(&view, folder, node(2)));
+}
+
+#[test]
+fn directories_that_no_plan_can_save_are_listed() {
+    let mut view = database(&[]);
+    let mut service = Service::clone(&view.services[&ServiceId::from_raw(1)]);
+    let mut check = |service: &Service, expect: &[&str]| {
+        view.put_service(service.clone());
+        let paths = Vec::from_iter(folders::unrecorded(&view).into_iter().map(|(_, path)| path));
+        assert_eq!(paths, expect);
+    };
+    check(&service, &[]);
+
+    let directory = Some(BindSource {
+        path: "/pv".to_owned(),
+        read_only: false,
+        propagation: None,
+        create: true,
+    });
+    let bound =
+        SlotVolumeSpec { volume: "data".to_owned(), slot: 1, directory, ..Default::default() };
+    Arc::make_mut(&mut service.spec).slot_volumes.push(bound);
+    check(&service, &["/pv"]);
+
+    let off = BackupRuleSpec { is_off: true, ..Default::default() };
+    Arc::make_mut(&mut service.spec).failover.backups.insert("data".to_owned(), off);
+    Arc::make_mut(&mut service.spec).mode = ServiceMode::Global {};
+    check(&service, &["/srv/www"]);
 }
