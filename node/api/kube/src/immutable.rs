@@ -4,7 +4,8 @@ use serde_json::{Value as Json, json};
 
 use crate::cursor::Cursor;
 use crate::fingerprint::canonical;
-use crate::{data, record};
+use crate::object_index::ObjectIndex;
+use crate::{claim_template, data, record};
 
 const REASON: &str = "field is immutable: delete the object, and create it again";
 
@@ -19,8 +20,8 @@ fn fields(kind: &str) -> &'static [&'static str] {
     }
 }
 
-/// Refuses each immutable field that differs between `old` and `new`.
-pub(crate) fn check(old: &Cursor<'_>, new: &Cursor<'_>) {
+/// Refuses each immutable field that differs between `old` and `new`. `before` has `old`.
+pub(crate) fn check(before: &ObjectIndex<'_>, old: &Cursor<'_>, new: &Cursor<'_>) {
     let kind = new.key().kind.as_str();
     for field in fields(kind) {
         let (was, at) = (value(old, field), new.get("spec").get(field));
@@ -38,6 +39,8 @@ pub(crate) fn check(old: &Cursor<'_>, new: &Cursor<'_>) {
     }
     if kind == "StatefulSet" && claims(old) != claims(new) {
         new.get("spec.volumeClaimTemplates").refuse(REASON);
+    } else if kind == "StatefulSet" {
+        check_classes(before, old, new);
     }
     if kind == "Job" && changes_only_completions(old, new) {
         new.get("spec.completions").refuse(REASON);
@@ -51,6 +54,19 @@ pub(crate) fn check(old: &Cursor<'_>, new: &Cursor<'_>) {
         }
         if content(old) != content(new) {
             new.get("data").refuse(REASON);
+        }
+    }
+}
+
+/// Refuses another class for a claim template that binds PersistentVolumes, because its pods keep binding them.
+fn check_classes(before: &ObjectIndex<'_>, old: &Cursor<'_>, new: &Cursor<'_>) {
+    let stored = old.get("spec.volumeClaimTemplates").items();
+    for (was, template) in stored.iter().zip(new.get("spec.volumeClaimTemplates").items()) {
+        let class = template.get("spec.storageClassName");
+        if was.get("spec.storageClassName").text() != class.text()
+            && claim_template::binds(before, was)
+        {
+            class.refuse(REASON);
         }
     }
 }

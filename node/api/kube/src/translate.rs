@@ -144,7 +144,7 @@ fn store(request: &Request, before: &ObjectIndex<'_>, after: &mut ObjectIndex<'_
     for (key, object) in after.given.clone() {
         let root = Cursor::root(object, &before.findings);
         if let Some(old) = before.get(key).filter(|_| !before.is_lost(key)) {
-            immutable::check(&old, &root);
+            immutable::check(before, &old, &root);
         }
         let wanted = request.set.as_ref().map(ToString::to_string);
         let old = before.resources.get(key).filter(|it| !links::is_provided(&it.spec));

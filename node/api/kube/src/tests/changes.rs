@@ -248,3 +248,20 @@ fn the_second_workload_of_a_name_keeps_its_kind_in_the_name_of_its_service() {
     change(&mut state, &Request { delete: true, ..request(&web("", "")).unwrap() }).unwrap();
     assert_eq!(apply(&mut state, &set).services[0].name.as_str(), "web_statefulset");
 }
+
+#[test]
+fn template_that_binds_persistent_volumes_keeps_its_class() {
+    let set = |spec: &str| {
+        let claims = format!("volumeClaimTemplates: [{{metadata: {{name: d}}, spec: {{{spec}}}}}]");
+        let pods = web("volumeMounts: [{name: d, mountPath: /d}]", "");
+        with_spec(&pods, &claims).replace("Deployment", "StatefulSet")
+    };
+    let [binding, plain, local] =
+        ["storageClassName: ''", "", "storageClassName: local-path"].map(set);
+    assert_eq!(refusal(&binding, &binding), "");
+    assert_eq!(refusal(&plain, &local), "");
+    for new in [plain, local] {
+        let why = refusal(&binding, &new);
+        assert!(why.contains("storageClassName: field is immutable"), "{why}");
+    }
+}
