@@ -5,11 +5,10 @@ use std::path::{Path, PathBuf};
 use swarm_data::folders::of_plan;
 use swarm_model::backup::{BackupFolder, BackupTarget};
 use swarm_model::id::ObjectId;
-use swarm_model::tenant::Level;
 use swarm_model::view::View;
 use swarm_volumes::Folder;
 
-use super::folders::{exact, marks};
+use super::folders::{exact, is_confined, marks};
 use crate::core::Core;
 
 /// Files that are fit for a copy.
@@ -31,7 +30,7 @@ impl LiveFiles {
         };
         let real = resolve(core, &view, folder)?;
         // The bare mount point of a missing disk must not become the newest backup.
-        if !exact::passes(&real, is_confined(&view, folder), marks::renew_mark) {
+        if !exact::passes(&real, is_confined(&view, &folder.namespace), marks::renew_mark) {
             return Err(format!("folder {} has vanished from its node", folder.path));
         }
         let open = Folder::open(&real).map_err(|it| it.to_string())?;
@@ -43,14 +42,10 @@ impl LiveFiles {
     }
 }
 
-pub(super) fn is_confined(view: &View, folder: &BackupFolder) -> bool {
-    view.namespaces.get(&folder.namespace).is_some_and(|it| it.spec.level > Level::Privileged)
-}
-
 /// The path that backups and restores of `folder` use. The links of a tenant are not followed.
 pub(super) fn resolve(core: &Core, view: &View, folder: &BackupFolder) -> Result<PathBuf, String> {
     let path = PathBuf::from_iter(Path::new(&folder.path).components());
-    let real = if is_confined(view, folder) { path } else { without_links(&path) };
+    let real = if is_confined(view, &folder.namespace) { path } else { without_links(&path) };
     let targets = view.backups.values().flat_map(|plan| plan.policy.targets());
     let targets = targets.filter_map(|it| {
         if let BackupTarget::Directory(dir) = it { Some(dir.into()) } else { None }

@@ -20,6 +20,7 @@ use swarm_model::command::Op;
 use swarm_model::id::{ObjectId, RequestId, TaskId};
 use swarm_model::labels::Labelled as _;
 use swarm_model::meta::Version;
+use swarm_model::namespace::Namespace;
 use swarm_model::service::Service;
 use swarm_model::task::Task;
 use swarm_model::task_state::ObservedState;
@@ -116,7 +117,7 @@ pub(crate) async fn unrecorded(
                 let path = template::expand(folder.path, &context(view, service, task));
                 let (path, is_declared) =
                     (PathBuf::from(path.unwrap_or_default()), folder.is_declared);
-                let is_exact = is_confined(view, service);
+                let is_exact = is_confined(view, &service.spec.namespace);
                 let holds = move || exact::passes(&path, is_exact, |it| claim(it, is_declared));
                 if work.run(holds).await {
                     ids.push(store.id);
@@ -148,7 +149,7 @@ pub(crate) async fn missing(view: &View, task: TaskId, work: Blocking) -> Option
         let Some(node) = store.node(view) else { continue };
         let path = template::expand(folder.path, &context(view, service, task));
         let Ok(path) = path.map(PathBuf::from) else { continue };
-        let is_exact = is_confined(view, service);
+        let is_exact = is_confined(view, &service.spec.namespace);
         if work.run(move || exact::passes(&path, is_exact, renew_mark)).await {
             continue;
         }
@@ -186,9 +187,9 @@ fn context(view: &View, service: &Service, task: &Task) -> Context {
     context
 }
 
-/// Whether the service may mount only the paths that its namespace is allowed.
-fn is_confined(view: &View, service: &Service) -> bool {
-    view.namespaces.get(&service.spec.namespace).is_some_and(|it| it.spec.level > Level::Privileged)
+/// Whether the services of `namespace` may mount only the paths that it is allowed.
+pub(super) fn is_confined(view: &View, namespace: &Namespace) -> bool {
+    view.namespaces.get(namespace).is_some_and(|it| it.spec.level > Level::Privileged)
 }
 
 #[cfg(test)]

@@ -92,7 +92,7 @@ async fn fill_folder(core: &Arc<Core>, transfer: &Transfer, number: usize) -> Re
     let stage = core.work.run(prepare).await?;
     let view = core.consensus.view();
     let is_confined = swarm_data::folders::of_plan(&view, plan)
-        .is_none_or(|it| live_files::is_confined(&view, it));
+        .is_none_or(|it| crate::data::folders::is_confined(&view, &it.namespace));
     drop(view);
     let unpack = move |repository: &Repository, backup: &Snapshot, _all: &str| {
         let (into, reserve) = (stage.path(), DiskReserve::new(RESERVE_BYTES));
