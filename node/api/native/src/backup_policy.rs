@@ -16,8 +16,10 @@ use swarm_model::kind::Kind;
 use swarm_model::namespace::Namespace;
 use swarm_model::node::Role;
 use swarm_model::object::Declaration as _;
+use swarm_model::outcome::Done;
 use swarm_model::view::View;
 use swarm_model::volume::VolumeSpec;
+use swarm_node::backend::Applied;
 
 use crate::backup_settings::{check_failover, policy, renewed, risk, server};
 use crate::errors::ApiError;
@@ -201,11 +203,14 @@ pub(super) async fn update(
         Some((policy, api.backend.seal(id, text.into()).await.map_err(|it| api.refused(it))?))
     };
     // The leader makes and removes the derived plans.
-    let op = match (version, settings) {
-        (None, None) => Op::EditRecords(Vec::new()),
-        (version, settings) => Op::Backups(id, Box::new(BackupEdit::Set { version, settings })),
+    let applied = if version.is_none() && settings.is_none() {
+        // An old view could lack a plan that exists.
+        let no_quorum = |_stale| ApiError::no_quorum(format!("no quorum: {}", api.standing()));
+        Applied { revision: api.barrier().await.map_err(no_quorum)?, done: Done::Nothing }
+    } else {
+        let op = Op::Backups(id, Box::new(BackupEdit::Set { version, settings }));
+        Box::pin(api.propose(&write, op)).await?
     };
-    let applied = Box::pin(api.propose(&write, op)).await?;
     Ok(answer::json(StatusCode::OK, &Written { warnings, ..write_response::of(&applied, id) }))
 }
 
