@@ -245,6 +245,9 @@ impl Data<'_> {
 
     fn check_prune(self, version: Version) -> Result<(), String> {
         self.check_current(|it| it.result().is_none())?;
+        let open = self.view.transfers.values().filter(|it| it.result().is_none());
+        let is_read = open.flat_map(|it| &it.parts).any(|it| source(it) == self.volume);
+        require(!is_read, "a backup is being restored into another volume")?;
         let plan = self.view.backups.get(&self.volume);
         let is_same = plan.is_some_and(|it| it.version == version && !it.is_read_only);
         require(is_same, "the settings of the backups have changed")
