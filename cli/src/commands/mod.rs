@@ -101,6 +101,7 @@ pub(crate) fn run(cli: Cli) -> Result<(), Failure> {
     };
     let mut builder = if is_daemon {
         // The parser of the options has freed megabytes, which the other threads cannot use.
+        Allocator::return_large_blocks();
         Allocator::trim();
         let mut builder = Builder::new_multi_thread();
         builder.worker_threads(DAEMON_THREADS).thread_stack_size(DAEMON_STACK);

@@ -148,6 +148,17 @@ impl Allocator {
         }
     }
 
+    /// Has each large block returned to the kernel when it is freed. glibc raises its limit for that to the largest
+    /// block so far, and would keep the 16 MiB of a key derivation for each thread.
+    pub fn return_large_blocks() {
+        // SAFETY: the function has no preconditions.
+        #[cfg(target_env = "gnu")]
+        unsafe {
+            libc::mallopt(libc::M_MMAP_THRESHOLD, 1 << 20);
+            libc::mallopt(libc::M_TRIM_THRESHOLD, 1 << 20);
+        }
+    }
+
     /// Frees the cache of the calling thread, if it has one.
     pub fn close_cache() {
         with_cache(|cache| {

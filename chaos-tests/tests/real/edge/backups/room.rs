@@ -1,9 +1,9 @@
-//! Volumes that take most of their disk or quota.
+//! Volumes that take most of their disk or quota, and the memory of backups.
 
 use std::fs;
 
 use anyhow::{Context as _, Result, ensure};
-use swarm_chaos::real::{Cluster, Disk};
+use swarm_chaos::real::{Cluster, Disk, processes};
 
 use super::rig::{Rig, noise, walk};
 
@@ -53,4 +53,19 @@ async fn a_volume_that_takes_most_of_its_quota_is_restored() -> Result<()> {
     // The old data of the first restore would begin to count.
     rig.fails("-n shop volume restore data", "storage quota").await?;
     rig.ok("-n shop volume restore data --discard-old").await.map(drop)
+}
+
+#[test(needs(LONG, CONTAINERS))]
+async fn a_daemon_returns_the_memory_of_key_derivations() -> Result<()> {
+    let mut rig = Rig::start(0).await?;
+    rig.serve("").await?;
+    let pid = rig.cluster.node(0).pid().context("no daemon")?;
+    let before = processes::usage(pid)?.own;
+    for target in 0..4 {
+        rig.protect("data", &format!("--backup-to $S/target{target}")).await?;
+        rig.ok("volume backup data").await?;
+    }
+    let grown = processes::usage(pid)?.own.saturating_sub(before);
+    ensure!(grown < 15 << 20, "the daemon has grown by {grown} bytes");
+    Ok(())
 }
