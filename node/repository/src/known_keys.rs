@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::crypto::{Id, Key};
 use crate::error::Error;
@@ -20,17 +20,26 @@ impl fmt::Debug for KnownKeys {
 }
 
 impl KnownKeys {
+    fn lock(&self) -> MutexGuard<'_, VecDeque<(Id, Key)>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// The same result as [`Key::from_file`].
     pub(crate) fn open(&self, file: &[u8], password: &str) -> Result<Key, Error> {
-        let lock = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let id = Id::of(&[&Id::of(file).0, password.as_bytes()].concat());
-        if let Some((_, key)) = lock().iter().find(|(known, _)| *known == id) {
+        let id = id_of(file, password);
+        if let Some((_, key)) = self.lock().iter().find(|(known, _)| *known == id) {
             return Ok(key.clone());
         }
-        let key = Key::from_file(file, password)?;
-        let mut known = lock();
-        known.push_front((id, key.clone()));
-        known.truncate(KEYS_MAX);
-        Ok(key)
+        Key::from_file(file, password).inspect(|key| self.remember(file, password, key))
     }
+
+    pub(crate) fn remember(&self, file: &[u8], password: &str, key: &Key) {
+        let mut known = self.lock();
+        known.push_front((id_of(file, password), key.clone()));
+        known.truncate(KEYS_MAX);
+    }
+}
+
+fn id_of(file: &[u8], password: &str) -> Id {
+    Id::of(&[&Id::of(file).0, password.as_bytes()].concat())
 }

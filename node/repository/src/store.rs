@@ -93,6 +93,7 @@ impl Store {
             return Err(Error::Damaged("its key file is missing".to_owned()));
         } else if creates {
             let file = store.key.to_file(password, &time_text(now().unix_timestamp_nanos()));
+            store.control.keys().remember(&file, password, &store.key);
             store.write(&format!("keys/{}", Id::of(&file)), file)?;
         } else {
             return Err(Error::Missing);

@@ -338,3 +338,13 @@ fn an_unreadable_lock_is_stale_after_half_an_hour() -> Result<()> {
         anyhow::Ok(())
     })
 }
+
+#[test]
+fn a_remembered_key_still_needs_its_password() -> Result<()> {
+    let (rig, control) = (Rig::new()?, Control::default());
+    let open =
+        |password| Repository::open_or_init(rig.target.clone(), "s", password, control.clone());
+    open("right")?;
+    refused(open("wrong"), "password")?;
+    Ok(open("right").map(drop)?)
+}
