@@ -31,6 +31,15 @@ fn stores(view: &View) -> impl Iterator<Item = &Node> {
     view.nodes.values().filter(|it| !it.is_witness() && is_up(view, it.id)).map(AsRef::as_ref)
 }
 
+/// The targets to which `own` sends each backup. If the policy names the only other node, that is "another node".
+pub fn of_run<'a>(view: &View, policy: &'a BackupPolicy, own: NodeId) -> Vec<&'a BackupTarget> {
+    let mut others = view.nodes.values().filter(|it| !it.is_witness() && it.id != own);
+    let only = others.next().filter(|_| others.next().is_none());
+    let is_named =
+        only.is_some_and(|node| policy.targets().any(|it| *it == BackupTarget::Node(node.id)));
+    policy.targets().filter(|it| !is_named || **it != BackupTarget::AnotherNode).collect()
+}
+
 /// Where the node `own` stores its next backup for `target`. It returns to the nodes that it has used before,
 /// which need only the changes.
 ///

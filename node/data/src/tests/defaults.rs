@@ -144,3 +144,15 @@ fn directories_that_no_plan_can_save_are_listed() {
     Arc::make_mut(&mut service.spec).mode = ServiceMode::Global {};
     check(&service, &["/srv/www"]);
 }
+
+#[test]
+fn a_named_node_also_serves_as_another_node_if_there_is_no_third() {
+    let mut view = database(&[]);
+    let mut policy = view.backups[&VOLUME].policy.clone();
+    policy.target = BackupTarget::Node(node(2));
+    policy.second_target = Some(BackupTarget::AnotherNode);
+    assert_eq!(targets::of_run(&view, &policy, node(1)).len(), 2);
+    view.nodes.remove(&node(3));
+    assert_eq!(targets::of_run(&view, &policy, node(1)), [&policy.target]);
+    assert_eq!(targets::of_run(&view, &policy, node(2)).len(), 2);
+}

@@ -206,3 +206,16 @@ fn loss_is_accepted_only_after_the_removal_of_the_node() {
     let why = judge_loss(&view, &service, None, Some(node(2))).unwrap_err();
     assert!(why.contains("--node is for folders"), "{why}");
 }
+
+#[test]
+fn no_backup_is_pruned_while_one_is_restored_into_another_volume() {
+    let mut view = restoring("r/b", 1);
+    let origin = crate::origin::Origin {
+        volume: Some(VOLUME),
+        ..crate::origin::Origin::parse("r/b").unwrap()
+    };
+    let part = &mut Arc::make_mut(&mut view.transfers[&TRANSFER]).parts[0];
+    (part.volume, part.origin) = (LOG, origin.to_string());
+    let why = judge(&view, VOLUME, node(1), Step::Prune(Version(1))).unwrap_err();
+    assert!(why.contains("another volume"), "{why}");
+}

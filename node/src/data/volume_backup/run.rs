@@ -68,7 +68,8 @@ async fn run(core: &Arc<Core>, ids: &[ObjectId], occasion: Occasion) -> Results 
             results.entry(id).or_default().failures.push(why);
             continue;
         }
-        for target in plan.policy.targets() {
+        let targets = swarm_data::targets::of_run(&core.consensus.view(), &plan.policy, core.id);
+        for target in targets {
             let _turn = core.backups.runs.acquire().await;
             match Job::open(core, id, target, occasion).await {
                 Ok(job) => jobs.push(Arc::new(job)),
