@@ -8,6 +8,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use serde_json::Value;
+use swarm_node::config::CONFIG_FILE;
 use swarm_node::setup::directory_lock::DAEMON_LOG;
 use tokio::time::{Instant, sleep};
 
@@ -97,7 +98,12 @@ pub(crate) async fn wait_until_serving(
         }
         if let Some(how) = daemon.has_ended(data_dir) {
             let said = daemon_log::last_error(data_dir);
-            let said = if said.is_empty() { how } else { said };
+            let said = match said.is_empty() {
+                false => said,
+                true if data_dir.join(CONFIG_FILE).exists() => how,
+                true => "the node was removed from its cluster; run `swarm join` to add it again"
+                    .to_owned(),
+            };
             return Err(Failure::failed(format!("the node's daemon does not start: {said}")));
         }
         let waited = began.elapsed();
