@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use anyhow::{Context as _, Result};
 use serde::Deserialize;
 
-use super::bucket::Bucket;
 use super::database;
 use super::feature::Property as P;
 use super::ledger::{Rows, Rule, Violation};
@@ -128,10 +127,10 @@ impl World {
             let writer =
                 self.machines.iter().position(|it| it.name == *node).context(node.clone())?;
             let store = self.store(target).or(self.plan.has(P::ToNode).then_some(STORE));
-            let (on, target) = match (store, self.plan.has(P::ToS3)) {
+            let (on, target) = match (store, &self.bucket) {
                 (Some(store), _) => (store, "$SWARM_DATA_DIR/backups".to_owned()),
-                (None, true) => (writer, Bucket::for_restic()),
-                (None, false) => (writer, self.target()),
+                (None, Some(bucket)) => (writer, bucket.for_restic()),
+                (None, None) => (writer, self.target()),
             };
             let password =
                 match repository.rsplit_once('/').filter(|_| self.plan.has(P::DefaultPolicy)) {

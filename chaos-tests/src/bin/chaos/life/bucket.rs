@@ -1,8 +1,8 @@
 //! A real S3 server behind a proxy. During an outage, the proxy denies that stored data exist, as servers with
 //! failing disks have done.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
 
 use anyhow::Result;
 use futures::stream::{FuturesUnordered, StreamExt as _};
@@ -11,6 +11,7 @@ use swarm_chaos::real::site::Site;
 use swarm_testing::Need;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
+use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 
 use super::machine::socket_in;
@@ -23,19 +24,45 @@ const DENIAL: &str = "<Error><Code>NoSuchKey</Code></Error>";
 pub(super) struct Bucket {
     is_failing: Arc<AtomicBool>,
     _proxy: JoinSet<()>,
-    _server: Seaweed,
+    /// The directory of this life in the bucket.
+    prefix: String,
+    _server: Arc<Server>,
+}
+
+/// The lives that run together share one server, which takes as much processor time as a whole site.
+static SERVER: Mutex<Weak<Server>> = Mutex::const_new(Weak::new());
+
+#[derive(Debug)]
+struct Server {
+    weed: Seaweed,
+    lan: Site,
+    lives: AtomicUsize,
+}
+
+impl Server {
+    async fn shared() -> Result<Arc<Self>> {
+        let mut known = SERVER.lock().await;
+        if let Some(server) = known.upgrade() {
+            return Ok(server);
+        }
+        let lan = Site::build(1)?;
+        let weed = Seaweed::start(&NEED.path(), &lan, 0).await?;
+        let server = Arc::new(Self { weed, lan, lives: 0.into() });
+        *known = Arc::downgrade(&server);
+        Ok(server)
+    }
 }
 
 impl Bucket {
-    /// Starts the server on the first machine of `lan`.
+    /// Starts the proxy on the first machine of `lan`.
     pub(super) async fn start(lan: &Site) -> Result<Self> {
-        let server = Seaweed::start(&NEED.path(), lan, 0).await?;
-        let network = format!("/run/netns/{}", lan.network("0"));
-        let socket = socket_in(&network)?;
+        let server = Server::shared().await?;
+        let [own, network] = [lan, &server.lan].map(|it| format!("/run/netns/{}", it.network("0")));
+        let socket = socket_in(&own)?;
         socket.bind(PROXY.parse()?)?;
         let (listener, mut proxy) = (socket.listen(128)?, JoinSet::new());
         let is_failing = Arc::new(AtomicBool::new(false));
-        let (flag, address) = (is_failing.clone(), server.endpoint.replace("http://", ""));
+        let (flag, address) = (is_failing.clone(), server.weed.endpoint.replace("http://", ""));
         proxy.spawn(async move {
             let mut open = FuturesUnordered::new();
             loop {
@@ -47,7 +74,8 @@ impl Bucket {
                 }
             }
         });
-        Ok(Self { is_failing, _proxy: proxy, _server: server })
+        let prefix = format!("site{}", server.lives.fetch_add(1, Ordering::Relaxed));
+        Ok(Self { is_failing, _proxy: proxy, prefix, _server: server })
     }
 
     pub(super) fn set_failing(&self, is_failing: bool) {
@@ -55,12 +83,12 @@ impl Bucket {
     }
 
     /// The target with its options.
-    pub(super) fn target() -> String {
-        format!("s3://{BUCKET}/site --s3-endpoint http://{PROXY}")
+    pub(super) fn target(&self) -> String {
+        format!("s3://{BUCKET}/{} --s3-endpoint http://{PROXY}", self.prefix)
     }
 
-    pub(super) fn for_restic() -> String {
-        format!("s3:http://{PROXY}/{BUCKET}/site")
+    pub(super) fn for_restic(&self) -> String {
+        format!("s3:http://{PROXY}/{BUCKET}/{}", self.prefix)
     }
 
     pub(super) fn variables() -> [(&'static str, &'static str); 2] {

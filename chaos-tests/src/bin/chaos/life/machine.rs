@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow, ensure};
+use anyhow::{Context as _, Result, ensure};
 use rustix::process::Signal;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use swarm_chaos::real::site::ip;
@@ -205,10 +205,10 @@ fn is_child(pid: i32, parent: &Child) -> bool {
 
 /// A socket in the network namespace at `path`.
 pub(super) fn socket_in(path: &str) -> Result<TcpSocket> {
-    let network = File::open(path)?;
-    let thread = std::thread::spawn(move || {
-        move_into_link_name_space(network.as_fd(), Some(LinkNameSpaceType::Network))?;
-        Ok(TcpSocket::new_v4()?)
-    });
-    thread.join().map_err(|_panic| anyhow!("a thread has panicked"))?
+    let (network, own) = (File::open(path)?, File::open("/proc/thread-self/ns/net")?);
+    let enter = |it: &File| move_into_link_name_space(it.as_fd(), Some(LinkNameSpaceType::Network));
+    enter(&network)?;
+    let socket = TcpSocket::new_v4();
+    enter(&own).expect("a thread can return to its namespace");
+    Ok(socket?)
 }

@@ -103,6 +103,11 @@ impl Plan {
             .map(|it| it.name())
     }
 
+    /// Whether a refusal is the right result. Folders do not move.
+    pub(super) fn forbids(&self, action: A) -> bool {
+        matches!(action, A::Move | A::Drain) && (self.has(P::Folder) || self.has(P::AbsoluteFolder))
+    }
+
     fn suits(&self, action: A) -> bool {
         let is_outside = self.has(P::ToShare) || self.has(P::ToS3);
         let has_volume = !self.has(P::AbsoluteFolder);

@@ -120,6 +120,10 @@ impl World {
             if is_member && blank.contains(&number) {
                 self.insist(desk, &format!("swarm node rm --force {name}")).await?;
             }
+            // No peer unlocks a removed node, which has to set its data aside before it can join again.
+            if !is_member && !blank.contains(&number) && self.plan.has(P::Autolock) {
+                self.run(number, UNLOCK).await?;
+            }
             if !is_member || blank.contains(&number) {
                 self.join(number, desk).await?;
                 replaced.push(number);

@@ -5,7 +5,6 @@ use std::fs;
 use anyhow::{Result, ensure};
 use swarm_chaos::real::Stopwatch;
 
-use super::bucket::Bucket;
 use super::database::{self, PORT};
 use super::feature::Property as P;
 use super::recovery::PATIENCE;
@@ -68,8 +67,8 @@ impl World {
 
     /// The value of `--backup-to`.
     pub(super) fn target(&self) -> String {
-        if self.plan.has(P::ToS3) {
-            Bucket::target()
+        if let Some(bucket) = &self.bucket {
+            bucket.target()
         } else if self.plan.has(P::ToNode) {
             self.machines[STORE].name.clone()
         } else if self.plan.has(P::ToDisks) {

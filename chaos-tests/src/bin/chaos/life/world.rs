@@ -248,7 +248,8 @@ impl World {
             if let (Some(consent), REFUSED) = (job.action.and_then(Action::consent), code) {
                 self.ledger.refused(consent);
             }
-            let Some(action) = job.action.filter(|_| code == 0) else { continue };
+            let is_done = |it: &Action| code == 0 || code == REFUSED && self.plan.forbids(*it);
+            let Some(action) = job.action.filter(is_done) else { continue };
             self.features.insert(action.name());
             if matches!(action, Action::Backup | Action::Check) {
                 self.ledger.backed_up(job.rows);
