@@ -218,8 +218,12 @@ impl TaskRuntime for Fallback {
         self.of(task).lease(task, name, dirs)
     }
 
-    fn enforce(&self, leases: crate::Leases) -> BoxFuture<'static, Result<(), Failure>> {
-        self.0.disk.enforce(leases)
+    fn enforce(
+        &self,
+        leases: crate::Leases,
+        age: Duration,
+    ) -> BoxFuture<'static, Result<(), Failure>> {
+        self.0.disk.enforce(leases, age)
     }
 
     fn paused(&self, tasks: Vec<TaskId>) -> BoxFuture<'static, BTreeSet<TaskId>> {

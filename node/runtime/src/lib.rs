@@ -197,12 +197,13 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
         Box::pin(async { Ok(None) })
     }
 
-    /// Has the writers of volumes killed when their leases end, even without a daemon. Replaces the earlier leases.
+    /// Has the writers of volumes killed when their leases end, even without a daemon.
+    /// They replace the earlier ones, and were renewed `age` ago.
     ///
     /// # Errors
     /// When the process that does so cannot be reached or started.
-    fn enforce(&self, leases: Leases) -> BoxFuture<'static, Result<(), Failure>> {
-        let _unused = leases;
+    fn enforce(&self, leases: Leases, age: Duration) -> BoxFuture<'static, Result<(), Failure>> {
+        let _unused = (leases, age);
         Box::pin(async { Ok(()) })
     }
 

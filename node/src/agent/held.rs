@@ -101,10 +101,7 @@ struct Mark {
 
 impl Mark {
     fn of(disk: &VolumeDisk, task: TaskId) -> Self {
-        Self {
-            path: disk.volumes.data_dir().join(format!("backup-state/held-{task}")),
-            work: disk.work,
-        }
+        Self { path: swarm_runtime::Leases::mark(disk.volumes.data_dir(), task), work: disk.work }
     }
 
     async fn exists(&self) -> bool {

@@ -21,7 +21,7 @@ use crate::{disk, propose};
 const TICK: Duration = Duration::from_secs(1);
 /// The longest time between two renewals.
 const RENEWAL_MAX: Duration = Duration::from_secs(5);
-/// The longest lease of a new daemon, in case that no watchdog knows how much its predecessor has used.
+/// The longest lease of a new daemon, which does not know how much of the lease its predecessor has used.
 const UNCONFIRMED_MAX: Duration = Duration::from_secs(30);
 
 fn leases(core: &Core, view: &View) -> Vec<(ObjectId, Lease)> {
@@ -35,6 +35,14 @@ pub(super) async fn run(core: &Core) {
         view.backups.values().any(|it| it.policy.restore_after_ms.is_some())
             || !leases(core, view).is_empty()
     };
+    // The watchdog of an earlier daemon may have leases that this state no longer needs.
+    let mut has_watchdog = Leases::may_be_enforced(&disk::memory_dir(&core.data_dir));
+    while has_watchdog && !is_needed(&core.consensus.view()) {
+        if propose::read_barrier(core).await.is_ok() && !is_needed(&core.consensus.view()) {
+            has_watchdog = !instruct_watchdog(core, &[], Instant::now()).await;
+        }
+        sleep(TICK).await;
+    }
     while views.wait_for(|view| is_needed(view)).await.is_ok() {
         let renewed = watch::Sender::new(Instant::now());
         let work = Box::pin(join(renew(core, &renewed), enforce(core, &renewed)));
@@ -68,30 +76,33 @@ async fn renew(core: &Core, renewed: &watch::Sender<Instant>) {
             && is_up(&core.consensus.view(), core.id)
         {
             watched = leases(core, &core.consensus.view());
-            instruct_watchdog(core, &watched, asked).await;
-            renewed.send_replace(asked);
-            core.holds.confirm();
+            if instruct_watchdog(core, &watched, asked).await {
+                renewed.send_replace(asked);
+                core.holds.confirm();
+            }
         }
         sleep(TICK).await;
     }
 }
 
-async fn instruct_watchdog(core: &Core, leases: &[(ObjectId, Lease)], renewed: Instant) {
+/// Returns whether the watchdog has the leases.
+async fn instruct_watchdog(core: &Core, leases: &[(ObjectId, Lease)], renewed: Instant) -> bool {
     let view = core.consensus.view();
     let managers = view.nodes.values().filter(|it| it.spec.role == Role::Manager);
     let terms = leases.iter().map(|(id, it)| (core.volumes.files_path(*id), it.term + it.grace));
     let leases = Leases {
         terms: terms.collect(),
-        age: renewed.elapsed(),
         data_dir: core.data_dir.clone(),
         memory_dir: disk::memory_dir(&core.data_dir),
         managers: managers.map(|it| it.id).filter(|it| *it != core.id).collect(),
     };
     for runtime in core.runtimes.iter() {
-        if let Err(error) = runtime.enforce(leases.clone()).await {
+        if let Err(error) = runtime.enforce(leases.clone(), renewed.elapsed()).await {
             tracing::warn!(%error, "cannot pass the leases of volumes to the watchdog");
+            return false;
         }
     }
+    true
 }
 
 async fn enforce(core: &Core, renewed: &watch::Sender<Instant>) {

@@ -243,9 +243,16 @@ impl TaskRuntime for ProcessRuntime {
         })
     }
 
-    fn enforce(&self, leases: watchdog::Leases) -> BoxFuture<'static, Result<(), Failure>> {
+    fn enforce(
+        &self,
+        leases: watchdog::Leases,
+        age: Duration,
+    ) -> BoxFuture<'static, Result<(), Failure>> {
         let failed = |error| Failure::io("instruct the watchdog".to_owned(), error);
-        self.run(move |inner| watchdog::order(inner, &leases).map_err(failed))
+        let renewed = watchdog::uptime().map(|now| now.saturating_sub(age));
+        self.run(move |inner| {
+            renewed.and_then(|at| watchdog::order(inner, &leases, at)).map_err(failed)
+        })
     }
 
     fn paused(&self, mut tasks: Vec<TaskId>) -> BoxFuture<'static, BTreeSet<TaskId>> {

@@ -11,12 +11,12 @@ use std::process::{ExitCode, Stdio};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use swarm_model::id::NodeId;
+use swarm_model::id::{NodeId, TaskId};
 use swarm_network::control::{Client, Request, Response};
 
 use super::config::{DATA_PLANE, TASKS};
-use super::freeze::{Writer, writers_in};
-use super::processes::{ProcessRef, now};
+use super::freeze::writers_in;
+use super::processes::ProcessRef;
 use super::{Inner, fork, supervised_task};
 use crate::SidecarRun;
 
@@ -33,8 +33,6 @@ const ORDER_MAX: usize = 256 << 10;
 pub struct Leases {
     /// Each directory, with the time after a renewal at which its writers are killed.
     pub terms: Vec<(PathBuf, Duration)>,
-    /// The time since the last renewal.
-    pub age: Duration,
     /// The node's data directory.
     pub data_dir: PathBuf,
     /// Its counterpart in memory, which has the socket.
@@ -43,13 +41,32 @@ pub struct Leases {
     pub managers: Vec<NodeId>,
 }
 
-/// The leases, and their daemon.
-type Order = (Leases, Option<ProcessRef>);
+impl Leases {
+    /// Whether a watchdog may run for the node. Blocking.
+    pub fn may_be_enforced(memory_dir: &Path) -> bool {
+        memory_dir.join(SOCKET).exists()
+    }
+
+    /// The file that tells the next daemon that `task` was stopped for its volumes, and has not failed.
+    pub fn mark(data_dir: &Path, task: TaskId) -> PathBuf {
+        data_dir.join(format!("backup-state/held-{task}"))
+    }
+}
+
+/// The leases, the [`uptime`] at their last renewal, and their daemon.
+type Order = (Leases, Duration, Option<ProcessRef>);
+
+/// A clock that all processes share, and that goes on while the machine is suspended.
+pub(super) fn uptime() -> io::Result<Duration> {
+    let text = fs::read_to_string("/proc/uptime")?;
+    let seconds = text.split(' ').next().and_then(|it| it.parse().ok());
+    Ok(Duration::from_secs_f64(seconds.ok_or(io::ErrorKind::InvalidData)?))
+}
 
 /// Replaces the leases of the watchdog, which runs while there are any. Blocking.
-pub(super) fn order(inner: &Inner, leases: &Leases) -> io::Result<()> {
+pub(super) fn order(inner: &Inner, leases: &Leases, renewed: Duration) -> io::Result<()> {
     let (path, sender) = (leases.memory_dir.join(SOCKET), UnixDatagram::unbound()?);
-    let order = serde_json::to_vec(&(leases, ProcessRef::of(rustix::process::getpid())))?;
+    let order = serde_json::to_vec(&(leases, renewed, ProcessRef::of(rustix::process::getpid())))?;
     sender.set_nonblocking(true)?;
     match sender.send_to(&order, &path).map_err(|error| error.kind()) {
         Err(io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused) => {}
@@ -91,18 +108,19 @@ fn watch() -> io::Result<()> {
         let length = socket.recv(&mut buffer)?;
         Ok(serde_json::from_slice(&buffer[..length])?)
     };
-    let ((mut leases, mut daemon), mut heard) = (receive()?, now());
+    let age = |since| uptime().map_or(Duration::MAX, |now| now.saturating_sub(since));
+    let (mut leases, mut renewed, mut daemon) = receive()?;
     while let Some(shortest) = leases.terms.iter().map(|(_, term)| *term).min() {
+        let (asked, left) = (uptime().unwrap_or(renewed), shortest.saturating_sub(age(renewed)));
+        if !left.is_zero() && left < shortest * 2 / 3 && reaches_managers(&leases, left) {
+            renewed = asked;
+        }
         if let Ok(order) = receive() {
-            ((leases, daemon), heard) = (order, now());
+            (leases, renewed, daemon) = order;
             continue;
         }
-        let (asked, left) = (now(), shortest.saturating_sub(leases.age + heard.elapsed()));
-        if !left.is_zero() && left < shortest * 2 / 3 && reaches_managers(&leases, left) {
-            (heard, leases.age) = (asked, Duration::ZERO);
-        }
 
-        let age = leases.age + heard.elapsed();
+        let (age, mut killed) = (age(renewed), Vec::new());
         let is_alone = daemon.is_some_and(|it| matches!(it.sidecar_run(), SidecarRun::Ended));
         let roots = [&leases.data_dir, &leases.memory_dir].map(|it| it.join(TASKS));
         leases.terms.retain(|(dir, term)| {
@@ -112,10 +130,16 @@ fn watch() -> io::Result<()> {
             let dirs = std::slice::from_ref(dir);
             let found =
                 Vec::from_iter(roots.iter().flat_map(|it| writers_in(it, Path::new(""), dirs)));
-            found.iter().flatten().filter(|_| age >= *term).for_each(Writer::kill);
+            for writer in found.iter().flatten().filter(|_| age >= *term) {
+                writer.kill();
+                killed.push(writer.task);
+            }
             // A run that cannot be read may be a writer.
             !found.is_empty()
         });
+        for task in killed.into_iter().filter(|_| is_alone) {
+            fs::write(Leases::mark(&leases.data_dir, task), "").ok();
+        }
     }
     Ok(())
 }

@@ -172,7 +172,10 @@ async fn begin(
     }
     // The node's watchdog may have renewed its lease between two probes.
     if let Some(part) = sign_of_life(core, lost, failover_delay(before, ids[0], lost)).await {
-        return Err(format!("the {part} of {} answers again", host(before, lost)));
+        return Err(format!(
+            "the {part} of {} is still heard: turn it off, or mend its link",
+            host(before, lost)
+        ));
     }
     propose::read_barrier(core).await.map_err(|it| it.to_string())?;
     let (view, now) = (core.consensus.view(), core.clock.now());
