@@ -148,7 +148,7 @@ impl Allocator {
         }
     }
 
-    /// Has each large block returned to the kernel when it is freed. glibc raises its limit for that to the largest
+    /// Lets each freed large block return to the kernel. glibc raises its limit for that to the largest
     /// block so far, and would keep the 16 MiB of a key derivation for each thread.
     pub fn return_large_blocks() {
         // SAFETY: the function has no preconditions.

@@ -78,7 +78,7 @@ async fn a_node_behind_a_cut_link_stops_writing_before_its_volume_fails_over() -
     ip(&format!("-n {} link set lan down", site.network("1")))?;
     wait_until("the volume is restored", LONG, async || new.exists().then_some(())).await?;
     let left = rig.cluster.node(1).task_processes()?;
-    ensure!(left.iter().all(|it| !it.command.contains("sleep")), "the volume has two writers");
+    ensure!(left.iter().all(|it| !it.command.contains("/bin/app")), "the volume has two writers");
     rig.has("db", "first").await?;
 
     rig.cluster.node(1).kill()?;
@@ -106,7 +106,7 @@ async fn without_a_daemon_a_task_runs_only_while_the_leader_reaches_its_machine(
     rig.protect("data", "--backup-to $0 --on-node-loss restore:1s").await?;
     let new = rig.files("data", 0).await?;
     let runs = |rig: &mut Rig| -> Result<bool> {
-        Ok(rig.cluster.node(1).task_processes()?.iter().any(|it| it.command.contains("sleep")))
+        Ok(rig.cluster.node(1).task_processes()?.iter().any(|it| it.command.contains("/bin/app")))
     };
 
     rig.cluster.node(1).kill()?;

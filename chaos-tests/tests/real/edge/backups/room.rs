@@ -62,6 +62,7 @@ async fn a_daemon_returns_the_memory_of_key_derivations() -> Result<()> {
     let pid = rig.cluster.node(0).pid().context("no daemon")?;
     let before = processes::usage(pid)?.own;
     for target in 0..4 {
+        fs::create_dir(rig.path(&format!("target{target}")))?;
         rig.protect("data", &format!("--backup-to $S/target{target}")).await?;
         rig.ok("volume backup data").await?;
     }
