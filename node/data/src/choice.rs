@@ -16,6 +16,9 @@ use crate::{data_set, slot_directories};
 /// A backup that is further in the future was dated by a wrong clock, and may be of any age.
 pub const SKEW_MAX: Duration = Duration::from_secs(600);
 
+/// The kind of the point that a move leaves on the old node.
+pub const BEFORE_MOVE: &str = "before move";
+
 /// What a user asks for. Without any field: the lost data, or else the only data, as they were last saved.
 #[derive(Debug, Clone, Default)]
 pub struct Wish {
@@ -163,6 +166,25 @@ pub fn mismatch(view: &View, from: NodeId, parts: &[Part]) -> Option<String> {
             title(view, other)
         ))
     })
+}
+
+/// Names the snapshots of moves that are later than the copies of `parts`, unless the user has chosen those.
+pub fn later_moves(
+    volumes: &[(ObjectId, RestorePoints)],
+    parts: &[Part],
+    wish: &Wish,
+) -> Vec<String> {
+    let later = volumes.iter().filter_map(|(id, found)| {
+        let (.., chosen) = parts.iter().find(|(volume, ..)| volume == id)?;
+        let moved =
+            found.points.iter().filter(|it| it.kind == BEFORE_MOVE && it.time > chosen.time);
+        let RestorePoint { name, host, .. } = moved.max_by_key(|it| it.time)?;
+        Some(format!(
+            "snapshot {name} on {host} is newer than {}: restore it with --from",
+            chosen.name
+        ))
+    });
+    later.filter(|_| wish.name.is_none() && wish.at.is_none()).collect()
 }
 
 fn holders(view: &View, id: ObjectId, wish: &Wish) -> Result<Vec<Option<NodeId>>, String> {

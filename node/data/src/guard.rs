@@ -18,7 +18,7 @@ use swarm_model::view::View;
 
 pub use self::departure::{Departure, judge_departure};
 pub use self::loss::judge_loss;
-use crate::copies::SnapshotKind;
+use crate::copies::{SnapshotKind, is_diverged};
 use crate::data_set::DataSet;
 use crate::holders::{holds, host, is_discarded, is_lost, name, slots, title, transfers_of};
 use crate::origin::{Origin, source};
@@ -124,7 +124,7 @@ pub fn judge(
         Step::RemoveSnapshot(name) => data.unneeded_snapshot(name),
         Step::Expire { name, kind, age, was_known } => data
             .check_removed(was_known)
-            .or_else(|_exists| data.check_expired(kind, age))
+            .or_else(|_exists| data.check_expired(name, kind, age))
             .and_then(|()| data.unneeded_snapshot(name)),
         Step::Capture => data
             .check_current(|it| {
@@ -222,7 +222,7 @@ impl Data<'_> {
         Ok(Extent::Snapshot(name.to_owned()))
     }
 
-    fn check_expired(self, kind: SnapshotKind, age: Duration) -> Result<(), String> {
+    fn check_expired(self, name: &str, kind: SnapshotKind, age: Duration) -> Result<(), String> {
         let Self { view, volume, node, .. } = self;
         require(kind.expires() && age >= KEPT, "the snapshot has not expired")?;
         let is_ready =
@@ -232,7 +232,8 @@ impl Data<'_> {
         // A recovery can make the cluster forget a move, and the tasks then wait here.
         let waits =
             view.tasks_on(node).any(|it| volume_users::uses(it, volume) && !it.status.runs());
-        require(are_ready && !waits, "the snapshot may be the last copy")
+        let is_spare = are_ready && !waits && !is_diverged(view, volume, name, kind);
+        require(is_spare, "the snapshot may be the last copy")
     }
 
     fn check_current(self, counts: impl Fn(&Transfer) -> bool) -> Result<(), String> {

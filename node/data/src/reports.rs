@@ -46,7 +46,7 @@ fn is_own_report(view: &View, node: NodeId, edit: &RecordEdit) -> bool {
         && new.snapshots.len() <= SNAPSHOTS_MAX
         && new.snapshots.iter().all(|(name, _)| is_snapshot_name(name))
         && (new.fence_ms == old.fence_ms || fence <= wanted_fence(view, volume, node))
-        && (has_data || new.ancestors == old.ancestors)
+        && (has_data || new.ancestors == old.ancestors && new.bypassed == old.bypassed)
         && new
             .ancestors
             .iter()

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_data::copies::{self, Copies, SNAPSHOTS_MAX, SnapshotKind};
-use swarm_data::holders::namespace;
+use swarm_data::holders::{is_entrusted, namespace};
 use swarm_data::{lease, reports};
 use swarm_model::command::Op;
 use swarm_model::id::ObjectId;
@@ -24,11 +24,14 @@ const RETRY_MAX: Duration = Duration::from_secs(15);
 
 /// This node's part of the record, including what it has not reported yet.
 pub(super) fn own(core: &Core, view: &View, id: ObjectId) -> Copies {
-    let Copies { ancestors, snapshots, .. } =
+    let Copies { ancestors, snapshots, bypassed, .. } =
         core.inventory.local.borrow().get(&id).cloned().unwrap_or_default();
     let fence = lease::wanted_fence(view, id, core.id);
     let fence_ms = fence.and_then(|it| it.as_millis().try_into().ok());
     let mut copies = Copies { snapshots, fence_ms, ..Copies::of(view, id, core.id) };
+    if !bypassed.is_empty() && is_entrusted(view, id, core.id) {
+        copies.bypassed = bypassed;
+    }
     let current = ancestors.into_iter().filter(|it| reports::may_descend(view, id, core.id, it));
     current.for_each(|it| copies.descend(it));
     copies

@@ -16,6 +16,11 @@ pub(crate) struct OwnCopies {
 }
 
 impl OwnCopies {
+    /// Notes the snapshots that a restore of the volume `id` has bypassed.
+    pub(super) fn bypass(&self, id: ObjectId, snapshots: Vec<String>) {
+        self.local.send_modify(|all| all.entry(id).or_default().bypassed = snapshots);
+    }
+
     /// Notes the copies from which the live data of volumes now descend.
     pub(super) fn descend(&self, ancestors: Vec<(ObjectId, Ancestor)>) {
         self.local.send_modify(|all| {

@@ -177,8 +177,7 @@ impl Volumes {
         if !exists(&old) {
             return Ok(());
         }
-        let dir =
-            self.snapshot_dir(volume, &format!("{kind:?}-{}", transfer.short()).to_lowercase())?;
+        let dir = self.snapshot_dir(volume, &kind.name(transfer))?;
         describe(&dir, kind, now)?;
         if entry.is_some() {
             // A restore takes the mode of the top directory, in which later pods create their directories.

@@ -283,6 +283,7 @@ pub(super) async fn restore(
         choice::choose(&view, &found, &wish, api.backend.now()).map_err(ApiError::conflict)?
     {
         begun.warnings.extend(from.and_then(|node| choice::mismatch(&view, node, &parts)));
+        begun.warnings.extend(choice::later_moves(&found, &parts, &wish));
         // A repeated request finds its transfer.
         let id = ObjectId::from_raw(write.request.raw());
         if !view.transfers.contains_key(&id) {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use swarm_data::copies::{Copies, SnapshotKind};
+use swarm_data::copies::{Copies, is_diverged};
 use swarm_data::data_set::{DataSet, fails_over};
 use swarm_data::holders::{self, host, is_in_transfer, is_lost};
 use swarm_data::lease::promised_fence;
@@ -46,7 +46,7 @@ fn diverged(view: &View, volume: &Object) -> Vec<String> {
         Copies::all(view, volume.id).into_iter().filter(|(it, _)| view.nodes.contains_key(it))
     {
         for (snapshot, _) in
-            copies.snapshots.iter().filter(|(_, kind)| *kind == SnapshotKind::Diverged)
+            copies.snapshots.iter().filter(|(name, kind)| is_diverged(view, volume.id, name, *kind))
         {
             messages.push(format!(
                 "snapshot {snapshot} on {} may have writes that volume {name} lacks: look at them with `{swarm} \

@@ -11,7 +11,7 @@ use swarm_model::transfer::{Transfer, TransferPart, TransferStep};
 use swarm_model::view::View;
 
 use super::{LOG, database, report};
-use crate::copies::{Ancestor, Copies, Position, SnapshotKind};
+use crate::copies::{Ancestor, Copies, Position, SnapshotKind, bypassed_by};
 use crate::data_set::backup_group;
 use crate::guard::{Departure, KEPT, Step, failover_delay, judge, judge_departure, judge_loss};
 use crate::lease::{Lease, wanted_fence};
@@ -137,6 +137,19 @@ fn only_a_command_or_a_retention_rule_deletes() {
         (&restoring("discard:r/b", 2), Step::Discard(TRANSFER), false),
     ] {
         assert_eq!(refusal(view, step).is_empty(), is_allowed, "{step:?} {:?}", view.transfers);
+    }
+}
+
+#[test]
+fn the_old_data_of_a_move_stay_if_a_restore_has_bypassed_them() {
+    let (name, kind) = ("moved-1", SnapshotKind::Moved);
+    for (origin, expires) in [("r/b", false), ("/moved-1", true)] {
+        let mut view = view(&[(2, 1)]);
+        report(&mut view, VOLUME, 1, |it| it.snapshots.push((name.to_owned(), kind)));
+        let bypassed = bypassed_by(&view, &TransferPart::new(VOLUME, [].into(), origin.to_owned()));
+        report(&mut view, VOLUME, 2, |it| it.bypassed = bypassed);
+        let step = Step::Expire { name, kind, age: KEPT, was_known: true };
+        assert_eq!(refusal(&view, step).is_empty(), expires, "{origin}");
     }
 }
 

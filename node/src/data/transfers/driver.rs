@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use swarm_control::transfer::PATIENCE;
-use swarm_data::copies::Ancestor;
+use swarm_data::copies::{Ancestor, bypassed_by};
 use swarm_data::holders::slots;
 use swarm_data::origin::Origin;
 use swarm_model::id::ObjectId;
@@ -224,6 +224,9 @@ async fn note_descent(core: &Arc<Core>, transfer: &Transfer) {
         slots.retain(|it| part.has_slot(*it));
         Some((part.volume, Ancestor { copy, slots, position, time, is_restored: true }))
     });
+    for part in transfer.parts.iter().filter(|_| transfer.from != Some(core.id)) {
+        core.inventory.bypass(part.volume, bypassed_by(&view, part));
+    }
     core.inventory.descend(ancestors.collect());
     inventory::publish(core).await;
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarm_data::choice::BEFORE_MOVE;
 use swarm_data::tags::Tags;
 use swarm_data::{holders, repositories, targets};
 use swarm_model::backup::{BackupKeys, BackupTarget};
@@ -131,7 +132,7 @@ pub(super) async fn snapshots(core: &Core, id: ObjectId) -> Vec<RestorePoint> {
         let kind = match snapshot.kind {
             SnapshotKind::Temporary => return None,
             SnapshotKind::Manual => "snapshot",
-            SnapshotKind::Moved => "before move",
+            SnapshotKind::Moved => BEFORE_MOVE,
             SnapshotKind::Replaced => "before restore",
             SnapshotKind::Diverged => "diverged",
         };

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_control::backups::next;
+use swarm_data::copies::Copies;
 use swarm_data::data_set::{backup_group, unsaved_slots};
 use swarm_data::holders::{holds, is_in_transfer};
 use swarm_data::origin::Origin;
@@ -144,9 +145,14 @@ fn cluster_keys(view: &View) -> impl PartialEq {
 
 /// Starts a run if one `is_due`, or if the data were restored since the last one: a site that is restored from the
 /// target alone must not return to the data that a user has rejected. A new slot that has to fail over
-/// starts one, too.
+/// starts one, too, and so do data that have moved back here.
 fn consider(core: &Arc<Core>, view: &View, id: ObjectId, progress: &Progress, is_due: bool) {
     let last = inventory::own(core, view, id).ancestors.into_iter().max_by_key(|it| it.position);
+    let former = Copies::all(view, id).into_iter().filter(|(node, _)| !holds(view, id, *node));
+    let elsewhere = former.flat_map(|(_, it)| it.ancestors).map(|it| it.position).max();
+    let has_returned =
+        last.as_ref().is_some_and(|it| elsewhere > Some(it.position).max(progress.attempted));
+    let is_due = is_due || has_returned && id != CLUSTER;
     let (restore, ids) = (last.filter(|it| it.is_restored), backup_group(view, id, core.id));
     let is_new = restore.as_ref().is_some_and(|it| Some(it.position) > progress.attempted);
     // Tasks that have just started are not stopped again if the target has their data.
@@ -168,7 +174,8 @@ fn consider(core: &Arc<Core>, view: &View, id: ObjectId, progress: &Progress, is
     if !ids.iter().any(|it| is_in_transfer(view, *it)) && core.backups.claim(&ids) {
         core.backups.progress.send_modify(|all| {
             all.entry(id).and_modify(|it| {
-                (it.attempted, it.attempted_slots) = (restore.map(|it| it.position), unsaved)
+                (it.attempted, it.attempted_slots) =
+                    (restore.map(|it| it.position).max(elsewhere), unsaved)
             });
         });
         drop(run::start(core, ids, occasion));

@@ -20,7 +20,7 @@ pub(super) struct Progress {
     pub(super) report: BackupReport,
     /// The version of the plan, the time and the count, if the last runs have made no backup.
     pub(super) failures: Option<(Version, Timestamp, u32)>,
-    /// The last restore that has started a run.
+    /// The last restore, or copy of a former holder, that has started a run.
     pub(super) attempted: Option<swarm_data::copies::Position>,
     /// The slots without a backup when the last run started.
     pub(super) attempted_slots: Vec<u32>,

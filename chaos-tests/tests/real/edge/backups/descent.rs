@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 
 use super::rig::{Rig, walk};
 
@@ -91,4 +91,28 @@ async fn a_new_slot_and_a_restored_snapshot_are_saved_before_the_schedule() -> R
         ensure!(fs::metadata(about.with_file_name("data"))?.permissions() == top, "{about:?}");
     }
     Ok(())
+}
+
+#[test(needs(LONG, CONTAINERS))]
+async fn the_writes_before_a_move_outlive_its_target() -> Result<()> {
+    let mut rig = Rig::start(1).await?;
+    rig.serve("").await?;
+    rig.protect("data", "--backup-to $S/target").await?;
+    let kinds = "volume backups data --format {{.Kind}}";
+    for node in ["$0", "$1", "$0"] {
+        let before = rig.ok(kinds).await?.matches("backup").count();
+        rig.ok(&format!("volume move data --to {node}")).await?;
+        rig.until(kinds, |it| it.matches("backup").count() > before).await?;
+    }
+
+    rig.ok("volume update data --backup-pre false").await?;
+    rig.write("db", "second").await?;
+    rig.ok("volume move data --to $1").await?;
+    rig.cluster.node(1).lose_machine()?;
+    rig.says("node ls", "Down").await?;
+    let warning = rig.run("volume restore data --node $0").await?.stderr;
+    let name = warning.split(' ').find(|it| it.starts_with("moved-")).context(warning.clone())?;
+    rig.says("status", &format!("--from {name} --into")).await?;
+    rig.ok(&format!("volume restore data --from {name}")).await?;
+    rig.has("db", "second").await
 }
