@@ -8,6 +8,7 @@ use swarm_data::choice::{Part, Wish};
 use swarm_data::holders::{is_up, transfers_of};
 use swarm_data::origin::Origin;
 use swarm_data::point::RestorePoint;
+use swarm_data::repositories::repository;
 use swarm_data::{folders, holders, slot_directories, volume_users};
 use swarm_model::anchor::{Store, StoreName, stores};
 use swarm_model::command::Op;
@@ -144,7 +145,12 @@ pub fn plan_restore(
         is_needed
     });
     check_source(view, &transfer)?;
-    Ok(Op::Transfer(Box::new(TransferEdit::Begin(with_target(view, transfer, to)?))))
+    // A node that lists its own backup may have it on a disk that no other node sees.
+    let own = parts.iter().find(|(id, _, it)| it.repository == repository(view, *id, it.found_on));
+    let near =
+        own.and_then(|(.., it)| with_target(view, transfer.clone(), to.or(Some(it.found_on))).ok());
+    let transfer = near.map_or_else(|| with_target(view, transfer, to), Ok)?;
+    Ok(Op::Transfer(Box::new(TransferEdit::Begin(transfer))))
 }
 
 /// What a restore of `id` from the node `from` replaces, if `id` is a folder.
