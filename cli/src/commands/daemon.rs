@@ -17,6 +17,8 @@ use crate::output;
 /// --post), and the next daemon starts them again. SWARM_LOG sets the log level on stderr (default:
 /// info).
 ///
+/// Without the daemon, tasks whose volumes have --on-node-loss restore may be killed after that time.
+///
 /// If the start fails for a temporary reason, the daemon logs the reason and retries. Temporary reasons are a
 /// missing address, a port in use (retried for 10 s), a data directory that is not mounted (retried for 30 s), and
 /// a full or read-only disk. On any other failure, the daemon exits with code 1.

@@ -37,13 +37,16 @@ pub(super) async fn run(core: &Core) {
     };
     // The watchdog of an earlier daemon may have leases that this state no longer needs.
     let mut has_watchdog = Leases::may_be_enforced(&disk::memory_dir(&core.data_dir));
-    while has_watchdog && !is_needed(&core.consensus.view()) {
-        if propose::read_barrier(core).await.is_ok() && !is_needed(&core.consensus.view()) {
-            has_watchdog = !instruct_watchdog(core, &[], Instant::now()).await;
+    loop {
+        while has_watchdog && !is_needed(&core.consensus.view()) {
+            if propose::read_barrier(core).await.is_ok() && !is_needed(&core.consensus.view()) {
+                has_watchdog = !instruct_watchdog(core, &[], Instant::now()).await;
+            }
+            sleep(TICK).await;
         }
-        sleep(TICK).await;
-    }
-    while views.wait_for(|view| is_needed(view)).await.is_ok() {
+        if views.wait_for(|view| is_needed(view)).await.is_err() {
+            return;
+        }
         let renewed = watch::Sender::new(Instant::now());
         let work = Box::pin(join(renew(core, &renewed), enforce(core, &renewed)));
         tokio::select! {
@@ -51,7 +54,7 @@ pub(super) async fn run(core: &Core) {
             () = async { drop(views.wait_for(|view| !is_needed(view)).await) } => {}
             _ = work => {}
         }
-        instruct_watchdog(core, &[], Instant::now()).await;
+        has_watchdog = !instruct_watchdog(core, &[], Instant::now()).await;
     }
 }
 
