@@ -152,7 +152,12 @@ impl Pass {
     /// What would be lost. The text follows the node's name.
     pub fn judge_departure(&self, node: NodeId, departure: Departure) -> Result<Op, String> {
         let (view, own) = (self.gate.backend.view(), self.gate.backend.node_id());
-        judge_departure(&view, node, departure, node_removal::keeps_records(&view, own, node))?;
+        let verdict =
+            judge_departure(&view, node, departure, node_removal::keeps_records(&view, own, node));
+        if verdict.is_err() && !self.rights().is_admin() {
+            return Err("has data or backups: ask an administrator".to_owned());
+        }
+        verdict?;
         Ok(node_removal::command(&view, own, node, departure == Departure::Forced))
     }
 
