@@ -5,18 +5,12 @@
 use serde::{Deserialize, Serialize};
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::record::{self, COPIES, RecordChange, RecordEdit};
-use swarm_model::transfer::TransferPart;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 use utoipa::ToSchema;
 
-use crate::holders::transfers_of;
-use crate::origin::Origin;
-
 /// The most snapshots that a node lists for one volume.
 pub const SNAPSHOTS_MAX: usize = 32;
-/// So many names fit into a node's part, however long they are.
-const BYPASSED_MAX: usize = 256;
 
 /// A place in the history of data. A copy with a greater position is newer, whatever the clocks say.
 #[derive(
@@ -84,7 +78,7 @@ pub fn is_snapshot_name(name: &str) -> bool {
 /// The last copy from which live data descend: a backup of a complete run, or what a restore has put in place.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ancestor {
-    /// The copy, as an [`Origin`].
+    /// The copy, as an [`Origin`](crate::origin::Origin).
     pub copy: String,
     /// The slots; empty for all of the node's data.
     pub slots: Vec<u32>,
@@ -106,7 +100,7 @@ pub struct Copies {
     pub snapshots: Vec<(String, SnapshotKind)>,
     /// The node's promise to have stopped the volume's users after this time without the cluster.
     pub fence_ms: Option<u64>,
-    /// What [`bypassed_by`] has said of the last restore that brought the data here from another node.
+    /// The snapshots of moves that may be newer than what the last restore from another node has put here.
     pub bypassed: Vec<String>,
 }
 
@@ -150,25 +144,6 @@ impl Copies {
         };
         Some(RecordEdit { key, expected, change })
     }
-}
-
-/// The snapshots of moves that may be newer than the copy which `part` restores on another node. If the old node
-/// never returns, they have the last copy of some writes.
-pub fn bypassed_by(view: &View, part: &TransferPart) -> Vec<String> {
-    let listed = Copies::all(view, part.volume).into_iter().flat_map(|(_, it)| it.snapshots);
-    let listed = listed.filter(|(_, kind)| *kind == SnapshotKind::Moved).map(|(name, _)| name);
-    // The source of a move may not have reported its snapshot yet.
-    let moves = transfers_of(view, part.volume).filter(|it| it.is_move());
-    let restored = Origin::parse(&part.origin).map(|it| it.name);
-    let all = moves.map(|it| SnapshotKind::Moved.name(it.id)).chain(listed);
-    all.filter(|it| Some(it.as_str()) != restored).take(BYPASSED_MAX).collect()
-}
-
-/// Whether a snapshot may have writes that exist nowhere else. Only a user removes it then.
-pub fn is_diverged(view: &View, volume: ObjectId, name: &str, kind: SnapshotKind) -> bool {
-    let names_it = |(_, copies): &(NodeId, Copies)| copies.bypassed.iter().any(|it| it == name);
-    kind == SnapshotKind::Diverged
-        || kind == SnapshotKind::Moved && Copies::all(view, volume).iter().any(names_it)
 }
 
 /// The key of a node's part.

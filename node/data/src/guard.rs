@@ -18,8 +18,9 @@ use swarm_model::view::View;
 
 pub use self::departure::{Departure, judge_departure};
 pub use self::loss::judge_loss;
-use crate::copies::{SnapshotKind, is_diverged};
+use crate::copies::SnapshotKind;
 use crate::data_set::DataSet;
+use crate::divergence::is_diverged;
 use crate::holders::{holds, host, is_discarded, is_lost, name, slots, title, transfers_of};
 use crate::origin::{Origin, source};
 use crate::slot_directories::{self, SlotDirectories};

@@ -6,6 +6,7 @@ pub mod choice;
 pub mod copies;
 pub mod data_set;
 pub mod defaults;
+pub mod divergence;
 pub mod folders;
 pub mod former;
 pub mod guard;

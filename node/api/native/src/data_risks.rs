@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use swarm_data::copies::{Copies, is_diverged};
+use swarm_data::copies::Copies;
 use swarm_data::data_set::{DataSet, fails_over};
+use swarm_data::divergence::is_diverged;
 use swarm_data::holders::{self, host, is_in_transfer, is_lost};
 use swarm_data::lease::promised_fence;
 use swarm_data::{defaults, folders, volume_users};

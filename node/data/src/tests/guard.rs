@@ -11,8 +11,9 @@ use swarm_model::transfer::{Transfer, TransferPart, TransferStep};
 use swarm_model::view::View;
 
 use super::{LOG, database, report};
-use crate::copies::{Ancestor, Copies, Position, SnapshotKind, bypassed_by};
+use crate::copies::{Ancestor, Copies, Position, SnapshotKind};
 use crate::data_set::backup_group;
+use crate::divergence::bypassed_by;
 use crate::guard::{Departure, KEPT, Step, failover_delay, judge, judge_departure, judge_loss};
 use crate::lease::{Lease, wanted_fence};
 use crate::reports::are_own;
