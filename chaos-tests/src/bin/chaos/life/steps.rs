@@ -29,6 +29,10 @@ impl World {
         self.is_calm &= matches!(step.action, A::Backup | A::Check | A::Snapshot);
         if step.action.is_fault() {
             self.inject(step).await?;
+            // Only the link could have shown the restore that the machine of a dead daemon still runs.
+            if self.is_restoring() && self.faults.contains(&(self.holder, A::KillDaemon)) {
+                self.turn_off_cut_holder()?;
+            }
             let lasts = !step.overlaps && step.action.has_victim();
             self.pass(if lasts { FAULT_ACTS } else { REST / 2 }).await?;
             // Tasks need no leader. With a failover, a node that is cut off may have to stop them.

@@ -129,6 +129,10 @@ impl World {
         self.faults.iter().any(|(victim, fault)| *victim == number && fault.silences())
     }
 
+    pub(super) fn is_restoring(&self) -> bool {
+        self.jobs.values().any(|it| it.action.and_then(Action::consent).is_some())
+    }
+
     /// The manager at which the user works.
     pub(super) fn desk(&self) -> Option<usize> {
         BOXES.into_iter().find(|it| self.role(*it) == "manager" && !self.is_silent(*it))
