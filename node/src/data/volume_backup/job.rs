@@ -22,7 +22,7 @@ use tokio::runtime::Handle;
 
 use super::access::Access;
 use super::messages::{BackupRun, RestorePoint, RestorePoints};
-use super::progress::progress;
+use super::progress::{expects_backups, progress};
 use super::rest::Moment;
 use super::source::Source;
 use super::state::Progress;
@@ -131,10 +131,7 @@ impl Job {
         );
         let (backend, password, control) =
             (access.backend(&place)?, access.keys.password.clone(), access.control.clone());
-        // A new leader has no repository yet, but must find those of the earlier ones.
-        let has_earlier = id == CLUSTER
-            && !is_new
-            && access.plan.reports.values().any(|it| targets::has_used(policy, it, &place));
+        let has_earlier = !is_new && expects_backups(core, id, &access.plan, &place).await;
         let parent = repositories::parent(&view, id);
         let open = move || match may_init {
             true if has_earlier && backend.list(&parent).is_ok_and(|it| it.is_empty()) => {

@@ -1,6 +1,8 @@
 //! Loads and stores how this node's backups of a plan went.
 
-use swarm_model::backup::{BackupPlan, BackupReport, BackupTarget};
+use swarm_data::holders::holds;
+use swarm_data::targets;
+use swarm_model::backup::{BackupPlan, BackupReport, BackupTarget, CLUSTER};
 use swarm_model::id::ObjectId;
 
 use super::keys;
@@ -22,6 +24,30 @@ pub(super) async fn progress(core: &Core, id: ObjectId, plan: &BackupPlan) -> Pr
     let found = core.backups.of(id, plan).unwrap_or(Progress { report, ..Progress::default() });
     core.backups.progress.send_modify(|all| drop(all.insert(id, found.clone())));
     found
+}
+
+/// Whether `place` must have backups even if this node reports none: those of a former leader or holder, or its
+/// own from before a change of the other target.
+pub(super) async fn expects_backups(
+    core: &Core,
+    id: ObjectId,
+    plan: &BackupPlan,
+    place: &BackupTarget,
+) -> bool {
+    let view = core.consensus.view();
+    let has_former = plan.reports.iter().any(|(node, report)| {
+        !holds(&view, id, *node) && targets::has_used(&plan.policy, report, place)
+    });
+    if matches!(place, BackupTarget::Directory(_)) {
+        return has_former || used_targets(core, id).await.contains(place);
+    }
+    has_former && id == CLUSTER
+}
+
+/// The targets of the last run at which this node has ever stored a backup.
+async fn used_targets(core: &Core, id: ObjectId) -> Vec<BackupTarget> {
+    let stored = keys::load(core, id, "targets").await;
+    stored.and_then(|it| serde_json::from_slice(&it).ok()).unwrap_or_default()
 }
 
 /// What a run has done for one plan.
@@ -56,10 +82,7 @@ pub(super) async fn record(core: &Core, id: ObjectId, plan: &BackupPlan, outcome
         &outcome.result().map_or_else(std::convert::identity, |it| it.warnings.join("; ")),
     );
     report.good_at = outcome.made.points.last().map(|it| it.time).or(report.good_at);
-    outcome
-        .places
-        .iter()
-        .for_each(|place| swarm_data::targets::note(&plan.policy, &mut report, place));
+    outcome.places.iter().for_each(|place| targets::note(&plan.policy, &mut report, place));
     // Each retry for a full target would displace a backup at the other one.
     if outcome.failures.is_empty() || outcome.has_failed_late && !outcome.places.is_empty() {
         failures = None;
@@ -68,6 +91,13 @@ pub(super) async fn record(core: &Core, id: ObjectId, plan: &BackupPlan, outcome
     }
     if !report.error.is_empty() {
         tracing::warn!(volume_id = %id, error = report.error, "a backup has a problem");
+    }
+    let before = used_targets(core, id).await;
+    let used =
+        plan.policy.targets().filter(|it| before.contains(it) || outcome.places.contains(it));
+    let used = Vec::from_iter(used.cloned());
+    if used != before {
+        keys::store(core, id, "targets", serde_json::to_vec(&used).unwrap_or_default()).await;
     }
     keys::store(core, id, "report", swarm_net::frame::encode(&report).into()).await;
     core.backups.progress.send_modify(|all| {

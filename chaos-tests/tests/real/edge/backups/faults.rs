@@ -165,3 +165,18 @@ async fn power_cut_at_each_step_of_backup_and_prune_leaves_a_good_backup() -> Re
     ensure!(walk(&repository.join("snapshots")).len() == 1);
     Ok(())
 }
+
+#[test(needs(LONG, CONTAINERS))]
+async fn a_bare_mount_point_is_no_target_after_a_move_or_a_new_policy() -> Result<()> {
+    let rig = Rig::start(1).await?;
+    rig.serve("").await?;
+    rig.protect("data", "--backup-to $S/target").await?;
+    fs::rename(rig.path("target"), rig.path("away"))?;
+    fs::create_dir(rig.path("target"))?;
+    rig.ok("volume move data --to $0").await?;
+    rig.fails("volume backup data", "have vanished").await?;
+
+    rig.ok("volume move data --to $1").await?;
+    rig.ok("volume update data --backup-to $S/target --backup-to another-node").await?;
+    rig.fails("volume backup data", "have vanished").await
+}
