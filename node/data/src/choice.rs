@@ -168,23 +168,46 @@ pub fn mismatch(view: &View, from: NodeId, parts: &[Part]) -> Option<String> {
     })
 }
 
-/// Names the snapshots of moves that are later than the copies of `parts`, unless the user has chosen those.
-pub fn later_moves(
+/// The warnings for a restore of `parts` by hand.
+///
+/// # Errors
+/// If it would part the volumes of one run, and the user has chosen no copy.
+pub fn review(
+    view: &View,
     volumes: &[(ObjectId, RestorePoints)],
-    parts: &[Part],
+    (from, parts): (Option<NodeId>, &[Part]),
     wish: &Wish,
-) -> Vec<String> {
-    let later = volumes.iter().filter_map(|(id, found)| {
+) -> Result<Vec<String>, String> {
+    let torn = from.and_then(|node| mismatch(view, node, parts));
+    if wish.name.is_some() || wish.at.is_some() {
+        return Ok(Vec::from_iter(torn));
+    }
+    let omits = |(id, _, point): &Part| {
+        let mut others =
+            data_set::written_with(view, *id).into_iter().filter(|it| point.with.contains(it));
+        others.any(|other| {
+            view.objects.contains_key(&other) && volumes.iter().all(|(it, _)| *it != other)
+        })
+    };
+    if let Some(why) = torn.as_ref().filter(|_| parts.iter().any(omits)) {
+        return Err(format!("{why}: name all volumes, or choose a copy with --from"));
+    }
+    let hints = volumes.iter().filter_map(|(id, found)| {
         let (.., chosen) = parts.iter().find(|(volume, ..)| volume == id)?;
-        let moved =
-            found.points.iter().filter(|it| it.kind == BEFORE_MOVE && it.time > chosen.time);
-        let RestorePoint { name, host, .. } = moved.max_by_key(|it| it.time)?;
-        Some(format!(
-            "snapshot {name} on {host} is newer than {}: restore it with --from",
-            chosen.name
-        ))
+        alternative(&found.points, chosen)
     });
-    later.filter(|_| wish.name.is_none() && wish.at.is_none()).collect()
+    Ok(torn.into_iter().chain(hints).collect())
+}
+
+/// Names a copy that the user may want instead of `chosen`, and that is restored only by its name.
+fn alternative(points: &[RestorePoint], chosen: &RestorePoint) -> Option<String> {
+    let others = points.iter().filter(|it| it.by_name_only && it.name != chosen.name);
+    let fits =
+        |it: &&RestorePoint| !it.is_snapshot() || it.kind == BEFORE_MOVE && it.time > chosen.time;
+    let best = others.filter(fits).max_by_key(|it| it.time)?;
+    let why =
+        if best.is_snapshot() { "is newer" } else { "is of an earlier volume with this name" };
+    Some(format!("this restores {}, while {} {why}: --from chooses it", chosen.name, best.name))
 }
 
 fn holders(view: &View, id: ObjectId, wish: &Wish) -> Result<Vec<Option<NodeId>>, String> {

@@ -282,8 +282,8 @@ pub(super) async fn restore(
     for (from, parts) in
         choice::choose(&view, &found, &wish, api.backend.now()).map_err(ApiError::conflict)?
     {
-        begun.warnings.extend(from.and_then(|node| choice::mismatch(&view, node, &parts)));
-        begun.warnings.extend(choice::later_moves(&found, &parts, &wish));
+        let warnings = choice::review(&view, &found, (from, &parts), &wish);
+        begun.warnings.extend(warnings.map_err(ApiError::conflict)?);
         // A repeated request finds its transfer.
         let id = ObjectId::from_raw(write.request.raw());
         if !view.transfers.contains_key(&id) {

@@ -45,7 +45,8 @@ async fn an_incomplete_run_is_not_restored_and_displaces_no_complete_one() -> Re
 
     rig.ok("volume restore data wal").await?;
     rig.has("db", "first").await?;
-    let alone = rig.run("volume restore data").await?;
+    rig.fails("volume restore data", "name all volumes").await?;
+    let alone = rig.run("volume restore data --at 1ms").await?;
     ensure!(alone.stderr.contains("volume wal, which is not restored"), "{alone:?}");
     Ok(())
 }
