@@ -192,11 +192,7 @@ pub(super) async fn update(
             keys = unsealed(&api, id, old.sealed.clone()).await?;
         }
         let keys = renewed(keys, old.as_deref(), &policy, new).map_err(ApiError::invalid)?;
-        if let BackupSubject::Default { namespace: Some(name), .. } = &policy.subject
-            && !api.backend.widest_view().is_inhabited(name)
-        {
-            warnings.push(format!("namespace {name} has nothing in it yet"));
-        }
+        warnings.extend(gap(&api.backend.widest_view(), &policy));
         check_default_password(&api, id, &policy, &keys).await?;
         let text = serde_json::to_vec(&keys).unwrap_or_default();
         warnings.extend(risk(&api.backend.view(), id, &policy).map(str::to_owned));
@@ -212,6 +208,23 @@ pub(super) async fn update(
         Box::pin(api.propose(&write, op)).await?
     };
     Ok(answer::json(StatusCode::OK, &Written { warnings, ..write_response::of(&applied, id) }))
+}
+
+/// What `policy` does not reach, if it is a default.
+fn gap(view: &View, policy: &BackupPolicy) -> Option<String> {
+    let BackupSubject::Default { namespace, .. } = &policy.subject else { return None };
+    if let Some(name) = namespace.as_ref().filter(|it| !view.is_inhabited(it)) {
+        return Some(format!("namespace {name} has nothing in it yet"));
+    }
+    let apart = view.backups.iter().filter(|(id, plan)| {
+        holders::namespace(view, **id).is_some_and(|own| namespace.iter().all(|it| it == own))
+            && plan.policy.inherited.is_none()
+            && plan.policy.targets().ne(policy.targets())
+    });
+    let names = Vec::from_iter(apart.map(|(id, _)| holders::name(view, *id))).join(", ");
+    (!names.is_empty()).then(|| {
+        format!("these keep their own targets until you give them --backup-default: {names}")
+    })
 }
 
 /// Defaults that cover the same data at the same target use the same repositories, so they need one password.

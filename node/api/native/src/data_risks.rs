@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use swarm_control::backups::standing;
 use swarm_data::copies::Copies;
 use swarm_data::data_set::{DataSet, fails_over};
 use swarm_data::divergence::is_diverged;
@@ -107,7 +108,13 @@ fn without_backup(view: &View) -> Vec<Risk> {
     let unrecorded = folders::unrecorded(view)
         .into_iter()
         .map(|(spec, path)| format!("folder {path} of service {}", spec.name));
+    let failing = view.backups.iter().filter(|(id, plan)| {
+        let found = standing(view, **id, plan);
+        holders::namespace(view, **id).is_some() && found.good_at.is_none() && found.error.is_some()
+    });
+    let failing = failing.map(|(id, _)| holders::title(view, *id).to_string());
     let kinds = [
+        (BTreeSet::from_iter(failing), "the target has failed so far, and the alerts say why"),
         (
             BTreeSet::from_iter(volumes.chain(plain)),
             "set a target with `swarm volume update --all --backup-to TARGET`, or with a name instead of --all",

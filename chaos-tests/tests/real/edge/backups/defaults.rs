@@ -156,3 +156,13 @@ async fn a_volume_leaves_and_rejoins_the_default_and_no_password_is_forgotten() 
     rig.ok("-n shop volume import data $S/app.tar").await?;
     rig.says("-n shop volume backups data --format {{.Target}}", "/own").await
 }
+
+#[test(needs(LONG, CONTAINERS))]
+async fn a_default_names_the_volumes_that_keep_another_target() -> Result<()> {
+    let rig = Rig::start(0).await?;
+    rig.serve("").await?;
+    rig.protect("data", "--backup-to $S/target").await?;
+    let changed = rig.run("volume update --all --backup-to another-node").await?;
+    ensure!(changed.stderr.contains("--backup-default: data"), "{changed:?}");
+    Ok(())
+}

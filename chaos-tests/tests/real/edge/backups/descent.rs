@@ -11,6 +11,8 @@ async fn a_restore_takes_neither_rejected_nor_stale_data() -> Result<()> {
     let rig = Rig::start(1).await?;
     rig.serve("").await?;
     rig.says("status", "there is no backup of volume data").await?;
+    rig.ok("volume update data --backup-to $S/typo").await?;
+    rig.says("status", "no backup of volume data: the target has failed").await?;
     rig.protect("data", "--backup-to $S/target --backup-keep 2").await?;
     ensure!(!rig.ok("status").await?.contains("no backup of"));
     let first = rig.ok("volume backups data -q").await?;
