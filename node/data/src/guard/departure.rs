@@ -63,14 +63,18 @@ fn forgets_folders(view: &View, node: NodeId) -> Option<String> {
 
 fn loses_backups(view: &View, node: NodeId) -> Option<String> {
     let (&id, plan) = view.backups.iter().find(|(id, plan)| relies_on(view, **id, plan, node))?;
-    let what = match plan.policy.subject {
+    let what = match &plan.policy.subject {
         BackupSubject::Object if id == CLUSTER => "the cluster".to_owned(),
         BackupSubject::Object | BackupSubject::Folder(_) => title(view, id).to_string(),
-        BackupSubject::Default { .. } => "a default policy".to_owned(),
+        BackupSubject::Default { namespace: None, .. } => "the default policy".to_owned(),
+        BackupSubject::Default { namespace: Some(name), .. } => {
+            format!("the default policy of namespace {name}")
+        }
     };
     if plan.policy.targets().all(|it| *it != BackupTarget::Node(node)) {
         return Some(format!(
-            "stores the last backup of {what}: drain the node and make another backup, or discard it with --force"
+            "stores the last backup of {what}: drain the node and make another backup, or discard it with \
+             --force. Either way, the backups on this node are no longer listed"
         ));
     }
     Some(format!(

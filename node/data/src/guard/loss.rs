@@ -130,8 +130,8 @@ fn check_volumes(view: &View, service: &Service, number: u32, heir: NodeId) -> R
         return Ok(());
     };
     Err(format!(
-        "--node is for folders, but service {} also has {} on another node: first export the volume, \
-         remove the service and the volume, import it with `swarm volume import --node`, and deploy again",
+        "--node is for folders, but service {} also has {} on another node: stop the service, back both \
+         up, and restore them together with `swarm volume restore --node`",
         service.spec.name, store.name
     ))
 }

@@ -293,7 +293,8 @@ fn with_target(
     let leaves_live_node = transfer.from.is_some_and(|it| wanted != Some(it) && is_up(view, it));
     if let Some(store) = left_behind(view, &transfer).filter(|_| leaves_live_node) {
         return Err(format!(
-            "a task that uses the volume also needs {}, which would stay on the old node",
+            "a task that uses the volume also needs {}, which would stay on the old node: stop the service, \
+             back both up, and restore them together with `swarm volume restore --node`",
             store.name
         ));
     }
