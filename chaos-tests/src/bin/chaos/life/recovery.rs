@@ -181,7 +181,7 @@ impl World {
             } else if command.contains("volume restore") {
                 self.ledger.allow(Consent::Newest);
             }
-            patience = if self.run(desk, command).await?.code == 0 { PATIENCE / 2 } else { RETRY };
+            patience = if self.run(desk, command).await?.code == 0 { PATIENCE } else { RETRY };
             tried.push(command.to_owned());
         }
         Ok(())
