@@ -4,6 +4,7 @@
 
 use std::rc::Rc;
 
+use swarm_data::data_set::restored_with;
 use swarm_model::anchor::{Store, StoreName, folders, moves_with_state, stores, written_shares};
 use swarm_model::feature::Feature;
 use swarm_model::id::{NodeId, ObjectId};
@@ -106,7 +107,17 @@ pub(crate) fn tell(view: &View, service: &Service, slot: Slot, home: Home) -> St
 pub(crate) fn obstacle(view: &View, service: &Service, slot: Slot, home: Home) -> Option<String> {
     match home {
         Home::Anywhere | Home::On { .. } => crate::slot_storage::node(view, service, slot).err(),
-        Home::Apart { .. } => Some(tell(view, service, slot, home)),
+        Home::Apart { one, other } => {
+            let remedy = [(other.0, one.1), (one.0, other.1)].into_iter().find_map(|(id, to)| {
+                let (swarm, volume) =
+                    (service.spec.namespace.command(), view.objects.get(&id)?.spec.name());
+                Some(format!(
+                    "; run `{swarm} volume move {volume} --to {}`",
+                    NodeNames::of(view).get(to)
+                ))
+            });
+            Some(tell(view, service, slot, home) + &remedy.unwrap_or_default())
+        }
         Home::Lost { volume } => {
             let remedy = loss_remedy(view, volume, name(service, slot, volume), service);
             Some(format!("{}: {remedy}", tell(view, service, slot, home)))
@@ -151,11 +162,10 @@ pub fn loss_remedy(view: &View, id: ObjectId, store: StoreName<'_>, service: &Se
     let (namespace, service) = (&service.spec.namespace, service.spec.name.as_str());
     let swarm = namespace.command();
     match store {
-        StoreName::Volume(name) | StoreName::Folder(name) if view.backups.contains_key(&id) => {
-            let name =
-                view.backups[&id].policy.folder().map_or(name.to_owned(), ToString::to_string);
+        _ if view.backups.contains_key(&id) => {
+            let names = restored_with(view, id);
             format!(
-                "restore the last backup with `{swarm} volume restore {name}`, or start empty with `{swarm} \
+                "restore the last backup with `{swarm} volume restore {names}`, or start empty with `{swarm} \
                  service accept-loss {service}`"
             )
         }

@@ -41,6 +41,16 @@ pub fn written_with(view: &View, id: ObjectId) -> Vec<ObjectId> {
     closure(view, id, |service| service.template.runtime.program().written_volumes().collect())
 }
 
+/// The arguments that restore `id` together with the data that must fit it, as far as those have backups.
+pub fn restored_with(view: &View, id: ObjectId) -> String {
+    let nodes = || view.volume_data.get(&id).into_iter().flat_map(|it| it.nodes.keys());
+    let mut ids = written_with(view, id);
+    ids.retain(|it| {
+        *it == id || view.backups.contains_key(it) && nodes().any(|node| holds(view, *it, *node))
+    });
+    Vec::from_iter(ids.into_iter().map(|it| reference(view, it))).join(" ")
+}
+
 /// What one node has of a data set.
 #[derive(Debug)]
 pub struct DataSet<'a> {

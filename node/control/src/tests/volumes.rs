@@ -254,7 +254,10 @@ fn volumes_on_two_nodes_cannot_be_used_together() {
     let both = cluster.create(spec("both", Some(1), with_volumes("ok", &["one", "two"])));
     cluster.settle();
     let why = &only(cluster.active(both)).status.error;
-    assert_eq!(why, "volume one is on n0, but volume two is on n1: no node has both");
+    assert_eq!(
+        why,
+        "volume one is on n0, but volume two is on n1: no node has both; run `swarm volume move two --to n0`"
+    );
 }
 
 #[test]

@@ -119,3 +119,30 @@ async fn the_writes_before_a_move_outlive_its_target() -> Result<()> {
     rig.ok(&format!("volume restore data --from {name}")).await?;
     rig.has("db", "second").await
 }
+
+#[test(needs(LONG, CONTAINERS))]
+async fn the_commands_of_status_bring_the_volumes_of_a_task_together() -> Result<()> {
+    let mut rig = Rig::start(1).await?;
+    let follow = async |rig: &Rig, verb: &str| {
+        rig.says("status", &format!("`swarm volume {verb}")).await?;
+        let status = rig.run("status").await?.stdout;
+        let command = status
+            .split('`')
+            .find_map(|it| it.strip_prefix("swarm ").filter(|it| it.contains(verb)));
+        rig.ok(command.context(status.clone())?).await?;
+        rig.has("db", "first").await
+    };
+    rig.serve("-v wal:/wal").await?;
+    for volume in ["data", "wal"] {
+        rig.protect(volume, "--backup-to $S/target").await?;
+    }
+    rig.ok("service update --mount-rm /wal db").await?;
+    rig.ok("volume move wal --to $0").await?;
+    rig.ok("service update -d --mount-add source=wal,target=/wal db").await?;
+    follow(&rig, "move").await?;
+
+    rig.ok("volume backup data").await?;
+    rig.cluster.node(1).lose_machine()?;
+    rig.ok("node rm --force $1").await?;
+    follow(&rig, "restore").await
+}
