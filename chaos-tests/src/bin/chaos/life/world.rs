@@ -26,8 +26,10 @@ pub(super) const BOXES: [usize; 3] = [0, 1, 2];
 pub(super) const LAPTOP: usize = 3;
 const TICK: Duration = Duration::from_millis(250);
 const ANSWERS_WITHIN: Duration = Duration::from_secs(1);
-/// Seconds after which the user presses Ctrl-C.
-const COMMAND_PATIENCE: &str = "60";
+/// Seconds after which the user presses Ctrl-C in a step.
+const STEP_PATIENCE: &str = "60";
+/// The same for other commands. A backup with a rate limit may have to wait for a scheduled one.
+const COMMAND_PATIENCE: &str = "180";
 
 /// The exit status of a command that was refused.
 const REFUSED: i32 = 4;
@@ -148,7 +150,8 @@ impl World {
     ) -> Result<usize> {
         let (id, machine) = (self.jobs.len() + self.codes.len(), &self.machines[on]);
         let mut command = machine.enter()?;
-        command.args(["timeout", "-k5", "-sINT", COMMAND_PATIENCE, "env"]);
+        let patience = if action.is_some() { STEP_PATIENCE } else { COMMAND_PATIENCE };
+        command.args(["timeout", "-k5", "-sINT", patience, "env"]);
         if self.plan.steps.iter().any(|it| it.action.shifts_clock()) {
             let variables = wrong_clock("/run/clock").context("libfaketime is missing")?;
             // Without the cache, each look at a clock reads the file.
