@@ -136,9 +136,10 @@ async fn the_commands_of_status_bring_the_volumes_of_a_task_together() -> Result
     for volume in ["data", "wal"] {
         rig.protect(volume, "--backup-to $S/target").await?;
     }
-    rig.ok("service update --mount-rm /wal db").await?;
+    rig.ok("service rm db").await?;
+    rig.until("service ls -q", str::is_empty).await?;
     rig.ok("volume move wal --to $0").await?;
-    rig.ok("service update -d --mount-add source=wal,target=/wal db").await?;
+    rig.ok("service create -d --name db -v data:/data -v wal:/wal app:1 /bin/app").await?;
     follow(&rig, "move").await?;
 
     rig.ok("volume backup data").await?;
