@@ -111,10 +111,9 @@ pub(crate) fn obstacle(view: &View, service: &Service, slot: Slot, home: Home) -
             let remedy = [(other.0, one.1), (one.0, other.1)].into_iter().find_map(|(id, to)| {
                 let (swarm, volume) =
                     (service.spec.namespace.command(), view.objects.get(&id)?.spec.name());
-                Some(format!(
-                    "; run `{swarm} volume move {volume} --to {}`",
-                    NodeNames::of(view).get(to)
-                ))
+                let name = NodeNames::of(view).get(to);
+                let to = if name.hostname_shared { to.short() } else { name.to_string() };
+                Some(format!("; run `{swarm} volume move {volume} --to {to}`"))
             });
             Some(tell(view, service, slot, home) + &remedy.unwrap_or_default())
         }
