@@ -50,7 +50,7 @@ async fn an_incomplete_run_is_not_restored_and_displaces_no_complete_one() -> Re
     rig.fails("volume restore data", "name all volumes").await?;
     let alone = rig.run("volume restore data --at 1ms").await?;
     ensure!(alone.stderr.contains("volume wal, which is not restored"), "{alone:?}");
-    Ok(())
+    alone.ok().map(drop)
 }
 
 #[test(needs(LONG, CONTAINERS))]
