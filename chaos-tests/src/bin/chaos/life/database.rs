@@ -1,11 +1,11 @@
-//! The service of a life: a small database, its client, and the three ways to deploy it.
+//! The service of a life: the program `rows`, its client, and the three ways to deploy it.
 //!
 //! Each answer has all rows, so the client sees a loss at once, and without help from the product.
 
 use std::fs;
 use std::path::Path;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::{Value, json};
 use swarm_chaos::real::servers;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -17,29 +17,18 @@ use super::plan::Plan;
 
 pub(super) const PORT: u16 = 30080;
 
-/// Serves one connection at a time.
+/// The first process of a container ignores a signal for which it has no handler.
 const SERVER: &str = r#"#!/bin/sh
     [ "$RELEASE" != broken ] || exit 1
-    read -r WRITER </proc/sys/kernel/random/uuid; export WRITER; trap exit TERM
-    while :; do busybox nc -l -p 8000 -e /bin/insert & wait $!; done"#;
-/// Stores a row in `/data`, and then in `/log`. It first completes a row that a crash has interrupted. A row has 8
-/// bytes, so it never spans two blocks.
-const INSERT: &str = r#"#!/bin/sh
-    read -t 2 -r row || exit
-    add() { printf ' %s' "$2" >>"$1/rows" && sync "$1/rows" "$1" || exit; }
-    data=$(cat /data/rows 2>/dev/null) log=$data
-    if [ -d /log ]; then
-        log=$(cat /log/rows 2>/dev/null) last=${data: -7}
-        case $log in *"$last"*) ;; *) add /log "$last"; log="$log $last" ;; esac
-    fi
-    add /data "$row"; [ ! -d /log ] || add /log "$row"
-    echo "$WRITER,$data $row,$log $row,stored"
-    case $row in *0) busybox head -c "$BALLAST" /dev/urandom >/data/ballast ;; esac"#;
+    trap exit TERM; /bin/rows & wait $!"#;
 
 /// Writes the image and the files for the deploys into `scratch`.
 pub(super) fn write_files(plan: &Plan, scratch: &Path) -> Result<()> {
     let root = scratch.join("image");
-    servers::create_root(&root, &[("bin/database", SERVER), ("bin/insert", INSERT)])?;
+    servers::create_root(&root, &[("bin/database", SERVER)])?;
+    let rows = std::env::current_exe()?.with_file_name("rows");
+    ensure!(rows.exists(), "{} is missing: build all programs of the workspace", rows.display());
+    servers::add_program(&root, &rows.to_string_lossy())?;
     servers::pack(&root, &scratch.join("image.tar"))?;
     let file = if plan.has(P::Manifest) { manifest(plan) } else { compose(plan) };
     Ok(fs::write(scratch.join("app.yaml"), file.to_string())?)
