@@ -88,6 +88,8 @@ pub(super) struct Ledger {
     consents: Vec<(Consent, Rows)>,
     /// The stores may disagree about earlier rows, because the user has given one store up.
     whole_from: u32,
+    /// After the user has given a store up, a backup may precede its first new row.
+    has_accepted_loss: bool,
 }
 
 impl Ledger {
@@ -103,6 +105,7 @@ impl Ledger {
     pub(super) fn allow(&mut self, consent: Consent) {
         self.consents.push((consent, self.saved.clone()));
         self.consents.sort();
+        self.has_accepted_loss |= consent == Consent::Loss;
     }
 
     /// Records that the product has refused the command that gave `consent`.
@@ -180,6 +183,9 @@ impl Ledger {
     /// A backup must show a state that the service has had.
     pub(super) fn check_backup(&self, name: &str, rows: &Rows) -> Result<(), Violation> {
         let state = rows.iter().rev().find_map(|row| self.states.get(row));
+        if state.is_none() && self.has_accepted_loss {
+            return Ok(());
+        }
         let state =
             state.ok_or_else(|| Rule::BadBackup.broken(format!("backup {name} is empty")))?;
         Rule::BadBackup.forbid(&(state - rows), &format!("are missing in backup {name}"))
@@ -271,5 +277,7 @@ mod tests {
         check("a1 a12 a123 restored/12", None);
         check("a1 a12 a123 restored/13", Some(Rule::BadBackup));
         check("a1 restored", Some(Rule::BadBackup));
+        check("a1 loss b2 heal restored", None);
+        check("a1 loss b2 b23 b234 restored/24", Some(Rule::BadBackup));
     }
 }
