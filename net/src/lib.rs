@@ -8,6 +8,7 @@ mod address_book;
 pub mod allowance;
 pub mod ca;
 mod call_error;
+pub mod clock;
 #[cfg(test)]
 pub(crate) mod conformance;
 mod error;

@@ -118,6 +118,13 @@ impl Drop for Entry {
     }
 }
 
+/// Sleeps for `pause`. Unlike tokio's sleep, a pause of zero takes no time.
+pub async fn rest(pause: Duration) {
+    if !pause.is_zero() {
+        tokio::time::sleep(pause).await;
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -5,11 +5,20 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use swarm_agent::container::VolumeDisk;
+use swarm_agent::data::ledger;
+use swarm_agent::data::volume_mounts::VolumeMounts;
+use swarm_agent::secrets::Secrets;
+use swarm_agent::status_table::StatusTable;
+use swarm_agent::{self, Agent};
+use swarm_distribution::NodeImages;
+use swarm_distribution::image_provider::{ImageProvider, NoImages};
 use swarm_model::clock::Clock;
 use swarm_model::command::Op;
 use swarm_model::id::{IdSource, Incarnation};
 use swarm_model::new_node::NewNode;
 use swarm_model::node::{NodeDescription, NodeSpec, Role};
+use swarm_model::node_settings::Devices;
 use swarm_net::ca::Identity;
 use swarm_net::frame;
 use swarm_net::gossip::{Gossip, GossipConfig, StatusKey};
@@ -17,23 +26,18 @@ use swarm_net::late::Late;
 use swarm_net::task::TaskGroup;
 use swarm_net::transport::{LateHandler, Transport};
 use swarm_raft::{Consensus, Gate, Options, Status, Tables};
+use swarm_runtime::Registry;
+use swarm_runtime::blocking::Blocking;
+use swarm_runtime::logs::LogStore;
 use swarm_state::store::{AgentTable, DiskFault, Store};
 use swarm_volumes::Volumes;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::agent::container::{ImageProvider, NoImages, VolumeDisk};
-use crate::agent::node_settings::Devices;
-use crate::agent::secrets::Secrets;
-use crate::agent::status_table::StatusTable;
-use crate::agent::{self, Agent};
 use crate::config::{Bootstrap, ConfigError, NodeConfig, Peers};
 use crate::core::Core;
-use crate::data::storage_quota;
-use crate::data::volume_mounts::VolumeMounts;
-use crate::data::volumes;
+use crate::data::{storage_quota, volumes};
 use crate::disk::{DiskGuard, pressure};
-use crate::images::{self, NodeImages};
 use crate::leader::{self, lineage};
 use crate::membership::keys::KeyRing;
 use crate::membership::members::ReplicaMembers;
@@ -41,17 +45,14 @@ use crate::membership::{maintenance, metered, nearest_peers};
 use crate::network::relay::Relay;
 use crate::node::Node;
 use crate::proxy::Proxy;
-use crate::recovery::loss::Loss;
+use crate::recovery::loss::{self, Loss};
 use crate::recovery::peer_incarnations::PeerIncarnations;
-use crate::recovery::quarantine::Quarantine;
-use crate::recovery::{divergence, epoch, incarnation, loss, quarantine, readmission, start_count};
+use crate::recovery::quarantine::{self, Quarantine};
+use crate::recovery::{divergence, epoch, incarnation, readmission, start_count};
 use crate::remote::upgrader::Upgrader;
 use crate::router::Router;
 use crate::session::{self, LeaderProbe};
 use crate::status_gossip::StatusGossip;
-use swarm_runtime::Registry;
-use swarm_runtime::blocking::Blocking;
-use swarm_runtime::logs::LogStore;
 
 /// Time limit for the first node of a cluster to become the leader of the new consensus group.
 const BOOTSTRAP_PATIENCE: Duration = Duration::from_secs(10);
@@ -125,7 +126,7 @@ pub enum AssemblyError {
     Raft(#[from] swarm_raft::Error),
     /// The agent failed to start.
     #[error(transparent)]
-    Agent(#[from] agent::Error),
+    Agent(#[from] swarm_agent::Error),
     /// A file in the data directory cannot be read or written.
     #[error(transparent)]
     Config(#[from] ConfigError),
@@ -173,7 +174,7 @@ async fn start_parts(mut parts: Parts) -> Result<Node, AssemblyError> {
         disk: guard(parts.work, &parts.data_dir),
         volumes: Arc::new(Volumes::new(&parts.data_dir)),
         mounts: Arc::new(VolumeMounts::new(&parts.data_dir)),
-        storage: storage_quota::Ledger::default(),
+        storage: ledger::Ledger::default(),
         board: Late::new(),
         catalog: Late::new(),
         problem_source: Default::default(),
@@ -221,7 +222,7 @@ async fn start_parts(mut parts: Parts) -> Result<Node, AssemblyError> {
         restart: CancellationToken::new(),
         peer_incarnations: PeerIncarnations::default(),
     });
-    images::cluster::join(&core);
+    crate::images::cluster::join(&core);
     if core.fence.is_some() {
         let agent = keeps_tasks.then_some((agent_tasks, parts.config.offers.devices));
         return stand_alone(core, agent).await;
@@ -419,7 +420,7 @@ async fn start_agent(
     let volumes =
         VolumeDisk { volumes: core.volumes.clone(), mounts: core.mounts.clone(), work: core.work };
     volumes::clean(core).await;
-    let agent = Agent::start(agent::Options {
+    let agent = Agent::start(swarm_agent::Options {
         node: core.id,
         storage: core.storage.clone(),
         holds: core.holds.clone(),
@@ -428,8 +429,8 @@ async fn start_agent(
         table,
         devices,
         runtimes: core.runtimes.clone(),
-        proxy: core.proxy.clone(),
-        identities: crate::identity::Identities::of(core),
+        proxy: core.proxy.variables.clone(),
+        identities: crate::identity::identities(core),
         catalog: core.catalog.clone(),
         publisher: crate::network::publisher(core),
         images: match &core.images {

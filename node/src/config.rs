@@ -12,9 +12,8 @@ use serde::{Deserialize, Serialize};
 use swarm_model::cluster::ClusterSpec;
 use swarm_model::id::{ClusterId, NodeId};
 use swarm_model::node::Availability;
+use swarm_model::node_settings::Offers;
 use swarm_model::spec_error::SpecError;
-
-use crate::agent::node_settings::Offers;
 
 /// The file name of the settings.
 pub const CONFIG_FILE: &str = "node.json";

@@ -4,25 +4,26 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarm_gate::backend::Containers as _;
 use swarm_model::event::Subject;
 use swarm_model::feature::Feature;
 use swarm_model::id::{NodeId, ServiceId};
 use swarm_model::standalone::StandaloneSpec;
 use swarm_raft::News;
 use swarm_runtime::process::KeptFiles;
+use swarm_runtime::standalone_options::StandaloneOptions;
 use tokio::sync::broadcast::error::RecvError;
 
 use crate::core::Core;
 use crate::propose;
-use crate::standalone::LocalContainers;
-use crate::standalone_options::StandaloneOptions;
+use crate::standalone::OwnContainers;
 
 /// Pause before a failed deletion is repeated.
 const RETRY: Duration = Duration::from_secs(2);
 
 /// Deletes the files of removed containers, until the daemon exits.
 pub(crate) async fn run(core: Arc<Core>) {
-    LocalContainers(core.clone()).end_commit().await;
+    OwnContainers(core.clone()).end_commit().await;
     let mut news = core.consensus.news();
     let follow = async {
         loop {

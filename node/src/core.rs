@@ -6,6 +6,9 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use swarm_agent::status_table::StatusTable;
+use swarm_distribution::NodeImages;
+use swarm_distribution::image_provider::ImageProvider;
 use swarm_model::actor::Actor;
 use swarm_model::clock::Clock;
 use swarm_model::command::{Command, Op};
@@ -19,17 +22,17 @@ use swarm_net::late::Late;
 use swarm_net::task::TaskGroup;
 use swarm_net::transport::{Foreign, MessageReceiver, Transport};
 use swarm_raft::Consensus;
+use swarm_runtime::Registry;
+use swarm_runtime::blocking::Blocking;
+use swarm_runtime::logs::LogStore;
 use swarm_state::store::DiskFault;
 use swarm_volumes::Volumes;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::agent::container::ImageProvider;
-use crate::agent::status_table::StatusTable;
 use crate::config::Peers;
 use crate::disk::DiskGuard;
-use crate::identity::Entrances;
-use crate::images::NodeImages;
+use crate::identity::entrances::Entrances;
 use crate::leader::leadership::Leadership;
 use crate::membership::keys::KeyRing;
 use crate::membership::members::ReplicaMembers;
@@ -40,9 +43,6 @@ use crate::recovery::loss::Loss;
 use crate::recovery::peer_incarnations::PeerIncarnations;
 use crate::recovery::request::RecoveryRequest;
 use crate::remote::upgrader::Upgrader;
-use swarm_runtime::Registry;
-use swarm_runtime::blocking::Blocking;
-use swarm_runtime::logs::LogStore;
 
 /// A shared source of ids.
 pub type Ids = Mutex<Box<dyn IdSource + Send>>;
@@ -85,7 +85,7 @@ pub struct Core {
     /// Task output on this node.
     pub logs: LogStore,
     /// Finds the problems of sites and fleets.
-    pub problem_source: crate::alerts::source::ProblemSource,
+    pub problem_source: swarm_gate::alerts::source::ProblemSource,
     /// Sends logs to the log sinks.
     pub shipping: swarm_shipping::Shipper,
     /// The runtimes for tasks on this node.
@@ -101,7 +101,7 @@ pub struct Core {
     /// The ways from tasks to the APIs.
     pub(crate) entrances: Entrances,
     /// The listeners for streams of the federation.
-    pub(crate) topics: crate::federation::topics::Topics,
+    pub(crate) topics: swarm_gate::federation::topics::Topics,
     /// The images of this node's containers; `None` if there is no disk to store images on.
     pub images: Option<NodeImages>,
     /// The source of images in a simulation, which has no image store.
@@ -109,15 +109,15 @@ pub struct Core {
     /// The volumes that have data on this node.
     pub volumes: Arc<Volumes>,
     /// The volumes that tasks must not use at the moment.
-    pub(crate) holds: crate::data::holds::Holds,
+    pub(crate) holds: swarm_agent::data::holds::Holds,
     /// The copies of volumes that this node has made.
     pub(crate) inventory: crate::data::own_copies::OwnCopies,
     /// The backups that this node makes or stores.
     pub(crate) backups: crate::data::volume_backup::state::Backups,
     /// The volumes that are file systems of their own.
-    pub mounts: Arc<crate::data::volume_mounts::VolumeMounts>,
+    pub mounts: Arc<swarm_agent::data::volume_mounts::VolumeMounts>,
     /// What the namespaces with a storage quota use.
-    pub(crate) storage: crate::data::storage_quota::Ledger,
+    pub(crate) storage: swarm_agent::data::ledger::Ledger,
     /// The statuses of this node's tasks. Set once the agent runs.
     pub(crate) board: Late<Arc<StatusTable>>,
     /// Reads the sources of inputs, once the APIs are there.

@@ -11,26 +11,27 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use rustix::process::{DumpableBehavior, Pid, geteuid, set_dumpable_behavior, test_kill_process};
+use swarm_gate::api_socket;
+use swarm_gate::frontend::Frontend;
+use swarm_model::node_settings::Offers;
 use swarm_runtime::logs;
-use swarm_state::store::{self, Store};
+use swarm_state::store::{self, Store, unwritable};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::agent::node_settings::Offers;
 use crate::assembly::AssemblyError;
 use crate::config::ConfigError;
 use crate::error_text::with_sources;
-use crate::frontend::Frontend;
 use crate::lifecycle::{clean_up, live};
 use crate::membership::keys::KeyError;
-pub use crate::pid_file::PID_FILE;
 use crate::recovery::quarantine::OpenError;
 use crate::recovery::request::RecoveryRequest;
 use crate::recovery::start_count;
 use crate::remote::upgrader::Upgrader;
 use crate::setup::directory_lock::DAEMON_LOG;
 use crate::setup::kept::Disposal;
-use crate::{api_socket, disk};
+
+pub use crate::pid_file::PID_FILE;
 
 /// Pause before a node that had to stop is started again.
 const RESTART_PAUSE: Duration = Duration::from_secs(2);
@@ -255,9 +256,9 @@ fn is_served(dir: &Path) -> bool {
 fn is_unwritable(error: &DaemonError) -> bool {
     match error {
         DaemonError::Store(error) | DaemonError::Open(OpenError::Store(error)) => {
-            disk::is_unwritable(error)
+            unwritable::is_unwritable(error)
         }
-        error => disk::is_unwritable(error),
+        error => unwritable::is_unwritable(error),
     }
 }
 

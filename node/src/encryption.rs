@@ -9,9 +9,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use swarm_file::vault::{self, Form, Locked};
+use swarm_gate::audit::{ACTIONS, OVERFLOW, REFUSALS};
 use swarm_runtime::process::{ProcessConfig, move_to_memory};
 
-use crate::audit::{ACTIONS, OVERFLOW, REFUSALS};
 use crate::core::Core;
 use crate::disk::reserve;
 
@@ -56,7 +56,7 @@ fn convert_all(core: &Core) -> Result<(), String> {
     }
     at(dir, &vault::erase_spare)?;
     if vault::keys_of(dir).current.is_some() {
-        for home in crate::images::build_dirs(dir).into_iter().chain([dir.clone()]) {
+        for home in swarm_distribution::build_dirs(dir).into_iter().chain([dir.clone()]) {
             let config = ProcessConfig::new(&home, core.logs.clone(), core.clock.clone());
             at(&config.root, &|_root| move_to_memory(&config))?;
         }

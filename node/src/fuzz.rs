@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use serde::Serialize;
+use swarm_agent;
+use swarm_gate::backend::TaskLine;
 use swarm_model::actor::Actor;
 use swarm_model::assignment::AssignmentMessage;
 use swarm_model::fuzz::{Target, sample};
@@ -15,11 +17,11 @@ use swarm_model::units::{Bytes, Timestamp};
 use swarm_net::frame;
 use swarm_net::fuzz::{ROOT_PEM, message};
 use swarm_runtime::fuzz::{json, json_of};
+use swarm_runtime::logs::{LogLimits, LogLine, LogQuery, LogStream};
 
-use crate::autolock::UnlockKey;
 use crate::autolock::key_file::KeyFile;
 use crate::autolock::messages::{LockAsk, LockGrant, UnlockAsk, UnlockSubnet};
-use crate::backend::TaskLine;
+use crate::autolock::unlock_key::UnlockKey;
 use crate::config::{NodeConfig, Peers};
 use crate::dispatch::wire::{Hello, StatusBatch};
 use crate::membership::certificate;
@@ -27,8 +29,7 @@ use crate::membership::departure::LeaveRequest;
 use crate::membership::join::{JoinGrant, JoinRequest};
 use crate::membership::keys::ManagerKeys;
 use crate::recovery::{epoch, incarnation, loss, quarantine, readmission};
-use crate::{agent, backup, propose, proxy, remote};
-use swarm_runtime::logs::{LogLimits, LogLine, LogQuery, LogStream};
+use crate::{backup, propose, proxy, remote};
 
 /// The decoders of this crate.
 pub const TARGETS: &[Target] = &[
@@ -102,8 +103,8 @@ pub const TARGETS: &[Target] = &[
     backup::envelope::fuzz::FILE,
     backup::envelope::fuzz::HEAD,
     backup::fuzz::ARCHIVE,
-    agent::RECORD,
-    crate::audit::sealed::FUZZ,
+    swarm_agent::RECORD,
+    swarm_gate::audit::sealed::FUZZ,
     Target::new("node.log-query", message::<(Vec<TaskId>, LogQuery)>, || {
         let query = LogQuery { tail: Some(5), follow: true, ..LogQuery::default() };
         vec![frame_of(&(vec![TaskId::from_raw(3)], query))]

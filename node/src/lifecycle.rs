@@ -1,16 +1,22 @@
 //! A single run of a node on this machine: opens the data directory, serves the API socket, and shuts the node
 //! down.
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
+use std::{fs, io};
 
 use futures::FutureExt as _;
+use swarm_agent::resources;
+use swarm_distribution::{self, NodeImages};
+use swarm_file::memory;
+use swarm_gate::api_socket;
+use swarm_gate::frontend::{Frontend, Serving};
 use swarm_model::clock::Clock;
 use swarm_model::id::IdSource;
+use swarm_model::node_settings::Offers;
 use swarm_net::ca::Identity;
+use swarm_net::clock::{RandomIds, SystemClock};
 use swarm_net::gossip::GossipConfig;
 use swarm_net::quic::{Mesh, MeshConfig};
 use swarm_net::task::TaskGroup;
@@ -21,24 +27,19 @@ use swarm_runtime::logs::LogStore;
 use swarm_runtime::process::{ProcessConfig, ProcessRuntime};
 use swarm_runtime::{Adopted, Fallback, Registry, TaskRuntime};
 use swarm_state::store::disk::Overlay;
-use swarm_state::store::{self, LogOptions, Store};
+use swarm_state::store::{self, LogOptions, Store, unwritable};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use crate::agent::node_settings::Offers;
-use crate::agent::resources;
 use crate::assembly::{Parts, assemble};
 use crate::autolock::{self, Lock, keeper};
-use crate::clock::{RandomIds, SystemClock};
 use crate::config::{self, NodeConfig};
 use crate::daemon::{DaemonError, Ended};
-use crate::disk::{RESERVE_BYTES, reserve};
-use crate::frontend::{Frontend, Serving};
-use crate::images::{self, NodeImages};
+use crate::disk::{self, RESERVE_BYTES, reserve};
 use crate::membership::address::{self, Addresses};
-use crate::membership::keys::KeyRing;
+use crate::membership::certificate;
+use crate::membership::keys::{self, KeyRing};
 use crate::membership::members::ReplicaMembers;
-use crate::membership::{certificate, keys};
 use crate::node::Node;
 use crate::pid_file::PidFile;
 use crate::recovery::isolation::Isolation;
@@ -47,7 +48,7 @@ use crate::recovery::{epoch, recover};
 use crate::remote::upgrader::Upgrader;
 use crate::setup::directory_lock;
 use crate::setup::kept::{self, Disposal};
-use crate::{api_socket, disk, network, proxy};
+use crate::{network, proxy};
 
 /// The directory of the tasks' output.
 const LOGS: &str = "logs";
@@ -120,15 +121,15 @@ pub(crate) async fn clean_up(dir: &Path, disposal: Disposal) -> Result<Ended, Da
     }
     end_tasks(&dir).await;
     // A killed daemon leaves its build containers behind.
-    for builds in images::build_dirs(&dir) {
+    for builds in swarm_distribution::build_dirs(&dir) {
         end_tasks(&builds).await;
     }
-    crate::data::volume_mounts::clean_up(&dir).await;
+    swarm_agent::data::volume_mounts::clean_up(&dir).await;
     let networks = dir.clone();
     Blocking::Threads.run(move || network::clean_up(&networks)).await;
     // Ignore errors, because most nodes have no in-memory directory.
-    crate::agent::inputs::retain(&dir, &[]);
-    swarm_runtime::remove_tree(&disk::memory_dir(&dir)).ok();
+    swarm_agent::inputs::retain(&dir, &[]);
+    swarm_runtime::remove_tree(&memory::memory_dir(&dir)).ok();
     autolock::forget(&dir);
     directory_lock::erase(&dir, disposal).map_err(io_error(format!("empty {}", dir.display())))?;
     if let Some(notice) = kept::notice(&dir) {
@@ -191,7 +192,7 @@ async fn serve(
             Err(DaemonError::Restart)
         }
         // The images may be on a different disk than the state.
-        () = writable_again(dir.join(images::DIR), RESERVE_BYTES), if lacks_images => {
+        () = writable_again(dir.join(swarm_distribution::DIR), RESERVE_BYTES), if lacks_images => {
             Err(DaemonError::Restart)
         }
         () = core.broken_disk.cancelled() => Err(DaemonError::Fault {
@@ -223,7 +224,7 @@ fn support_tasks(
 ) {
     let tasks = &core.tasks;
     tasks.spawn("sampler", crate::metrics::sampling::run(core.clone()));
-    let remount = crate::sockets::remount(core.runtimes.clone(), sockets);
+    let remount = swarm_runtime::sockets::remount(core.runtimes.clone(), sockets);
     tasks
         .spawn("sockets of containers", tasks.token().run_until_cancelled_owned(remount).map(drop));
     let resolver = crate::resolver::follow(core.runtimes.clone());
@@ -247,9 +248,9 @@ fn serve_apis(
     tasks: &TaskGroup,
 ) -> Result<(Serving, bool), DaemonError> {
     let node = Arc::new(node);
-    let gate = crate::gate::Gate::new(node);
+    let gate = swarm_gate::Gate::new(node);
     match frontend.serve(&dir.join(api_socket::SOCKET_NAME), gate.clone(), tasks) {
-        Err(error) if read_only || disk::is_unwritable(&error) => {
+        Err(error) if read_only || unwritable::is_unwritable(&error) => {
             Ok((frontend.serve(&api_socket::spare_socket(dir), gate, tasks)?, true))
         }
         bound => Ok((bound?, false)),
@@ -327,7 +328,7 @@ async fn start(
     };
     let mesh = read_only.is_none().then(|| Mesh::bind(mesh)).transpose()?;
     mesh.iter().for_each(|it| crate::membership::reach::start(it, dir, &config, tasks));
-    let logs = LogStore::open(dir.join(LOGS))?.beside(&disk::memory_dir(dir).join(LOGS));
+    let logs = LogStore::open(dir.join(LOGS))?.beside(&memory::memory_dir(dir).join(LOGS));
     let alone = peers.is_empty();
     let runs_tasks = identity.role() != swarm_model::node::Role::Witness;
     let runtime = runs_tasks.then(|| start_runtime(dir, read_only.is_none(), &clock, tasks));
@@ -441,7 +442,7 @@ fn process_runtime(dir: &Path, writable: bool, clock: &Arc<dyn Clock>) -> Fallba
         cgroup: "swarm-memory".to_owned(),
         former_root: Some(config(dir).root),
         data_plane: config(dir).data_plane,
-        ..config(&disk::memory_dir(dir))
+        ..config(&memory::memory_dir(dir))
     };
     let [disk, memory] = [config(dir), in_memory]
         .map(|config| -> Arc<dyn TaskRuntime> { Arc::new(ProcessRuntime::new(config)) });

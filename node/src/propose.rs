@@ -14,6 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use swarm_control::node_names::NodeNames;
+use swarm_gate::backend::{Applied, PATIENCE, ProposeError, READ_PATIENCE, ReadError};
 use swarm_model::actor::Actor;
 use swarm_model::command::{Command, Op};
 use swarm_model::encoding::Format;
@@ -28,15 +29,11 @@ use swarm_state::mistake::{Mistake, plant, planted};
 use swarm_state::readers::{audience, unreadable};
 use tokio::time::Instant;
 
-pub(crate) use crate::backend::PATIENCE;
-use crate::backend::{Applied, ProposeError, ReadError};
 use crate::core::Core;
 use crate::disk::cleanup::is_cleanup;
 use crate::disk::full_without_leader;
 use crate::membership::sealing;
 
-/// Time limit for a linearizable read. After this time, the read falls back to the local replica.
-pub(crate) const READ_PATIENCE: Duration = Duration::from_millis(1500);
 /// Time limit for one attempt to reach the leader.
 const ATTEMPT: Duration = Duration::from_secs(3);
 /// Pause between attempts.

@@ -20,8 +20,8 @@ use crate::federation::streams;
 use crate::identity::{signing, tunnel};
 use crate::membership::{authority, certificate, departure, join, maintenance, sealing};
 use crate::recovery::{incarnation, readmission};
-use crate::remote::{logs, top};
-use crate::{dispatch, images, network, propose, proxy, remote, shipping};
+use crate::remote::{self, logs, top};
+use crate::{dispatch, network, propose, proxy, shipping};
 
 /// Routes calls to the parts of one node.
 #[derive(Debug)]
@@ -88,7 +88,7 @@ impl Handler for Router {
             Method::TaskLogs => logs::serve(core, hello, stream).boxed(),
             Method::LogSearch => logs::serve_search(core, hello, stream).boxed(),
             Method::Proxy => proxy::serve(core, from.node_id, hello, stream).boxed(),
-            Method::ImageBlob => images::serve::blob(core, hello, stream).boxed(),
+            Method::ImageBlob => crate::images::serve::blob(core, hello, stream).boxed(),
             Method::BackupStore => {
                 crate::data::volume_backup::peer::serve(core, from.node_id, hello, stream).boxed()
             }
@@ -160,9 +160,9 @@ fn member(core: Arc<Core>, peer: Peer, method: Method, body: Bytes) -> Answer {
         }
         Method::Readmit => readmission::serve(core, peer, body).boxed(),
         Method::Incarnation => async move { incarnation::serve(&core, peer, &body) }.boxed(),
-        Method::RegistryLogin => images::login::serve(core, peer, body).boxed(),
+        Method::RegistryLogin => crate::images::login::serve(core, peer, body).boxed(),
         Method::NetworkKeys => network::serve(core, peer, body).boxed(),
-        Method::ImageFind => images::serve::find(core, body).boxed(),
+        Method::ImageFind => crate::images::serve::find(core, body).boxed(),
         Method::SignToken => signing::serve(core, peer, body).boxed(),
         Method::TaskTop => top::serve(core, body).boxed(),
         Method::BackupKeys => {

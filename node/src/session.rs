@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use swarm_agent::restart::LeaderCheck;
+use swarm_agent::status_table::StatusTable;
 use swarm_model::assignment::AssignmentMessage;
 use swarm_model::id::NodeId;
 use swarm_model::node::NodeLink;
@@ -13,17 +15,13 @@ use swarm_model::timing::Timing;
 use swarm_net::frame;
 use swarm_net::rpc::Method;
 use swarm_net::transport::{CallError, MessageStream};
-
 use tokio::sync::{mpsc, watch};
 
-use crate::agent::restart::LeaderCheck;
-use crate::agent::session::OpenSession;
-use crate::agent::status_table::StatusTable;
 use crate::core::Core;
-use crate::dispatch;
+use crate::dispatch::client::OpenSession;
 use crate::dispatch::wire::Hello;
 use crate::membership::{metered, removal_notice};
-use crate::propose;
+use crate::{dispatch, propose};
 
 /// Time limit for the leader to accept a session.
 const OPEN_DEADLINE: Duration = Duration::from_secs(3);
@@ -41,7 +39,7 @@ pub(crate) fn start(
 ) {
     let opener = Arc::new(MeshSessions::new(core.clone()));
     let (status, cancel) = (core.consensus.status(), core.tasks.token());
-    core.tasks.spawn("session", crate::agent::session::run(opener, status, board, inputs, cancel));
+    core.tasks.spawn("session", dispatch::client::run(opener, status, board, inputs, cancel));
 }
 
 /// Opens sessions for one node.

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use swarm_agent::status_table::PublishStatus;
 use swarm_model::id::{NodeId, TaskId};
 use swarm_model::task::TaskStatus;
 use swarm_model::view::View;
@@ -16,7 +17,6 @@ use swarm_raft::pacing;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
 
-use crate::agent::status_table::PublishStatus;
 use crate::core::Core;
 use crate::dispatch;
 

@@ -3,13 +3,13 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use swarm_gate::api_socket::{self, BindError};
+use swarm_gate::frontend::{Frontend, Locked};
 use swarm_net::task::TaskGroup;
+use swarm_state::store::unwritable;
 use tokio_util::sync::CancellationToken;
 
-use crate::api_socket::{self, BindError};
 use crate::autolock::Lock;
-use crate::disk;
-use crate::frontend::Frontend;
 use crate::pid_file::PidFile;
 
 /// Returns when the node is unlocked, when its owner has it erased, or when `stop` is cancelled. The answer to
@@ -21,9 +21,10 @@ pub(crate) async fn wait(
     tasks: &TaskGroup,
     stop: &CancellationToken,
 ) -> Result<(), BindError> {
-    let serving = match frontend.serve_locked(&dir.join(api_socket::SOCKET_NAME), lock, tasks) {
-        Err(error) if disk::is_unwritable(&error) => {
-            frontend.serve_locked(&api_socket::spare_socket(dir), lock, tasks)?
+    let locked: Arc<dyn Locked> = lock.clone();
+    let serving = match frontend.serve_locked(&dir.join(api_socket::SOCKET_NAME), &locked, tasks) {
+        Err(error) if unwritable::is_unwritable(&error) => {
+            frontend.serve_locked(&api_socket::spare_socket(dir), &locked, tasks)?
         }
         bound => bound?,
     };

@@ -14,10 +14,3 @@ const SMALL: usize = 16;
 pub fn pause(view: &View) -> Duration {
     allowance::between_rounds(view.nodes.len().saturating_sub(SMALL))
 }
-
-/// Sleeps for `pause`. Unlike tokio's sleep, a pause of zero takes no time.
-pub async fn rest(pause: Duration) {
-    if !pause.is_zero() {
-        tokio::time::sleep(pause).await;
-    }
-}

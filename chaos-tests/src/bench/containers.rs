@@ -14,15 +14,13 @@ use swarm_model::runtime::{Program, RuntimeSpec};
 use swarm_model::service::ServiceSpec;
 use swarm_model::update::UpdatePolicy;
 use swarm_native::types::Written;
-use swarm_node::clock::SystemClock;
+use swarm_net::clock::SystemClock;
 use swarm_runtime::logs::LogStore;
 use swarm_runtime::{Container, Launch, ProcessConfig, ProcessRuntime, TaskRuntime};
 
-use super::create;
 use super::report::{Report, Row};
-use super::rolling;
-use super::runc;
 use super::samples::Samples;
+use super::{create, rolling, runc};
 use crate::real::{BUSYBOX, Cluster, Stopwatch, Swarm, busybox, processes, spec};
 
 pub(super) const IMAGE: &str = "bench:1";

@@ -4,12 +4,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use swarm_gate::remote::metrics::unix_seconds;
 use swarm_metrics::{Archive, Key};
 use swarm_model::clock::Clock as _;
 use swarm_model::id::ServiceId;
 use swarm_native::types::{UsageHistory, Written};
-use swarm_node::clock::SystemClock;
-use swarm_node::metrics::unix_seconds;
+use swarm_net::clock::SystemClock;
 use tokio::time::sleep;
 
 use super::processor_time::processor_time;

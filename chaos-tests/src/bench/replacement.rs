@@ -6,6 +6,7 @@ use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use swarm_gate::backend::Replica as _;
 use swarm_model::id::TaskId;
 use swarm_model::node::Role;
 use swarm_model::reference::NetworkReference;
@@ -13,7 +14,6 @@ use swarm_model::view::View;
 use swarm_native::types::Written;
 use swarm_net::task::TaskGroup;
 use swarm_network::control::Client;
-use swarm_node::backend::Backend as _;
 use swarm_node::node::Node;
 use swarm_runtime::MockRuntime;
 use swarm_runtime::process::DATA_PLANE;

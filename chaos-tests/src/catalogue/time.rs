@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use swarm_model::clock::Clock as _;
 use swarm_model::units::Timestamp;
-use swarm_node::clock::SystemClock;
+use swarm_net::clock::SystemClock;
 use swarm_testing::needs::{FAKETIME, SITE};
 use tokio::time::sleep;
 

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
-use swarm_node::disk::memory_dir;
+use swarm_file::memory::memory_dir;
 
 /// Number of attempts: killed processes need a moment to leave their group.
 const TRIES: u32 = 10_000;
@@ -12,7 +12,7 @@ const TRIES: u32 = 10_000;
 /// Removes the cgroups and inputs of all tasks of the node with the data directory `dir`. Their processes must
 /// already have been killed.
 pub(super) fn remove_all(dir: &Path) {
-    swarm_node::agent::inputs::retain(dir, &[]);
+    swarm_agent::inputs::retain(dir, &[]);
     let homes = [dir.join("tasks"), memory_dir(dir).join("tasks")];
     let tasks = homes.iter().flat_map(fs::read_dir).flatten().flatten();
     for group in tasks.flat_map(|task| groups(&task.path())) {

@@ -7,12 +7,12 @@ use anyhow::Result;
 use swarm_model::clock::Clock;
 use swarm_model::node::Role;
 use swarm_net::ca::Identity;
+use swarm_net::clock::{RandomIds, SystemClock};
 use swarm_net::gossip::GossipConfig;
 use swarm_net::quic::{Mesh, MeshConfig};
 use swarm_net::task::TaskGroup;
 use swarm_net::transport::LateHandler;
 use swarm_node::assembly::{Parts, assemble};
-use swarm_node::clock::{RandomIds, SystemClock};
 use swarm_node::config::{self, NodeConfig};
 use swarm_node::membership::keys::KeyRing;
 use swarm_node::membership::members::ReplicaMembers;
@@ -43,7 +43,7 @@ pub(crate) async fn join(cluster: &mut Cluster, tasks: &TaskGroup) -> Result<(No
     let mock = MockRuntime::new(clock.clone(), Duration::ZERO);
     let runtime: Arc<dyn TaskRuntime> = Arc::new(mock.clone());
     let parts = Parts {
-        description: swarm_node::agent::resources::describe(&config.offers),
+        description: swarm_agent::resources::describe(&config.offers),
         keys: KeyRing::open(&dir)?,
         peers: config::load_peers(&dir)?,
         store: Store::open(&dir)?,

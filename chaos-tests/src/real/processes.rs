@@ -10,7 +10,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result};
 use rustix::process::{Pid, Signal, kill_process};
-use swarm_node::disk::memory_dir;
+use swarm_file::memory::memory_dir;
 
 /// A process of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
+use swarm_gate::backend::Keys as _;
 use swarm_model::clock::Clock;
 use swarm_model::cluster::ClusterSpec;
 use swarm_model::id::{IdSource, NodeId};
@@ -30,7 +31,6 @@ use swarm_net::sim::{Certificate, Network};
 use swarm_net::task::TaskGroup;
 use swarm_net::transport::{CallError, LateHandler};
 use swarm_node::assembly::{Parts, assemble};
-use swarm_node::backend::Backend;
 use swarm_node::config::{self, NodeConfig};
 use swarm_node::membership::certificate;
 use swarm_node::membership::join::{JoinGrant, JoinRequest};

@@ -5,13 +5,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use swarm_gate::backend::Replica as _;
 use swarm_model::id::{ServiceId, TaskId};
 use swarm_model::node::Reachability;
 use swarm_model::service::ServiceMode;
 use swarm_model::slot::Slot;
 use swarm_model::task_state::ObservedState;
 use swarm_model::view::View;
-use swarm_node::backend::Backend;
 use tokio::time::{Instant, sleep};
 
 use super::cluster::Cluster;

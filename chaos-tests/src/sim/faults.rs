@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::ensure;
+use swarm_gate::backend::Replica as _;
 use swarm_model::command::Op;
 use swarm_model::node::{Availability, NodeSpec, Role};
 use swarm_net::sim::Link;
-use swarm_node::backend::Backend;
 use swarm_state::store::disk::{Fault, FaultKind};
 use tokio::time::{Instant, sleep};
 

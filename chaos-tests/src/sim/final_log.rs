@@ -7,9 +7,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Context as _;
+use swarm_gate::backend::Replica as _;
 use swarm_model::command::{Command, Op};
 use swarm_model::event::{Event, Subject};
-use swarm_node::backend::Backend;
 use swarm_raft::Replica;
 
 use super::cluster::Cluster;

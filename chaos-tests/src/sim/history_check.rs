@@ -6,7 +6,7 @@
 //! what a single copy of the state would have answered.
 
 use anyhow::anyhow;
-use swarm_node::backend::Backend;
+use swarm_gate::backend::Replica as _;
 
 use super::cluster::Cluster;
 use super::final_log::FinalLog;

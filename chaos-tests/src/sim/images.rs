@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use swarm_node::agent::container::{Image, ImageProvider, Progress};
-use swarm_node::agent::hindrance::Hindrance;
+use swarm_distribution::image_provider::{Image, ImageProvider, Progress};
+use swarm_runtime::hindrance::Hindrance;
 
 /// The time that a pull takes.
 const PULL: Duration = Duration::from_millis(200);

@@ -5,10 +5,10 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarm_gate::backend::Replica as _;
 use swarm_model::id::{NodeId, TaskId};
 use swarm_model::meta::Term;
 use swarm_model::view::View;
-use swarm_node::backend::Backend;
 use swarm_raft::Status;
 use swarm_runtime::MockEventKind;
 use tokio_util::sync::CancellationToken;

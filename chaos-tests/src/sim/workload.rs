@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use swarm_gate::backend::{Membership as _, ProposeError, Replica as _};
 use swarm_model::actor::Actor;
 use swarm_model::command::Op;
 use swarm_model::config::ConfigSpec;
@@ -17,7 +18,6 @@ use swarm_model::runtime::{Program, RuntimeSpec};
 use swarm_model::service::{ServiceMode, ServiceSpec};
 use swarm_model::task_template::TaskTemplate;
 use swarm_model::update::{FailureAction, UpdatePolicy};
-use swarm_node::backend::{Backend, ProposeError};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 

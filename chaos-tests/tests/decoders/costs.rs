@@ -10,12 +10,12 @@ use swarm_chaos::real::spec;
 use swarm_chaos::sim::chance::Chance;
 use swarm_chaos::sim::workload::{Settled, propose, service_spec};
 use swarm_chaos::sim::{Cluster, Shape};
+use swarm_gate::backend::Replica as _;
+use swarm_gate::{Gate, Pass};
 use swarm_model::command::Op;
 use swarm_model::id::{ObjectId, ServiceId};
 use swarm_model::network::NetworkSpec;
 use swarm_model::reference::NetworkReference;
-use swarm_node::backend::Backend as _;
-use swarm_node::gate::{Gate, Pass};
 use tokio::time::sleep;
 
 const NETWORK: ObjectId = ObjectId::from_raw(1 << 40);

@@ -1,5 +1,6 @@
 //! The course of a life: a calm start, overlapping commands and faults, and the recovery.
 
+use swarm_control::transfers::plan_move;
 use swarm_data::choice::Wish;
 use swarm_data::copies::SnapshotKind;
 use swarm_data::data_set::DataSet;
@@ -8,7 +9,6 @@ use swarm_data::holders::is_in_transfer;
 use swarm_model::command::Op;
 use swarm_model::id::ObjectId;
 use swarm_model::transfer::TransferEdit;
-use swarm_node::data::transfers::plan_move;
 
 use super::feature::Feature;
 use super::ledger::Rule;

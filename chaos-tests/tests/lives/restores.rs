@@ -1,10 +1,10 @@
 //! Lists the backups at the targets, and begins the restore that the product chooses.
 
+use swarm_control::transfers::plan_restore;
 use swarm_data::choice::{Part, Wish, choose, mismatch};
 use swarm_data::point::RestorePoints;
 use swarm_data::targets;
 use swarm_model::id::ObjectId;
-use swarm_node::data::transfers::plan_restore;
 
 use super::feature::Feature;
 use super::world::{LEADER, Mistake, World};

@@ -12,11 +12,11 @@ use swarm_model::id::NodeId;
 use swarm_model::node::Role;
 use swarm_native::types::{CaStatus, TokenAnswer, Written};
 use swarm_net::ca::{Identity, NodeKey, Root};
+use swarm_net::clock::SystemClock;
 use swarm_net::quic::{Mesh, MeshConfig};
 use swarm_net::rpc::Method;
 use swarm_net::task::TaskGroup;
 use swarm_net::transport::{LateHandler, Transport as _};
-use swarm_node::clock::SystemClock;
 use swarm_node::membership::members::ReplicaMembers;
 
 use crate::support::{LONG, SOON, fails};

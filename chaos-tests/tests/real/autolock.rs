@@ -2,8 +2,10 @@
 
 use anyhow::{Context as _, Result, ensure};
 use swarm_chaos::real::{Cluster, Output, Swarm, wait_until};
+use swarm_gate::autolock::status::{AutolockStatus, FileState};
 use swarm_model::node::Role;
-use swarm_node::autolock::{self, AutolockStatus, FileState, UnlockKey};
+use swarm_node::autolock;
+use swarm_node::autolock::unlock_key::UnlockKey;
 use swarm_runtime::process::is_memory;
 
 use crate::encryption::{MARKER, revealing, secrets_in};

@@ -12,8 +12,8 @@ use swarm_model::command::{Command, Op};
 use swarm_model::meta::Revision;
 use swarm_native::types::{CaStatus, Info, Written};
 use swarm_net::ca::Root;
+use swarm_net::clock::SystemClock;
 use swarm_node::backup::{self, Facts, envelope};
-use swarm_node::clock::SystemClock;
 use swarm_node::membership::keys::ManagerKeys;
 use swarm_state::store::Position;
 

@@ -4,7 +4,7 @@ use std::net::UdpSocket;
 
 use anyhow::{Context as _, Result, ensure};
 use swarm_chaos::real::{Cluster, Swarm};
-use swarm_node::doctor::{Finding, Verdict};
+use swarm_gate::remote::finding::{Finding, Verdict};
 
 use crate::support::fails;
 

@@ -17,13 +17,13 @@ use swarm_chaos::real::{Cluster, spec, wait_until};
 use swarm_model::id::NodeId;
 use swarm_native::types::Written;
 use swarm_net::ca::Identity;
+use swarm_net::clock::SystemClock;
 use swarm_net::quic::{Mesh, MeshConfig};
 use swarm_net::rpc::{Kind, Lane, Method, Refusal, RefusalCode};
 use swarm_net::task::TaskGroup;
 use swarm_net::transport::{
     CallError, Caller, Handler, Members, Membership, MessageStream, Peer, Transport as _,
 };
-use swarm_node::clock::SystemClock;
 
 use crate::support::alive;
 

@@ -159,3 +159,16 @@ fn every_dependency_has_its_reason() {
         .collect();
     expect_none("dependencies that docs/design/dependencies.md does not explain", &missing);
 }
+
+#[test]
+fn an_edit_of_the_node_compiles_no_api() {
+    let is_forbidden = |edge: &String| {
+        let (from, to) = edge.split_once(" → ").expect("an edge has two ends");
+        ["node", "node/agent", "raft"].contains(&to)
+            && !["node", "cli", "chaos-tests"].contains(&from)
+    };
+    expect_none(
+        "dependencies that should go through node/gate",
+        &Vec::from_iter(edges().into_iter().filter(is_forbidden)),
+    );
+}

@@ -15,7 +15,13 @@ const OWNED: [(&[&str], &[&str]); 10] = [
     (&["openraft::", "openraft_rt_tokio::"], &["raft/"]),
     (
         &["quinn::", "quinn_proto::", "rustls::", "rcgen::", "x509_parser::"],
-        &["net/src/", "net/link/src/", "node/images/src/registry/", "chaos-tests/tests/real/"],
+        &[
+            "net/src/",
+            "net/link/src/",
+            "net/web/src/",
+            "node/images/src/registry/tls_tests.rs",
+            "chaos-tests/tests/real/",
+        ],
     ),
     // sled does not detect corruption, so it must not hold the only copy of any data. A benchmark uses sled for
     // comparison.
@@ -44,8 +50,9 @@ const OWNED: [(&[&str], &[&str]); 10] = [
         &[
             "node/runtime/src/",
             "node/images/src/registry/helper.rs",
+            "net/web/src/dial.rs",
             "node/network/src/start.rs",
-            "node/api/native/src/pasted_trial.rs",
+            "node/api/native/src/declarations/pasted_trial.rs",
             "cli/src/hosting/",
             "cli/build.rs",
         ],

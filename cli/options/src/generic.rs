@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use swarm_model::node_settings::Offers;
 use swarm_model::resources::{DEVICE_PREFIX, Resources};
-use swarm_node::agent::node_settings::Offers;
 
 /// Parses `KIND=N` for a resource that a task needs. N is at least 1.
 ///

@@ -1,8 +1,8 @@
 //! `swarm audit`: the audit logs of all nodes.
 
 use clap::Args;
+use swarm_gate::audit::{AuditEntry, ENTRIES_MAX};
 use swarm_native::types::AuditAnswer;
-use swarm_node::audit::{AuditEntry, ENTRIES_MAX};
 use swarm_options::timestamp;
 
 use crate::clock::{now, zone};

@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use clap::Args;
+use swarm_gate::autolock::request::AutolockRequest;
+use swarm_gate::autolock::status::{AutolockNode, AutolockStatus, FileState};
 use swarm_model::autolock::UnlockMethods;
 use swarm_model::node::{Reachability, Role};
 use swarm_native::UnlockBody;
-use swarm_node::autolock::{
-    self, AutolockNode, AutolockRequest, AutolockStatus, FileState, UnlockKey,
-};
+use swarm_node::autolock;
+use swarm_node::autolock::unlock_key::UnlockKey;
 use swarm_runtime::process::is_memory;
 use tokio::time::{Instant, sleep};
 

@@ -82,7 +82,7 @@ impl Dashboard {
                 _number = signals.asked() => {}
             }
             // The session ends before the port is free, since the page would send its token to the next listener.
-            let digest = swarm_node::gate::digest(code.as_bytes());
+            let digest = swarm_gate::digest(code.as_bytes());
             return client
                 .remove::<Value>("/v1/dashboard/links", &[("digest", &digest)])
                 .await

@@ -5,10 +5,10 @@ use std::path::Path;
 
 use clap::Args;
 use serde_json::json;
+use swarm_gate::remote::finding::{Finding, PeerClock, Verdict};
 use swarm_native::types::{ClusterStatus, Info, Risk, RiskKind};
 use swarm_node::config::NodeConfig;
-use swarm_node::doctor::peer_clocks::PeerClock;
-use swarm_node::doctor::{self, Finding, Inputs, Verdict};
+use swarm_node::doctor::{self, Inputs};
 use swarm_options::address::DEFAULT_PORT;
 
 use crate::args::Global;

@@ -4,10 +4,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use clap::Args;
+use swarm_gate::autolock::request::AutolockRequest;
 use swarm_manifest::duration;
 use swarm_model::cluster::{ClusterSpec, DefaultNetwork, WorkerChanges};
 use swarm_native::types::TokenAnswer;
-use swarm_node::autolock::AutolockRequest;
 use swarm_node::membership::interfaces;
 use swarm_node::setup::{InitOptions, Prepared};
 

@@ -143,7 +143,7 @@ async fn resolve(managers: &[(String, u16)]) -> Result<Vec<(Host, Vec<SocketAddr
     let mut found = Vec::new();
     let mut failed = Vec::new();
     for (host, port) in managers {
-        let addresses = swarm_images::host_addresses(host, *port).await;
+        let addresses = swarm_web::host_addresses(host, *port).await;
         let addresses = addresses.inspect_err(|error| failed.push(format!("{host}: {error}")));
         found.push((Host { name: host.clone(), port: *port }, addresses.unwrap_or_default()));
     }

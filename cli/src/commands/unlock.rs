@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use clap::Args;
 use serde_json::Value;
+use swarm_gate::autolock::request::AutolockRequest;
 use swarm_native::UnlockBody;
-use swarm_node::autolock::AutolockRequest;
 
 use super::{autolock, text_file};
 use crate::client::Client;

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use clap::Args;
 use serde_json::{Value, json};
+use swarm_gate::autolock::request::AutolockRequest;
 use swarm_manifest::duration;
 use swarm_model::access::OidcSpec;
 use swarm_model::cluster::{Cluster, ClusterSpec, DefaultNetwork, WorkerChanges};
 use swarm_model::timing::Timing;
 use swarm_model::unknown_variant::UnknownVariant;
 use swarm_native::types::{PortInfo, Written};
-use swarm_node::autolock::AutolockRequest;
 
 use crate::client::Client;
 use crate::commands::autolock::{self, AutolockOptions};

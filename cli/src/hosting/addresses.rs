@@ -39,7 +39,7 @@ pub(crate) async fn resolve(
         return Ok(None);
     }
     let failed = |why: &str| Failure::usage(format!("--advertise-addr {name}: {why}"));
-    let found = Box::pin(swarm_images::host_addresses(&name, DEFAULT_PORT)).await;
+    let found = Box::pin(swarm_web::host_addresses(&name, DEFAULT_PORT)).await;
     let found = found.map_err(|error| failed(&format!("cannot resolve the name: {error}")))?;
     let ip =
         found.iter().map(SocketAddr::ip).filter(|it| is_reachable(*it)).min_by_key(IpAddr::is_ipv6);

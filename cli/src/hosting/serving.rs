@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use serde_json::Value;
 use swarm_model::node::Reachability;
+use swarm_model::node_settings::Offers;
 use swarm_native::types::{NodeEntry, TokenAnswer};
-use swarm_node::agent::node_settings::Offers;
 use tokio::time::{Instant, sleep};
 
 use super::{backend, launch};

@@ -34,6 +34,7 @@ mod rebalance;
 mod reconcile;
 mod rejected;
 mod restart;
+pub mod rootless;
 mod round_context;
 mod round_input;
 pub mod schedule;
@@ -41,6 +42,7 @@ mod scheduler;
 mod scope;
 mod set;
 mod slot_storage;
+pub mod standalone_addresses;
 pub mod subnets;
 mod summary;
 mod surge;
@@ -50,6 +52,7 @@ mod testing;
 #[cfg(test)]
 mod tests;
 pub mod transfer;
+pub mod transfers;
 mod volume_affinity;
 mod wait_reasons;
 

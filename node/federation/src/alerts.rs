@@ -5,9 +5,9 @@ use std::sync::Arc;
 use swarm_alerts::{Policy, federation as problems};
 use swarm_fleet::agent::Installed;
 use swarm_fleet::{FleetId, FleetPhase, Reports as _, SiteAdmission, Stage};
+use swarm_gate::alerts::source::FindProblems;
 use swarm_model::access::hub::HubTerms;
 use swarm_model::alert::{AlertProblem, AlertRule, Alerts};
-use swarm_node::alerts::source::FindProblems;
 
 use crate::federation::Federation;
 use crate::hub;

@@ -1,7 +1,7 @@
 //! Why a hub or site does not do what was asked.
 
-use swarm_node::backend::ProposeError;
-use swarm_node::federation::is_conflict;
+use swarm_gate::backend::ProposeError;
+use swarm_gate::federation::is_conflict;
 
 /// A failed operation. Nothing was changed, unless [`Error::Propose`] says otherwise.
 #[derive(Debug, thiserror::Error)]

@@ -5,11 +5,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use futures::FutureExt as _;
 use swarm_fleet::{Changed, Hub};
+use swarm_gate::federation::Host;
 use swarm_model::meta::Revision;
 use swarm_model::node::Role;
 use swarm_model::record::RecordEdit;
 use swarm_net::task::TaskGroup;
-use swarm_node::federation::Host;
 
 use crate::error::Error;
 

@@ -3,7 +3,7 @@
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, join_all, pending};
 use swarm_fleet::HubSettings;
-use swarm_node::federation::Host;
+use swarm_gate::federation::Host;
 
 use crate::federation::Federation;
 

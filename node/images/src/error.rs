@@ -1,15 +1,12 @@
 //! Image errors, with variants grouped by what the caller can do. The messages are written for users.
 
-use std::fmt;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fmt, io};
 
 use rustix::io::Errno;
+use swarm_file::shown::plain;
 
 use crate::{Digest, Platform};
-
-/// Maximum number of characters of external text that a message shows.
-const SHOWN_MAX: usize = 300;
 
 /// Remedies for a request that a registry forbids.
 const NO_PERMISSION: &str =
@@ -352,18 +349,6 @@ fn list(platforms: &[Platform]) -> String {
         return "no platform".to_owned();
     }
     platforms.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
-}
-
-/// Formats a path for a terminal: on one line, without control characters.
-pub(crate) fn plain(path: &Path) -> String {
-    let text = path.to_string_lossy();
-    let mut all = text.chars();
-    let printable = |c: char| if c.is_control() { '?' } else { c };
-    let mut shown: String = all.by_ref().take(SHOWN_MAX).map(printable).collect();
-    if all.next().is_some() {
-        shown.push('…');
-    }
-    shown
 }
 
 /// Whether the disk is full or read-only.

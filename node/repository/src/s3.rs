@@ -9,7 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use md5::{Digest as _, Md5};
 use ring::hmac;
-use swarm_images::{Web, WebAnswer, WebUrl};
+use swarm_web::{Web, WebAnswer, WebUrl};
 use tokio::runtime::Handle;
 
 use crate::backend::{Backend, Entry, READ_MAX, join};

@@ -18,6 +18,7 @@ mod failure;
 mod fallback;
 mod free_ports;
 pub mod fuzz;
+pub mod hindrance;
 mod interface;
 mod launch;
 pub mod logs;
@@ -29,6 +30,8 @@ mod probe;
 pub mod process;
 mod registry;
 mod sample;
+pub mod sockets;
+pub mod standalone_options;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;

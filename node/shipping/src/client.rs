@@ -3,8 +3,8 @@
 use std::io;
 use std::time::Duration;
 
-use swarm_images::{Web, WebAnswer, WebUrl};
 use swarm_model::log_sink::LogFormat;
+use swarm_web::{Web, WebAnswer, WebUrl};
 use tokio::time::timeout;
 
 use crate::record::{Host, Record};

@@ -6,9 +6,9 @@
 use std::io::{self, ErrorKind};
 use std::time::Duration;
 
-use swarm_images::{Web, WebUrl, host_addresses};
 use swarm_model::log_sink::LogKind;
 use swarm_runtime::logs::LogStream;
+use swarm_web::{Web, WebUrl, host_addresses};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UdpSocket;
 use tokio::time::{sleep, timeout};

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use swarm_images::{WebUrl, check_authorities, check_header};
 use swarm_model::log_sink::LogFormat;
+use swarm_web::{WebUrl, check_authorities, check_header};
 
 const HEADERS_MAX: usize = 16;
 /// Maximum number of characters that are quoted from an answer.

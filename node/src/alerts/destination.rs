@@ -1,12 +1,12 @@
-//! The secret part of a channel, and one attempt to reach it.
+//! One attempt to reach the destination of a channel.
 
+use std::io;
 use std::time::Duration;
-use std::{fmt, io};
 
-use serde::{Deserialize, Serialize};
 use swarm_alerts::{Addresses, Letter, post};
-use swarm_images::{Web, WebUrl, check_authorities};
+use swarm_gate::alerts::destination::Destination;
 use swarm_model::alert::{AlertChannel, AlertMessage, ChannelKind};
+use swarm_web::{Web, WebUrl};
 use tokio::time::timeout;
 
 use super::smtp;
@@ -15,49 +15,6 @@ use crate::membership::sealing;
 
 /// The deadline of one attempt.
 const DEADLINE: Duration = Duration::from_secs(20);
-
-/// Where a channel delivers. It is stored as encrypted JSON.
-#[derive(Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Destination {
-    /// The URL, with any login.
-    pub url: String,
-    /// The sender of e-mail.
-    pub from: String,
-    /// The recipients of e-mail.
-    pub to: Vec<String>,
-    /// The server's CAs, PEM. If empty, those of the machine apply.
-    pub authorities: String,
-}
-
-impl fmt::Debug for Destination {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Destination")
-    }
-}
-
-impl Destination {
-    /// Checks that the destination suits `kind`, and returns its host.
-    ///
-    /// # Errors
-    /// The reason, for users. It repeats no value.
-    pub fn validate(&self, kind: ChannelKind) -> Result<String, String> {
-        let scheme = if kind == ChannelKind::Email { "smtp" } else { "https" };
-        let url = WebUrl::parse(&self.url).map_err(|why| why.replace("SCHEME", scheme))?;
-        check_authorities(&self.authorities)?;
-        if kind == ChannelKind::Email {
-            smtp::Security::of(&url)?;
-            Addresses::parse(&self.from, &self.to)?;
-        } else if !["http", "https"].contains(&url.scheme.as_str()) {
-            return Err("the URL must begin with https:// or http://".into());
-        } else if !self.from.is_empty() || !self.to.is_empty() {
-            return Err("only e-mail has a sender and recipients".into());
-        } else if kind == ChannelKind::Ntfy && url.path.len() <= 1 {
-            return Err("the URL must end with the topic, like https://ntfy.example/site7".into());
-        }
-        Ok(url.host)
-    }
-}
 
 /// Why a message was not delivered.
 #[derive(Debug, thiserror::Error)]

@@ -3,11 +3,9 @@
 mod courier;
 mod destination;
 mod machine;
-pub(crate) mod output;
 pub(crate) mod quorum;
 pub(crate) mod requests;
 mod smtp;
-pub mod source;
 mod table;
 mod watch;
 
@@ -15,7 +13,6 @@ use std::sync::Arc;
 
 use swarm_runtime::blocking::Blocking;
 
-pub use self::destination::Destination;
 use crate::core::Core;
 
 /// Runs until the daemon stops. A simulated node has no machine and no receivers.

@@ -1,21 +1,17 @@
 //! The alert about a lost quorum. It cannot be replicated, so its sender keeps it in memory.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_alerts::Policy;
-use swarm_control::node_names::NodeNames;
-use swarm_model::alert::{Alert, AlertMessage, AlertProblem, AlertRule};
-use swarm_model::id::NodeId;
+use swarm_gate::alerts::quorum::{SILENCE, problem};
+use swarm_model::alert::{Alert, AlertMessage, AlertRule};
 use swarm_model::node::Role;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 
 use crate::core::Core;
 
-/// A leader that has been silent for this long is not being replaced by an election.
-pub(crate) const SILENCE: Duration = Duration::from_secs(3);
 /// After a power cut, the first manager that has started waits this many times as long for the others.
 const AT_START: u32 = 5;
 const KEPT: usize = 32;
@@ -32,20 +28,6 @@ pub(super) fn append(all: &mut Messages, message: AlertMessage) {
 /// Whether this node is in contact with a leader that has a majority.
 pub(super) fn exists(core: &Core) -> bool {
     core.silence().is_some_and(|it| it <= core.stretch(SILENCE))
-}
-
-/// The problem of the node `own`, which has no quorum; `None` if the rule is off.
-pub(crate) fn problem(
-    view: &View,
-    own: NodeId,
-    voters: &BTreeSet<NodeId>,
-    heard: &BTreeSet<NodeId>,
-) -> Option<AlertProblem> {
-    let names = NodeNames::of(view);
-    let name = |id: &NodeId| names.get(*id).to_string();
-    let silent: Vec<_> = voters.difference(heard).filter(|id| **id != own).map(name).collect();
-    let is_on = Policy(&view.alerts).rule(AlertRule::NoQuorum, None).enabled;
-    is_on.then(|| swarm_alerts::no_quorum(&name(&own), voters.len(), &silent))
 }
 
 /// What a node remembers about its quorum.

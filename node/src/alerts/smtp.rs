@@ -6,34 +6,14 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use swarm_alerts::{Addresses, one_line};
-use swarm_images::{Web, WebStream, WebUrl};
+use swarm_gate::alerts::destination::Security;
+use swarm_web::{Web, WebStream, WebUrl};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 
 use super::destination::Failure;
 
 /// The longest reply, in bytes.
 const REPLY_MAX: u64 = 16 << 10;
-
-/// When TLS begins. A session never falls back to plain text.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Security {
-    StartTls,
-    Tls,
-    None,
-}
-
-impl Security {
-    /// The security and the default port for the scheme of `url`.
-    pub(super) fn of(url: &WebUrl) -> Result<(Self, u16), String> {
-        match url.scheme.as_str() {
-            "smtp" => Ok((Self::StartTls, 587)),
-            "smtps" => Ok((Self::Tls, 465)),
-            "smtp+insecure" if url.login.is_none() => Ok((Self::None, 25)),
-            "smtp+insecure" => Err("a login needs TLS: use smtp:// or smtps://".into()),
-            _ => Err("the URL must begin with smtp://, smtps:// or smtp+insecure://".into()),
-        }
-    }
-}
 
 /// A connection to a mail server.
 pub(super) struct Session(BufReader<Box<dyn WebStream>>);

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use swarm_alerts::{Engine, Policy, Survey};
+use swarm_gate::alerts::output;
 use swarm_model::alert::{AlertEdit, AlertProblem};
 use swarm_model::view::View;
 use tokio::sync::watch;
@@ -12,7 +13,7 @@ use tokio::time::{Instant, timeout};
 
 use super::machine::Machine;
 use super::quorum::{self, Messages, Outage};
-use super::{output, table};
+use super::table;
 use crate::core::Core;
 use crate::remote::logs;
 

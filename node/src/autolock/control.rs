@@ -6,16 +6,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use serde::{Deserialize, Serialize};
-use swarm_model::autolock::{AutolockEdit, UnlockMethods};
+use swarm_gate::autolock::request::{AutolockRequest, ChangeError};
+use swarm_gate::autolock::status;
+use swarm_gate::backend::ProposeError;
+use swarm_model::autolock::AutolockEdit;
 use swarm_model::id::NodeId;
 use swarm_net::frame;
 use swarm_net::rpc::{Method, Refusal};
 
 use super::grants::{is_manager, malformed};
 use super::unlock_key::UnlockKey;
-use super::{local, status, unread};
-use crate::backend::ProposeError;
+use super::{local, unread};
 use crate::core::Core;
 use crate::membership::sealing;
 use crate::propose;
@@ -25,53 +26,6 @@ const PROBE: Duration = Duration::from_secs(8);
 
 /// Makes the node check its slots, because a trial of this machine's TPM has failed.
 pub(super) static TPM_FAILED: tokio::sync::Notify = tokio::sync::Notify::const_new();
-
-/// A change of autolock.
-#[derive(Clone, Default, Serialize, Deserialize, utoipa::ToSchema)]
-#[serde(rename_all = "PascalCase", default)]
-#[expect(missing_debug_implementations, reason = "holds the unlock key")]
-pub struct AutolockRequest {
-    /// `off`, or a list of `key`, `tpm`, `tpm:PCR+PCR`, `peers` and `hub`. Omitted: the methods stay.
-    pub methods: Option<String>,
-    /// Replace the unlock key by a random one. Unless the cluster starts by itself, the nodes use a random key
-    /// only after `GET /v1/unlock-key`.
-    pub rotate: bool,
-    /// Replace the unlock key by this one: `SWMKEY-1-` and 32 random bytes in base64 without padding. A client
-    /// that draws the key has it even if the response is lost.
-    pub unlock_key: Option<String>,
-    /// Accept that no manager returns from a power cut without a person.
-    pub attended: bool,
-    /// Only check the request.
-    pub dry_run: bool,
-}
-
-/// Why autolock was not changed.
-#[derive(Debug, thiserror::Error)]
-pub enum ChangeError {
-    /// The request is invalid.
-    #[error("{0}")]
-    Invalid(String),
-    /// The cluster's state does not allow the request.
-    #[error("{0}")]
-    Conflict(String),
-    /// The cluster cannot decide, or the caller lacks a right.
-    #[error(transparent)]
-    Propose(#[from] ProposeError),
-}
-
-impl AutolockRequest {
-    /// The methods after this request, if they are `now` before it.
-    ///
-    /// # Errors
-    /// When the text of the methods is invalid.
-    pub fn wanted(&self, now: Option<UnlockMethods>) -> Result<Option<UnlockMethods>, ChangeError> {
-        match self.methods.as_deref() {
-            None => Ok(now),
-            Some("off") => Ok(None),
-            Some(text) => text.parse().map(Some).map_err(ChangeError::Invalid),
-        }
-    }
-}
 
 /// The edit for `request`. Marks a key that it draws as unread, if a power cut could make that key unobtainable.
 pub(crate) async fn plan(

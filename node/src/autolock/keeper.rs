@@ -7,6 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_file::vault::{self, Key, Keys};
+use swarm_gate::autolock::hub::{AskHub, MEMBERSHIP};
+use swarm_gate::autolock::request::AutolockRequest;
 use swarm_model::actor::Actor;
 use swarm_model::autolock::{AutolockEdit, NodeLock, UnlockMethods};
 use swarm_model::cluster::Cluster;
@@ -16,13 +18,11 @@ use swarm_model::id::{NodeId, RequestId, SealingKeyId};
 use swarm_model::node::{Reachability, Role};
 use swarm_model::view::View;
 
-use super::control::{self, AutolockRequest};
 use super::grants::{self, is_manager};
-use super::hub::{AskHub, MEMBERSHIP};
 use super::key_file::{FILE, FIRST, KeyFile, newest};
 use super::messages::LockAsk;
 use super::unlock_key::UnlockKey;
-use super::{local, slots, unread};
+use super::{control, local, slots};
 use crate::core::Core;
 use crate::error_text::with_sources;
 use crate::{encryption, propose};
@@ -69,7 +69,8 @@ impl Goal {
             number: state.number,
             lock: state.methods.zip(state.key()),
             is_starter,
-            waits: methods.peers && !is_starter && lags || unread::is_held(&view),
+            waits: methods.peers && !is_starter && lags
+                || swarm_gate::autolock::unread::is_held(&view),
             addr: core.addr(),
             authority: oldest_ca(&view, cluster).to_vec().into(),
             managers: nodes.filter(|it| is_manager(&view, *it)).collect(),

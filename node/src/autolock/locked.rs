@@ -10,7 +10,10 @@ use futures::FutureExt as _;
 use futures::future::{BoxFuture, join_all, pending, select_all};
 use rand::seq::IteratorRandom as _;
 use swarm_file::vault::Key;
+use swarm_gate::autolock::hub::{AskHub, HubQuestion};
+use swarm_gate::frontend::Locked;
 use swarm_model::id::NodeId;
+use swarm_net::clock::SystemClock;
 use swarm_net::frame;
 use swarm_net::quic::{Fallback, unlock_call};
 use swarm_net::tunnel::Host;
@@ -18,12 +21,10 @@ use swarm_runtime::blocking::Blocking;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::hub::{AskHub, HubQuestion};
 use super::key_file::{KeyFile, Slot};
 use super::local::{self, MISMATCH};
 use super::messages::UnlockAsk;
 use super::unlock_key::UnlockKey;
-use crate::clock::SystemClock;
 use crate::config::{self, ConfigError, NodeConfig};
 use crate::membership::reach;
 
@@ -64,34 +65,6 @@ impl Lock {
             opened: CancellationToken::new(),
             leave: CancellationToken::new(),
         }))
-    }
-
-    /// Says that the node is locked, what to do, and why each method has failed.
-    pub fn message(&self) -> String {
-        let failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
-        let start = "this node is locked: run `swarm unlock`".to_owned();
-        failures.iter().fold(start, |text, (method, why)| format!("{text}; {method}: {why}"))
-    }
-
-    /// Unlocks the node with the key that a person has entered.
-    ///
-    /// # Errors
-    /// Why the key does not fit. Nothing was changed.
-    pub fn unlock(&self, text: &str) -> Result<(), String> {
-        let (given, id) = (text.parse::<UnlockKey>()?, self.file.unlock_key);
-        match self.file.by_key.open(&given.of_node(self.node)) {
-            Some(key) => self.open("key", key),
-            None if given.id() == id => {
-                Err("the key is right, but autolock.json is damaged or of another node".to_owned())
-            }
-            None => {
-                tracing::warn!("a wrong unlock key was entered");
-                Err(format!(
-                    "invalid key: this node needs the one that `swarm unlock-key --id {}` shows on a manager",
-                    id.short()
-                ))
-            }
-        }
     }
 
     fn open(&self, method: &str, key: Key) -> Result<(), String> {
@@ -214,4 +187,33 @@ impl Lock {
 
 async fn by_tpm(slot: Slot) -> Result<Key, String> {
     Blocking::Threads.run(move || local::by_tpm(&slot)).await
+}
+
+impl Locked for Lock {
+    fn message(&self) -> String {
+        let failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
+        let start = "this node is locked: run `swarm unlock`".to_owned();
+        failures.iter().fold(start, |text, (method, why)| format!("{text}; {method}: {why}"))
+    }
+
+    fn unlock(&self, text: &str) -> Result<(), String> {
+        let (given, id) = (text.parse::<UnlockKey>()?, self.file.unlock_key);
+        match self.file.by_key.open(&given.of_node(self.node)) {
+            Some(key) => self.open("key", key),
+            None if given.id() == id => {
+                Err("the key is right, but autolock.json is damaged or of another node".to_owned())
+            }
+            None => {
+                tracing::warn!("a wrong unlock key was entered");
+                Err(format!(
+                    "invalid key: this node needs the one that `swarm unlock-key --id {}` shows on a manager",
+                    id.short()
+                ))
+            }
+        }
+    }
+
+    fn leave(&self) {
+        self.leave.cancel();
+    }
 }

@@ -3,9 +3,9 @@
 use std::net::IpAddr;
 
 use swarm_file::vault::Key;
+use swarm_gate::autolock::hub::{AskHub, HubQuestion};
 use swarm_model::config::Data;
 
-use super::hub::{AskHub, HubQuestion};
 use super::key_file::{KeyFile, Slot};
 use super::local;
 use super::messages::{LockGrant, UnlockSubnet};
@@ -50,7 +50,7 @@ pub(super) async fn fill(
     if file.methods.hub {
         match of_hub(core, ask_hub, file, key).await {
             Ok(slot) => file.by_hub = Some(slot),
-            Err(error) => problems.push(format!("{}{error}", super::hub::FAILED)),
+            Err(error) => problems.push(format!("{}{error}", swarm_gate::autolock::hub::FAILED)),
         }
     }
     problems

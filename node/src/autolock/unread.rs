@@ -5,32 +5,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarm_gate::autolock::unread::record_key;
+use swarm_gate::backend::ProposeError;
 use swarm_model::actor::Actor;
 use swarm_model::command::Op;
 use swarm_model::config::Data;
 use swarm_model::id::{RequestId, SealingKeyId};
-use swarm_model::record::{RecordChange, RecordEdit, UNREAD_KEYS};
-use swarm_model::view::View;
+use swarm_model::record::{RecordChange, RecordEdit};
 
-use crate::backend::ProposeError;
 use crate::core::Core;
 use crate::propose;
 
-/// Why a node is pending.
-pub(super) const REASON: &str = "nobody has read the new unlock key: run `swarm unlock-key`";
 /// The time for the response with the key to reach its client, which sends no acknowledgement.
 const DELIVERY: Duration = Duration::from_millis(200);
 const RETRY: Duration = Duration::from_secs(2);
-
-fn record_key(id: SealingKeyId) -> String {
-    format!("{UNREAD_KEYS}{id}")
-}
-
-/// Whether the current unlock key waits for its first reader.
-pub(crate) fn is_held(view: &View) -> bool {
-    let current = view.autolock.as_ref().and_then(|it| it.key());
-    current.is_some_and(|id| view.records.contains_key(record_key(id).as_str()))
-}
 
 /// Marks the key `id` as unread. Must precede the change that introduces the key.
 pub(super) async fn hold(core: &Core, id: SealingKeyId) -> Result<(), ProposeError> {

@@ -1,13 +1,12 @@
 //! What a backup lacks: the data of volumes, and the images that no registry has.
 
 use serde::Serialize;
+use swarm_distribution::familiar;
 use swarm_model::id::NodeId;
 use swarm_model::image_copies::loaded_images;
 use swarm_model::kind::Kind;
 use swarm_model::node::Role;
 use swarm_model::view::View;
-
-use crate::images::familiar;
 
 /// The volumes and images that services need, and that a backup of the state does not contain.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]

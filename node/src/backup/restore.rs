@@ -10,20 +10,20 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use swarm_agent::resources;
 use swarm_model::clock::Clock;
 use swarm_model::epoch::{Epoch, Recovery};
 use swarm_model::id::NodeId;
 use swarm_model::meta::Revision;
 use swarm_model::new_node::NewNode;
 use swarm_model::node::{Availability, NodeSpec, Role};
+use swarm_model::node_settings::Offers;
 use swarm_model::outcome::Rejection;
 use swarm_net::ca::{ClusterSecret, Identity, NodeKey, Root};
 use swarm_raft::{Replica, beyond, found};
 use swarm_state::machine::Machine;
 use swarm_state::store::{self, Position, Store};
 
-use crate::agent::node_settings::Offers;
-use crate::agent::resources;
 use crate::autolock::{grants, local};
 use crate::backup::site::Site;
 use crate::backup::{Backup, sha256};
@@ -295,9 +295,9 @@ fn write(
 mod tests {
     use super::*;
     use crate::backup;
-    use crate::clock::SystemClock;
     use crate::config::ConfigError;
     use crate::recovery::recover::{RecoverError, examine};
+    use swarm_net::clock::SystemClock;
 
     fn options(data_dir: &Path) -> RestoreOptions {
         let addr = "127.0.0.1:0".parse().expect("valid");

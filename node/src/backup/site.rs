@@ -11,7 +11,9 @@ use std::{fs, io};
 use swarm_data::choice::SKEW_MAX;
 use swarm_data::repositories;
 use swarm_data::tags::Tags;
+use swarm_distribution::NodeImages;
 use swarm_file::{DiskReserve, RESERVE_BYTES};
+use swarm_gate::backup_target;
 use swarm_model::backup::{BackupKeys, BackupTarget, CLUSTER};
 use swarm_model::units::Timestamp;
 use swarm_repository::{Backend, Control, Error, Repository, Snapshot};
@@ -19,8 +21,6 @@ use swarm_repository::{Backend, Control, Error, Repository, Snapshot};
 use crate::backup::stage::{IMAGES, STATE, WARNINGS};
 use crate::backup::succession::Succession;
 use crate::backup::{self, Backup, envelope};
-use crate::data::volume_backup::target;
-use crate::images::NodeImages;
 use crate::membership::sealing;
 
 /// The largest file that is read into memory.
@@ -68,7 +68,7 @@ impl SiteRequest {
     /// # Errors
     /// The reason, for users.
     pub fn read(&self) -> Result<(Backup, Site), String> {
-        let backend = target::outside(&self.target, &self.keys, &Control::default())?;
+        let backend = backup_target::outside(&self.target, &self.keys, &Control::default())?;
         let (repository, snapshot) = self.choose(&backend)?;
         let read = |name| {
             repository.read(&snapshot, name, STATE_MAX).map_err(|it| unreadable(&snapshot, &it))

@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::join;
+use swarm_agent::data::holds::Hold;
 use swarm_data::holders::{holds, is_up};
 use swarm_data::lease::{Lease, is_revoked, wait_reason};
+use swarm_file::memory;
 use swarm_model::id::ObjectId;
 use swarm_model::node::Role;
 use swarm_model::runtime::Signal;
@@ -14,9 +16,8 @@ use swarm_runtime::Leases;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use super::holds::Hold;
 use crate::core::Core;
-use crate::{disk, propose};
+use crate::propose;
 
 const TICK: Duration = Duration::from_secs(1);
 /// The longest time between two renewals.
@@ -36,7 +37,7 @@ pub(super) async fn run(core: &Core) {
             || !leases(core, view).is_empty()
     };
     // The watchdog of an earlier daemon may have leases that this state no longer needs.
-    let mut has_watchdog = Leases::may_be_enforced(&disk::memory_dir(&core.data_dir));
+    let mut has_watchdog = Leases::may_be_enforced(&memory::memory_dir(&core.data_dir));
     loop {
         while has_watchdog && !is_needed(&core.consensus.view()) {
             if propose::read_barrier(core).await.is_ok() && !is_needed(&core.consensus.view()) {
@@ -96,7 +97,7 @@ async fn instruct_watchdog(core: &Core, leases: &[(ObjectId, Lease)], renewed: I
     let leases = Leases {
         terms: terms.collect(),
         data_dir: core.data_dir.clone(),
-        memory_dir: disk::memory_dir(&core.data_dir),
+        memory_dir: memory::memory_dir(&core.data_dir),
         managers: managers.map(|it| it.id).filter(|it| *it != core.id).collect(),
     };
     for runtime in core.runtimes.iter() {

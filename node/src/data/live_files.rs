@@ -2,13 +2,13 @@
 
 use std::path::{Path, PathBuf};
 
+use swarm_agent::data::folders::is_confined;
 use swarm_data::folders::of_plan;
 use swarm_model::backup::{BackupFolder, BackupTarget};
 use swarm_model::id::ObjectId;
 use swarm_model::view::View;
-use swarm_volumes::Folder;
+use swarm_volumes::{Folder, exact, marks};
 
-use super::folders::{exact, is_confined, marks};
 use crate::core::Core;
 
 /// Files that are fit for a copy.

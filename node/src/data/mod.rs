@@ -4,14 +4,11 @@
 
 mod fence;
 pub mod folders;
-pub mod holds;
 pub(crate) mod inventory;
 mod live_files;
-pub(crate) mod node_removal;
 pub(crate) mod own_copies;
 mod positions;
 pub mod storage_quota;
 pub mod transfers;
 pub mod volume_backup;
-pub mod volume_mounts;
 pub mod volumes;

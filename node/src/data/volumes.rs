@@ -9,8 +9,11 @@ use std::time::Duration;
 
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
+use swarm_agent::data::holds::Hold;
+use swarm_agent::data::volume_mounts;
 use swarm_data::guard::{Step, judge};
 use swarm_data::volume_users::{user, uses};
+use swarm_gate::backend::replica;
 use swarm_model::actor::Actor;
 use swarm_model::command::Op;
 use swarm_model::id::{NodeId, ObjectId, RequestId};
@@ -22,8 +25,6 @@ use swarm_model::view::View;
 use swarm_model::volume_data::VolumeData;
 
 use crate::core::Core;
-use crate::data::holds::Hold;
-use crate::data::volume_mounts;
 use crate::propose;
 
 /// Pause between two rounds of deletions, and between retries. The pause is usually long enough for the cluster to
@@ -292,7 +293,7 @@ pub(crate) async fn propose_own(
     let (actor, request) =
         (Actor { node: core.id, uid: None, user: None }, RequestId::from_raw(core.draw()));
     let proposed =
-        propose::propose_if(core, if_revision, actor, request, op, core.stretch(propose::PATIENCE))
+        propose::propose_if(core, if_revision, actor, request, op, core.stretch(replica::PATIENCE))
             .await;
     proposed.map(drop).map_err(|error| error.to_string())
 }

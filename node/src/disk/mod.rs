@@ -1,22 +1,18 @@
 //! Detects a full disk, on which only changes that free space are accepted. Also distinguishes a read-only disk
 //! from other failures.
 
-use std::error::Error;
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write as _};
-use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use ring::digest::{SHA256, digest};
 use tokio::time::Instant;
 
 pub(crate) mod cleanup;
 pub(crate) mod pressure;
 pub(crate) mod reserve;
-pub mod tree;
 
 /// Below this much free space, the disk counts as full.
 pub(crate) const RESERVE_BYTES: u64 = 24 << 20;
@@ -89,42 +85,6 @@ pub(crate) fn free_bytes(dir: &Path) -> u64 {
     rustix::fs::statvfs(dir).map_or(u64::MAX, |stat| stat.f_bavail.saturating_mul(stat.f_frsize))
 }
 
-/// Whether something failed only because the disk is full or mounted read-only.
-pub fn is_unwritable(error: &(dyn Error + 'static)) -> bool {
-    let mut next = Some(error);
-    while let Some(error) = next {
-        if let Some(swarm_state::store::Error::DiskFull { .. }) = error.downcast_ref() {
-            return true;
-        }
-        next = match error.downcast_ref::<io::Error>() {
-            Some(error) if is_refusal(error.kind()) => return true,
-            // `io::Error::source` skips the wrapped error, so get that error with `get_ref`.
-            Some(error) => error.get_ref().map(|inner| inner as &(dyn Error + 'static)),
-            None => error.source(),
-        };
-    }
-    false
-}
-
-fn is_refusal(kind: io::ErrorKind) -> bool {
-    use io::ErrorKind::{QuotaExceeded, ReadOnlyFilesystem, StorageFull};
-    matches!(kind, QuotaExceeded | ReadOnlyFilesystem | StorageFull)
-}
-
-/// The path of an in-memory directory for the node in `data_dir`. It holds the files that the node's disk cannot
-/// store. The directory's name need not be secret, because other users cannot write to its parent.
-pub fn memory_dir(data_dir: &Path) -> PathBuf {
-    let user = rustix::process::geteuid();
-    let run = match user.is_root() {
-        true => PathBuf::from("/run/swarm"),
-        false => PathBuf::from(format!("/run/user/{}/swarm", user.as_raw())),
-    };
-    let dir = fs::canonicalize(data_dir).unwrap_or_else(|_missing| data_dir.to_owned());
-    let digest = digest(&SHA256, dir.as_os_str().as_bytes());
-    let name = digest.as_ref().iter().take(8).map(|byte| format!("{byte:02x}"));
-    run.join(name.collect::<String>())
-}
-
 /// Whether the disk of `dir` has space and inodes for the run directories of tasks.
 pub(crate) fn has_room_for_tasks(dir: &Path) -> bool {
     // Some file systems have no limit on the number of files, and report 0.
@@ -155,6 +115,7 @@ mod tests {
     use super::*;
 
     use swarm_state::store;
+    use swarm_state::store::unwritable::is_unwritable;
 
     use crate::config::ConfigError;
 

@@ -187,55 +187,10 @@ fn assignment(view: &View, node: NodeId, task: &Task) -> Option<Assignment> {
     })
 }
 
-/// Views for tests.
-#[cfg(test)]
-pub(crate) mod testing {
-    use std::sync::Arc;
-
-    use swarm_model::id::{NodeId, ServiceId, TaskId};
-    use swarm_model::meta::{Meta, Version};
-    use swarm_model::restart::RestartRecord;
-    use swarm_model::runtime::{Program, RuntimeSpec};
-    use swarm_model::slot::Slot;
-    use swarm_model::task::{Task, TaskStatus};
-    use swarm_model::task_state::{DesiredState, ObservedState};
-    use swarm_model::task_template::TaskTemplate;
-    use swarm_model::units::Timestamp;
-
-    /// The node of the tasks.
-    pub(crate) const NODE: NodeId = NodeId::from_raw(1);
-
-    /// A task with the program `command`.
-    pub(crate) fn task(id: u128, command: &str) -> Task {
-        let process = Program { command: vec![command.to_owned()], ..Default::default() };
-        Task {
-            id: TaskId::from_raw(id),
-            meta: Meta::default(),
-            service: ServiceId::from_raw(9),
-            slot: Slot::Replica(1),
-            node: Some(NODE),
-            template_version: Version(1),
-            template: Arc::new(TaskTemplate {
-                runtime: RuntimeSpec::Process(process),
-                stop_grace_ms: 1,
-                ..TaskTemplate::default()
-            }),
-            desired: DesiredState::Running,
-            status: TaskStatus::new(ObservedState::Assigned, Timestamp::default(), ""),
-            not_before: None,
-            restart: RestartRecord::default(),
-            eviction: None,
-            update: None,
-            ran_at: None,
-            amendment: None,
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use super::testing::{NODE, task};
     use super::*;
+    use swarm_model::fuzz::assigned::{NODE, task};
     use swarm_model::task_state::{DesiredState, ObservedState};
 
     fn named(messages: &[AssignmentMessage]) -> (Vec<u128>, Vec<u128>) {

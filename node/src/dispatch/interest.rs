@@ -104,7 +104,7 @@ mod tests {
     use swarm_model::object::Object;
 
     use super::*;
-    use crate::dispatch::assignments::testing::{NODE, task};
+    use swarm_model::fuzz::assigned::{NODE, task};
 
     #[test]
     fn a_task_and_its_config_concern_only_its_node() {

@@ -5,6 +5,7 @@
 //! the module `agent` has the agent's end.
 
 pub mod assignments;
+pub mod client;
 mod interest;
 mod rate_limit;
 mod secrets;

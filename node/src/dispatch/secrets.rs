@@ -64,7 +64,7 @@ impl Told {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::dispatch::assignments::testing::{NODE, task};
+    use swarm_model::fuzz::assigned::{NODE, task};
 
     use std::sync::Arc;
 

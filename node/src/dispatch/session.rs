@@ -318,7 +318,7 @@ mod tests {
     async fn an_agent_gets_all_assignments_once_and_then_the_changes() {
         let (leadership, _reported) = leadership();
         let (views, mut view) = (watch::Sender::<Arc<View>>::default(), View::default());
-        view.put_task(crate::dispatch::assignments::testing::task(1, "a"));
+        view.put_task(swarm_model::fuzz::assigned::task(1, "a"));
         views.send_replace(Arc::new(view.clone()));
         let (leader, mut agent) = MessageStream::pair(4);
         let (down, _up) = leader.split();
@@ -351,7 +351,7 @@ mod tests {
     async fn the_session_of_an_idle_node_keeps_no_old_view() {
         let (leadership, _reported) = leadership();
         let (views, mut view) = (watch::Sender::<Arc<View>>::default(), View::default());
-        let mut task = crate::dispatch::assignments::testing::task(1, "a");
+        let mut task = swarm_model::fuzz::assigned::task(1, "a");
         task.node = Some(NodeId::from_raw(99));
         view.put_task(task);
         let kept = Arc::downgrade(view.tasks.get(&TaskId::from_raw(1)).expect("it was put"));

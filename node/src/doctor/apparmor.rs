@@ -1,8 +1,7 @@
 //! Checks that containers get their AppArmor profile on a machine that enforces AppArmor.
 
+use swarm_gate::remote::finding::Finding;
 use swarm_runtime::apparmor::{DEFAULT_PROFILE, is_enforced, load_default};
-
-use super::Finding;
 
 /// Loads the profile, as the start of a container would. `None` without AppArmor, and without root.
 pub(super) fn check() -> Option<Finding> {

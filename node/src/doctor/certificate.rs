@@ -1,8 +1,9 @@
 //! Checks whether the node's certificate is valid according to this machine's clock.
 
+use swarm_gate::remote::finding::Finding;
 use swarm_model::units::Timestamp;
 
-use super::{Finding, Inputs};
+use super::Inputs;
 
 pub(super) fn check(expires_at: Timestamp, inputs: &Inputs) -> Finding {
     judge(expires_at, inputs.now, inputs.is_running)
@@ -35,7 +36,7 @@ fn judge(expires_at: Timestamp, now: Timestamp, is_running: bool) -> Finding {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::doctor::Verdict;
+    use swarm_gate::remote::finding::Verdict;
 
     #[test]
     fn an_expired_certificate_is_worse_while_the_daemon_runs() {

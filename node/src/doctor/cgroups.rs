@@ -2,7 +2,7 @@
 //! that a task leaves behind can only be found by their session id. Programs must then also listen directly on
 //! their published ports, because the translation to other ports needs cgroups.
 
-use super::Finding;
+use swarm_gate::remote::finding::Finding;
 use swarm_runtime::cgroup::{Cgroups, Limitable};
 
 /// The start of the name of the temporary cgroups that the check creates. Several checks may run at once.
@@ -62,7 +62,7 @@ fn judge(can: &Limitable, root: bool) -> Finding {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::doctor::Verdict;
+    use swarm_gate::remote::finding::Verdict;
 
     #[test]
     fn missing_limits_are_reported_with_a_remedy() {

@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
+use swarm_gate::remote::finding::{Finding, PeerClock};
 use swarm_model::units::Timestamp;
 
-use super::Finding;
-use crate::doctor::peer_clocks::PeerClock;
 use crate::membership::join::CLOCK_TOLERANCE;
 
 /// 2025-01-01. An earlier time means that the clock was never set: boards without a battery boot with a date long
@@ -86,7 +85,7 @@ fn rounded(span: Duration) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::doctor::Verdict;
+    use swarm_gate::remote::finding::Verdict;
     use swarm_model::id::NodeId;
 
     fn peer(ahead_ms: i64, round_trip_ms: u64) -> PeerClock {

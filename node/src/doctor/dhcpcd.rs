@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use super::Finding;
+use swarm_gate::remote::finding::Finding;
 
 const CONFIG: &str = "/etc/dhcpcd.conf";
 /// The pid files of a dhcpcd that manages all interfaces. A dhcpcd for one interface has that name in its file.
@@ -44,7 +44,7 @@ fn covers(patterns: &[&str]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::doctor::Verdict;
+    use swarm_gate::remote::finding::Verdict;
 
     #[test]
     fn dhcpcd_has_to_ignore_the_interface_of_containers() {

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use rustix::fs::{StatVfs, statvfs};
+use swarm_gate::remote::finding::Finding;
 use tokio::time::Instant;
 
-use super::Finding;
 use crate::disk::RESERVE_BYTES;
 
 /// Number of blocks that are written and synced.
@@ -177,7 +177,7 @@ fn sync_times(mut times: Vec<Duration>) -> Finding {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::doctor::Verdict;
+    use swarm_gate::remote::finding::Verdict;
 
     #[test]
     fn the_deepest_mount_above_a_directory_is_used() {

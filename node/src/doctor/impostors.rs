@@ -1,9 +1,8 @@
 //! Reports attempts to impersonate a member: the daemon has refused certificates whose key differs from the
 //! member's recorded key.
 
+use swarm_gate::remote::finding::Finding;
 use swarm_model::id::NodeId;
-
-use super::Finding;
 
 /// A finding if the daemon recently refused certificates that tried to impersonate a member.
 pub(super) fn check(impersonated: &[NodeId]) -> Option<Finding> {

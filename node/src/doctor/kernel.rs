@@ -4,8 +4,7 @@ use std::io;
 
 use rustix::io::Errno;
 use rustix::process::{PidfdFlags, geteuid, getpid, pidfd_open};
-
-use super::Finding;
+use swarm_gate::remote::finding::Finding;
 
 /// The first kernel that starts a program inside its cgroup (`clone3` with `CLONE_INTO_CGROUP`). With older
 /// kernels, a program could fork before it is in its cgroup.
@@ -80,7 +79,7 @@ fn version(release: &str) -> Option<(u32, u32)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::doctor::Verdict;
+    use swarm_gate::remote::finding::Verdict;
 
     #[test]
     fn releases_are_read_and_compared_as_numbers() {

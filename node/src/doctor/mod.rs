@@ -20,12 +20,13 @@ mod volumes;
 
 use std::path::Path;
 
+use swarm_gate::remote::finding::{Finding, Verdict};
 use swarm_model::units::Timestamp;
 use swarm_net::ca::Identity;
 
 use crate::config::is_witness;
 
-pub use finding::{Finding, Inputs, Verdict};
+pub use finding::Inputs;
 
 /// Runs all checks, always in the same order. Blocks on the disk for a moment.
 pub fn examine(inputs: &Inputs) -> Vec<Finding> {

@@ -1,10 +1,11 @@
 //! Checks whether the node's port is free, and whether packets of the size that QUIC needs can be sent.
 
-use std::fs;
-use std::io;
 use std::net::{SocketAddr, UdpSocket};
+use std::{fs, io};
 
-use super::{Finding, Inputs};
+use swarm_gate::remote::finding::Finding;
+
+use super::Inputs;
 
 /// The minimum MTU for QUIC: 1200 bytes plus the UDP and IPv6 headers.
 const LEAST_MTU: u32 = 1248;
@@ -94,7 +95,7 @@ fn mtu(interfaces: &[(String, u32)]) -> Finding {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::doctor::Verdict;
+    use swarm_gate::remote::finding::Verdict;
 
     fn addr() -> SocketAddr {
         SocketAddr::from(([127, 0, 0, 1], 2377))

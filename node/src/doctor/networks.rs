@@ -7,13 +7,13 @@ use std::path::Path;
 use std::time::Duration;
 
 use swarm_control::subnets::Route;
+use swarm_gate::remote::finding::Finding;
 use swarm_model::port::{HostPort, Protocol};
 use swarm_model::subnet::Subnet;
 use swarm_net::ca::Identity;
 use swarm_network::control::{PeerStatus, Request, Response, Status};
 use swarm_network::requirements::{HostFirewall, Missing, PortFilter, closed_firewalls, missing};
 
-use super::Finding;
 use crate::network::{client, routes};
 
 /// Time limit for a response from the data plane, which first measures the paths for up to 2 s.
@@ -201,7 +201,7 @@ fn subnets(networks: &BTreeMap<String, Subnet>, routes: &[Route]) -> Finding {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::doctor::Verdict;
+    use swarm_gate::remote::finding::Verdict;
 
     #[test]
     fn only_a_shared_machine_gets_the_warning_about_its_users() {

@@ -4,13 +4,14 @@ use std::error::Error;
 use std::io;
 use std::path::Path;
 
+use swarm_gate::advice::remedy_without_quorum;
+use swarm_gate::remote::finding::Finding;
 use swarm_net::ca::Identity;
 
-use super::{Finding, Inputs};
+use super::Inputs;
 use crate::config::{ConfigError, NodeConfig};
 use crate::error_text::with_sources;
 use crate::membership::keys::KeyRing;
-use crate::recovery::advice::remedy_without_quorum;
 use crate::recovery::quarantine::{self, MARKER_FILE};
 use crate::recovery::{epoch, loss, start_count};
 
@@ -83,7 +84,7 @@ mod tests {
 
     use super::*;
     use crate::config;
-    use crate::doctor::Verdict;
+    use swarm_gate::remote::finding::Verdict;
 
     fn stopped_in(dir: &Path) -> Inputs {
         Inputs {

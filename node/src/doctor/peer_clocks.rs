@@ -6,34 +6,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use serde::{Deserialize, Serialize};
+use swarm_gate::remote::finding::PeerClock;
 use swarm_model::id::NodeId;
 use swarm_model::units::{self, Timestamp};
 use swarm_net::frame;
 use swarm_net::rpc::Method;
 use tokio::time::Instant;
-use utoipa::ToSchema;
 
 use crate::core::Core;
 
 /// Time limit for a member's answer.
 const DEADLINE: Duration = Duration::from_secs(2);
-
-/// One member's clock, compared with this node's clock.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "PascalCase")]
-pub struct PeerClock {
-    /// The member.
-    #[serde(rename = "NodeID")]
-    pub node_id: NodeId,
-    /// Its host name.
-    pub hostname: String,
-    /// How far the member's clock is ahead of this node's clock, in milliseconds; negative if the member's clock
-    /// is behind.
-    pub ahead_ms: i64,
-    /// Round-trip time of the request. The measured offset may be wrong by up to half of this time.
-    pub round_trip_ms: u64,
-}
 
 /// Answers [`Method::Clock`].
 pub(crate) fn serve(core: &Core) -> Bytes {

@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
+use swarm_gate::remote::finding::Finding;
 use swarm_volumes::{SnapshotKind, Volumes};
 
-use super::finding::Finding;
 use crate::setup::kept;
 
 pub(super) fn of_former_nodes(data_dir: &Path) -> Option<Finding> {

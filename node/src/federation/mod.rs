@@ -1,10 +1,4 @@
-//! What the crate `swarm-federation` gets of a node. Nothing here knows sites or fleets.
+//! This node's side of the connections that a hub or site uses. Nothing here knows sites or fleets.
 
-mod host;
-mod images;
+pub(crate) mod own_mesh;
 pub(crate) mod streams;
-mod tasks;
-pub(crate) mod topics;
-
-pub use self::host::{Host, SEALED_BYTES_MAX, is_conflict};
-pub use self::topics::{Callers, Listener};

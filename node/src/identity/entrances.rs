@@ -2,40 +2,19 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::net::SocketAddrV4;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
 use futures::stream::{self, BoxStream, StreamExt as _};
-use swarm_access::Caller;
+use swarm_gate::identity::arrival::{Arrival, INSIDE, Share};
 use swarm_model::id::NodeId;
 use swarm_model::namespace::Namespace;
-use swarm_network::DNS_SERVER;
-use tokio::io::DuplexStream;
-use tokio::net::{TcpListener, UnixStream};
+use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 
-/// The address of the APIs for tasks in networks.
-pub const INSIDE: SocketAddrV4 = SocketAddrV4::new(DNS_SERVER, 443);
-/// The port of the APIs for tasks on the node's network, where port 443 must stay free.
-const HOST_PORT: u16 = 26443;
 /// Maximum number of connections of a node's tasks.
 const CONNECTIONS_MAX: usize = 512;
 const QUEUE: usize = 64;
-
-/// A connection for the server of the APIs.
-#[derive(Debug)]
-pub enum Arrival {
-    /// TLS from a task of a node, with the task's address as that node states it.
-    Tunnel(DuplexStream, NodeId, Ipv4Addr),
-    /// Docker's API for a task of this node.
-    Socket(UnixStream, Caller, Share),
-}
-
-/// Counts a connection until it is dropped.
-#[derive(Debug)]
-pub struct Share {
-    _counted: Arc<()>,
-}
 
 #[derive(Debug)]
 pub(crate) struct Entrances {
@@ -45,12 +24,6 @@ pub(crate) struct Entrances {
     shares: Mutex<BTreeMap<Option<Namespace>, Weak<()>>>,
     /// The number of the API's CA, once a task has needed it.
     pub(super) authority: OnceLock<watch::Receiver<Option<u64>>>,
-}
-
-/// The address of the APIs for tasks on the network of `node`. Several nodes can share a machine.
-pub fn on_host(node: NodeId) -> SocketAddrV4 {
-    let [a, b, ..] = node.raw().to_le_bytes();
-    SocketAddrV4::new(Ipv4Addr::new(127, 11, a, b), HOST_PORT)
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -80,12 +53,12 @@ impl Entrances {
     }
 
     /// Returns false if the server has ended.
-    pub(super) async fn announce(&self, arrival: Arrival) -> bool {
+    pub(crate) async fn announce(&self, arrival: Arrival) -> bool {
         self.queue.send(arrival).await.is_ok()
     }
 
     /// The listener at `address`, which stays open while a task needs it.
-    pub(super) fn listener(
+    pub(crate) fn listener(
         &self,
         node: NodeId,
         address: SocketAddrV4,
@@ -105,13 +78,12 @@ impl Entrances {
     }
 
     /// Counts a connection. A namespace gets at most half of what the others leave free.
-    pub(super) fn share(&self, namespace: Option<Namespace>) -> Option<Share> {
+    pub(crate) fn share(&self, namespace: Option<Namespace>) -> Option<Share> {
         let mut all = lock(&self.shares);
         all.retain(|_, it| it.strong_count() > 0);
         let used: usize = all.values().map(Weak::strong_count).sum();
         let counted = all.get(&namespace).and_then(Weak::upgrade).unwrap_or_default();
         all.insert(namespace, Arc::downgrade(&counted));
-        (used + Arc::strong_count(&counted) <= CONNECTIONS_MAX)
-            .then_some(Share { _counted: counted })
+        (used + Arc::strong_count(&counted) <= CONNECTIONS_MAX).then_some(Share(counted))
     }
 }

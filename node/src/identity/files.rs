@@ -33,7 +33,7 @@ pub(super) fn write(path: &Path, text: &str) -> io::Result<()> {
 
 impl Files {
     pub(super) fn of(data_dir: &Path, task: TaskId) -> Self {
-        Self(crate::disk::memory_dir(data_dir).join("identities").join(task.to_string()))
+        Self(swarm_file::memory::memory_dir(data_dir).join("identities").join(task.to_string()))
     }
 
     pub(super) fn exist(&self) -> bool {

@@ -5,7 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
+use futures::future::BoxFuture;
 use swarm_access::Caller;
+use swarm_agent::identities::{Identities, NoIdentities, Presence};
+use swarm_gate::identity::arrival::{Arrival, INSIDE, on_host};
+use swarm_gate::identity::token::{self, LIFETIME, TokenOrder};
 use swarm_model::access::Grantee;
 use swarm_model::access::identity::{IdentitySpec, Projected, TokenMount};
 use swarm_model::actor::Signed;
@@ -18,11 +22,8 @@ use swarm_runtime::blocking::Blocking;
 use tokio::net::{TcpListener, UnixListener};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
-use tokio_util::sync::DropGuard;
 
-use super::entrances::{Arrival, INSIDE, on_host};
 use super::files::{self, Files};
-use super::token::{self, LIFETIME, TokenOrder};
 use super::{signing, tunnel};
 use crate::core::Core;
 
@@ -31,12 +32,8 @@ const RETRY: Duration = Duration::from_secs(2);
 /// Time for the replica to catch up with a manager.
 const REPLICATION: Duration = Duration::from_secs(2);
 
-/// The source of identities for the agent. The default provides none.
-#[derive(Debug, Clone, Default)]
-pub struct Identities(Option<Arc<Core>>);
-
-/// Keeps the identity of a task working until it is dropped. The files stay, for the next daemon.
-pub(crate) type Presence = DropGuard;
+#[derive(Debug)]
+struct OfNode(Arc<Core>);
 
 struct Keeper {
     core: Arc<Core>,
@@ -49,14 +46,17 @@ struct Keeper {
 
 type Listeners = (Option<Arc<TcpListener>>, Option<UnixListener>);
 
-impl Identities {
-    /// A simulated node has no files or sockets.
-    pub(crate) fn of(core: &Arc<Core>) -> Self {
-        Self((core.work == Blocking::Threads).then(|| core.clone()))
+/// The source of identities for the agent.
+pub(crate) fn identities(core: &Arc<Core>) -> Arc<dyn Identities> {
+    match core.work {
+        Blocking::Threads => Arc::new(OfNode(core.clone())),
+        Blocking::Inline => Arc::new(NoIdentities),
     }
+}
 
+impl OfNode {
     fn keeper(&self, task: TaskId, container: &ContainerSpec) -> Option<Keeper> {
-        let (spec, core) = (container.identity.clone()?, self.0.clone()?);
+        let (spec, core) = (container.identity.clone()?, self.0.clone());
         let address = match container.network {
             _ if !container.program.networks.is_empty() => Some(INSIDE),
             Some(Network::Host) | None => Some(on_host(core.id)),
@@ -65,8 +65,7 @@ impl Identities {
         Some(Keeper { files: Files::of(&core.data_dir, task), core, task, spec, address })
     }
 
-    /// Adds the identity to the launch of a task. After an error, the task should try again.
-    pub(crate) async fn provide(
+    async fn add_to(
         &self,
         container: &ContainerSpec,
         launch: &mut Launch,
@@ -116,14 +115,22 @@ impl Identities {
         address.iter().for_each(|it| files::advertise(*it, launch));
         Ok(Some(keeper.spawn(listeners, number)))
     }
+}
 
-    /// Takes over the identity that an earlier daemon has given to a task.
-    pub(crate) fn adopt(&self, task: TaskId, container: &ContainerSpec) -> Option<Presence> {
+impl Identities for OfNode {
+    fn provide<'a>(
+        &'a self,
+        container: &'a ContainerSpec,
+        launch: &'a mut Launch,
+    ) -> BoxFuture<'a, Result<Option<Presence>, String>> {
+        self.add_to(container, launch).boxed()
+    }
+
+    fn adopt(&self, task: TaskId, container: &ContainerSpec) -> Option<Presence> {
         Some(self.keeper(task, container).filter(|it| it.files.exist())?.spawn(None, None))
     }
 
-    /// Removes the files of a task that has ended.
-    pub(crate) fn forget(&self, task: TaskId, container: &ContainerSpec) {
+    fn forget(&self, task: TaskId, container: &ContainerSpec) {
         self.keeper(task, container).inspect(|it| it.files.remove());
     }
 }
@@ -191,8 +198,11 @@ impl Keeper {
         };
         let remount = async {
             if is_adopted && socket.is_some() {
-                crate::sockets::remount(self.core.runtimes.clone(), vec![self.files.socket()])
-                    .await;
+                swarm_runtime::sockets::remount(
+                    self.core.runtimes.clone(),
+                    vec![self.files.socket()],
+                )
+                .await;
             }
         };
         tokio::join!(of_port, of_socket, remount);

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use swarm_gate::identity::token::{TokenOrder, authority};
 use swarm_model::access::identity::Projected;
 use swarm_model::actor::Signed;
 use swarm_model::authority::PortAuthority;
@@ -16,7 +17,6 @@ use swarm_net::rpc::{Method, Refusal, RefusalCode};
 use swarm_net::transport::Peer;
 use swarm_net::{frame, jwt};
 
-use super::token::{TokenOrder, authority};
 use crate::core::Core;
 use crate::membership::{port_authority, sealing};
 
@@ -111,7 +111,7 @@ mod tests {
     use swarm_model::runtime::RuntimeSpec;
 
     use super::*;
-    use crate::dispatch::assignments::testing::{NODE, task};
+    use swarm_model::fuzz::assigned::{NODE, task};
 
     #[test]
     fn a_worker_gets_only_the_tokens_that_its_tasks_declare() {

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::{Either, select};
+use swarm_gate::identity::arrival::Arrival;
 use swarm_model::address::Holder;
 use swarm_model::id::NodeId;
 use swarm_model::namespace::Namespace;
@@ -20,7 +21,6 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::entrances::Arrival;
 use super::signing::managers;
 use crate::core::Core;
 

@@ -4,16 +4,19 @@ use std::any::Any;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use futures::future::{BoxFuture, FutureExt};
+use swarm_distribution::connection::Cluster;
 use swarm_images::{Credentials, Reference};
 use swarm_model::id::{NodeId, TaskId};
 use swarm_model::tenant::Tenant;
 use swarm_model::view::View;
 use swarm_net::transport::Transport;
+use swarm_raft::pacing;
 use swarm_runtime::Interface;
 
-use super::{Cluster, copies, garbage_collection, login, scrub, trust};
+use super::{copies, garbage_collection, login, scrub, trust};
 use crate::core::Core;
 use crate::network::guests::Guest;
 
@@ -44,6 +47,10 @@ impl Cluster for Core {
         let (view, mut heard) = (self.consensus.view(), self.heard());
         heard.retain(|id| !view.nodes.is_metered(*id) && !view.nodes.is_witness(*id));
         heard
+    }
+
+    fn pause(&self) -> Duration {
+        pacing::pause(&self.consensus.view())
     }
 
     fn transport(&self) -> &Arc<dyn Transport> {

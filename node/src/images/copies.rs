@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarm_distribution::{NodeImages, needed};
 use swarm_images::{Digest, Login, Reference};
 use swarm_model::command::Op;
 use swarm_model::event::Subject;
@@ -15,12 +16,13 @@ use swarm_model::id::NodeId;
 use swarm_model::image_copies::{ImageCopies, LoadedImage, key, keys_of, loaded_images, split_key};
 use swarm_model::service::Service;
 use swarm_model::view::View;
+use swarm_net::task;
 use swarm_raft::{News, pacing};
 use swarm_state::readers::{SETTLED, all_read};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::{NodeImages, copy_order, needed};
+use super::copy_order;
 use crate::core::Core;
 use crate::data::volumes::propose_own;
 
@@ -63,7 +65,7 @@ async fn keep(core: &Core, images: &NodeImages) {
             }
         };
         // In a rollout, each node's report is a reason for a round on all nodes.
-        pacing::rest(pacing::pause(&core.consensus.view()) * 4).await;
+        task::rest(pacing::pause(&core.consensus.view()) * 4).await;
         loop {
             let heard = tokio::select! {
                 biased;
@@ -180,7 +182,7 @@ async fn copy(core: &Core, images: &NodeImages, image: &LoadedImage<'_>) -> Resu
     let name = format!("{name}@{digest}").parse::<Reference>().map_err(|it| it.to_string())?;
     let how = images.pull_as(&name, Login::Nobody);
     let _leased = Box::pin(images.here().pull(&name, &how)).await.map_err(|it| it.to_string())?;
-    let (store, needed) = (images.here().clone(), needed(&core.consensus.view(), &images));
+    let (store, needed) = (images.here().clone(), needed::needed(&core.consensus.view(), &images));
     core.work.run(move || store.pin(&needed).map_err(|it| it.to_string())).await?;
     tracing::info!(image = %name, "this node keeps a copy of an image that is in no registry");
     Ok(())

@@ -123,7 +123,7 @@ pub(crate) async fn serve(core: Arc<Core>, from: Peer, body: Bytes) -> Result<By
 fn needs(view: &View, node: NodeId, tenant: Option<Tenant>, registry: &str) -> bool {
     let active = view
         .tasks_on(node)
-        .filter(|task| task.is_active() && super::tenant_of(view, task) == tenant);
+        .filter(|task| task.is_active() && swarm_distribution::tenant_of(view, task) == tenant);
     let mut images = active.flat_map(|task| task.images());
     images.any(|image| image.parse::<Reference>().is_ok_and(|it| it.registry() == registry))
 }
@@ -131,7 +131,7 @@ fn needs(view: &View, node: NodeId, tenant: Option<Tenant>, registry: &str) -> b
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::dispatch::assignments::testing::{NODE, task};
+    use swarm_model::fuzz::assigned::{NODE, task};
 
     use swarm_model::container::ContainerSpec;
     use swarm_model::runtime::RuntimeSpec;

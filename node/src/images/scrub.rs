@@ -9,12 +9,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarm_distribution::NodeImages;
+use swarm_distribution::suspect_layers::Layers;
 use swarm_images::{Damage, Scrub, Scrubbed};
 use tokio::time::{Instant, sleep_until};
 
-use super::NodeImages;
 use super::schedule::{Reach, Schedule};
-use super::suspect_layers::Layers;
 use crate::core::Core;
 
 /// Number of bytes that are read between two pauses. With [`PAUSE`], this amounts to a tenth of the speed of a

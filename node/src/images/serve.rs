@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::StreamExt;
+use swarm_distribution::messages::{Ask, Has, Named};
 use swarm_images::{Digest, Held};
 use swarm_model::tenant::Tenant;
 use swarm_net::frame;
 use swarm_net::rpc::{Refusal, RefusalCode};
 use swarm_net::transport::MessageStream;
 
-use super::messages::{Ask, Has, Named};
 use crate::core::Core;
 
 /// Answers whether this node has an image or a blob.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
+use swarm_distribution::{NodeImages, SIGNATURE_PATIENCE, nowhere};
 use swarm_images::{Pull, Reference};
 use swarm_model::feature::Feature;
 use swarm_model::namespace::Namespace;
@@ -14,7 +15,6 @@ use swarm_model::tenant::TrustRules;
 use swarm_model::view::View;
 use tokio::time::sleep;
 
-use super::{NodeImages, SIGNATURE_PATIENCE, nowhere};
 use crate::core::Core;
 
 /// The first and the longest pause while an image lacks its signature.

@@ -6,9 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use futures::StreamExt as _;
-use futures::stream;
+use futures::{StreamExt as _, stream};
 use swarm_control::{CHANGES_MAX, autoscale};
+use swarm_gate::remote::metrics::{Answer, Question};
 use swarm_model::autoscale::{Autoscale, ScaleStep};
 use swarm_model::command::Op;
 use swarm_model::event::Subject;
@@ -21,12 +21,13 @@ use swarm_model::service::Service;
 use swarm_model::task::Task;
 use swarm_model::view::View;
 use swarm_raft::{Error, News};
-use tokio::sync::broadcast::{Receiver, error::RecvError};
+use tokio::sync::broadcast::Receiver;
+use tokio::sync::broadcast::error::RecvError;
 use tokio::time::{Instant, sleep_until};
 
 use crate::core::Core;
 use crate::metrics::meter::{Meter, Times};
-use crate::metrics::{Answer, Question, load, remote};
+use crate::metrics::{load, remote};
 
 /// Maximum number of nodes that are asked at the same time.
 const NODES_AT_ONCE: usize = 16;

@@ -8,13 +8,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_control::{Lacks, Platforms, Scope};
+use swarm_distribution::platforms::is_mixed;
 use swarm_model::id::ServiceId;
 use swarm_model::view::View;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use crate::core::Core;
-use crate::images::platforms::is_mixed;
 
 /// Maximum number of images whose platforms are requested at the same time. Tasks that use any further image are
 /// placed without waiting for its platforms.

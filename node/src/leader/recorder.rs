@@ -9,6 +9,7 @@ use swarm_model::command::{Op, StatusReport};
 use swarm_model::id::{NodeId, TaskId};
 use swarm_model::task::TaskStatus;
 use swarm_model::view::View;
+use swarm_net::task;
 use swarm_raft::{Error, pacing};
 use swarm_state::mistake::{Mistake, plant};
 use tokio::sync::mpsc;
@@ -45,7 +46,7 @@ pub(super) async fn run(core: &Core, mut waiting: mpsc::Receiver<(NodeId, Vec<St
         if join_all(all).await.contains(&false) {
             return;
         }
-        pacing::rest(pacing::pause(&view)).await;
+        task::rest(pacing::pause(&view)).await;
     }
 }
 

@@ -185,7 +185,7 @@ fn is_lost(core: &Core, peers: &Peers) -> bool {
 /// Announces another address when the node's DNS name no longer has the current one.
 async fn follow_name(core: Arc<Core>, host: Host) {
     loop {
-        let found = swarm_images::host_addresses(&host.name, host.port).await.unwrap_or_default();
+        let found = swarm_web::host_addresses(&host.name, host.port).await.unwrap_or_default();
         let old = core.addr();
         let new = found.iter().find(|it| it.is_ipv4() == old.is_ipv4() && is_reachable(it.ip()));
         if let Some(new) = new.filter(|_| !found.contains(&old)) {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use swarm_gate::backend::{Applied, ProposeError};
 use swarm_model::actor::Actor;
 use swarm_model::authority::NewAuthority;
 use swarm_model::cluster::Cluster;
@@ -21,7 +22,6 @@ use swarm_net::frame;
 use swarm_net::rpc::{Method, Refusal, RefusalCode};
 use swarm_state::readers::unreadable;
 
-use crate::backend::{Applied, ProposeError};
 use crate::core::Core;
 use crate::membership::key_distribution::{hand_out, other_managers};
 use crate::membership::keys::{ManagerKeys, NO_KEY};

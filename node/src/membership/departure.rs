@@ -155,7 +155,7 @@ async fn part(
     }
     drain(core, node, actor).await?;
     give_up_vote(core, node).await?;
-    let op = crate::data::node_removal::command(&core.consensus.view(), core.id, node, true);
+    let op = swarm_gate::calls::node_removal::command(&core.consensus.view(), core.id, node, true);
     let command = core.command_of(actor.clone(), request.request, op);
     let applied = core.consensus.propose(&command).await?;
     applied.outcome.map(drop).map_err(|rejection| refused(&rejection))

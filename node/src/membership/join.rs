@@ -86,7 +86,8 @@ pub struct JoinGrant {
     pub manager_keys: Option<Bytes>,
     /// What the node needs to encrypt its files, if autolock is on.
     #[serde(default)]
-    pub autolock: Option<(swarm_model::autolock::UnlockMethods, crate::autolock::LockGrant)>,
+    pub autolock:
+        Option<(swarm_model::autolock::UnlockMethods, crate::autolock::messages::LockGrant)>,
 }
 
 fn refuse(code: RefusalCode, message: impl Into<String>) -> Refusal {

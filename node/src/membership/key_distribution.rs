@@ -6,11 +6,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use swarm_gate::backend::ProposeError;
 use swarm_model::id::NodeId;
 use swarm_model::node::Role;
 use swarm_net::rpc::Method;
 
-use crate::backend::ProposeError;
 use crate::core::Core;
 
 /// Deadline of a call to another manager.

@@ -9,6 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarm_gate::backend::ProposeError;
 use swarm_model::actor::Actor;
 use swarm_model::id::{NodeId, RequestId};
 use swarm_model::node::{Node, NodeSpec, Role};
@@ -19,7 +20,6 @@ use swarm_net::transport::CallError;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use crate::backend::ProposeError;
 use crate::core::Core;
 use crate::membership::departure::{self, Failed, LeaveRequest};
 

@@ -7,8 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use swarm_model::node::Role;
 use swarm_model::view::View;
-use swarm_net::frame;
 use swarm_net::rpc::{Method, Refusal, RefusalCode};
+use swarm_net::{frame, task};
 use swarm_raft::pacing;
 
 use crate::config::{self, Peers};
@@ -81,7 +81,7 @@ async fn follow_members(core: &Core, mut kept: Peers) {
         }
         known = View::clone(&view);
         // Each round reads all nodes and may sync a file.
-        pacing::rest(pacing::pause(&view) * 4).await;
+        task::rest(pacing::pause(&view) * 4).await;
     }
 }
 

@@ -11,13 +11,13 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use swarm_file::vault;
-use swarm_images::Proxies;
 use swarm_model::id::NodeId;
 use swarm_net::port::Duplex;
 use swarm_net::quic::{Contact, Contacts, Mesh, Reach};
 use swarm_net::task::TaskGroup;
 use swarm_net::tunnel::{Host, Internet, TcpPort, is_distant};
 use swarm_runtime::blocking::Blocking;
+use swarm_web::Proxies;
 use tokio::net::TcpListener;
 
 use crate::config::{self, ConfigError, NodeConfig};
@@ -40,7 +40,7 @@ struct Machine(Proxies);
 
 impl Internet for Machine {
     fn resolve<'a>(&'a self, host: &'a Host) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>> {
-        swarm_images::host_addresses(&host.name, host.port).boxed()
+        swarm_web::host_addresses(&host.name, host.port).boxed()
     }
 
     fn connect<'a>(&'a self, host: &'a Host) -> BoxFuture<'a, io::Result<Box<dyn Duplex>>> {

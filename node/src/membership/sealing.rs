@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use swarm_gate::backend::ProposeError;
 use swarm_model::cluster::SealingKey;
 use swarm_model::command::Op;
 use swarm_model::config::Data;
@@ -24,7 +25,6 @@ use swarm_net::transport::{CallError, Peer};
 use swarm_state::readers::unreadable;
 use tokio::time::Instant;
 
-use crate::backend::ProposeError;
 use crate::core::Core;
 use crate::membership::key_distribution::{hand_out, other_managers};
 use crate::membership::keys::ManagerKeys;

@@ -11,6 +11,7 @@
 use std::time::Duration;
 
 use ring::digest::{SHA256, digest};
+use swarm_gate::backend::ProposeError;
 use swarm_model::actor::Actor;
 use swarm_model::cluster::{Cluster, LimitedToken};
 use swarm_model::command::Op;
@@ -18,7 +19,6 @@ use swarm_model::id::{RequestId, TokenId};
 use swarm_model::node::Role;
 use swarm_net::ca::{ClusterSecret, Root};
 
-use crate::backend::ProposeError;
 use crate::core::Core;
 use crate::membership::keys::ManagerKeys;
 use crate::propose;

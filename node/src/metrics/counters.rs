@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use swarm_gate::remote::metrics::TaskUse;
 use swarm_model::id::TaskId;
 use swarm_runtime::{Detail, TaskCounters};
 use tokio::time::Instant;
 
-use super::messages::TaskUse;
 use super::meter::{Meter, Times};
 use crate::core::Core;
 

@@ -8,14 +8,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use swarm_gate::remote::top::TASKS_MAX;
 use swarm_model::id::{NodeId, TaskId};
 use swarm_net::frame;
 use swarm_net::rpc::{Method, Refusal, RefusalCode};
+use swarm_runtime::Detail;
 
 use super::counters;
 use crate::core::Core;
-use crate::remote::top::TASKS_MAX;
-use swarm_runtime::Detail;
 
 /// CPU time of tasks since their start, in microseconds.
 type CpuTimes = BTreeMap<TaskId, u64>;

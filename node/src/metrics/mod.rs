@@ -2,11 +2,8 @@
 
 mod counters;
 pub(crate) mod load;
-mod messages;
 pub(crate) mod meter;
 mod own_series;
 pub(crate) mod remote;
 pub mod sampler;
 pub(crate) mod sampling;
-
-pub use messages::{Answer, Curve, POINTS_MAX, Question, Sample, Subjects, TaskUse, unix_seconds};

@@ -4,12 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use swarm_gate::remote::metrics::{
+    Answer, Curve, POINTS_MAX, Question, Sample, Subjects, unix_seconds,
+};
 use swarm_metrics::{Exposition, History, Key, Window, codec};
 use swarm_model::id::{NodeId, ServiceId};
 use swarm_net::rpc::{Method, Refusal, RefusalCode};
 use swarm_runtime::Detail;
 
-use super::messages::{Answer, Curve, POINTS_MAX, Question, Sample, Subjects, unix_seconds};
 use super::meter::Meter;
 use super::{counters, own_series};
 use crate::core::Core;

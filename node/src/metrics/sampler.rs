@@ -2,10 +2,9 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use swarm_gate::remote::metrics::Sample;
 use swarm_metrics::{Gauges, History};
 use tokio::sync::watch;
-
-use super::messages::Sample;
 
 /// The newest sample and the history.
 #[derive(Debug, Default)]

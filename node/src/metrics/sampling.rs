@@ -5,13 +5,13 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarm_gate::remote::metrics::{Sample, TaskUse, unix_seconds};
 use swarm_metrics::{Archive, History, INTERVAL, Key, MachineMeter};
 use swarm_model::id::TaskId;
 use swarm_model::units;
 use tokio::time::{Instant, sleep};
 
 use super::counters;
-use super::messages::{Sample, TaskUse, unix_seconds};
 use super::meter::Meter;
 use crate::core::Core;
 use crate::disk;

@@ -267,7 +267,7 @@ fn names_of(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::dispatch::assignments::testing;
+    use swarm_model::fuzz::assigned;
 
     #[test]
     fn a_balancer_that_includes_unready_tasks_lists_them_from_their_start() {
@@ -280,7 +280,7 @@ mod tests {
             (ObservedState::Running, [true, true]),
             (ObservedState::Failed, [false, false]),
         ] {
-            let mut task = testing::task(1, "db");
+            let mut task = assigned::task(1, "db");
             task.status.state = state;
             assert_eq!([&headless, &unready].map(|it| is_listed(it, &task)), expect, "{state:?}");
         }

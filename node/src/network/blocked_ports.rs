@@ -3,9 +3,8 @@
 use std::net::{IpAddr, SocketAddr, SocketAddrV4};
 
 use swarm_model::view::View;
+use swarm_network::frames_port::for_frames;
 use swarm_network::topology::Closed;
-
-use super::frames_port::for_frames;
 
 /// The blocked ports: each node's mesh port, and the port at which its data plane receives frames. `listen` is the
 /// listening address of this node's mesh.

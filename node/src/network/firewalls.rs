@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
+use swarm_gate::backend::Traffic;
 use swarm_model::id::NodeId;
 use swarm_model::port::{HostPort, Port};
 use swarm_net::frame;
@@ -16,15 +16,6 @@ use crate::core::Core;
 const PATIENCE: Duration = Duration::from_secs(1);
 /// The number and the length of the sentences that are taken from another node.
 const ANSWER_MAX: (usize, usize) = (4, 1000);
-
-/// The traffic that has to pass.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Traffic {
-    /// That of containers in networks.
-    Networks,
-    /// That to these ports of tasks in the host's network.
-    Host(Vec<Port>),
-}
 
 /// A sentence of the form `effect: remedy` for each firewall of `node` that stops `traffic`. Empty if the node
 /// does not answer.

@@ -1,12 +1,11 @@
 //! Which networks are LANs on each node, and which of their containers may be routers. Pure.
 
+use swarm_control::standalone_addresses::settings;
 use swarm_model::id::ObjectId;
 use swarm_model::network::NetworkSpec;
 use swarm_model::object::Declaration as _;
 use swarm_model::task_template::TaskTemplate;
 use swarm_model::view::View;
-
-use crate::standalone_addresses::settings;
 
 /// Whether `network` is a bridge network of Docker's clients: their default network, or one with that driver.
 pub(super) fn is_lan(view: &View, network: ObjectId) -> bool {

@@ -8,10 +8,8 @@ mod balancers;
 mod blocked_ports;
 pub(crate) mod firewalls;
 mod floating;
-mod frames_port;
 pub(crate) mod guests;
 mod hostname;
-mod ipv6;
 mod keys;
 mod lans;
 mod meanings;
@@ -43,6 +41,7 @@ use swarm_model::id::NodeId;
 use swarm_model::traffic::Reader;
 use swarm_model::view::View;
 use swarm_network::control::{Client, Error, PROTOCOL, PeerStatus, Request, Response, Status};
+use swarm_network::frames_port::for_frames;
 use swarm_network::{FAILURE, Started};
 use swarm_runtime::process::DATA_PLANE as DIR;
 use tokio::io::AsyncReadExt as _;
@@ -50,16 +49,12 @@ use tokio::net::UnixStream;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-pub use self::frames_port::for_frames;
 use crate::config::NodeConfig;
 use crate::core::Core;
 
-pub use ipv6::subnet as ipv6_subnet;
 pub(crate) use keys::serve;
 pub(crate) use ports::within as published_ports;
-pub use ports::{has_closed_ports, is_internal};
 pub(crate) use scope::{Differences, Scope, changed};
-pub use taken_ports::of as taken_ports_of;
 pub(crate) use taken_ports::{first as first_taken_port, publisher, tell as tell_taken_ports};
 pub(crate) use topology::{addresses, takes_connections, templates_in_use};
 

@@ -3,21 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddrV4};
 
+use swarm_gate::networks::has_closed_ports;
 use swarm_model::endpoint::Balance;
 use swarm_model::id::NodeId;
-use swarm_model::network::NetworkSpec;
-use swarm_model::object::Declaration as _;
 use swarm_model::port::{Port, Protocol, PublishMode};
 use swarm_model::service::Service;
 use swarm_model::task::Task;
 use swarm_model::task_state::DesiredState;
-use swarm_model::task_template::TaskTemplate;
 use swarm_model::view::View;
 use swarm_network::topology::PublishedPort;
+use swarm_runtime::standalone_options::StandaloneOptions;
 
 use super::scope::Scope;
 use super::topology::{addresses, takes_connections};
-use crate::standalone_options::StandaloneOptions;
 
 /// A port of a node.
 type Key = (Protocol, u16);
@@ -71,7 +69,7 @@ pub(crate) fn within(
         let owner = owners.get(&key(port));
         owner.map_or_else(|| !is_removed(view, task), |owner| owner.id == task.service)
     };
-    let with_ipv6 = |id: &_| super::ipv6::is_on(view, *id);
+    let with_ipv6 = |id: &_| swarm_gate::networks::ipv6::is_on(view, *id);
     for task in scope.tasks(view).into_iter().filter(|task| !task.ports().is_empty()) {
         // TCP is forwarded to the task's address in its first network with IPv6. If no network has IPv6, the
         // target is the address in the task's first network, which is the value of `{{.Task.Address}}`.
@@ -123,19 +121,6 @@ pub(crate) fn within(
     found.into_iter().map(port).collect()
 }
 
-/// Whether a task publishes none of its ports. As in Docker, internal networks close the ports of a standalone
-/// container, but not those of a service.
-pub fn has_closed_ports(view: &View, template: &TaskTemplate) -> bool {
-    template.standalone().is_some() && is_internal(view, template)
-}
-
-/// Whether tasks with this `template` have networks, and all of them are internal.
-pub fn is_internal(view: &View, template: &TaskTemplate) -> bool {
-    let networks = &template.runtime.program().networks;
-    let spec = |id| view.objects.get(&id).and_then(|object| NetworkSpec::of(&object.spec));
-    !networks.is_empty() && networks.iter().all(|it| spec(it.network).is_some_and(|it| it.internal))
-}
-
 /// Whether the port `declared` of a task stays closed over IPv6. If an update has removed the port, the previous
 /// spec decides until the task has ended.
 fn is_ipv4_only(view: &View, task: &Task, declared: &Port) -> bool {
@@ -164,7 +149,7 @@ mod tests {
     use swarm_model::task_template::TaskTemplate;
 
     use super::*;
-    use crate::dispatch::assignments::testing;
+    use swarm_model::fuzz::assigned;
 
     const NETWORK: ObjectId = ObjectId::from_raw(7);
     const HERE: NodeId = NodeId::from_raw(1);
@@ -172,7 +157,7 @@ mod tests {
     const AWAY: NodeId = NodeId::from_raw(3);
 
     fn template(published: u16, mode: PublishMode) -> TaskTemplate {
-        let mut template = TaskTemplate::clone(&testing::task(1, "web").template);
+        let mut template = TaskTemplate::clone(&assigned::task(1, "web").template);
         let (name, aliases) = ("shop".to_owned(), Vec::new());
         template.runtime.program_mut().networks =
             vec![NetworkReference { network: NETWORK, name, aliases, address: None }];
@@ -205,7 +190,7 @@ mod tests {
             created_by: None,
         });
         for (number, (node, template)) in (1..).zip(tasks) {
-            let mut task = testing::task(service * 10 + number, "web");
+            let mut task = assigned::task(service * 10 + number, "web");
             (task.service, task.node) = (id, Some(*node));
             task.template = Arc::new((*template).clone());
             task.status.state = ObservedState::Running;

@@ -5,7 +5,6 @@ use std::net::IpAddr;
 
 use bytes::Bytes;
 use swarm_model::port::HostPort;
-use swarm_model::service::Service;
 use swarm_net::gossip::StatusKey;
 use swarm_network::control::TakenPort;
 use swarm_network::{Publisher, occupant};
@@ -67,14 +66,6 @@ pub(crate) fn tell(core: &Core, ports: &[TakenPort], told: &mut String) {
         }
     }
     *told = now;
-}
-
-/// The ports of `service` that are listed in `lines`, each with the program that occupies it.
-pub fn of<'a>(service: &'a Service, lines: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
-    let is_own = |port: &str| {
-        service.spec.task_template.ports.iter().any(|own| own.host().to_string() == port)
-    };
-    lines.lines().filter_map(|line| line.split_once(' ')).filter(move |(port, _)| is_own(port))
 }
 
 #[cfg(test)]

@@ -10,10 +10,10 @@ use swarm_model::subnet::Subnet;
 use swarm_model::task::Task;
 use swarm_model::view::View;
 use swarm_network::topology::{LocalTask, Network, Sandbox, Service, Topology};
+use swarm_runtime::standalone_options::StandaloneOptions;
 
 use super::sandbox::{Facts, METADATA};
 use super::scope::Scope;
-use crate::standalone_options::StandaloneOptions;
 
 /// The network of [guests](super::guests). Each node has its own.
 pub(super) const GUESTS: ObjectId = ObjectId::from_raw(u128::from_be_bytes(*b"network: guests "));

@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use swarm_control::rootless::{is_proxied, is_rootless};
+use swarm_gate::networks::{self, ipv6};
 use swarm_model::address::Holder;
 use swarm_model::endpoint::EndpointMode;
 use swarm_model::id::{NodeId, ObjectId};
@@ -17,16 +19,15 @@ use swarm_model::task_template::TaskTemplate;
 use swarm_model::tenant_network;
 use swarm_model::traffic::POD_NETWORK;
 use swarm_model::view::View;
+use swarm_network::frames_port::for_frames;
 use swarm_network::topology::{
     self, Endpoint, LocalTask, Network, NodeAccess, ServiceKey, Services, Topology,
 };
+use swarm_runtime::standalone_options::StandaloneOptions;
 
-use super::frames_port::for_frames;
 use super::meanings::Meanings;
 use super::scope::Scope;
-use super::{balancers, floating, hostname, ipv6, lans, policies, ports, tenants};
-use crate::proxy::{is_proxied, is_rootless};
-use crate::standalone_options::StandaloneOptions;
+use super::{balancers, floating, hostname, lans, policies, ports, tenants};
 
 /// The networks as node `own` needs them. `heard` is the set of other nodes that gossip can reach. Tasks on
 /// unreachable nodes get no connections, even if there is no leader to declare those nodes down.
@@ -70,7 +71,12 @@ fn node_access(view: &View, own: NodeId) -> Option<NodeAccess> {
     let source = address(own).unwrap_or(swarm_model::container::NODE_ADDRESS);
     let is_free =
         !view.nodes.values().filter_map(|it| address(it.id)).any(|it| subnet.contains(it));
-    is_free.then(|| NodeAccess { network, subnet, source, api: crate::identity::on_host(own) })
+    is_free.then(|| NodeAccess {
+        network,
+        subnet,
+        source,
+        api: swarm_gate::identity::arrival::on_host(own),
+    })
 }
 
 /// Like [`of`], but without peers, and only with the entries of `scope`. `Differences` has to notice a change
@@ -132,7 +138,8 @@ pub(super) fn part(
     topology.sort();
     if tenants::has_sandbox(view) {
         let is_open = |task: &&Task| {
-            addresses(view, task).next().is_some() && !ports::has_closed_ports(view, &task.template)
+            addresses(view, task).next().is_some()
+                && !networks::has_closed_ports(view, &task.template)
         };
         let tasks = scope.tasks(view).into_iter().map(|task| &**task).filter(is_open);
         tenants::expose(&mut topology, (view, scope, own), tasks);
@@ -323,13 +330,13 @@ mod tests {
     use swarm_model::task_state::ObservedState;
 
     use super::*;
-    use crate::dispatch::assignments::testing;
+    use swarm_model::fuzz::assigned;
 
     const SHOP: ObjectId = ObjectId::from_raw(7);
     const OTHER: ObjectId = ObjectId::from_raw(8);
 
     fn template(network: ObjectId, alias: &str) -> TaskTemplate {
-        let mut template = TaskTemplate::clone(&testing::task(1, "api").template);
+        let mut template = TaskTemplate::clone(&assigned::task(1, "api").template);
         let (name, aliases) = (network.to_string(), vec![alias.parse().unwrap()]);
         template.runtime.program_mut().networks =
             vec![NetworkReference { network, name, aliases, address: None }];
@@ -347,7 +354,7 @@ mod tests {
         new: TaskTemplate,
         state: ObservedState,
     ) -> Vec<topology::Service> {
-        let (mut view, mut task) = (View::default(), testing::task(1, "api"));
+        let (mut view, mut task) = (View::default(), assigned::task(1, "api"));
         let spec = ServiceSpec::new("api".parse().unwrap(), ServiceMode::Global {}, new.clone());
         let mut spec = spec;
         swarm_model::labels::Labelled::set_labels(&mut spec, labels);
@@ -369,7 +376,7 @@ mod tests {
         view.set_address(SHOP, Holder::Service(task.service), Some([10, 0, 0, 1].into()));
         view.set_address(SHOP, Holder::Task(task.id), Some([10, 0, 0, 2].into()));
         view.put_task(task);
-        let mut all = services(&view, &Scope::all(&view), testing::NODE, &BTreeSet::new());
+        let mut all = services(&view, &Scope::all(&view), assigned::NODE, &BTreeSet::new());
         all.remove(&SHOP).unwrap_or_default().into_values().collect()
     }
 

@@ -9,6 +9,7 @@ use serde_json::{from_value, json};
 use swarm_model::address::Holder;
 use swarm_model::container::ContainerSpec;
 use swarm_model::feature::Feature;
+use swarm_model::fuzz::assigned::{self, NODE};
 use swarm_model::id::{NodeId, ObjectId, ServiceId, TaskId};
 use swarm_model::meta::{Meta, Version};
 use swarm_model::node::Role;
@@ -30,7 +31,6 @@ use swarm_network::topology::Topology;
 use super::scope::Differences;
 use super::tracker::Tracker;
 use super::{blocked_ports, sample, topology};
-use crate::dispatch::assignments::testing::{self, NODE};
 
 const NETWORK: ObjectId = ObjectId::from_raw(1 << 20);
 pub(crate) const OTHER: NodeId = NodeId::from_raw(2);
@@ -118,7 +118,7 @@ fn put_task(view: &mut View, number: u16, choices: &mut Choices) {
         service: ServiceId::from_raw((number / 2).into()),
         template: Arc::new(choices.template(number / 2)),
         node: Some(choices.of([OTHER, NODE])),
-        ..testing::task(number.into(), "app")
+        ..assigned::task(number.into(), "app")
     };
     let mut task = view.tasks.get(&new.id).map_or(new, |it| Task::clone(it));
     task.status.state = choices.of([Running, Running, Starting, Failed]);
@@ -143,7 +143,7 @@ fn put_replica(view: &mut View, number: u16, choices: &mut Choices) {
         slot: Slot::Replica((number / 4).into()),
         template: service.template.clone(),
         node: Some(choices.of([OTHER, NODE])),
-        ..testing::task(u128::from(number) + 20_000, "app")
+        ..assigned::task(u128::from(number) + 20_000, "app")
     };
     let mut task =
         view.remove_task(new.id).filter(|it| it.holds_node()).map_or(new, |it| Task::clone(&it));

@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use swarm_gate::admission;
+use swarm_gate::backend::ProposeError;
 use swarm_model::command::{Command, Op};
 use swarm_model::outcome::Rejection;
 use swarm_model::tenant::Admission;
@@ -10,8 +12,6 @@ use swarm_raft::{Applied, Error};
 use tokio::time::Instant;
 
 use super::permission;
-use crate::admission;
-use crate::backend::ProposeError;
 use crate::core::Core;
 
 /// The inner error says why the change is forbidden.

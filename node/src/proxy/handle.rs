@@ -2,11 +2,10 @@
 //! variables that tasks get when they start. The variables hold the addresses of *endpoints*. An endpoint is a
 //! local address at which tasks reach one port of a service.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use swarm_model::id::TaskId;
-use tokio::sync::{Semaphore, watch};
+use swarm_agent::endpoints::EndpointVariables;
+use tokio::sync::Semaphore;
 
 /// Maximum number of connections of each kind in [`Limits`]. A proxied connection to another node takes one stream
 /// of the mesh connection to that node. The limit is so low that one mesh connection has a stream for every
@@ -22,9 +21,6 @@ const DESCRIPTORS_MAX: usize = 1 << 17;
 /// Maximum number of connections to local tasks that are being opened at the same time. Opening a connection
 /// briefly needs a thread.
 const OPENING_MAX: usize = 32;
-
-/// Environment variables.
-pub(super) type Variables = BTreeMap<String, String>;
 
 /// Separate limits for connections from tasks and connections from outside clients, so that outside clients cannot
 /// starve the tasks.
@@ -51,7 +47,7 @@ pub struct Proxy {
     pub(super) listeners: Arc<Semaphore>,
     pub(super) opening: Arc<Semaphore>,
     /// The variables of the tasks whose endpoints are open.
-    pub(super) variables: watch::Sender<BTreeMap<TaskId, Variables>>,
+    pub(crate) variables: EndpointVariables,
 }
 
 impl Default for Proxy {
@@ -62,7 +58,7 @@ impl Default for Proxy {
             served: Limits { tasks: permits(0), outside: permits(0) },
             listeners: permits(0),
             opening: permits(OPENING_MAX),
-            variables: watch::Sender::default(),
+            variables: EndpointVariables::default(),
         }
     }
 }
@@ -79,17 +75,5 @@ impl Proxy {
             outside.add_permits(connections);
         }
         self.listeners.add_permits(descriptors / DESCRIPTORS_PER_LISTENER);
-    }
-
-    /// Waits until the endpoints of `task` are open, and returns the environment variables that hold their
-    /// addresses.
-    ///
-    /// # Cancel safety
-    /// Safe.
-    pub(crate) async fn variables_of(&self, task: TaskId) -> BTreeMap<String, String> {
-        let mut all = self.variables.subscribe();
-        // The wait cannot fail, because this handle keeps the channel open.
-        let found = all.wait_for(|all| all.contains_key(&task)).await;
-        found.ok().and_then(|all| all.get(&task).cloned()).unwrap_or_default()
     }
 }

@@ -10,14 +10,12 @@ mod endpoints;
 mod files;
 mod handle;
 mod listeners;
-mod loopback;
 mod permission;
 mod plan;
 mod planner;
 mod relay;
 mod rootless;
 mod route;
-mod scope;
 mod serve;
 mod stand_ins;
 #[cfg(test)]
@@ -29,6 +27,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rustix::process::{Resource, Rlimit, geteuid, getrlimit, setrlimit};
+use swarm_control::rootless::is_rootless;
 use swarm_model::view::View;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -37,9 +36,6 @@ use self::stand_ins::StandIns;
 use crate::core::Core;
 
 pub use handle::Proxy;
-pub(crate) use loopback::task_address;
-pub use scope::warnings;
-pub(crate) use scope::{ROOTLESS_LABEL, is_proxied, is_rootless, obstacle};
 pub(crate) use serve::serve;
 pub(crate) use wire::{ASK, MESSAGE};
 

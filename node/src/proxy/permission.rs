@@ -5,6 +5,7 @@
 
 use std::net::Ipv4Addr;
 
+use swarm_control::rootless;
 use swarm_model::address::Holder;
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::ingress::INGRESS;
@@ -13,7 +14,6 @@ use swarm_model::task::TaskStatus;
 use swarm_model::task_state::DesiredState;
 use swarm_model::view::View;
 
-use super::scope;
 use super::wire::Ask;
 use crate::network::addresses;
 
@@ -39,7 +39,7 @@ pub(super) fn check(
     let task = view.tasks.get(&ask.task).filter(|it| it.node == Some(own) && it.holds_node());
     let task = task.ok_or(Denial::NoSuchTask)?;
     let (_, first) = addresses(view, task).next().ok_or(Denial::NoSuchTask)?;
-    if !scope::task_ports(view, task).contains(&ask.port) {
+    if !rootless::task_ports(view, task).contains(&ask.port) {
         return Err(Denial::Undeclared);
     }
     if !view.nodes.contains_key(&caller) {

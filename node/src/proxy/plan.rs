@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddrV4};
 
+use swarm_control::rootless;
 use swarm_model::address::Holder;
 use swarm_model::id::{NodeId, ObjectId, ServiceId, TaskId};
 use swarm_model::ingress::INGRESS;
@@ -11,10 +12,10 @@ use swarm_model::service::Service;
 use swarm_model::subnet::Subnet;
 use swarm_model::task::Task;
 use swarm_model::view::View;
+use swarm_network::loopback;
 
 use super::endpoints::Endpoints;
 use super::route::{Route, Target};
-use super::{loopback, scope};
 use crate::network::{Scope, addresses, published_ports, takes_connections, templates_in_use};
 
 /// What the proxy of a node without root has to provide.
@@ -80,7 +81,7 @@ fn names(view: &View, own: NodeId) -> BTreeMap<ObjectId, Names> {
 pub(super) fn names_of(view: &View, service: &Service) -> BTreeSet<(ObjectId, String, u16)> {
     let mut all = BTreeSet::new();
     for template in templates_in_use(service, view.tasks_of(service.id)) {
-        let ports = scope::ports(service, template);
+        let ports = rootless::ports(service, template);
         // Tasks in the ingress network do not reach each other.
         let networks = template.runtime.program().networks.iter().filter(|it| it.name != INGRESS);
         for joined in networks.filter(|it| !view.is_borrowed(&service.spec.namespace, it.network)) {
@@ -109,7 +110,7 @@ pub(super) fn route(
     let serves = |task: &&Task| {
         task.status.runs()
             && view.addresses.contains_key(&(network, Holder::Task(task.id)))
-            && scope::task_ports(view, task).contains(&port)
+            && rootless::task_ports(view, task).contains(&port)
     };
     let tasks = services.iter().flat_map(|id| view.tasks_of(*id));
     let mut tasks: Vec<&Task> = tasks.map(|task| &**task).filter(serves).collect();

@@ -84,8 +84,8 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::dispatch::assignments::testing::NODE;
     use crate::network::tracker_tests::{OTHER, WITH_PORT, cluster, edit};
+    use swarm_model::fuzz::assigned::NODE;
 
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(64))]

@@ -92,7 +92,7 @@ impl Rootless {
             variables.insert(FILE_VARIABLE.to_owned(), file);
             (*task, variables)
         };
-        core.proxy.variables.send_replace(tasks.iter().map(variables).collect());
+        core.proxy.variables.set(tasks.iter().map(variables).collect());
         has_ports || self.write_failed || !self.services.failed().is_empty()
     }
 

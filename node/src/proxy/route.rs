@@ -6,8 +6,7 @@ use std::net::IpAddr;
 use swarm_model::endpoint::Balance;
 use swarm_model::id::{NodeId, TaskId};
 use swarm_model::subnet::Subnet;
-
-use super::loopback::hash;
+use swarm_network::loopback::hash;
 
 /// A port of a task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

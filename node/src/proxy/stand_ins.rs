@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 
+use swarm_control::rootless;
 use swarm_model::id::{NodeId, ObjectId, ServiceId, TaskId};
 use swarm_model::task::Task;
 use swarm_model::view::View;
@@ -15,7 +16,6 @@ use swarm_network::StandIn;
 
 use super::listeners::Listeners;
 use super::route::{Route, Target};
-use super::scope;
 use crate::core::Core;
 use crate::network;
 
@@ -29,13 +29,13 @@ pub(super) struct Wanted {
 
 /// The stand-ins that node `own` needs. Pure.
 pub(super) fn wanted(view: &View, own: NodeId) -> BTreeMap<TaskId, Wanted> {
-    let nodes = view.nodes.values().filter(|node| node.id != own && scope::is_rootless(node));
+    let nodes = view.nodes.values().filter(|node| node.id != own && rootless::is_rootless(node));
     let tasks = nodes.flat_map(|node| view.tasks_on(node.id));
     let entry = |task: &Arc<Task>| {
         let addresses: BTreeMap<_, _> = network::addresses(view, task).collect();
-        let is_needed = task.holds_node() && scope::is_proxied(view, task);
+        let is_needed = task.holds_node() && rootless::is_proxied(view, task);
         let node = task.node.filter(|_| is_needed && !addresses.is_empty())?;
-        Some((task.id, Wanted { node, addresses, ports: scope::task_ports(view, task) }))
+        Some((task.id, Wanted { node, addresses, ports: rootless::task_ports(view, task) }))
     };
     tasks.filter_map(entry).collect()
 }
@@ -48,7 +48,7 @@ pub(super) fn may_differ(old: &View, new: &View) -> bool {
         before != after && new.tasks_of(*id).next().is_some()
     };
     old.nodes != new.nodes
-        || network::changed(&old.tasks, &new.tasks).any(|(_, task)| scope::is_proxied(new, task))
+        || network::changed(&old.tasks, &new.tasks).any(|(_, task)| rootless::is_proxied(new, task))
         || network::changed(&old.services, &new.services).any(|(id, _)| has_other_ports(id))
 }
 

@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 
+use swarm_control::rootless::{self, ROOTLESS_LABEL};
 use swarm_model::address::Holder;
 use swarm_model::endpoint::Balance;
-use swarm_model::fuzz::sample;
+use swarm_model::fuzz::{assigned, sample};
 use swarm_model::id::{NodeId, ObjectId, ServiceId, TaskId};
 use swarm_model::labels::Labelled as _;
 use swarm_model::meta::{Meta, Version};
@@ -19,15 +20,14 @@ use swarm_model::task::Task;
 use swarm_model::task_state::{DesiredState, ObservedState};
 use swarm_model::task_template::TaskTemplate;
 use swarm_model::view::View;
+use swarm_network::loopback;
 
 use super::endpoints::Endpoints;
 use super::permission::{self, Denial};
 use super::plan::{self, Plan};
 use super::route::{Route, Target};
-use super::scope::{self, ROOTLESS_LABEL};
+use super::stand_ins;
 use super::wire::{Ask, Message};
-use super::{loopback, stand_ins};
-use crate::dispatch::assignments::testing;
 
 const SHOP: ObjectId = ObjectId::from_raw(7);
 const BANK: ObjectId = ObjectId::from_raw(8);
@@ -40,7 +40,7 @@ fn port(published: u16, target: u16, mode: PublishMode) -> Port {
 }
 
 fn spec(name: &str, network: ObjectId, label: Option<&str>, ports: &[Port]) -> ServiceSpec {
-    let mut template = TaskTemplate::clone(&testing::task(1, name).template);
+    let mut template = TaskTemplate::clone(&assigned::task(1, name).template);
     template.runtime.program_mut().networks = vec![NetworkReference {
         network,
         name: network.to_string(),
@@ -73,7 +73,7 @@ fn add(view: &mut View, service: u8, spec: ServiceSpec, nodes: &[NodeId]) {
         created_by: None,
     });
     for (number, node) in (service * 10 + 1..).zip(nodes) {
-        let mut task = testing::task(number.into(), "program");
+        let mut task = assigned::task(number.into(), "program");
         (task.service, task.node, task.template) = (id, Some(*node), template.clone());
         task.status.state = ObservedState::Running;
         let network = template.runtime.program().networks[0].network;
@@ -284,13 +284,13 @@ fn what_needs_root_is_named() {
     let udp = Port { protocol: Protocol::Udp, ..port(5353, 53, PublishMode::Ingress) };
     let ports = [udp, port(80, 80, PublishMode::Ingress), port(8080, 80, PublishMode::Ingress)];
     let bad = spec("dns", SHOP, Some("53/udp"), &ports);
-    let warnings = scope::warnings(&cluster(), &bad);
+    let warnings = rootless::warnings(&cluster(), &bad);
     let ends = ["like 9000,9001", "does not answer at port 5353/udp", "to open port 80/tcp"];
     assert_eq!(warnings.len(), ends.len(), "{warnings:?}");
     assert!(warnings.iter().zip(ends).all(|(it, end)| it.ends_with(end)), "{warnings:?}");
-    assert_eq!(scope::warnings(&View::default(), &spec("dns", SHOP, None, &ports)), [""; 0]);
-    assert!(scope::obstacle(&bad.task_template).unwrap().contains("port 53/udp"));
-    assert_eq!(scope::obstacle(&spec("web", SHOP, None, &ports[1..]).task_template), None);
+    assert_eq!(rootless::warnings(&View::default(), &spec("dns", SHOP, None, &ports)), [""; 0]);
+    assert!(rootless::obstacle(&bad.task_template).unwrap().contains("port 53/udp"));
+    assert_eq!(rootless::obstacle(&spec("web", SHOP, None, &ports[1..]).task_template), None);
 }
 
 #[test]

@@ -1,6 +1,5 @@
 //! Recovery of a node and its cluster after the loss of a replica, of committed history, or of the majority.
 
-pub mod advice;
 pub(crate) mod divergence;
 pub mod epoch;
 pub(crate) mod incarnation;

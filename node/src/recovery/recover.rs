@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use swarm_gate::backend::{RecoveryMember, RecoveryReport};
 use swarm_model::epoch::{Epoch, Recovery};
 use swarm_model::id::NodeId;
 use swarm_model::meta::{Revision, Term};
@@ -20,7 +21,6 @@ use swarm_model::view::View;
 use swarm_raft::{Replica, Tables, found};
 use swarm_state::store::{self, Store};
 
-use crate::backend::{RecoveryMember, RecoveryReport};
 use crate::config::{ConfigError, NodeConfig};
 use crate::membership::keys::{KeyError, KeyRing};
 use crate::recovery::request::RecoveryRequest;

@@ -8,13 +8,12 @@ use std::collections::BTreeSet;
 use std::sync::PoisonError;
 use std::time::Duration;
 
+use swarm_gate::backend::{ProposeError, RecoveryReport};
 use swarm_model::id::NodeId;
 use swarm_model::meta::Revision;
 use swarm_model::units;
 use swarm_net::gossip::{Liveness, StatusKey};
 
-use crate::backend::ProposeError;
-use crate::backend::RecoveryReport;
 use crate::backup::{self, Facts};
 use crate::core::Core;
 use crate::membership::authority;

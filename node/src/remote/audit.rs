@@ -5,10 +5,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use swarm_gate::audit::{ACTIONS, AuditEntry, AuditQuery, BATCH, ENTRIES_MAX, OVERFLOW, REFUSALS};
 use swarm_model::id::NodeId;
 use swarm_net::rpc::{Method, Refusal, RefusalCode};
 
-use crate::audit::{ACTIONS, AuditEntry, AuditQuery, BATCH, ENTRIES_MAX, OVERFLOW, REFUSALS};
 use crate::core::Core;
 
 /// Deadline of a call to another node.

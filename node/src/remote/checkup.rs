@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use swarm_gate::remote::checkup_messages::{Checkup, Question};
+use swarm_gate::remote::finding::Finding;
 use swarm_model::floating::FLOATING_MAX;
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::node::Role;
@@ -13,10 +15,9 @@ use swarm_net::transport::Path;
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::Instant;
 
-use super::checkup_messages::{Checkup, Question};
 use crate::config::NodeConfig;
 use crate::core::Core;
-use crate::doctor::{self, Finding, Inputs, peer_clocks};
+use crate::doctor::{self, Inputs, peer_clocks};
 use crate::recovery::epoch;
 
 /// Deadline of a call to another node.
@@ -111,7 +112,7 @@ async fn sizes(core: &Core, ids: Vec<ObjectId>) -> Vec<(ObjectId, u64)> {
                 let began = Instant::now();
                 // A large volume is walked for at most a twentieth of the time.
                 let measure =
-                    || (crate::disk::tree::bytes_in(&path), began + FRESH + 20 * began.elapsed());
+                    || (swarm_file::usage::bytes_in(&path), began + FRESH + 20 * began.elapsed());
                 (id, known.entry(id).or_insert_with(measure).0)
             })
             .collect()

@@ -3,35 +3,13 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
-use swarm_model::id::TaskId;
-
+use swarm_gate::remote::top::{Busy, TaskTop};
 use swarm_runtime::ProcessSample;
 
 /// Maximum number of processes per task.
 const PROCESSES_MAX: usize = 1000;
 /// Size limit for all processes in a response. The limit leaves room for error messages in the same frame.
 const ANSWER_MAX: usize = 2 << 20;
-
-/// A process and its CPU use.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Busy {
-    /// The process.
-    pub process: ProcessSample,
-    /// CPU use between the two measurements, in thousandths of one CPU.
-    pub cpu_milli: u64,
-}
-
-/// The processes of one task.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TaskTop {
-    /// The task.
-    pub task: TaskId,
-    /// The task's processes, ordered by id.
-    pub processes: Vec<Busy>,
-    /// Why the list of processes is missing or incomplete.
-    pub error: Option<String>,
-}
 
 /// The CPU use of a process since the previous measurement. `earlier` has the processes of that measurement, and
 /// `window` is the time that has passed since then.
@@ -85,6 +63,7 @@ mod tests {
     use swarm_net::frame;
 
     use super::*;
+    use swarm_model::id::TaskId;
 
     fn process(pid: u32, cpu_us: u64, age_ms: u64) -> ProcessSample {
         let (user, command) = ("web".to_owned(), "x".repeat(500));

@@ -7,13 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use swarm_gate::remote::request::EnterAsk;
 use swarm_net::frame;
 use swarm_net::transport::MessageStream;
 use swarm_runtime::{Entrance, TaskRuntime};
 
 use super::exec;
+use super::runtime::of_its_runtime;
 use crate::core::Core;
-use crate::remote::request::EnterAsk;
 
 /// Serves a request from another node. The caller counts as gone if it sends nothing for `silence`.
 pub(super) async fn serve(core: Arc<Core>, silence: Duration, hello: Bytes, stream: MessageStream) {
@@ -30,7 +31,7 @@ pub(super) async fn serve(core: Arc<Core>, silence: Duration, hello: Bytes, stre
         }
     };
     let session = match super::runtime::container_of(&core, task, name) {
-        Ok(run) => super::of_its_runtime(&core, task, |it| enter(it, run)).await,
+        Ok(run) => of_its_runtime(&core, task, |it| enter(it, run)).await,
         Err(failure) => Err(failure),
     };
     exec::answer(&core, silence, session, stream).await;

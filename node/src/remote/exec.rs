@@ -6,14 +6,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use swarm_gate::remote::request::ExecAsk;
 use swarm_model::id::TaskId;
 use swarm_net::frame;
 use swarm_net::transport::{MessageReceiver, MessageSender, MessageStream};
-
-use crate::core::Core;
-use crate::remote::request::ExecAsk;
 use swarm_runtime::chunk::{Chunk, Ended};
 use swarm_runtime::{ExecInput, ExecOutput, ExecRequest, ExecSession, Failure};
+
+use super::runtime::of_its_runtime;
+use crate::core::Core;
 
 /// Serves a request from another node. The caller counts as gone if it sends nothing for the duration `silence`.
 pub(super) async fn serve(core: Arc<Core>, silence: Duration, hello: Bytes, stream: MessageStream) {
@@ -31,8 +32,7 @@ pub(super) async fn carry(
 ) {
     let session = match super::runtime::container_of(&core, task, None) {
         Ok(run) => {
-            super::of_its_runtime(&core, task, |it| it.exec(run.unwrap_or(task), request.clone()))
-                .await
+            of_its_runtime(&core, task, |it| it.exec(run.unwrap_or(task), request.clone())).await
         }
         Err(failure) => Err(failure),
     };

@@ -6,15 +6,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use swarm_gate::remote::request::FilesAsk;
 use swarm_model::id::TaskId;
 use swarm_net::frame;
 use swarm_net::transport::MessageStream;
+use swarm_runtime::ExecRequest;
+use swarm_runtime::archive::Transfer;
 
 use super::exec;
 use crate::core::Core;
-use crate::remote::request::FilesAsk;
-use swarm_runtime::ExecRequest;
-use swarm_runtime::archive::Transfer;
 
 /// Serves a request from another node. `silence` is how long the caller may send nothing before it counts as gone.
 pub(super) async fn serve(core: Arc<Core>, silence: Duration, hello: Bytes, stream: MessageStream) {

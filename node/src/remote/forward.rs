@@ -5,16 +5,17 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use swarm_gate::remote::request::ForwardAsk;
 use swarm_model::id::TaskId;
 use swarm_net::frame;
 use swarm_net::transport::{MessageReceiver, MessageSender, MessageStream};
+use swarm_runtime::chunk::{Chunk, DATA_MAX, Ended};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio_util::sync::CancellationToken;
 
+use super::runtime::of_its_runtime;
 use crate::core::Core;
-use crate::remote::request::ForwardAsk;
-use swarm_runtime::chunk::{Chunk, DATA_MAX, Ended};
 
 /// Connects to the task and forwards data. The first message to the caller is a ping if the task has accepted the
 /// connection, and the error otherwise.
@@ -25,7 +26,7 @@ pub(super) async fn serve(core: Arc<Core>, hello: Bytes, stream: MessageStream) 
     let Ok(ask) = frame::decode::<ForwardAsk>(&hello) else { return };
     let (mut sender, receiver) = stream.split();
     let ForwardAsk { task, port } = ask;
-    let connection = match super::of_its_runtime(&core, task, |it| it.connect(task, port)).await {
+    let connection = match of_its_runtime(&core, task, |it| it.connect(task, port)).await {
         Ok(connection) => connection,
         Err(failure) => {
             return end(sender, Ended { code: 1, message: failure.to_line() }).await;

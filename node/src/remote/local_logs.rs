@@ -6,11 +6,9 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::BoxStream;
+use swarm_gate::backend::{LogsError, TaskLine};
 use swarm_model::id::TaskId;
-
 use swarm_runtime::logs::{Error, LogLine, merge_by_time};
-
-use crate::backend::{LogsError, TaskLine};
 
 /// How long one silent task may delay the lines of the other tasks. This time is longer than the interval at which
 /// a task's log is polled.

@@ -6,10 +6,9 @@ use std::time::Duration;
 
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
+use swarm_gate::backend::{LogsError, TaskLine};
 use swarm_model::units::Timestamp;
 use swarm_runtime::logs::LogQuery;
-
-use crate::backend::{LogsError, TaskLine};
 
 /// Maximum memory for the newest matches. Older ones are left out.
 const KEPT_BYTES_MAX: usize = 1 << 20;

@@ -7,18 +7,17 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
 use serde::{Deserialize, Serialize};
+use swarm_agent::output;
+use swarm_gate::backend::{LogsError, TaskLine};
 use swarm_model::id::{NodeId, TaskId};
 use swarm_net::frame;
-use swarm_net::rpc::Method;
-use swarm_net::rpc::RefusalCode;
+use swarm_net::rpc::{Method, RefusalCode};
 use swarm_net::transport::{CallError, MessageStream, Transport};
+use swarm_runtime::logs::LogQuery;
 
 use super::local_logs::local_logs;
 use super::log_search;
-use crate::agent::output;
-use crate::backend::{LogsError, TaskLine};
 use crate::core::Core;
-use swarm_runtime::logs::LogQuery;
 
 /// Time limit for the other node to start answering.
 const OPEN_DEADLINE: Duration = Duration::from_secs(2);

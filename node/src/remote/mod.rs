@@ -5,7 +5,6 @@
 
 pub(crate) mod audit;
 pub(crate) mod checkup;
-pub mod checkup_messages;
 pub mod cpu_use;
 pub(crate) mod enter;
 pub mod exec;
@@ -15,7 +14,6 @@ pub mod local_logs;
 mod log_search;
 pub(crate) mod logs;
 mod pod_logs;
-pub mod request;
 mod runtime;
 pub mod top;
 pub mod upgrade;
@@ -26,21 +24,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use swarm_gate::remote::request::{Reach, ReachError};
 use swarm_model::id::NodeId;
 use swarm_net::rpc::{Method, RefusalCode};
 use swarm_net::transport::{CallError, MessageStream};
 
 use crate::core::Core;
 use crate::data::volume_backup::server as backups;
-use crate::remote::request::{Reach, ReachError};
-use runtime::of_its_runtime;
 
 /// Time limit for the other node to start answering.
 const OPEN_DEADLINE: Duration = Duration::from_secs(5);
 /// Maximum number of queued messages when client and server are in the same process.
 const LOCAL_MESSAGES: usize = 4;
-/// Interval of the caller's keep-alive messages.
-pub const PING: Duration = Duration::from_millis(400);
 /// A caller counts as gone once its connection has been silent for this time plus [`ROUND_TRIPS`] round trips. On
 /// a local network, a program whose caller is gone is therefore stopped within two seconds.
 const SILENCE: Duration = Duration::from_millis(1600);

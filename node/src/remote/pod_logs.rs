@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
+use swarm_agent::status_table::StatusTable;
 use swarm_model::container_status::{CONTAINERS_MAX, ContainerStatus};
 use swarm_model::id::TaskId;
 use swarm_model::units::Timestamp;
@@ -12,7 +13,6 @@ use swarm_model::view::View;
 use swarm_runtime::logs::{Error, LogLine, LogQuery, LogStore, merge_by_time};
 use tokio::sync::watch;
 
-use crate::agent::status_table::StatusTable;
 use crate::core::Core;
 
 type Lines = BoxStream<'static, Result<LogLine, Error>>;

@@ -4,23 +4,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use swarm_gate::remote::request::ReachError;
+use swarm_gate::remote::top::{TASKS_MAX, TaskTop};
 use swarm_model::id::{NodeId, TaskId};
 use swarm_net::frame;
 use swarm_net::rpc::{Method, Refusal, RefusalCode};
+use swarm_runtime::{Failure, Samples};
 use tokio::time::{Instant, sleep};
 
-use super::cpu_use::{TaskTop, busy, shorten};
+use super::cpu_use::{busy, shorten};
 use super::reason;
 use crate::core::Core;
-use crate::remote::request::ReachError;
-use swarm_runtime::{Failure, Samples};
 
 /// Time limit for a call to another node. It includes both measurements.
 const DEADLINE: Duration = Duration::from_secs(5);
 /// Time between the two measurements for the CPU use.
 const WINDOW: Duration = Duration::from_millis(500);
-/// Maximum number of tasks in one call.
-pub const TASKS_MAX: usize = 10_000;
 
 /// Asks `node` for the processes of `tasks`. `node` may be this node.
 pub(crate) async fn ask(
@@ -87,7 +86,7 @@ pub(crate) mod fuzz {
     use swarm_net::fuzz::message;
 
     use super::*;
-    use crate::remote::cpu_use::Busy;
+    use swarm_gate::remote::top::Busy;
     use swarm_runtime::ProcessSample;
 
     /// The request.

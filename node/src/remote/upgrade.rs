@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use swarm_gate::remote::request::{ProgramFile, UpgradeAsk, UpgradeState};
 use swarm_images::Digest;
 use swarm_net::frame;
 use swarm_net::transport::{MessageReceiver, MessageStream};
@@ -20,7 +21,6 @@ use swarm_runtime::chunk::{Chunk, Ended};
 use tokio::sync::{Mutex, mpsc};
 
 use crate::core::Core;
-use crate::remote::request::{ProgramFile, UpgradeAsk, UpgradeState};
 use crate::remote::upgrader::Upgrader;
 
 /// Maximum size of a program. A debug build is larger than 256 MiB.

@@ -5,9 +5,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use swarm_gate::remote::request::UpgradeState;
 use swarm_model::id::RequestId;
-
-use crate::remote::request::UpgradeState;
 
 /// Replaces the program of this machine's node, and restarts its daemon.
 pub trait Upgrader: Debug + Send + Sync {

@@ -10,6 +10,7 @@ use bytes::{Buf as _, Bytes};
 use swarm_control::task_name;
 use swarm_data::guard::{Step, Verdict, judge};
 use swarm_data::slot_directories::{self, SlotDirectories};
+use swarm_gate::remote::request::{VolumeAsk, VolumeOperation};
 use swarm_model::fence::Barrier;
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::task::Task;
@@ -24,7 +25,6 @@ use tokio::time::timeout;
 use crate::core::Core;
 use crate::data::volumes::{self, Existence, Restored};
 use crate::propose;
-use crate::remote::request::{VolumeAsk, VolumeOperation};
 
 /// Number of buffered parts between the network and the disk.
 const PARTS: usize = 16;

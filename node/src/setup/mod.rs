@@ -11,11 +11,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::LocalBoxFuture;
+use swarm_agent::resources;
 use swarm_model::clock::Clock;
 use swarm_model::cluster::ClusterSpec;
 use swarm_model::id::{ClusterId, NodeId};
 use swarm_model::labels::validate_labels;
 use swarm_model::node::{Availability, Role};
+use swarm_model::node_settings::Offers;
 use swarm_net::ca::{ClusterSecret, Identity, JoinToken, NodeKey, Root};
 use swarm_net::frame;
 use swarm_net::quic::{Answered, Contact, Fallback, join_anywhere};
@@ -23,9 +25,8 @@ use swarm_net::rpc::{Refusal, RefusalCode};
 use swarm_net::tunnel::Host;
 use tokio::time::Instant;
 
-use crate::agent::node_settings::Offers;
-use crate::agent::resources;
-use crate::autolock::{UnlockKey, local};
+use crate::autolock::local;
+use crate::autolock::unlock_key::UnlockKey;
 use crate::config::{self, Bootstrap, NodeConfig};
 use crate::membership::join::{JoinGrant, JoinRequest};
 use crate::membership::keys::{self, ManagerKeys};

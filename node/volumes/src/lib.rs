@@ -9,15 +9,19 @@ extern crate swarm_testing;
 #[cfg(test)]
 use swarm_testing::main;
 
+pub mod content;
 #[cfg(test)]
 mod copy_tests;
 mod entries;
 mod error;
+pub mod exact;
 mod exchange;
 mod folder;
 mod group;
 mod import;
+pub mod marks;
 mod mount;
+pub mod mount_points;
 mod pack;
 mod snapshot;
 mod store;

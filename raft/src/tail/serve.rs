@@ -13,8 +13,8 @@ use openraft::async_runtime::watch::WatchReceiver;
 use swarm_model::node::NodeLink;
 use swarm_model::units;
 use swarm_model::view::View;
-use swarm_net::frame;
 use swarm_net::transport::{CallError, MessageStream, Peer};
+use swarm_net::{frame, task};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, sleep_until};
 
@@ -151,7 +151,7 @@ impl TailServer {
                         // Each message costs the receiver a sync and a new view.
                         if at.is_some_and(|at| at.index >= applied) {
                             let pause = pacing::pause(&views.borrow());
-                            pacing::rest(pause).await;
+                            task::rest(pause).await;
                         }
                         continue;
                     }

@@ -14,9 +14,12 @@ mod copies;
 mod disk_reserve;
 pub mod encoding;
 mod lock;
+pub mod memory;
 pub mod shared;
+pub mod shown;
 mod spare;
 pub mod system_text;
+pub mod usage;
 pub mod vault;
 
 use std::fs::{self, File, OpenOptions};

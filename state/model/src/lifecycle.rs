@@ -40,3 +40,6 @@ pub(crate) fn validate_command(field: &str, command: &[String]) -> Result<(), Sp
     }
     Ok(())
 }
+
+/// The message of a task that was stopped for writing beyond the quota.
+pub const STOPPED: &str = "stopped by the storage quota";

@@ -14,15 +14,16 @@ use crate::lifecycle::validate_command;
 use crate::meta::Version;
 use crate::mount::{Mount, VolumeSource};
 use crate::object::Use;
+use crate::released_hooks::{read_post, read_pre, read_sidecars, write_hook, write_sidecars};
+use crate::spec_error::SpecError;
+use crate::template;
+
 pub use crate::reference::{
     ConfigReference, NETWORKS_MAX, NetworkReference, Reference, SecretReference,
 };
 #[cfg(feature = "schema")]
 use crate::released_hooks::{Hook, Sidecar};
-use crate::released_hooks::{read_post, read_pre, read_sidecars, write_hook, write_sidecars};
 pub use crate::signal::{ParseSignalError, Signal};
-use crate::spec_error::SpecError;
-use crate::template;
 
 /// The program of a task, with one variant for each runtime.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -395,6 +396,15 @@ impl Program {
 /// Whether `target` is a relative path that stays below its directory.
 fn is_file_name(target: &str) -> bool {
     target.split('/').all(|part| !matches!(part, "" | "." | ".."))
+}
+
+/// How a user wants a task to be stopped. Unset fields default to the task's template.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Stop {
+    /// The stop signal.
+    pub signal: Option<Signal>,
+    /// Time between that signal and SIGKILL.
+    pub grace: Option<std::time::Duration>,
 }
 
 #[cfg(test)]

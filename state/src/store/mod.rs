@@ -23,6 +23,7 @@ mod record;
 mod rollback_counter;
 mod segment;
 mod snapshot;
+pub mod unwritable;
 mod vote;
 
 use std::io;

@@ -8,7 +8,7 @@ use std::sync::{Mutex, PoisonError};
 
 use anyhow::Context as _;
 use swarm_model::clock::Clock;
-use swarm_node::clock::SystemClock;
+use swarm_net::clock::SystemClock;
 
 /// Maximum number of characters that are printed from the end of a failed run's output.
 const PRINTED: usize = 8000;

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use swarm_file::memory::memory_dir;
 use swarm_model::node::Role;
 use swarm_network::control::{Client, Request};
-use swarm_node::disk::memory_dir;
 use swarm_runtime::process::DATA_PLANE;
 use tokio::time::sleep;
 

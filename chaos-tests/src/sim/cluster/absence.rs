@@ -6,9 +6,9 @@ use std::sync::Arc;
 use anyhow::{Context as _, ensure};
 use swarm_net::sim::Certificate;
 use swarm_node::config::NodeConfig;
-use swarm_node::disk::is_unwritable;
 use swarm_node::node::Node;
 use swarm_node::recovery::quarantine::OpenError;
+use swarm_state::store::unwritable::is_unwritable;
 
 use super::{Cluster, Kill};
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 use anyhow::ensure;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use swarm_gate::backend::Replica as _;
 use swarm_model::node::Role;
-use swarm_node::backend::Backend as _;
 use tokio::time::sleep;
 
 use super::until_settled;

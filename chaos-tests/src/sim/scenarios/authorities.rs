@@ -5,13 +5,13 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use swarm_gate::backend::{Keys as _, Replica as _};
 use swarm_model::actor::Actor;
 use swarm_model::id::{NodeId, RequestId};
 use swarm_model::node::Role;
 use swarm_net::ca::Root;
 use swarm_net::rpc::Method;
 use swarm_net::transport::Transport;
-use swarm_node::backend::Backend as _;
 use tokio::time::{Instant, sleep};
 
 use super::impostors::{PRIZES, call, is_served};

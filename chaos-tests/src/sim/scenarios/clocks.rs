@@ -7,13 +7,14 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use swarm_gate::backend::{Applied, Replica as _};
 use swarm_model::actor::Actor;
 use swarm_model::command::Op;
 use swarm_model::id::RequestId;
-use swarm_node::backend::{Applied, Backend};
 use tokio::time::sleep;
 
 use super::super::cluster::Kill;
+use super::super::converge::wait_until;
 use super::super::faults::leader;
 use super::super::run::Run;
 use super::super::workload::service_spec;
@@ -115,6 +116,14 @@ pub(super) fn retried(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
         let spec = Box::new(service_spec("web", 3, 1, 0));
         let op = Op::UpdateService { id, version: None, spec, steered: true };
         let first = ask(run, request, op.clone()).await?;
+        // The founder cannot be replaced before the other managers have their votes.
+        let all_vote = || {
+            let statuses = run.cluster.world.up().into_iter();
+            let mut statuses = statuses.map(|(_, up)| up.node.core().consensus.status_now());
+            let is_done = statuses.all(|it| it.voters.len() == 3 && !it.joint);
+            if is_done { Ok(()) } else { Err("a manager does not vote yet".to_owned()) }
+        };
+        wait_until(&run.cluster, "three voters", Duration::from_secs(30), all_vote).await?;
         for (at, days) in [10, -10, 10].into_iter().enumerate() {
             let old = leader_of(run)?;
             let rest = others(run, &[old]);

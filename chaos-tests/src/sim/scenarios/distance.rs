@@ -5,13 +5,13 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use swarm_gate::backend::Replica as _;
 use swarm_model::actor::Actor;
 use swarm_model::command::Op;
 use swarm_model::id::{ObjectId, RequestId};
 use swarm_model::node::{Reachability, Role};
 use swarm_model::timing::Timing;
 use swarm_net::sim::Link;
-use swarm_node::backend::Backend as _;
 use tokio::time::{Instant, sleep};
 
 use super::super::cluster::Kill;

@@ -5,9 +5,9 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use swarm_gate::backend::Replica as _;
 use swarm_model::command::Op;
 use swarm_model::node::Availability;
-use swarm_node::backend::Backend;
 use tokio::time::sleep;
 
 use super::super::converge::wait_until;

@@ -6,12 +6,12 @@ use anyhow::{Context as _, ensure};
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use swarm_gate::backend::Replica as _;
 use swarm_model::command::Op;
 use swarm_model::id::NodeId;
 use swarm_model::node::Role;
 use swarm_net::rpc::{Kind, Method, RefusalCode};
 use swarm_net::transport::{CallError, Transport};
-use swarm_node::backend::Backend as _;
 use tokio::time::sleep;
 
 use super::{agree, goes_on, leader_of, others, until_settled};

@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use swarm_gate::backend::Replica as _;
 use swarm_model::command::Op;
 use swarm_model::id::ServiceId;
 use swarm_model::job::{Run as JobRun, RunPhase};
@@ -15,7 +16,6 @@ use swarm_model::schedule::{CatchUp, Overlap, ScheduleSpec};
 use swarm_model::service::{ServiceMode, ServiceSpec};
 use swarm_model::slot::Slot;
 use swarm_model::task_state::ObservedState;
-use swarm_node::backend::Backend;
 use swarm_runtime::Behaviour;
 use tokio::time::sleep;
 

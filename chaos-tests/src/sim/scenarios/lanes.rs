@@ -5,12 +5,12 @@
 use anyhow::{Context as _, ensure};
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use swarm_gate::backend::Replica as _;
 use swarm_model::command::Op;
 use swarm_model::id::ServiceId;
 use swarm_model::node::Reachability;
 use swarm_model::restart::RestartCondition;
 use swarm_net::rpc::Lane;
-use swarm_node::backend::Backend as _;
 use tokio::time::sleep;
 
 use super::super::run::Run;

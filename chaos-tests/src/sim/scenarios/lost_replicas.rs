@@ -9,10 +9,10 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use swarm_gate::backend::Replica as _;
 use swarm_model::cluster::ClusterSpec;
 use swarm_model::command::Op;
 use swarm_model::node::Role;
-use swarm_node::backend::Backend;
 use swarm_node::recovery::quarantine::MARKER_FILE;
 use tokio::time::{Instant, sleep};
 

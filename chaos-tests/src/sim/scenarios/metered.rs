@@ -5,10 +5,10 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use swarm_gate::backend::{Membership as _, Replica as _};
 use swarm_model::command::Op;
 use swarm_model::id::NodeId;
 use swarm_model::node::{NodeLink, NodeSpec, Reachability, Role};
-use swarm_node::backend::Backend as _;
 use tokio::time::sleep;
 
 use super::{agree, create, leader_of, running, until_exact, until_settled};

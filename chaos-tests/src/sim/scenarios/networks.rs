@@ -7,13 +7,13 @@ use std::time::Duration;
 use anyhow::ensure;
 use futures::FutureExt;
 use futures::future::{BoxFuture, join};
+use swarm_gate::backend::Replica as _;
 use swarm_model::address::Holder;
 use swarm_model::command::Op;
 use swarm_model::id::{ObjectId, ServiceId};
 use swarm_model::network::NetworkSpec;
 use swarm_model::reference::NetworkReference;
 use swarm_model::service::ServiceSpec;
-use swarm_node::backend::Backend as _;
 use tokio::time::{Instant, sleep};
 
 use super::{agree, leader_of};

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use swarm_node::backend::Backend;
+use swarm_gate::backend::Replica as _;
 use tokio::time::sleep;
 
 use super::super::run::Run;

@@ -6,9 +6,9 @@ use std::time::Duration;
 use anyhow::ensure;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use swarm_gate::backend::Membership as _;
 use swarm_model::command::Op;
 use swarm_model::node::Role;
-use swarm_node::backend::Backend as _;
 use swarm_node::recovery::epoch;
 use tokio::time::sleep;
 

@@ -8,11 +8,11 @@ use std::time::Duration;
 use anyhow::{Context as _, bail, ensure};
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use swarm_gate::backend::Replica as _;
 use swarm_model::cluster::ClusterSpec;
 use swarm_model::command::Op;
 use swarm_model::id::NodeId;
 use swarm_model::node::{Availability, NodeSpec, Role};
-use swarm_node::backend::Backend as _;
 use swarm_raft::membership::REPLACE_AFTER;
 use tokio::time::sleep;
 

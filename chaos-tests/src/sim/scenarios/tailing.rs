@@ -7,11 +7,11 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use swarm_gate::backend::{Membership as _, Replica as _};
 use swarm_model::actor::Actor;
 use swarm_model::command::Op;
 use swarm_model::id::{NodeId, ServiceId};
 use swarm_model::node::Role;
-use swarm_node::backend::Backend;
 use tokio::time::sleep;
 
 use super::{agree, create, goes_on, leader_of, others, running, until_settled};

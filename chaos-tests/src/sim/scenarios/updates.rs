@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use swarm_gate::backend::Replica as _;
 use swarm_model::command::Op;
 use swarm_model::history::Cause;
 use swarm_model::id::{ServiceId, TaskId};
@@ -17,7 +18,6 @@ use swarm_model::task::Task;
 use swarm_model::task_state::ObservedState;
 use swarm_model::update::{FailureAction, UpdateKind, UpdatePhase, UpdatePolicy};
 use swarm_model::view::View;
-use swarm_node::backend::Backend;
 use swarm_runtime::Behaviour;
 use tokio::time::sleep;
 

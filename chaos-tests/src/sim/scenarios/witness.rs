@@ -6,12 +6,12 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use swarm_gate::backend::{Membership as _, Replica as _};
 use swarm_model::actor::Actor;
 use swarm_model::command::Op;
 use swarm_model::id::{ObjectId, RequestId};
 use swarm_model::node::Role;
 use swarm_net::sim::Link;
-use swarm_node::backend::Backend as _;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{leader_of, new_leader, until_settled};

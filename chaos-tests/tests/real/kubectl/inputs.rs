@@ -124,7 +124,7 @@ fn files_change_in_place_and_new_containers_get_new_variables() -> Result<()> {
         ["default", "shop"].iter().try_for_each(|it| Pod(node, it).follows_changes())?;
         node.says("grep -rl -D skip goldfish n0 | grep -cv /logs/ || true", "^0$")?;
         node.delete("pods --all -A")?;
-        let files = swarm_node::disk::memory_dir(&node.path("n0")).join("inputs");
+        let files = swarm_file::memory::memory_dir(&node.path("n0")).join("inputs");
         node.soon_says(&format!("ls {} | wc -l", files.display()), "^0$")
     })
 }

@@ -130,7 +130,7 @@ impl Node {
     /// Kills the daemon with this number and its tasks, and starts the daemon as after a boot of its machine.
     pub(super) fn reboot(&mut self, number: usize) -> Result<()> {
         self.cluster.node(number).lose_machine()?;
-        let memory = swarm_node::disk::memory_dir(&self.path(&format!("n{number}")));
+        let memory = swarm_file::memory::memory_dir(&self.path(&format!("n{number}")));
         let mounts = format!("findmnt -rno TARGET | {{ grep '^{}/' || :; }}", memory.display());
         self.run(&format!("{mounts} | sort -r | xargs -r umount -l"))?;
         std::fs::remove_dir_all(memory)?;

@@ -7,7 +7,8 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 use swarm_chaos::real::{Client, Cluster, Disk, Stopwatch, Swarm, spec, wait_until};
 use swarm_native::types::Written;
-use swarm_node::autolock::{self, UnlockKey};
+use swarm_node::autolock;
+use swarm_node::autolock::unlock_key::UnlockKey;
 
 use crate::encryption::{MARKER, OFF, ON, ROTATE, revealing, run, secrets_in};
 use crate::support::SOON;

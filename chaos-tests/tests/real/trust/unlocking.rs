@@ -5,7 +5,8 @@ use std::path::Path;
 use anyhow::{Result, ensure};
 use swarm_chaos::invariants::programs;
 use swarm_chaos::real::{Cluster, Disk, wait_until};
-use swarm_node::autolock::{self, FileState};
+use swarm_gate::autolock::status::FileState;
+use swarm_node::autolock;
 use tokio::process::{Child, Command};
 
 use crate::autolock::{all, locked, reboot, run, swarm, switch_off};

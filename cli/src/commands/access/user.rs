@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use clap::Subcommand;
+use swarm_gate::digest;
 use swarm_manifest::duration;
 use swarm_model::access::CredentialKind;
 use swarm_model::namespace::Namespace;
 use swarm_native::types::{AccountEntry, CredentialEntry, CredentialRequest, PortInfo};
-use swarm_node::gate::digest;
 
 use super::shared::{remove, subject};
 use crate::client::Client;

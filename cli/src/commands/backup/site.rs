@@ -7,6 +7,7 @@ use std::time::Duration;
 use clap::Args;
 use swarm_data::holders;
 use swarm_file::blocking::Blocking;
+use swarm_gate::backup_target;
 use swarm_model::backup::BackupKeys;
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::node::{Reachability, Role};
@@ -17,7 +18,6 @@ use swarm_native::types::{
 use swarm_node::backup::site::{Site, SiteRequest};
 use swarm_node::backup::succession::Succession;
 use swarm_node::backup::{self, Backup};
-use swarm_node::data::volume_backup::target;
 use swarm_options::timestamp;
 
 use super::PassphraseFile;
@@ -79,7 +79,8 @@ impl SiteOptions {
         let place =
             from.canonicalize().ok().filter(|_| !is_bucket).unwrap_or_else(|| from.to_owned());
         let place = place.to_string_lossy();
-        let target = target::parse(&place, self.s3.endpoint.as_deref(), self.s3.region.as_deref());
+        let target =
+            backup_target::parse(&place, self.s3.endpoint.as_deref(), self.s3.region.as_deref());
         let missing =
             || Failure::usage("give the password of the cluster's backups with --password-file");
         let mut keys = BackupKeys {

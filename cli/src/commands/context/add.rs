@@ -4,12 +4,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use clap::Args;
+use swarm_gate::digest;
 use swarm_model::access::CredentialKind;
 use swarm_model::name::Name;
 use swarm_native::types::{AUTHORITIES_PATH, CredentialEntry, Identity, PortInfo, RedeemRequest};
 use swarm_net::port::{Connector, public_key};
 use swarm_node::config::CONFIG_FILE;
-use swarm_node::gate::digest;
 
 use crate::client::{Client, Remote};
 use crate::commands::text_file;

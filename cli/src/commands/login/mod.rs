@@ -7,13 +7,13 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use clap::Args;
+use swarm_gate::digest;
 use swarm_native::types::{
     AUTHORITIES_PATH, CredentialEntry, Identity, LoginBrowser, LoginFinish, LoginPrompt,
     LoginStart, LoginState, PortInfo,
 };
 use swarm_net::port::{Connector, KeyAndCertificate, public_key};
 use swarm_node::config::CONFIG_FILE;
-use swarm_node::gate::digest;
 use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};
 

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
+use swarm_gate::digest;
 use swarm_manifest::duration;
 use swarm_model::access::CredentialKind;
 use swarm_model::name::Name;
@@ -13,7 +14,6 @@ use swarm_model::namespace::Namespace;
 use swarm_native::types::{
     CredentialEntry, CredentialRequest, GrantEntry, GrantRequest, PortInfo, Written,
 };
-use swarm_node::gate::digest;
 
 use crate::client::Client;
 use crate::context::new_secret;

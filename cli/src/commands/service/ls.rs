@@ -7,7 +7,7 @@ use swarm_model::autoscale::Autoscale;
 use swarm_model::port::Port;
 use swarm_model::units::Timestamp;
 use swarm_native::types::{RunEntry, ServiceEntry};
-use swarm_node::standalone_options::StandaloneOptions;
+use swarm_runtime::standalone_options::StandaloneOptions;
 
 use crate::client::Client;
 use crate::clock::now;

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use clap::Args;
 use swarm_model::name::Name;
 use swarm_model::node::Availability;
-use swarm_node::agent::node_settings::Offers;
+use swarm_model::node_settings::Offers;
 use swarm_options::address::{self, LocalAddress};
 use swarm_options::{generic, key_value};
 

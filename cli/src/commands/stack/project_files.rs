@@ -3,13 +3,13 @@
 
 use std::path::Path;
 
+use swarm_gate::digest;
 use swarm_manifest::compose::project::{Project, normal};
 use swarm_manifest::native::Declared;
 use swarm_model::mount::{BindSource, MountSource};
 use swarm_model::name::Name;
 use swarm_model::tenant::Level;
 use swarm_native::types::{ApplyRequest, NamespaceEntry};
-use swarm_node::gate::digest;
 
 use crate::client::Client;
 use crate::commands::shared::machine::{Machine, list};

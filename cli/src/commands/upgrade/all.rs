@@ -8,13 +8,13 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use swarm_gate::remote::request::{UpgradeAsk, UpgradeState};
 use swarm_manifest::duration;
 use swarm_model::id::{NodeId, RequestId};
 use swarm_model::node::{Reachability, Role};
 use swarm_model::release::Release;
 use swarm_native::types::{ClusterStatus, ManagerStatus, NodeEntry};
-use swarm_node::clock::RandomIds;
-use swarm_node::remote::request::{UpgradeAsk, UpgradeState};
+use swarm_net::clock::RandomIds;
 use swarm_runtime::chunk::Ended;
 use tokio::time::{Instant, sleep};
 

@@ -7,7 +7,7 @@ use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use swarm_node::remote::request::ProgramFile;
+use swarm_gate::remote::request::ProgramFile;
 use swarm_node::remote::upgrade::digest;
 use tempfile::{Builder, TempPath};
 

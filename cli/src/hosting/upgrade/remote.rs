@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use swarm_gate::remote::request::UpgradeState;
 use swarm_model::id::RequestId;
-use swarm_node::remote::request::UpgradeState;
 use swarm_node::remote::upgrader::Upgrader;
 
 use super::probe::program;

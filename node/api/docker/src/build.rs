@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use swarm_model::clock::Clock as _;
 use swarm_native::BodyError;
 use swarm_native::types::{BuildEvent, BuildOptions, ErrorBody, ImagesRemoved};
-use swarm_node::clock::SystemClock;
+use swarm_net::clock::SystemClock;
 use tokio::time::timeout;
 
 use super::call::Call;

@@ -7,7 +7,7 @@ use serde_json::json;
 use swarm_model::clock::Clock as _;
 use swarm_model::ingress::INGRESS;
 use swarm_native::types::{ContainerEntry, DiskItem, DiskUsage, DiskUse, ImageEntry, Info};
-use swarm_node::clock::SystemClock;
+use swarm_net::clock::SystemClock;
 
 use super::call::Call;
 use super::containers::{list, summary};

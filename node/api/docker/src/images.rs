@@ -9,7 +9,7 @@ use swarm_images::Reference;
 use swarm_model::clock::Clock as _;
 use swarm_model::service::Service;
 use swarm_native::types::{ImageDetails, ImageEntry, ImageStep, ImagesRemoved, TagRequest};
-use swarm_node::clock::SystemClock;
+use swarm_net::clock::SystemClock;
 
 use super::call::Call;
 use super::error::Error;

@@ -44,7 +44,7 @@ pub(crate) async fn data_dir(node: &Node) -> Result<String, Error> {
 /// The directory that holds the data of the volume `id` on this node.
 pub(crate) fn mountpoint(data_dir: &str, id: &str, is_mounted: bool) -> String {
     if is_mounted {
-        return swarm_node::data::volume_mounts::directory(data_dir.as_ref())
+        return swarm_volumes::mount_points::directory(data_dir.as_ref())
             .join(id)
             .display()
             .to_string();

@@ -3,7 +3,7 @@
 use serde_json::Value;
 use swarm_model::clock::Clock as _;
 use swarm_model::units::Timestamp;
-use swarm_node::clock::SystemClock;
+use swarm_net::clock::SystemClock;
 
 pub(crate) fn age(created: &Value) -> String {
     time_until(created, SystemClock.now())

@@ -7,12 +7,12 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use http::StatusCode;
 use serde_json::Value;
+use swarm_gate::Pass;
 use swarm_kube::{Object, Request};
 use swarm_model::meta::Meta;
 use swarm_model::resource::{Resource as Record, ResourceKey};
 use swarm_model::view::View;
 use swarm_native::{Native, Reviewed, Reviewer};
-use swarm_node::gate::Pass;
 
 use crate::definition::KIND as DEFINITION;
 use crate::node::Node;

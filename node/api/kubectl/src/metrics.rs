@@ -7,7 +7,7 @@ use swarm_model::clock::Clock as _;
 use swarm_model::id::NodeId;
 use swarm_model::node::Reachability;
 use swarm_native::types::UsageReport;
-use swarm_node::clock::SystemClock;
+use swarm_net::clock::SystemClock;
 
 use crate::call::Call;
 use crate::filter::Filter;

@@ -8,7 +8,7 @@ use base64::prelude::BASE64_STANDARD;
 use futures::FutureExt as _;
 use http::{StatusCode, header};
 use serde_json::{Value, json};
-use swarm_node::backend::ProposeError;
+use swarm_gate::backend::ProposeError;
 
 use crate::call::Call;
 use crate::item::Item;

@@ -10,9 +10,9 @@ use hyper::body::Incoming;
 use hyper::client::conn::http1::handshake;
 use hyper_util::rt::TokioIo;
 use serde_json::Value;
-use swarm_images::WebStream;
-use swarm_node::remote::request::{ForwardAsk, Reach};
+use swarm_gate::remote::request::{ForwardAsk, Reach};
 use swarm_runtime::chunk::Chunk;
+use swarm_web::WebStream;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex, split};
 use tokio::time::timeout;
 

@@ -5,8 +5,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::StatusCode;
 use serde_json::Value;
+use swarm_gate::backend::ProposeError;
 use swarm_kube::{HIDDEN, secret_key};
-use swarm_node::backend::ProposeError;
 
 use crate::node::Node;
 use crate::reply::Error;

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use http::StatusCode;
 use serde_json::json;
+use swarm_gate::Proof;
+use swarm_gate::backend::ProposeError;
+use swarm_gate::identity::token::{ISSUER, LIFETIME};
 use swarm_model::access::AccountName;
 use swarm_model::access::identity::{AUDIENCE_MAX, PROJECTIONS_MAX};
-use swarm_node::backend::ProposeError;
-use swarm_node::gate::Proof;
-use swarm_node::identity::token::{ISSUER, LIFETIME};
 
 use crate::body_fields::Sent;
 use crate::call::Call;

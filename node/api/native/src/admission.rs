@@ -1,5 +1,6 @@
 //! The checks of a change that run before its proposal, because the state machine cannot make them.
 
+use swarm_gate::Pass;
 use swarm_model::command::Op;
 use swarm_model::edit::Edit;
 use swarm_model::kind::Kind;
@@ -7,10 +8,10 @@ use swarm_model::network::NetworkSpec;
 use swarm_model::object::{Declaration as _, ObjectSpec};
 use swarm_model::outcome::Rejection;
 use swarm_model::spec_error::SpecError;
-use swarm_node::gate::Pass;
 
-use super::errors::ApiError;
-use super::{image_trust, new_ports};
+use crate::errors::ApiError;
+use crate::images::image_trust;
+use crate::networks::new_ports;
 
 /// Checks the networks, the images and the published ports that `op` adds to the cluster.
 ///

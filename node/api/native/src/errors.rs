@@ -5,12 +5,12 @@
 use axum::response::{IntoResponse, Response};
 use http::{HeaderValue, StatusCode, header};
 use swarm_access::Denial;
+use swarm_gate::backend::ProposeError;
 use swarm_model::meta::Revision;
 use swarm_model::outcome::{Kind, Rejection};
 
-use super::headers::{REVISION, STALE};
-use super::types::ErrorBody;
-use swarm_node::backend::ProposeError;
+use crate::serving::headers::{REVISION, STALE};
+use crate::types::ErrorBody;
 
 /// The error code for a name or id prefix that matches several objects.
 pub(super) const AMBIGUOUS: &str = "ambiguous";
@@ -224,7 +224,7 @@ impl IntoResponse for ApiError {
         // After these two errors, the rest of the request's body is not read, so the connection cannot be reused.
         let close = matches!(status, StatusCode::PAYLOAD_TOO_LARGE | StatusCode::REQUEST_TIMEOUT);
         let (stale, revision) = (self.stale, self.revision);
-        let mut response = super::answer::json(status, &self.body());
+        let mut response = crate::serving::answer::json(status, &self.body());
         if let Some(revision) = revision {
             response.headers_mut().insert(REVISION, HeaderValue::from(revision.0));
         }

@@ -6,13 +6,13 @@ use swarm_model::fuzz::{Target, sample};
 use swarm_model::kind::Named as _;
 use swarm_model::node::NodeSpec;
 use swarm_model::service::{ServiceMode, ServiceSpec};
+use swarm_runtime::fuzz::{json, json_of};
 
-use super::filters::Filters;
-use super::json::strict;
-use super::types::{
+use crate::json::strict;
+use crate::serving::filters::Filters;
+use crate::types::{
     BackupAnswer, LeaveRequest, NodeUpdate, RecoverRequest, RecoveryReport, TokenRequest,
 };
-use swarm_runtime::fuzz::{json, json_of};
 
 /// The decoders of this crate.
 pub const TARGETS: &[Target] = &[SERVICE, CONFIG, OTHERS, RECOVERY, FILTERS];

@@ -10,9 +10,9 @@ use axum::extract::{Path, State};
 use axum::response::Response;
 use http::StatusCode;
 use serde::Serialize;
-
 use swarm_access::Need;
 use swarm_access::resources::{CREATE, DELETE, GET, LIST, UPDATE, of_kind};
+use swarm_gate::backend::{Applied, ProposeError};
 use swarm_model::command::Op;
 use swarm_model::config::{Config, ConfigSpec, Data};
 use swarm_model::encoding::Format;
@@ -29,23 +29,20 @@ use swarm_model::spec_error::SpecError;
 use swarm_model::task_template::OnChange;
 use swarm_model::view::View;
 
-use super::admission;
-use super::answer;
-use super::change::Change;
-use super::consistency::Read;
-use super::errors::ApiError;
-use super::filters::Filters;
-use super::guards::{IfRevision, IfVersion};
-use super::kube_secrets;
-use super::new_subnets;
-use super::request::{GUARD, Json, Params, Write};
-use super::resolve;
-use super::route::{Route, delete, get, post};
-use super::state::Api;
-use super::types::{ErrorBody, NetworkAddresses, VolumeStatus, Written};
-use super::volumes;
-use super::write_response;
-use swarm_node::backend::{Applied, ProposeError};
+use crate::access::kube_secrets;
+use crate::admission;
+use crate::data::volumes;
+use crate::errors::ApiError;
+use crate::networks::new_subnets;
+use crate::serving::change::Change;
+use crate::serving::consistency::Read;
+use crate::serving::filters::Filters;
+use crate::serving::guards::{IfRevision, IfVersion};
+use crate::serving::request::{GUARD, Json, Params, Write};
+use crate::serving::route::{Route, delete, get, post};
+use crate::serving::{answer, resolve, write_response};
+use crate::state::Api;
+use crate::types::{ErrorBody, NetworkAddresses, VolumeStatus, Written};
 
 /// Filters of the lists; `name` and `id` match prefixes, and `names` matches whole names.
 const FILTERS: &[&str] = &["id", "label", "name", "names"];
@@ -132,7 +129,7 @@ struct Entry<'a, S: Clone> {
 
 fn entry<'a, S: Declaration>(view: &View, object: &'a Object) -> Option<Entry<'a, S>> {
     let status = (S::KIND == Kind::Volume).then(|| volumes::status(view, object));
-    let ipv6_subnet = swarm_node::network::ipv6_subnet(view, object.id).map(|it| it.to_string());
+    let ipv6_subnet = swarm_gate::networks::ipv6::subnet(view, object.id).map(|it| it.to_string());
     let (id, meta, addresses) = (object.id, object.meta, NetworkAddresses::of(view, object.id));
     shown(&object.spec).map(|spec| Entry { id, meta, spec, status, ipv6_subnet, addresses })
 }

@@ -6,19 +6,18 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use http::StatusCode;
-
 use swarm_control::Summaries;
 use swarm_model::actor::Actor;
-use swarm_model::id::RequestId;
-use swarm_model::id::ServiceId;
+use swarm_model::id::{RequestId, ServiceId};
 use swarm_model::meta::Revision;
 use swarm_model::view::View;
 
-use super::consistency::Read;
-use super::errors::ApiError;
-use super::state::Api;
-use super::types::{CaStatus, ErrorBody, NodeEntry, ServiceEntry, TaskEntry};
-use super::{ca, nodes, services, tasks};
+use crate::cluster::{ca, nodes};
+use crate::errors::ApiError;
+use crate::serving::consistency::Read;
+use crate::state::Api;
+use crate::types::{CaStatus, ErrorBody, NodeEntry, ServiceEntry, TaskEntry};
+use crate::{services, tasks};
 
 /// This node's copy of the state, as one request may see it. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -109,7 +108,7 @@ impl Replica {
 impl Reading {
     /// The same state, with resources and namespaces even if the cluster is not migrated yet.
     pub fn migrated(mut self) -> Self {
-        self.read.view = super::migration::preview(self.read.view);
+        self.read.view = crate::cluster::migration::preview(self.read.view);
         self
     }
 
@@ -119,15 +118,22 @@ impl Reading {
         changes: swarm_kube::Changes,
         is_dry: bool,
     ) -> Result<Vec<String>, Refusal> {
-        let (api, options) = (&self.api, super::apply::Options { is_dry, ..Default::default() });
+        let (api, options) =
+            (&self.api, crate::declarations::apply::Options { is_dry, ..Default::default() });
         let request = RequestId::from_raw(api.backend.draw_id());
-        let write = super::request::Write {
+        let write = crate::serving::request::Write {
             caller,
             request,
             deadline: api.write_deadline(),
             if_revision: None,
         };
-        let answer = super::manifests::commit(api, write, self.read.clone(), changes, &options);
+        let answer = crate::declarations::manifests::commit(
+            api,
+            write,
+            self.read.clone(),
+            changes,
+            &options,
+        );
         Box::pin(answer).await.map(|it| it.warnings).map_err(refusal)
     }
 

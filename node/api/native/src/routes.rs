@@ -8,20 +8,21 @@ use futures::future::BoxFuture;
 use http::{Method, Uri};
 use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
-
 use swarm_access::Need::{self, AnyOf, Edits, Login, Nothing, PerEntry, Right};
 use swarm_access::resources::*;
 
-use super::errors::ApiError;
-use super::route::{Route, delete, get, post};
-use super::state::Api;
-
-use super::{
-    apply, ca, cluster, containers, endpoints, events, exec, explain, files, forward,
-    image_transfers, images, info, logs, nodes, objects, openapi, paths, plan, progress, rebalance,
-    recovery, registries, runs, services, tasks, tokens, top, updates, upgrade, volume_deletion,
-    volumes,
-};
+use crate::cluster::{self, ca, info, nodes, recovery, tokens, upgrade};
+use crate::data::{volume_deletion, volumes};
+use crate::declarations::{apply, plan};
+use crate::errors::ApiError;
+use crate::images::{self, image_transfers, registries};
+use crate::monitoring::events;
+use crate::networks::paths;
+use crate::services::{self, endpoints, explain, progress, rebalance, runs, updates};
+use crate::serving::route::{Route, delete, get, post};
+use crate::state::Api;
+use crate::tasks::{self, exec, files, forward, logs, top};
+use crate::{containers, objects, openapi};
 
 /// The gate judges what the new spec changes.
 const CHANGE_SERVICE: Need = AnyOf(UPDATE, &[SERVICES, SCALE, ROLLOUT]);
@@ -37,13 +38,13 @@ fn of_images() -> Vec<Route> {
         post("/v1/images/build/prune", Right(DELETE, IMAGES), images::prune_cache),
         post("/v1/images/tag", Right(CREATE, IMAGES), images::tag),
         post("/v1/images/prune", Right(DELETE, IMAGES), images::prune),
-        post("/v1/images/resolve", Right(CREATE, PULL), super::image_pins::look_up),
+        post("/v1/images/resolve", Right(CREATE, PULL), images::image_pins::look_up),
         post("/v1/images/pull", Right(CREATE, PULL), image_transfers::pull),
         post("/v1/images/push", Right(CREATE, PUSH), image_transfers::push),
         post("/v1/images/load", Right(CREATE, IMAGES), image_transfers::load),
-        get("/v1/images/blobs/{digest}", Right(GET, IMAGE_DATA), super::image_blobs::read),
-        post("/v1/images/blobs", Right(CREATE, IMAGES), super::image_blobs::write),
-        post("/v1/images/build", Right(CREATE, BUILDS), super::image_builds::build),
+        get("/v1/images/blobs/{digest}", Right(GET, IMAGE_DATA), images::image_blobs::read),
+        post("/v1/images/blobs", Right(CREATE, IMAGES), images::image_blobs::write),
+        post("/v1/images/build", Right(CREATE, BUILDS), images::image_builds::build),
         post("/v1/images/import", Right(CREATE, IMAGES), image_transfers::import),
         get("/v1/images/save", Right(GET, IMAGE_DATA), image_transfers::save),
         post("/v1/registries/check", Right(CREATE, PULL), registries::check),
@@ -70,7 +71,7 @@ fn of_containers() -> Vec<Route> {
         post("/v1/containers/{ref}/limit", Right(UPDATE, TASKS), cgroups::limit),
         get("/v1/containers/{ref}/changes", Right(CREATE, EXEC), layer::changes),
         get("/v1/containers/{ref}/size", Right(GET, TASKS), layer::size),
-        get("/v1/system/df", Right(GET, NODE_STATS), super::disk_usage::show),
+        get("/v1/system/df", Right(GET, NODE_STATS), crate::monitoring::disk_usage::show),
         get("/v1/containers/{ref}/export", Right(CREATE, EXEC), layer::export),
         post("/v1/containers/{ref}/commit", Right(CREATE, EXEC), layer::commit),
     ]
@@ -78,7 +79,7 @@ fn of_containers() -> Vec<Route> {
 
 /// The routes for snapshots and scheduled backups.
 fn of_backups() -> Vec<Route> {
-    use super::{backup_policy as policy, backups};
+    use crate::data::{backup_policy as policy, backups};
     vec![
         get("/v1/backup/policy", Right(GET, BACKUPS), policy::show),
         post("/v1/backup/policy", Right(CREATE, BACKUPS), policy::update),
@@ -108,24 +109,36 @@ fn of_cluster() -> Vec<Route> {
         get("/v1/status", Right(GET, CLUSTER), info::status),
         get("/v1/clocks", Right(GET, NODE_STATS), info::clocks),
         get("/v1/openapi.json", Login, openapi::document),
-        get("/v1/addresses", Right(GET, NODE_STATS), super::addresses::list),
-        post("/v1/addresses/create", Right(UPDATE, CLUSTER), super::addresses::create),
-        get("/v1/addresses/{ref}", Right(GET, NODE_STATS), super::addresses::inspect),
-        delete("/v1/addresses/{ref}", Right(UPDATE, CLUSTER), super::addresses::remove),
+        get("/v1/addresses", Right(GET, NODE_STATS), crate::networks::addresses::list),
+        post("/v1/addresses/create", Right(UPDATE, CLUSTER), crate::networks::addresses::create),
+        get("/v1/addresses/{ref}", Right(GET, NODE_STATS), crate::networks::addresses::inspect),
+        delete("/v1/addresses/{ref}", Right(UPDATE, CLUSTER), crate::networks::addresses::remove),
         get("/v1/paths", Right(GET, NODE_STATS), paths::list),
-        get("/v1/doctor", Right(GET, NODE_STATS), super::checkup::doctor),
+        get("/v1/doctor", Right(GET, NODE_STATS), crate::monitoring::checkup::doctor),
         get("/v1/cluster", Right(GET, CLUSTER), cluster::inspect),
         post("/v1/cluster/update", Right(UPDATE, CLUSTER), cluster::update),
         get("/v1/ca", Right(GET, CLUSTER), ca::inspect),
         get("/v1/ca/progress", Right(GET, CLUSTER), progress::of_ca),
         post("/v1/ca/rotate", Right(UPDATE, CLUSTER), ca::rotate),
-        get("/v1/port", Login, super::port_info::port),
-        get("/v1/audit", Right(LIST, AUDIT), super::audit_search::audit),
-        get("/v1/log-sinks", Right(LIST, LOG_SINKS), super::log_sinks::list),
-        post("/v1/log-sinks/create", Right(CREATE, LOG_SINKS), super::log_sinks::create),
-        get("/v1/log-sinks/{ref}", Right(GET, LOG_SINKS), super::log_sinks::inspect),
-        post("/v1/log-sinks/{ref}/update", Right(UPDATE, LOG_SINKS), super::log_sinks::update),
-        delete("/v1/log-sinks/{ref}", Right(DELETE, LOG_SINKS), super::log_sinks::remove),
+        get("/v1/port", Login, cluster::port_info::port),
+        get("/v1/audit", Right(LIST, AUDIT), crate::monitoring::audit_search::audit),
+        get("/v1/log-sinks", Right(LIST, LOG_SINKS), crate::monitoring::log_sinks::list),
+        post(
+            "/v1/log-sinks/create",
+            Right(CREATE, LOG_SINKS),
+            crate::monitoring::log_sinks::create,
+        ),
+        get("/v1/log-sinks/{ref}", Right(GET, LOG_SINKS), crate::monitoring::log_sinks::inspect),
+        post(
+            "/v1/log-sinks/{ref}/update",
+            Right(UPDATE, LOG_SINKS),
+            crate::monitoring::log_sinks::update,
+        ),
+        delete(
+            "/v1/log-sinks/{ref}",
+            Right(DELETE, LOG_SINKS),
+            crate::monitoring::log_sinks::remove,
+        ),
         post("/v1/leave", Right(DELETE, NODES), cluster::leave),
         get("/v1/recovery", Right(GET, RECOVERY), recovery::report),
         post("/v1/recovery", Right(CREATE, RECOVERY), recovery::recover),
@@ -138,9 +151,9 @@ fn of_cluster() -> Vec<Route> {
         post("/v1/nodes/{ref}/update", Right(UPDATE, NODES), nodes::update),
         delete("/v1/nodes/{ref}", Right(DELETE, NODES), nodes::remove),
         get("/v1/nodes/{ref}/progress", Right(GET, NODES), progress::of_node),
-        post("/v1/transfers/create", Right(UPDATE, NODES), super::transfers::create),
-        get("/v1/transfers/{ref}", Right(GET, VOLUMES), super::transfers::inspect),
-        delete("/v1/transfers/{ref}", Right(UPDATE, VOLUMES), super::transfers::cancel),
+        post("/v1/transfers/create", Right(UPDATE, NODES), crate::data::transfers::create),
+        get("/v1/transfers/{ref}", Right(GET, VOLUMES), crate::data::transfers::inspect),
+        delete("/v1/transfers/{ref}", Right(UPDATE, VOLUMES), crate::data::transfers::cancel),
         post("/v1/nodes/{ref}/upgrade", Right(CREATE, PROGRAMS), upgrade::upgrade),
     ]
 }
@@ -159,7 +172,7 @@ fn of_services() -> Vec<Route> {
         post(
             "/v1/services/{ref}/accept-loss",
             Right(UPDATE, SERVICES),
-            super::accepted_loss::accept,
+            crate::data::accepted_loss::accept,
         ),
         get("/v1/services/{ref}/history", Right(GET, SERVICES), updates::history),
         get("/v1/services/{ref}/diff", Right(GET, SERVICES), updates::diff),
@@ -171,12 +184,12 @@ fn of_services() -> Vec<Route> {
         get("/v1/services/{ref}/explain", Right(GET, SERVICES), explain::explain),
         get("/v1/services/{ref}/logs", Right(GET, LOGS), logs::of_service),
         post("/v1/apply", Edits, apply::apply),
-        post("/v1/manifests", Edits, super::manifests::apply),
+        post("/v1/manifests", Edits, crate::declarations::manifests::apply),
         post("/v1/plan", Right(LIST, SERVICES), plan::plan),
         post("/v1/rebalance", Right(UPDATE, NODES), rebalance::rebalance),
         get("/v1/tasks", Right(LIST, TASKS), tasks::list),
         get("/v1/tasks/{ref}", Right(GET, TASKS), tasks::inspect),
-        delete("/v1/tasks/{ref}", Right(DELETE, TASKS), super::task_removal::remove),
+        delete("/v1/tasks/{ref}", Right(DELETE, TASKS), tasks::task_removal::remove),
         get("/metrics", Right(LIST, USAGE), super::metrics::scrape::of_node),
         get("/metrics/cluster", Right(LIST, USAGE), super::metrics::scrape::of_cluster),
         get("/v1/discovery/prometheus", Right(LIST, USAGE), super::metrics::discovery::targets),
@@ -186,14 +199,14 @@ fn of_services() -> Vec<Route> {
         get("/v1/services/{ref}/top", Right(LIST, USAGE), top::of_service),
         get("/v1/tasks/{ref}/top", Right(LIST, USAGE), top::of_task),
         get("/v1/tasks/{ref}/logs", Right(GET, LOGS), logs::of_task),
-        post("/v1/tasks/{ref}/replace", Right(DELETE, TASKS), super::replace::replace),
+        post("/v1/tasks/{ref}/replace", Right(DELETE, TASKS), tasks::replace::replace),
         post("/v1/tasks/{ref}/exec", Right(CREATE, EXEC), exec::exec),
         post("/v1/tasks/{ref}/attach", Right(CREATE, ATTACH), exec::attach_to_task),
         post("/v1/services/{ref}/forward", Right(CREATE, FORWARD), forward::to_service),
         post("/v1/tasks/{ref}/forward", Right(CREATE, FORWARD), forward::to_task),
         post("/v1/tasks/{ref}/files", Right(CREATE, EXEC), files::copy),
         get("/v1/events", Right(WATCH, EVENTS), events::stream),
-        get("/v1/volume-sizes", Right(LIST, VOLUMES), super::checkup::volume_sizes),
+        get("/v1/volume-sizes", Right(LIST, VOLUMES), crate::monitoring::checkup::volume_sizes),
         post("/v1/volumes/{ref}/data", Right(CREATE, VOLUME_DATA), volumes::copy),
         delete("/v1/volumes/{ref}/data", Right(DELETE, VOLUME_DATA), volume_deletion::delete_data),
         delete(
@@ -213,10 +226,10 @@ fn of_dashboard() -> Vec<Route> {
         post("/v1/dashboard/sessions", Nothing, sessions::sign_in),
         delete("/v1/dashboard/sessions", Login, sessions::sign_out),
         get("/v1/rights", Login, rights::rights),
-        get("/v1/summary", Login, super::summary::summary),
+        get("/v1/summary", Login, crate::monitoring::summary::summary),
         get("/v1/logs", Right(GET, LOGS), logs::of_services),
-        get("/v1/tasks/{ref}/terminal", Right(CREATE, EXEC), super::terminal::terminal),
-        post("/v1/deploy", Edits, super::deploy::deploy),
+        get("/v1/tasks/{ref}/terminal", Right(CREATE, EXEC), tasks::terminal::terminal),
+        post("/v1/deploy", Edits, crate::declarations::deploy::deploy),
     ]
 }
 
@@ -260,8 +273,8 @@ pub(super) fn all() -> Vec<Route> {
         of_containers(),
         of_dashboard(),
         of_access(),
-        super::alerts::routes(),
-        super::autolock::routes(),
+        crate::monitoring::alerts::routes(),
+        cluster::autolock::routes(),
         super::federation::routes(),
     ];
     groups.into_iter().flatten().chain(objects::all_routes()).collect()

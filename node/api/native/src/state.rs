@@ -4,30 +4,29 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use tokio::sync::Semaphore;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
-use tokio_util::sync::CancellationToken;
-
 use swarm_access::{Action, Need};
 use swarm_federation::Federation;
+use swarm_gate::advice::remedy_without_quorum;
+use swarm_gate::backend::{
+    Applied, PATIENCE, PROPOSE_DEADLINE, ProposeError, ReadError, write_limit,
+};
+use swarm_gate::{Pass, Seat};
 use swarm_model::command::Op;
 use swarm_model::id::{ID_LEN, NodeId, RequestId};
 use swarm_model::meta::Revision;
 use swarm_model::timing::Timing;
 use swarm_model::view::View;
 use swarm_net::task::TaskGroup;
-use swarm_node::backend::write_limit;
-use swarm_node::gate::Pass;
-use swarm_node::gate::Seat;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio_util::sync::CancellationToken;
 
-use super::admission;
-use super::disk_writes::DiskWrites;
-use super::errors::ApiError;
-use super::new_subnets::Proposer;
-use super::planning::Planning;
-use super::request::Write;
-use swarm_node::backend::{Applied, PATIENCE, PROPOSE_DEADLINE, ProposeError, ReadError};
-use swarm_node::recovery::advice::remedy_without_quorum;
+use crate::admission;
+use crate::declarations::planning::Planning;
+use crate::errors::ApiError;
+use crate::monitoring::disk_writes::DiskWrites;
+use crate::networks::new_subnets::Proposer;
+use crate::serving::request::Write;
 
 /// How long a read waits for a majority before it falls back to the local replica.
 const READ_PATIENCE: Duration = Duration::from_millis(1800);
@@ -63,7 +62,7 @@ pub(super) struct Api {
     /// Counts the request as open while its response or its session lasts.
     pub(super) seat: Option<Arc<Seat>>,
     /// The admission of manifests, if the node serves the Kubernetes API.
-    pub(super) reviewer: Option<Arc<dyn super::manifest_review::Reviewer>>,
+    pub(super) reviewer: Option<Arc<dyn crate::declarations::manifest_review::Reviewer>>,
     pub(super) shared: Arc<Shared>,
 }
 

@@ -5,7 +5,6 @@ use std::fmt::Debug;
 use std::io;
 use std::sync::Arc;
 
-use crate::errors::ApiError;
 use axum::response::IntoResponse as _;
 use bytes::Bytes;
 use futures::FutureExt as _;
@@ -14,9 +13,9 @@ use http::{Request, Response};
 use http_body_util::BodyExt as _;
 use http_body_util::combinators::UnsyncBoxBody;
 use hyper::body::{Body as _, Incoming};
-use tokio::net::UnixStream;
-
 use swarm_access::{Action, Caller, Need, Selection};
+use swarm_gate::backend::ProposeError;
+use swarm_gate::{Gate, Pass};
 use swarm_model::amendment::Amend;
 use swarm_model::config::Data;
 use swarm_model::edit::Edit;
@@ -25,18 +24,19 @@ use swarm_model::name::Name;
 use swarm_model::resource::ResourceKey;
 use swarm_model::units::Timestamp;
 use swarm_net::task::TaskGroup;
-use swarm_node::gate::{Gate, Pass};
+use tokio::net::UnixStream;
 
-use super::answer::revocable;
-use super::dialect::Dialect;
-use super::manifest_review::Reviewer;
-use super::replica::{Reading, Refusal, Replica, refusal};
-use super::request::selection;
-use super::routes;
-use super::shutdown::Shutdown;
-use super::state::Api;
-use super::{connection, kube_secrets};
-use swarm_node::backend::ProposeError;
+use crate::access::kube_secrets;
+use crate::declarations::manifest_review::Reviewer;
+use crate::errors::ApiError;
+use crate::replica::{Reading, Refusal, Replica, refusal};
+use crate::routes;
+use crate::serving::answer::revocable;
+use crate::serving::connection;
+use crate::serving::dialect::Dialect;
+use crate::serving::request::selection;
+use crate::serving::shutdown::Shutdown;
+use crate::state::Api;
 
 /// Why a body ended early.
 pub type BodyError = Box<dyn std::error::Error + Send + Sync>;
@@ -120,12 +120,14 @@ impl Native {
             if let Edit::Amend(change) = edit
                 && let Amend::Task { id, amendment, .. } = &mut **change
             {
-                Box::pin(super::image_pins::pin_amendment(self.api(), *id, amendment))
+                Box::pin(crate::images::image_pins::pin_amendment(self.api(), *id, amendment))
                     .await
                     .map_err(refusal)?;
             }
         }
-        Box::pin(super::manifests::store(self.api(), edits, is_dry)).await.map_err(refusal)
+        Box::pin(crate::declarations::manifests::store(self.api(), edits, is_dry))
+            .await
+            .map_err(refusal)
     }
 
     pub(super) fn api(&self) -> &Api {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use futures::FutureExt as _;
 use swarm_fleet::render::Format;
+use swarm_gate::federation::Callers;
 use swarm_link::Stream;
 use swarm_model::id::{NodeId, TaskId};
 use swarm_model::node::Role;
@@ -14,7 +15,6 @@ use swarm_model::resource::ResourceKey;
 use swarm_model::task::Task;
 use swarm_model::view::View;
 use swarm_network::sites;
-use swarm_node::federation::Callers;
 use tokio::net::TcpStream;
 
 use super::catalog::Catalog;

@@ -3,11 +3,11 @@
 use std::sync::{Arc, Mutex};
 
 use swarm_fleet::FleetId;
+use swarm_gate::networks::is_internal;
 use swarm_model::id::{NodeId, TaskId};
 use swarm_model::meta::Revision;
 use swarm_model::namespace::Namespace;
 use swarm_model::view::View;
-use swarm_node::network::is_internal;
 
 use super::messages::Call;
 use crate::federation::{Federation, lock};

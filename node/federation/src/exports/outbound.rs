@@ -3,10 +3,10 @@
 use std::io;
 
 use futures::FutureExt as _;
+use swarm_gate::federation::Callers;
 use swarm_link::{Kind, Stream, tls};
 use swarm_model::id::{NodeId, TaskId};
 use swarm_model::public_key::PublicKey;
-use swarm_node::federation::Callers;
 
 use super::catalog::Catalog;
 use super::limit::{Limit, Share};

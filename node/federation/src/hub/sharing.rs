@@ -8,11 +8,11 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::future::{join, join_all, pending};
 use futures::stream::FuturesUnordered;
+use swarm_gate::federation::Callers;
 use swarm_link::Stream;
 use swarm_model::id::NodeId;
 use swarm_model::node::Role;
 use swarm_model::view::View;
-use swarm_node::federation::Callers;
 use tokio::time::{sleep, timeout};
 
 use super::reports::{self, Table};

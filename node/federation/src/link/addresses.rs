@@ -13,7 +13,6 @@ use swarm_model::node::Role;
 use swarm_model::public_key::PublicKey;
 use swarm_model::view::View;
 use swarm_net::tunnel::{Host, fall_back};
-use swarm_node::config::NodeConfig;
 use tokio::time::{sleep, timeout};
 
 use super::records::Membership;
@@ -39,10 +38,7 @@ fn port(settings: &HubSettings, mesh: u16) -> u16 {
 
 /// The address on which this manager listens for sites.
 pub(super) async fn listening(fed: &Federation, settings: &HubSettings) -> io::Result<SocketAddr> {
-    let folder = fed.host().data_dir();
-    let config = tokio::task::spawn_blocking(move || NodeConfig::load(&folder))
-        .await?
-        .map_err(io::Error::other)?;
+    let config = fed.host().backend().mesh_addresses().await.map_err(io::Error::other)?;
     Ok(SocketAddr::new(
         settings.listen_ip.unwrap_or(config.listen.ip()),
         port(settings, config.advertise.port()),

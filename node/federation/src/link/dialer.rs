@@ -2,7 +2,8 @@
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use std::{fmt, io};
 
@@ -10,10 +11,10 @@ use futures::FutureExt as _;
 use futures::future::{BoxFuture, pending};
 use serde::{Deserialize, Serialize};
 use swarm_fleet::store;
+use swarm_gate::federation::Callers;
 use swarm_link::greeting::{self, Greeting, Notice, Reply};
 use swarm_link::{ClusterKey, Kind, Link, Stream, decode, redial_pause};
 use swarm_model::units::Timestamp;
-use swarm_node::federation::Callers;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 

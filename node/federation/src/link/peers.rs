@@ -4,11 +4,11 @@ use std::io;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use swarm_gate::federation::Callers;
 use swarm_link::greeting::{Notice, Reply};
 use swarm_link::{Kind, Stream, decode, encode};
 use swarm_model::id::NodeId;
 use swarm_model::name::Name;
-use swarm_node::federation::Callers;
 use tokio::time::{sleep, timeout};
 
 use super::presence::{Held, Presence, Table};

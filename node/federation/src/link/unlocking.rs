@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use swarm_fleet::{Site, SiteAdmission, store};
+use swarm_gate::autolock::hub::HubQuestion;
 use swarm_link::greeting::{BYTES_MAX, Greeting, Notice};
 use swarm_link::{ClusterKey, Stream};
 use swarm_model::id::NodeId;
 use swarm_model::name::Name;
 use swarm_model::public_key::PublicKey;
 use swarm_model::view::View;
-use swarm_node::autolock::HubQuestion;
 use tokio::time::{Instant, timeout};
 
 use super::addresses::{self, Dialed};

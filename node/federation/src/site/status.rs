@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use swarm_fleet::Summary;
+use swarm_gate::federation::Callers;
 use swarm_link::Stream;
 use swarm_model::access::hub::{HubRights, HubTerms};
 use swarm_model::labels::Labels;
 use swarm_model::units::Timestamp;
-use swarm_node::federation::Callers;
 use tokio::time::{sleep, timeout};
 use utoipa::ToSchema;
 

@@ -11,6 +11,7 @@ use swarm_access::{Caller, FromHub};
 use swarm_fleet::agent::AgentState;
 use swarm_fleet::tenants::{Offer, Tenancy};
 use swarm_fleet::{HubSettings, store};
+use swarm_gate::federation::Host;
 use swarm_model::access::hub::{HubRights, HubTerms, HubUser};
 use swarm_model::command::Op;
 use swarm_model::edit::Edit;
@@ -20,7 +21,6 @@ use swarm_model::namespace::Namespace;
 use swarm_model::record::RecordEdit;
 use swarm_model::tenant::NamespaceEdit;
 use swarm_model::view::View;
-use swarm_node::federation::Host;
 
 /// The key of the record that has a [`Taken`] for each namespace.
 const KEY: &str = "tenancy";

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use swarm_distribution::Hold;
 use swarm_fleet::store;
+use swarm_gate::federation::Host;
 use swarm_images::Digest;
 use swarm_model::access::hub::HubTerms;
 use swarm_model::feature::{Feature, base_name};
 use swarm_model::view::View;
-use swarm_node::federation::Host;
-use swarm_node::images::Hold;
 
 use super::ledger::{Entry, Ledger};
 use super::payload::Payload;

@@ -7,14 +7,14 @@ use std::time::Duration;
 use futures::{FutureExt as _, StreamExt as _};
 use swarm_fleet::agent::Fault;
 use swarm_fleet::render::Program;
+use swarm_gate::federation::Host;
+use swarm_gate::remote::PING;
+use swarm_gate::remote::request::{ProgramFile, Reach, UpgradeAsk, UpgradeState};
 use swarm_images::Digest;
 use swarm_model::access::hub::{HubRights, HubTerms};
 use swarm_model::id::{NodeId, RequestId};
 use swarm_model::node::{Reachability, Role};
 use swarm_model::view::View;
-use swarm_node::federation::Host;
-use swarm_node::remote::PING;
-use swarm_node::remote::request::{ProgramFile, Reach, UpgradeAsk, UpgradeState};
 use swarm_runtime::chunk::{Chunk, DATA_MAX};
 use tokio::time::{Instant, sleep, timeout};
 

@@ -5,17 +5,17 @@ use std::sync::Arc;
 
 use futures::FutureExt as _;
 use serde::{Deserialize, Serialize};
+use swarm_distribution::{NodeImages, SIGNATURE_PATIENCE, nowhere};
 use swarm_file::blocking::Blocking;
 use swarm_fleet::agent::Fault;
 use swarm_fleet::render::{Content, Format, Program};
 use swarm_fleet::{Release, ReleaseKind};
+use swarm_gate::federation::Host;
 use swarm_images::{BlobSizes, Digest, Error, Login, Pull, Reference, Upstream};
 use swarm_model::config::Data;
 use swarm_model::namespace::Namespace;
 use swarm_model::tenant::TrustRules;
 use swarm_model::view::View;
-use swarm_node::federation::Host;
-use swarm_node::images::{NodeImages, SIGNATURE_PATIENCE, nowhere};
 
 /// Architectures, as `uname -m` or images name them.
 pub(crate) type Machines = BTreeSet<String>;

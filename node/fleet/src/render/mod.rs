@@ -3,7 +3,7 @@
 //! A release holds the user's files unchanged, with the files and variables that they read. The command line, the
 //! hub and the site run the same parsers on them. The parsers get nothing of the node on which they run.
 
-mod collect;
+pub mod collect;
 mod compose;
 mod content;
 mod inputs;

@@ -10,10 +10,10 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
+use swarm_file::shown::plain;
 use tar::EntryType;
 
 use super::names::{SIGNATURES, clean, of_entry, subject_of};
-use crate::error::plain;
 use crate::layer::{Members, inflate};
 use crate::manifest::{
     DOCUMENT_MAX, Descriptor, Index, Manifest, OCI_CONFIG, OCI_MANIFEST, absent,

@@ -17,13 +17,13 @@ use rustix::fs::{
 };
 use rustix::io::Errno;
 use swarm_file::DiskReserve;
+use swarm_file::shown::plain;
 use tar::EntryType;
 
 use super::attributes::{Attributes, set_sum, sum};
 use super::directories::{DEPTH_MAX, Directories, Directory, Nowhere};
 use super::lower_layers::{LowerLayers, open};
 use super::tar::{Member, Members};
-use crate::error::plain;
 use crate::{Digest, Error};
 
 /// The name prefix of a whiteout: the archive member `.wh.NAME` deletes the file `NAME` of the lower layers.

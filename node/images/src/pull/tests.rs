@@ -8,11 +8,12 @@ use std::time::Duration;
 
 use futures::future::{FutureExt as _, join_all};
 use serde_json::json;
+use swarm_web::Proxies;
 
 use super::*;
 use crate::testing::registry::{Registry, Reply, Request};
 use crate::testing::{Layout, Tar, settings};
-use crate::{Credentials, Mirrors, Proxies};
+use crate::{Credentials, Mirrors};
 
 /// An image with a small layer, and a large one that compresses poorly. Also returns the image's digest, and the
 /// digest of the large layer's blob.

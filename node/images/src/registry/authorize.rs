@@ -8,14 +8,13 @@ use std::time::Duration;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{Method, Response, StatusCode, Uri};
 use serde_json::Value;
+use swarm_web::address::Address;
+use swarm_web::exchange::{Body, nothing, request, whole};
 use tokio::time::Instant;
 
-use super::address::Address;
 use super::caller::Caller;
 use super::challenge::{Challenge, Realm};
-use super::client::request;
 use super::credentials::Credentials;
-use super::exchange::{Body, nothing, whole};
 use super::pauses::Limit;
 use super::refusal;
 use super::session::{Session, form};

@@ -1,6 +1,7 @@
 //! The identity that a server sees. Tokens and rate limits belong to such an identity.
 
-use super::address::Address;
+use swarm_web::address::Address;
+
 use super::credentials::Credentials;
 use crate::Digest;
 

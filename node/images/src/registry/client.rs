@@ -4,21 +4,20 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::header::{HOST, USER_AGENT};
+use http::Response;
 use http::request::Builder;
-use http::{Method, Request, Response, Uri};
+use swarm_web::address::Address;
+use swarm_web::dial::late;
+use swarm_web::exchange::{Body, Content, exchange};
+use swarm_web::pool::Pool;
+use swarm_web::proxy::Proxies;
+use swarm_web::route::Route;
+use swarm_web::tls::Tls;
 use tokio::time::timeout;
 
-use super::address::Address;
-use super::dial::late;
-use super::exchange::{Body, Content, exchange};
 use super::fence::{Fence, checked};
 use super::mirrors::Mirrors;
 use super::pauses::Pauses;
-use super::pool::Pool;
-use super::proxy::Proxies;
-use super::route::Route;
-use super::tls::Tls;
 use super::tokens::Tokens;
 
 /// The client of a node.
@@ -31,13 +30,6 @@ pub(super) struct Client {
     pub(super) tokens: Tokens,
     pub(super) pauses: Pauses,
     pub(super) fence: Option<Arc<dyn Fence>>,
-}
-
-/// Starts a request for `url`, which is on `server`.
-pub(super) fn request(method: &Method, server: &Address, url: &Uri) -> Builder {
-    let path = url.path_and_query().map_or("/", |path| path.as_str());
-    let request = Request::builder().method(method).uri(path);
-    request.header(HOST, server.authority()).header(USER_AGENT, "swarm")
 }
 
 impl Client {

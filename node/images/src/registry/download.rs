@@ -6,11 +6,10 @@ use std::time::Duration;
 
 use http::header::LOCATION;
 use http::{Method, Uri};
+use swarm_web::address::Address;
+use swarm_web::exchange::{nothing, request};
 
 use super::Registries;
-use super::address::Address;
-use super::client::request;
-use super::exchange::nothing;
 use crate::pull::Chunks;
 
 /// Maximum number of redirects.

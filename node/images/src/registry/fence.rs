@@ -7,8 +7,8 @@ use std::fmt::Debug;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 
-use super::address::Address;
-use super::dial::host_addresses;
+use swarm_web::address::Address;
+use swarm_web::dial::host_addresses;
 
 /// Decides which addresses the client may connect to. The hosts of mirrors are exempt.
 pub trait Fence: Debug + Send + Sync {

@@ -2,9 +2,10 @@
 
 use http::header::{ACCEPT, CONTENT_RANGE, HeaderMap, RANGE};
 use http::{HeaderName, Method, StatusCode};
+use swarm_web::exchange::Body;
 
+use super::refusal;
 use super::session::Session;
-use super::{Body, refusal};
 use crate::manifest::{DOCKER_INDEX, DOCKER_MANIFEST, DOCUMENT_MAX, OCI_INDEX, OCI_MANIFEST};
 use crate::{Digest, Error};
 

@@ -1,5 +1,4 @@
-//! The programs that the client runs: Docker's credential helpers (`credsStore`, `credHelpers`), which are run as
-//! `docker-credential-NAME get`, and `getent`.
+//! Docker's credential helpers (`credsStore`, `credHelpers`), which are run as `docker-credential-NAME get`.
 
 use std::io;
 use std::path::Path;
@@ -7,18 +6,15 @@ use std::process::{Output, Stdio};
 use std::time::Duration;
 
 use serde::Deserialize;
+use swarm_file::shown::plain;
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
 use tokio::time::timeout;
 
 use super::Credentials;
-use crate::error::plain;
 
 /// A helper's output contains this text if the helper has no login for a registry.
 const UNKNOWN: &str = "credentials not found";
-
-/// Time limit for `getent`. mDNS gives up after 5 s.
-const HOSTS_WITHIN: Duration = Duration::from_secs(6);
 
 /// The output of a helper. It has no `Debug`, because it contains a secret.
 #[derive(Deserialize)]
@@ -60,14 +56,6 @@ pub(super) async fn ask(
     let Answer { username, secret } =
         answer.map_err(|_odd| format!("{name} returned no credentials"))?;
     Ok(Credentials::of(username, secret))
-}
-
-/// The output of `getent ahosts HOST`; `None` if the program is missing or takes too long.
-pub(super) async fn hosts(host: &str) -> Option<String> {
-    let mut command = Command::new("getent");
-    command.args(["ahosts", "--", host]).stdin(Stdio::null()).kill_on_drop(true);
-    let output = timeout(HOSTS_WITHIN, command.output()).await.ok()?.ok()?;
-    Some(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 async fn run(program: &Path, server: &str, home: &Path) -> io::Result<Output> {

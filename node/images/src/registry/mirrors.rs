@@ -4,8 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use http::Uri;
-
-use super::address::Address;
+use swarm_web::address::Address;
 
 type Find = dyn Fn(&str) -> Vec<String> + Send + Sync;
 

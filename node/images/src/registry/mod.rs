@@ -1,14 +1,11 @@
 //! Registries: pulling and pushing images with the OCI distribution protocol.
 
-mod address;
 mod authorize;
 mod caller;
 mod challenge;
 mod client;
 mod credentials;
-mod dial;
 mod download;
-mod exchange;
 mod fence;
 mod fetch;
 mod helper;
@@ -18,47 +15,37 @@ mod login_tests;
 mod logins;
 mod mirrors;
 mod pauses;
-mod pool;
 #[cfg(test)]
 mod profile_tests;
-mod proxy;
 mod push;
 mod referrers;
 mod refusal;
-mod route;
 mod session;
-mod tls;
 #[cfg(test)]
 mod tls_tests;
 mod tokens;
-mod web;
-mod web_url;
 
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarm_web::address::Address;
+use swarm_web::proxy::Proxies;
+use swarm_web::tls;
 use tokio::sync::OnceCell;
 
-use address::Address;
-use client::Client;
+use self::client::Client;
+use self::logins::Logins;
+use self::mirrors::Endpoint;
+use crate::{Error, Reference};
+
 pub use credentials::{Credentials, Login};
-pub use dial::host_addresses;
-pub(crate) use exchange::Body;
 pub use fence::Fence;
 pub(crate) use known_manifests::KnownManifests;
-use logins::Logins;
-use mirrors::Endpoint;
 pub use mirrors::Mirrors;
-pub use proxy::Proxies;
 pub(crate) use referrers::next_query;
-pub use route::Stream as WebStream;
 pub(crate) use session::{Retries, Session};
-pub use web::{Web, WebAnswer};
-pub use web_url::{WebUrl, check_authorities, check_header};
-
-use crate::{Error, Reference};
 
 /// Settings for connections to registries.
 #[derive(Debug, Clone)]

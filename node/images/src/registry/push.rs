@@ -7,9 +7,9 @@ use http::header::{CONTENT_LENGTH, CONTENT_TYPE, LOCATION};
 use http::{Method, StatusCode};
 use http_body_util::{BodyExt as _, StreamBody};
 use hyper::body::Frame;
+use swarm_web::address::Address;
+use swarm_web::exchange::whole;
 
-use super::address::Address;
-use super::exchange::whole;
 use super::fetch::manifest_kinds;
 use super::refusal;
 use super::session::{Asked, Session, form};

@@ -2,15 +2,15 @@
 
 use http::{Response, StatusCode};
 use serde::Deserialize;
+use swarm_file::shown::plain;
+use swarm_web::address::Address;
+use swarm_web::exchange::Body;
 
-use super::address::Address;
 use super::caller::Caller;
-use super::exchange::Body;
 use super::pauses::{Limit, Pause};
 use super::session::Session;
 use super::tokens::Grant;
 use crate::Error;
-use crate::error::plain;
 
 /// Maximum size of the body of an error response. A longer body is ignored.
 const SAID_MAX: u64 = 64 << 10;

@@ -10,14 +10,14 @@ use http::header::{AUTHORIZATION, LOCATION};
 use http::request::Builder;
 use http::{HeaderName, Method, Response, StatusCode, Uri};
 use swarm_model::percent;
+use swarm_web::address::Address;
+use swarm_web::exchange::{Body, Content, nothing, request};
 use tokio::time::sleep;
 
-use super::address::Address;
 use super::caller::Caller;
 use super::challenge::Challenge;
-use super::client::{Client, request};
+use super::client::Client;
 use super::credentials::Credentials;
-use super::exchange::{Body, Content, nothing};
 use super::logins::Logins;
 use super::pauses::{Limit, retry_after};
 use super::refusal;

@@ -10,10 +10,11 @@ use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use serde_json::json;
+use swarm_web::Proxies;
 
 use crate::testing::registry::{Connection, Registry, Reply};
 use crate::testing::{Layout, settings};
-use crate::{Credentials, Images, Login, Mirrors, Proxies, Pull, Reference};
+use crate::{Credentials, Images, Login, Mirrors, Pull, Reference};
 
 /// The TLS configuration of a server called `name`, and the server's self-signed certificate as PEM. If
 /// `is_authority` is set, the certificate is a CA certificate.
@@ -178,7 +179,7 @@ async fn a_proxy_forwards_tls_and_sees_only_the_name_of_the_server() {
 #[test]
 fn a_registry_without_tls_is_explained() {
     let plain = rustls::Error::InvalidMessage(rustls::InvalidMessage::InvalidContentType);
-    let told = super::tls::explained(std::io::Error::other(plain), true).to_string();
+    let told = swarm_web::tls::explained(std::io::Error::other(plain), true).to_string();
     assert!(told.contains("without TLS with `swarm registry mirror HOST"), "{told}");
 }
 
@@ -186,7 +187,7 @@ fn a_registry_without_tls_is_explained() {
 fn a_machine_without_authorities_is_told_the_package() {
     for (has_authorities, remedy) in [(true, "add it to"), (false, "package ca-certificates")] {
         let unknown = rustls::Error::InvalidCertificate(rustls::CertificateError::UnknownIssuer);
-        let told = super::tls::explained(std::io::Error::other(unknown), has_authorities);
+        let told = swarm_web::tls::explained(std::io::Error::other(unknown), has_authorities);
         assert!(told.to_string().contains(remedy), "{told}");
     }
 }

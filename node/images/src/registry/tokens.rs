@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use swarm_web::address::Address;
 use tokio::time::Instant;
 
-use super::address::Address;
 use super::caller::Caller;
 use super::challenge::Realm;
 

@@ -1,10 +1,10 @@
 //! Selects the keys for an image by the rules of its namespace, and words refusals.
 
+use swarm_file::shown::plain;
 use swarm_model::tenant::TrustRules;
 use swarm_signature::{Error, PublicKey};
 
 use crate::Reference;
-use crate::error::plain;
 
 /// Why an image may not run.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

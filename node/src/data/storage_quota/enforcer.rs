@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use swarm_agent::data::ledger::Usage;
+use swarm_file::memory::memory_dir;
 use swarm_model::id::TaskId;
 use swarm_model::namespace::Namespace;
 use swarm_model::runtime::Signal;
 use swarm_runtime::process::TaskFiles;
 use tokio::time::Instant;
 
-use super::ledger::Usage;
 use super::measure;
 use crate::core::Core;
-use crate::disk::memory_dir;
 
 /// The shortest pause between two measurements of a namespace, and the grace period of a stop.
 const PAUSE: Duration = Duration::from_secs(2);

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use swarm_agent::data::ledger::{Cleaner, UNMEASURABLE, Usage};
+use swarm_file::usage::charged_bytes_in;
 use swarm_model::id::{ObjectId, ServiceId};
 use swarm_model::namespace::Namespace;
 use swarm_model::service::Service;
@@ -10,12 +12,10 @@ use swarm_model::task::Task;
 use swarm_model::task_state::ObservedState;
 use swarm_model::view::View;
 use swarm_runtime::process::{KeptFiles, TaskFiles};
+use swarm_runtime::standalone_options::StandaloneOptions;
 use swarm_volumes::{Snapshot, SnapshotKind};
 
-use super::ledger::{Cleaner, UNMEASURABLE, Usage};
 use crate::core::Core;
-use crate::disk::tree::charged_bytes_in;
-use crate::standalone_options::StandaloneOptions;
 
 /// Measures one namespace. Images are not included.
 pub(super) fn namespace(core: &Core, view: &View, namespace: &Namespace, tasks: &[&Task]) -> Usage {

@@ -2,11 +2,6 @@
 
 mod credit;
 pub(crate) mod enforcer;
-mod ledger;
 mod measure;
 
-pub use ledger::Ledger;
-
-/// The message of a task that was stopped for writing beyond the quota.
-pub const STOPPED: &str = "stopped by the storage quota";
 pub(crate) use credit::{await_turn, restore_budget};

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use swarm_distribution::image_provider::{Image, ImageProvider};
+use swarm_distribution::pull_policy::pull_policy;
 use swarm_model::transfer::Transfer;
 
-use crate::agent::container::{Image, ImageProvider};
 use crate::core::Core;
-use crate::pull_policy::pull_policy;
 
 /// The images stay on this node while the result is kept.
 ///

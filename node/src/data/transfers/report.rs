@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use swarm_control::transfers;
 use swarm_model::command::Op;
 use swarm_model::feature::Feature;
 use swarm_model::id::ObjectId;
@@ -9,7 +10,6 @@ use swarm_model::transfer::{Transfer, TransferEdit, TransferReport, TransferStep
 use swarm_model::view::View;
 use tokio::time::sleep;
 
-use super::plan;
 use crate::core::Core;
 use crate::data::volumes;
 use crate::propose;
@@ -68,7 +68,7 @@ pub(super) fn is_filling(core: &Core, id: ObjectId) -> bool {
 /// Why the users could not run on this node.
 pub(super) async fn filled(core: &Core, transfer: &Transfer) -> Result<(), String> {
     if is_filling(core, transfer.id) {
-        plan::check_again(&core.consensus.view(), transfer)?;
+        transfers::check_again(&core.consensus.view(), transfer)?;
         send(core, transfer.id, TransferReport::Filled).await;
     }
     Ok(())

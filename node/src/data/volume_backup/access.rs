@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use swarm_data::targets;
+use swarm_gate::backup_target;
 use swarm_model::backup::{BackupKeys, BackupPlan, BackupTarget};
 use swarm_model::id::ObjectId;
 use swarm_repository::{Backend, Control, Error, Repository, Snapshot};
 use tokio::runtime::Handle;
 
+use super::keys;
 use super::peer::Peer;
-use super::{keys, target};
 use crate::core::Core;
 
 pub(super) const OFF: &str = "backups are off: set a target with --backup-to";
@@ -45,7 +46,7 @@ impl Access {
     /// This sends nothing yet.
     pub(super) fn backend(&self, place: &BackupTarget) -> Result<Arc<dyn Backend>, String> {
         let BackupTarget::Node(node) = *place else {
-            return target::outside(place, &self.keys, &self.control);
+            return backup_target::outside(place, &self.keys, &self.control);
         };
         if !self.core.consensus.view().nodes.contains_key(&node) {
             return Err(

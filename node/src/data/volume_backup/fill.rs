@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
+use swarm_agent::data::holds::Hold;
 use swarm_data::guard::{Step, judge};
 use swarm_data::holders::{name, namespace, slots};
 use swarm_data::origin::{Origin, source};
@@ -11,11 +12,10 @@ use swarm_file::{Budget, DiskReserve, RESERVE_BYTES};
 use swarm_model::id::ObjectId;
 use swarm_model::transfer::{Transfer, TransferPart};
 use swarm_repository::{Error, Repository, Snapshot};
+use swarm_volumes::marks::local_content;
 
 use super::access::Access;
 use crate::core::Core;
-use crate::data::folders::marks::local_content;
-use crate::data::holds::Hold;
 use crate::data::live_files;
 use crate::data::storage_quota::{await_turn, restore_budget};
 use crate::data::volumes::await_unused;
@@ -92,7 +92,7 @@ async fn fill_folder(core: &Arc<Core>, transfer: &Transfer, number: usize) -> Re
     let stage = core.work.run(prepare).await?;
     let view = core.consensus.view();
     let is_confined = swarm_data::folders::of_plan(&view, plan)
-        .is_none_or(|it| crate::data::folders::is_confined(&view, &it.namespace));
+        .is_none_or(|it| swarm_agent::data::folders::is_confined(&view, &it.namespace));
     drop(view);
     let unpack = move |repository: &Repository, backup: &Snapshot, _all: &str| {
         let (into, reserve) = (stage.path(), DiskReserve::new(RESERVE_BYTES));

@@ -12,6 +12,7 @@ use swarm_data::retention::{self, Dated};
 use swarm_data::tags::{self, Tags};
 use swarm_data::{former, repositories, targets};
 use swarm_file::{DiskReserve, RESERVE_BYTES};
+use swarm_gate::remote::backups::{BackupRun, RestorePoint, RestorePoints};
 use swarm_model::backup::{BackupMode, BackupPlan, BackupReport, BackupTarget, CLUSTER};
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::meta::Version;
@@ -21,7 +22,6 @@ use swarm_repository::{CancelGuard, Description, Error, Repository};
 use tokio::runtime::Handle;
 
 use super::access::Access;
-use super::messages::{BackupRun, RestorePoint, RestorePoints};
 use super::progress::{expects_backups, progress};
 use super::rest::Moment;
 use super::source::Source;

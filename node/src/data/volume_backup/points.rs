@@ -6,6 +6,7 @@ use std::time::Duration;
 use swarm_data::choice::BEFORE_MOVE;
 use swarm_data::tags::Tags;
 use swarm_data::{holders, repositories, targets};
+use swarm_gate::remote::backups::{RestorePoint, RestorePoints};
 use swarm_model::backup::{BackupKeys, BackupTarget};
 use swarm_model::id::ObjectId;
 use swarm_model::units::Timestamp;
@@ -13,7 +14,6 @@ use swarm_repository::Error;
 use swarm_volumes::SnapshotKind;
 
 use super::access::Access;
-use super::messages::{RestorePoint, RestorePoints};
 use crate::core::Core;
 
 const LIST_DEADLINE: Duration = Duration::from_secs(300);

@@ -2,11 +2,11 @@
 
 use swarm_data::holders::holds;
 use swarm_data::targets;
+use swarm_gate::remote::backups::RestorePoints;
 use swarm_model::backup::{BackupPlan, BackupReport, BackupTarget, CLUSTER};
 use swarm_model::id::ObjectId;
 
 use super::keys;
-use super::messages::RestorePoints;
 use super::state::Progress;
 use crate::core::Core;
 

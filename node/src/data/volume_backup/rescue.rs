@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarm_control::transfers::plan_restore;
 use swarm_data::choice::{Wish, choose, mismatch};
 use swarm_data::data_set::{DataSet, fails_over};
 use swarm_data::guard::{Step, failover_delay, judge};
@@ -19,7 +20,6 @@ use super::absence::{Absence, sign_of_life};
 use super::points;
 use crate::backup::succession::Succession;
 use crate::core::Core;
-use crate::data::transfers::plan_restore;
 use crate::data::volumes;
 use crate::propose;
 

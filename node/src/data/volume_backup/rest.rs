@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use swarm_agent::data::holds::Hold;
 use swarm_data::copies::Position;
 use swarm_data::guard::{Step, judge};
 use swarm_data::holders::name;
@@ -16,7 +17,6 @@ use swarm_volumes::{Error, Freezer};
 use tokio::runtime::Handle;
 
 use crate::core::Core;
-use crate::data::holds::Hold;
 use crate::data::live_files::LiveFiles;
 use crate::data::volumes::await_unused;
 

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use futures::future::{join_all, select_all};
 use swarm_data::copies::Ancestor;
+use swarm_gate::remote::backups::RestorePoint;
 use swarm_model::backup::CLUSTER;
 use swarm_model::id::ObjectId;
 use swarm_repository::Error;
@@ -12,7 +13,6 @@ use tokio::sync::oneshot;
 
 use super::capture::capture;
 use super::job::{Job, Occasion, Review};
-use super::messages::RestorePoint;
 use super::progress::{Outcome, record};
 use super::source::Source;
 use super::{keys, snapshot};

@@ -8,6 +8,7 @@ use swarm_data::copies::Copies;
 use swarm_data::data_set::{backup_group, unsaved_slots};
 use swarm_data::holders::{holds, is_in_transfer};
 use swarm_data::origin::Origin;
+use swarm_gate::remote::backups::BackupRun;
 use swarm_model::backup::{BackupEdit, BackupMode, BackupPlan, CLUSTER};
 use swarm_model::command::Op;
 use swarm_model::id::ObjectId;
@@ -16,7 +17,6 @@ use swarm_model::view::View;
 use tokio::time::sleep;
 
 use super::job::Occasion;
-use super::messages::BackupRun;
 use super::progress::progress;
 use super::state::Progress;
 use super::{keys, rescue, run};
@@ -139,7 +139,7 @@ fn cluster_keys(view: &View) -> impl PartialEq {
     (
         of_cluster,
         view.autolock.as_ref().and_then(|it| it.key()),
-        crate::autolock::unread::is_held(view),
+        swarm_gate::autolock::unread::is_held(view),
     )
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use swarm_data::data_set::backup_group;
 use swarm_data::holders::{holds, namespace};
+use swarm_gate::remote::backups::{BackupAsk, BackupOrder, RestorePoints};
 use swarm_model::id::NodeId;
 use swarm_net::frame;
 use swarm_net::transport::MessageStream;
@@ -13,7 +14,6 @@ use swarm_runtime::chunk::{Chunk, Ended};
 use tokio::time::timeout;
 
 use super::job::Occasion;
-use super::messages::{BackupAsk, BackupOrder, RestorePoints};
 use super::{keys, points, run, schedule, snapshot};
 use crate::core::Core;
 use crate::data::inventory;

@@ -4,6 +4,7 @@
 //! Every crate that reads bytes from a peer, a disk or a client lists its decoders in its own `fuzz` module; the
 //! driver is `chaos-tests/src/decoders/`. The program itself calls none of this.
 
+pub mod assigned;
 pub mod sample;
 mod text;
 

@@ -7,9 +7,10 @@ use std::net::SocketAddr;
 
 use http::StatusCode;
 use serde_json::{Value, json};
+use swarm_gate::autolock::request::AutolockRequest;
+use swarm_gate::autolock::status::AutolockStatus;
 use swarm_model::cluster::{Cluster, ClusterSpec};
 use swarm_native::types::{CaStatus, Info, NodeUpdate, TokenAnswer, Written};
-use swarm_node::autolock::{AutolockRequest, AutolockStatus};
 
 use super::leave::{clear, require_one_node};
 use super::record::{Phase, Record, Stored, not_a_manager};
@@ -17,10 +18,9 @@ use super::settings::{self, Init, Spec};
 use crate::body::Parsed;
 use crate::call::Call;
 use crate::error::Error;
-use crate::networks;
 use crate::node::{Node, path};
 use crate::reply::{self, Reply};
-use crate::retry;
+use crate::{networks, retry};
 
 /// Scripts match on Docker's wording of these errors.
 const ALREADY_A_MEMBER: &str = "This node is already part of a swarm.";

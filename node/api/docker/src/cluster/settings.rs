@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use swarm_model::cluster::{Cluster, ClusterSpec};
 use swarm_model::node::Availability;
 use swarm_native::types::CaStatus;
-use swarm_node::network::for_frames;
+use swarm_network::frames_port::for_frames;
 
 use super::pool::Pool;
 use super::record::{Phase, Record, Stored};

@@ -9,8 +9,8 @@ use swarm_model::name::Name;
 use swarm_model::runtime::{NetworkReference, RuntimeSpec};
 use swarm_model::task_template::TaskTemplate;
 use swarm_native::types::{ContainerRequest, Written};
-use swarm_node::standalone_options::MAC_ADDRESS;
 use swarm_runtime::Borrowed;
+use swarm_runtime::standalone_options::MAC_ADDRESS;
 
 use super::request::{Chosen, Endpoint, Request};
 use super::sharing::{self, is_mounted};

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use swarm_model::container::ContainerSpec;
+use swarm_model::lifecycle::STOPPED;
 use swarm_model::port::Port;
 use swarm_model::restart::RestartCondition;
 use swarm_model::standalone::Input;
 use swarm_model::template::plain;
 use swarm_model::units::Timestamp;
 use swarm_native::types::{ContainerEntry, ContainerState};
-use swarm_node::data::storage_quota::STOPPED;
-use swarm_node::standalone_options::StandaloneOptions;
+use swarm_runtime::standalone_options::StandaloneOptions;
 
 use super::ignored::DRIVER_OPTIONS;
 use super::lifecycle::start_failure;

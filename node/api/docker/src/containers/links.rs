@@ -10,7 +10,7 @@ use swarm_model::name::Name;
 use swarm_model::runtime::NetworkReference;
 use swarm_model::template::plain;
 use swarm_native::types::ContainerEntry;
-use swarm_node::standalone_options::Link;
+use swarm_runtime::standalone_options::Link;
 
 use super::find;
 use super::summary::annotation;

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use swarm_model::clock::Clock as _;
 use swarm_model::port::Port;
 use swarm_native::types::{ContainerEntry, ContainerState};
-use swarm_node::clock::SystemClock;
+use swarm_net::clock::SystemClock;
 
 use super::{ancestors, details, find, inherited, layer, route, running, summary};
 use crate::addresses::Addresses;

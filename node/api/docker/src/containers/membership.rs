@@ -1,12 +1,12 @@
 //! Adds a network to the template of a container, or removes one. Pure.
 
 use serde_json::json;
+use swarm_control::standalone_addresses;
 use swarm_model::container::Network;
 use swarm_model::id::ObjectId;
 use swarm_model::port::Port;
 use swarm_model::runtime::{NetworkReference, RuntimeSpec};
 use swarm_model::task_template::TaskTemplate;
-use swarm_node::standalone_addresses;
 
 /// The annotation that holds the published ports of a container while the container has no network. The cluster
 /// refuses a template that has ports but no network.

@@ -2,8 +2,8 @@
 
 use swarm_manifest::docker::logging::{NO_DRIVERS, NO_OPTIONS, logging};
 use swarm_model::units::Bytes;
-use swarm_node::standalone_options::StandaloneOptions;
 use swarm_runtime::logs::LogLimits;
+use swarm_runtime::standalone_options::StandaloneOptions;
 use swarm_runtime::{Cpu, Owner, Sharing};
 
 use super::ignored::warning;

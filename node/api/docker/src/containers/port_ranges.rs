@@ -12,7 +12,7 @@ use std::time::Duration;
 use swarm_model::port::{HostPort, Port, Protocol};
 use swarm_model::runtime::RuntimeSpec;
 use swarm_model::task_template::TaskTemplate;
-use swarm_node::standalone_options::StandaloneOptions;
+use swarm_runtime::standalone_options::StandaloneOptions;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::host::PORT_BINDINGS;

@@ -4,7 +4,7 @@ use swarm_model::container::ContainerSpec;
 use swarm_model::mount::{Mount, MountSource};
 use swarm_model::template::literal;
 use swarm_native::types::NodeEntry;
-use swarm_node::standalone_options::StandaloneOptions;
+use swarm_runtime::standalone_options::StandaloneOptions;
 use swarm_runtime::{Borrowed, Owner, Sharing};
 
 use super::find;

@@ -8,7 +8,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use serde_json::{Map, Value, json};
 use swarm_model::id::ObjectId;
 use swarm_model::standalone::StandaloneSpec;
-use swarm_node::standalone_options::MAC_ADDRESS;
+use swarm_runtime::standalone_options::MAC_ADDRESS;
 
 use super::request::Chosen;
 use crate::body::is_set;

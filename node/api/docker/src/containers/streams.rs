@@ -5,8 +5,8 @@ use http::StatusCode;
 use http_body_util::BodyExt as _;
 use serde_json::Value;
 use swarm_native::types::ContainerEntry;
-use swarm_node::standalone_options::StandaloneOptions;
 use swarm_runtime::chunk::{Chunk, Size};
+use swarm_runtime::standalone_options::StandaloneOptions;
 use tokio::sync::watch;
 
 use super::{find, has_terminal, route, running};

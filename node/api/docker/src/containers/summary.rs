@@ -6,6 +6,7 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use swarm_control::standalone_addresses;
 use swarm_model::container::{ContainerSpec, GATEWAY_ADDRESS, Network};
 use swarm_model::mount::{Mount, MountSource, Propagation};
 use swarm_model::port::Port;
@@ -13,8 +14,7 @@ use swarm_model::probe::HealthState;
 use swarm_model::template::plain;
 use swarm_model::units::Timestamp;
 use swarm_native::types::{ContainerEntry, ContainerState};
-use swarm_node::standalone_addresses;
-use swarm_node::standalone_options::StandaloneOptions;
+use swarm_runtime::standalone_options::StandaloneOptions;
 
 use crate::canonical;
 use crate::networks::{BRIDGE, name};

@@ -13,7 +13,7 @@ use swarm_model::standalone::{Input, StandaloneSpec};
 use swarm_model::task_template::{STOP_GRACE_MAX_MS, TaskTemplate};
 use swarm_model::template::literal;
 use swarm_native::types::ImageDetails;
-use swarm_node::standalone_options::StandaloneOptions;
+use swarm_runtime::standalone_options::StandaloneOptions;
 
 use super::request::Request;
 use super::{host, options};

@@ -5,6 +5,7 @@
 use http::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use swarm_control::standalone_addresses;
 use swarm_model::container::Network;
 use swarm_model::id::ObjectId;
 use swarm_model::kind::Kind;
@@ -14,8 +15,7 @@ use swarm_model::runtime::{NetworkReference, RuntimeSpec};
 use swarm_model::service::ServiceSpec;
 use swarm_model::task_template::TaskTemplate;
 use swarm_native::types::{ServiceEntry, Written};
-use swarm_node::standalone_addresses;
-use swarm_node::standalone_options::StandaloneOptions;
+use swarm_runtime::standalone_options::StandaloneOptions;
 
 use super::request::{Endpoint, Request};
 use super::{
@@ -25,11 +25,10 @@ use super::{
 use crate::body::{self, Parsed};
 use crate::call::Call;
 use crate::error::Error;
-use crate::networks;
 use crate::node::Node;
 use crate::objects::Object;
 use crate::reply::{self, Reply};
-use crate::{retry, scope};
+use crate::{networks, retry, scope};
 
 /// An editable copy of the job behind a standalone container.
 struct Draft {

@@ -9,7 +9,7 @@ use swarm_model::clock::Clock as _;
 use swarm_model::units::Timestamp;
 use swarm_native::types::{ContainerEntry, NodeEntry};
 use swarm_native::{TopEntry, TopProcess};
-use swarm_node::clock::SystemClock;
+use swarm_net::clock::SystemClock;
 
 use super::{find, running};
 use crate::call::Call;

@@ -12,7 +12,7 @@ use swarm_model::clock::Clock as _;
 use swarm_model::units::Timestamp;
 use swarm_native::types::{ContainerEntry, ContainerState, EventEntry};
 use swarm_native::{Body, BodyError};
-use swarm_node::clock::SystemClock;
+use swarm_net::clock::SystemClock;
 use tokio::sync::watch;
 use tokio::task::unconstrained;
 

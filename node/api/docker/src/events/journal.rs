@@ -14,7 +14,7 @@ use swarm_model::runtime::Signal;
 use swarm_model::tenant::Tenant;
 use swarm_model::units::Timestamp;
 use swarm_native::types::{ContainerEntry, ContainerState};
-use swarm_node::clock::SystemClock;
+use swarm_net::clock::SystemClock;
 use tokio::sync::watch;
 
 use super::Event;

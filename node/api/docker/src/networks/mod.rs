@@ -16,12 +16,9 @@ use swarm_model::released_labels::IPV6_LABEL;
 use swarm_model::service::Service;
 use swarm_model::tenant_network;
 use swarm_native::types::{ContainerEntry, ServiceEntry, Written};
-use swarm_node::standalone_options::MAC_ADDRESS;
+use swarm_runtime::standalone_options::MAC_ADDRESS;
 use tokio::time::{Instant, sleep};
 
-pub(crate) use self::create::create;
-pub(crate) use self::hotplug::prepare_change;
-pub(crate) use self::settings::BRIDGE;
 use self::settings::{Declared, LABEL};
 use super::call::Call;
 use super::error::Error;
@@ -31,6 +28,10 @@ use super::node::Node;
 use super::objects::Object;
 use super::reply::{self, Reply};
 use super::scope::Scope;
+
+pub(crate) use self::create::create;
+pub(crate) use self::hotplug::prepare_change;
+pub(crate) use self::settings::BRIDGE;
 
 /// Names and drivers of the networks that always exist for clients.
 const PREDEFINED: [(&str, &str); 3] = [(BRIDGE, "bridge"), ("host", "host"), ("none", "null")];

@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
+use swarm_control::standalone_addresses::NETWORK_LABEL;
 use swarm_model::id::NodeId;
-use swarm_node::standalone_addresses::NETWORK_LABEL;
 
 use crate::objects::Object;
 

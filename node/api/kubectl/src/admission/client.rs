@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use http::{Request, header};
 use http_body_util::{BodyExt as _, Full, Limited};
 use serde_json::Value;
-use swarm_images::{Web, WebUrl};
+use swarm_web::{Web, WebUrl};
 use tokio::time::timeout;
 
 use crate::node::{Node, parse};

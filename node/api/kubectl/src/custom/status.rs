@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 use swarm_model::clock::Clock as _;
 use swarm_model::view::View;
-use swarm_node::clock::SystemClock;
+use swarm_net::clock::SystemClock;
 
 use crate::definition::{Definition, has_condition};
 use crate::stored::{items, text};

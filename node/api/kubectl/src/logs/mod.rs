@@ -19,7 +19,7 @@ use swarm_model::task_state::ObservedState;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 use swarm_native::types::{LogEntry, TaskEntry};
-use swarm_node::clock::SystemClock;
+use swarm_net::clock::SystemClock;
 use tokio::time::sleep;
 
 use self::index::{Index, Marks, Window};

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use swarm_model::clock::Clock as _;
 use swarm_model::units::Timestamp;
-use swarm_node::clock::SystemClock;
+use swarm_net::clock::SystemClock;
 
 use super::pod_status;
 use crate::age::{age, time_until};

@@ -2,11 +2,11 @@
 //! not started yet, of a native service, or from a release before 0.10.0.
 
 use serde_json::{Value, json};
+use swarm_model::crashing::crashing_companions;
 use swarm_model::lifecycle::{AWAITS_IMAGE, PRE_RUNS, PULLS};
 use swarm_model::task::{Task, TaskStatus};
 use swarm_model::task_state::ObservedState;
 use swarm_native::types::TaskEntry;
-use swarm_node::agent::companion_health::crashing_companions;
 use swarm_runtime::Failure;
 
 /// The reason of a container that waits for init containers.

@@ -3,17 +3,16 @@
 use axum::extract::{Path, State};
 use axum::response::Response;
 use http::StatusCode;
-
 use swarm_access::Action;
 use swarm_access::resources::{DELETE, LIST};
 use swarm_model::access::{AccessEdit, Account, AccountName};
 use swarm_model::id::AccountId;
 
 use super::change::{commit, current, missing, parse, respond};
-use crate::answer;
-use crate::consistency::Read;
 use crate::errors::ApiError;
-use crate::request::{Json, Params, Write};
+use crate::serving::answer;
+use crate::serving::consistency::Read;
+use crate::serving::request::{Json, Params, Write};
 use crate::state::Api;
 use crate::types::{AccountEntry, AccountRequest, ErrorBody, Written};
 

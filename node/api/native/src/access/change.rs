@@ -6,16 +6,15 @@ use std::sync::Arc;
 
 use axum::response::Response;
 use http::StatusCode;
-
 use swarm_model::access::{Access, AccessEdit, AccountName, Grantee, SOCKET_GROUP};
 use swarm_model::command::Op;
 use swarm_model::edit::Edit;
 
 use crate::errors::ApiError;
-use crate::request::Write;
+use crate::serving::request::Write;
+use crate::serving::{answer, write_response};
 use crate::state::Api;
 use crate::types::Written;
-use crate::{answer, write_response};
 
 /// The shortest prefix of an id that names an entry.
 const PREFIX_MIN: usize = 3;

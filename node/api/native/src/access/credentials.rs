@@ -3,10 +3,8 @@
 use axum::extract::{Path, State};
 use axum::response::Response;
 use http::StatusCode;
-
-use swarm_access::Action;
-use swarm_access::Rights;
 use swarm_access::resources::{CREATE, LIST};
+use swarm_access::{Action, Rights};
 use swarm_model::access::{
     Access, AccessEdit, Account, AccountName, Credential, CredentialKind, Grantee,
 };
@@ -14,10 +12,10 @@ use swarm_model::id::{AccountId, CredentialId};
 use swarm_model::units::Timestamp;
 
 use super::change::{by_prefix, commit, current, parse, respond};
-use crate::answer;
-use crate::consistency::Read;
 use crate::errors::ApiError;
-use crate::request::{Json, Params, Write};
+use crate::serving::answer;
+use crate::serving::consistency::Read;
+use crate::serving::request::{Json, Params, Write};
 use crate::state::Api;
 use crate::types::{CredentialEntry, CredentialRequest, ErrorBody, RedeemRequest, Written};
 

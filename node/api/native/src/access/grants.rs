@@ -5,10 +5,8 @@ use std::time::Duration;
 use axum::extract::{Path, State};
 use axum::response::Response;
 use http::StatusCode;
-
-use swarm_access::Action;
 use swarm_access::resources::{CREATE, EXEC, LIST, SERVICES, TASKS, UPDATE};
-use swarm_access::{Rights, roles};
+use swarm_access::{Action, Rights, roles};
 use swarm_model::access::{
     Access, AccessEdit, Account, AccountName, Grant, GrantSites, Grantee, RoleName,
 };
@@ -18,12 +16,13 @@ use swarm_model::tenant::NamespaceRecord;
 use swarm_model::view::View;
 
 use super::change::{by_prefix, commit, current, grantee, missing, parse, respond};
-use crate::consistency::Read;
+use crate::cluster::migration;
 use crate::errors::ApiError;
-use crate::request::{Json, Params, Write};
+use crate::serving::answer;
+use crate::serving::consistency::Read;
+use crate::serving::request::{Json, Params, Write};
 use crate::state::Api;
 use crate::types::{ErrorBody, GrantEntry, GrantRequest, Written};
-use crate::{answer, migration};
 
 const OFFLINE_MS_MAX: u64 = 366 * 24 * 3_600_000;
 

@@ -1,9 +1,9 @@
 //! Checks the claims of an ID token (OpenID Connect Core, section 3.1.3.7). Pure.
 
 use serde_json::Value;
+use swarm_gate::Confirmed;
 use swarm_model::access::{Login, OidcSpec};
 use swarm_model::units::Timestamp;
-use swarm_node::gate::Confirmed;
 
 /// How far the clocks of the provider and of a manager may differ, in seconds.
 const SKEW: u64 = 60;

@@ -11,9 +11,9 @@ use swarm_net::jwt;
 use super::credentials::{REDEEM_MAX, entry, validate};
 use super::id_token;
 use super::provider::{Provider, refusal};
-use crate::answer;
 use crate::errors::ApiError;
-use crate::request::{Json, Params};
+use crate::serving::answer;
+use crate::serving::request::{Json, Params};
 use crate::state::Api;
 use crate::types::{ErrorBody, LoginBrowser, LoginFinish, LoginPrompt, LoginStart, LoginState};
 

@@ -10,7 +10,7 @@ use swarm_model::node::Reachability;
 use swarm_model::view::View;
 
 use crate::errors::ApiError;
-use crate::request::Write;
+use crate::serving::request::Write;
 use crate::state::Api;
 
 /// Without `is_forced`, removes only what holds no data and no declaration of a user. Returns what the removal

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use axum::extract::{Path, State};
 use axum::response::Response;
 use http::StatusCode;
-
 use swarm_model::command::Op;
 use swarm_model::edit::Edit;
 use swarm_model::namespace::Namespace;
@@ -14,14 +13,16 @@ use swarm_model::view::View;
 use swarm_state::readers::all_read;
 
 use super::change::{current, missing, parse};
+use super::namespace_settings::{completed, consequences};
 use super::{namespace_removal, sites};
-use crate::consistency::Read;
+use crate::cluster::migration;
 use crate::errors::ApiError;
-use crate::namespace_settings::{completed, consequences};
-use crate::request::{JsonWithFields, Params, Write};
+use crate::images::image_trust;
+use crate::serving::consistency::Read;
+use crate::serving::request::{JsonWithFields, Params, Write};
+use crate::serving::{answer, write_response};
 use crate::state::Api;
 use crate::types::{ErrorBody, NamespaceEntry, Written};
-use crate::{answer, image_trust, migration, write_response};
 
 /// The namespaces that the caller sees.
 pub(super) fn names(api: &Api, view: &View) -> BTreeSet<Namespace> {

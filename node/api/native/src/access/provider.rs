@@ -6,10 +6,10 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use serde::Deserialize as _;
 use serde_json::Value;
-use swarm_images::{Web, WebAnswer};
 use swarm_model::access::OidcSpec;
 use swarm_model::percent;
 use swarm_net::jwt::{self, Key};
+use swarm_web::{Web, WebAnswer};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 

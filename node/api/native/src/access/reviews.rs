@@ -3,16 +3,15 @@
 use axum::extract::State;
 use axum::response::Response;
 use http::StatusCode;
-use swarm_model::access::group_name;
-
 use swarm_access::resources::LIST;
 use swarm_access::{Action, Rights};
+use swarm_model::access::group_name;
 
 use super::change::grantee;
 use super::{credentials, grants};
-use crate::answer;
 use crate::errors::ApiError;
-use crate::request::Params;
+use crate::serving::answer;
+use crate::serving::request::Params;
 use crate::state::Api;
 use crate::types::{ErrorBody, Identity, Verdict};
 

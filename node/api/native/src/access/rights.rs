@@ -13,9 +13,9 @@ use swarm_model::units::Timestamp;
 use utoipa::ToSchema;
 
 use super::namespaces;
-use crate::answer;
 use crate::errors::ApiError;
-use crate::request::Params;
+use crate::serving::answer;
+use crate::serving::request::Params;
 use crate::state::Api;
 use crate::types::ErrorBody;
 

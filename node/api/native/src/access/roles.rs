@@ -2,17 +2,15 @@
 
 use axum::extract::{Path, State};
 use axum::response::Response;
-
-use swarm_access::Action;
 use swarm_access::resources::{DELETE, LIST, READS, WRITES};
-use swarm_access::roles;
+use swarm_access::{Action, roles};
 use swarm_model::access::{AccessEdit, RoleName, Rule};
 use swarm_model::name::Name;
 
 use super::change::{current, missing, parse, respond};
-use crate::consistency::Read;
 use crate::errors::ApiError;
-use crate::request::{Json, Params, Write};
+use crate::serving::consistency::Read;
+use crate::serving::request::{Json, Params, Write};
 use crate::state::Api;
 use crate::types::{ErrorBody, RoleEntry, RoleRequest, Written};
 

@@ -7,13 +7,13 @@ use axum::response::Response;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use swarm_access::Denial;
-use swarm_node::audit::AuditResult;
-use swarm_node::gate::SessionPort;
+use swarm_gate::SessionPort;
+use swarm_gate::audit::AuditResult;
 use utoipa::ToSchema;
 
-use crate::answer;
 use crate::errors::ApiError;
-use crate::request::{Json, Params};
+use crate::serving::answer;
+use crate::serving::request::{Json, Params};
 use crate::state::Api;
 use crate::types::{DashboardLink, ErrorBody};
 

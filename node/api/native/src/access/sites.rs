@@ -14,9 +14,9 @@ use swarm_model::release::Release;
 use swarm_model::tenant::{HubMark, NamespaceSpec};
 
 use super::change::parse;
-use crate::answer;
 use crate::errors::ApiError;
-use crate::request::Params;
+use crate::serving::answer;
+use crate::serving::request::Params;
 use crate::state::Api;
 use crate::types::{ErrorBody, NamespaceEntry};
 

@@ -6,18 +6,19 @@ use axum::extract::Request;
 use axum::response::Response;
 use futures::{StreamExt as _, stream};
 use swarm_control::node_names::NodeNames;
+use swarm_gate::remote::request::{ExecAsk, Reach};
 use swarm_runtime::ExecRequest;
 use swarm_runtime::archive::Transfer;
 use swarm_runtime::logs::LogQuery;
 
 use super::target::Target;
 use crate::errors::ApiError;
-use crate::node_log_stream::NodeLogStream;
-use crate::request::Params;
-use crate::session::{self, Client};
+use crate::serving::answer;
+use crate::serving::request::Params;
+use crate::tasks::logs;
+use crate::tasks::node_log_stream::NodeLogStream;
+use crate::tasks::session::{self, Client};
 use crate::types::{ErrorBody, LogEntry};
-use crate::{answer, logs};
-use swarm_node::remote::request::{ExecAsk, Reach};
 
 /// Streams the output of a container, including the output of earlier starts.
 #[utoipa::path(get, path = "/v1/containers/{ref}/logs", tag = "containers",

@@ -5,9 +5,9 @@ use axum::response::Response;
 use http::StatusCode;
 
 use super::target::Target;
-use crate::answer;
 use crate::errors::ApiError;
-use crate::request::Params;
+use crate::serving::answer;
+use crate::serving::request::Params;
 use crate::types::ErrorBody;
 
 async fn set_paused(params: Params, target: Target, is_paused: bool) -> Result<Response, ApiError> {

@@ -5,14 +5,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::StatusCode;
+use swarm_control::standalone_addresses::{self, Order};
 use swarm_model::command::Op;
 use swarm_model::endpoint::EndpointMode;
 use swarm_model::event::Event;
 use swarm_model::id::{NodeId, RequestId, TaskId};
 use swarm_model::port::{HostPort, Protocol};
-use swarm_model::runtime::Signal;
+use swarm_model::runtime::{Signal, Stop};
 use swarm_model::service::{Service, ServiceSpec};
 use swarm_model::view::View;
+use swarm_runtime::standalone_options::StandaloneOptions;
 use swarm_state::readers::all_read;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -20,11 +22,8 @@ use super::find;
 use super::obstacle::Obstacle;
 use super::target::Target;
 use crate::errors::ApiError;
-use crate::replace;
-use crate::request::Write;
-use swarm_node::agent::status_table::Stop;
-use swarm_node::standalone_addresses::{self, Order};
-use swarm_node::standalone_options::StandaloneOptions;
+use crate::serving::request::Write;
+use crate::tasks::replace;
 
 /// How many times a port is checked, and the pause between the checks. Several checks are needed because the data
 /// plane frees the port of an ended task with a short delay.
@@ -205,8 +204,9 @@ impl Target {
                     let holder = self.api.backend.first_taken_port(vec![port]).await;
                     let resolver =
                         holder.filter(|(_, program)| program.starts_with("systemd-resolve"));
-                    let more = resolver
-                        .map(|(_, it)| format!(" by {it}: {}", crate::new_ports::remedy(&it)));
+                    let more = resolver.map(|(_, it)| {
+                        format!(" by {it}: {}", crate::networks::new_ports::remedy(&it))
+                    });
                     let more = more.unwrap_or_default();
                     return Err(ApiError::conflict(format!(
                         "cannot publish {port}: port is already allocated{more}"

@@ -15,7 +15,7 @@ use swarm_model::task_state::ObservedState;
 use swarm_model::view::View;
 
 use crate::errors::ApiError;
-use crate::resolve;
+use crate::serving::resolve;
 use crate::types::{ContainerEntry, ContainerState};
 
 /// The exit code of a program that could not be started.
@@ -205,7 +205,7 @@ impl Container {
             task_template: (**template).clone(),
             state: self.state(view),
             paused: false,
-            ports_closed: swarm_node::network::has_closed_ports(view, template),
+            ports_closed: swarm_gate::networks::has_closed_ports(view, template),
             task: newest.map(|task| task.id),
             status: newest.map(|task| task.status.clone()),
             started_at: newest.map(|task| task.not_before.unwrap_or(task.meta.created_at)),

@@ -11,12 +11,12 @@ use swarm_runtime::blocking::Blocking;
 use tokio::sync::oneshot;
 
 use super::target::Target;
-use crate::answer;
-use crate::archives::written;
-use crate::disk_usage;
 use crate::errors::ApiError;
-use crate::image_names::{self, images_in};
-use crate::request::{Json, Params};
+use crate::images::image_names::{self, images_in};
+use crate::monitoring::disk_usage;
+use crate::serving::answer;
+use crate::serving::archives::written;
+use crate::serving::request::{Json, Params};
 use crate::types::{CommitRequest, ErrorBody, FileChange, ImageName};
 
 fn failed(error: Error) -> ApiError {

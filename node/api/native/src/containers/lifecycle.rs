@@ -7,17 +7,16 @@ use futures::stream;
 use http::StatusCode;
 use swarm_model::command::Op;
 use swarm_model::restart::RestartCondition;
-use swarm_model::runtime::Signal;
+use swarm_model::runtime::{Signal, Stop};
 use swarm_model::task_template::STOP_GRACE_MAX_MS;
 
 use super::changes::attribute;
 use super::find::NOT_STARTED;
 use super::target::Target;
-use crate::answer;
 use crate::errors::ApiError;
-use crate::request::{Params, Write};
+use crate::serving::answer;
+use crate::serving::request::{Params, Write};
 use crate::types::{ContainerEnd, ContainerState, ErrorBody};
-use swarm_node::agent::status_table::Stop;
 
 const KILL: Stop = Stop { signal: Some(Signal::KILL), grace: Some(Duration::ZERO) };
 

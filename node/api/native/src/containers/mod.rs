@@ -29,12 +29,15 @@ use swarm_model::view::View;
 use swarm_state::readers::all_read;
 
 use self::target::Target;
-use super::consistency::Read;
 use super::errors::ApiError;
-use super::request::{Json, Params, Write};
 use super::state::Api;
 use super::types::{ContainerEntry, ContainerRequest, ContainerState, ErrorBody, Written};
-use super::{answer, image_pins, node_ids, services, warnings, write_response};
+use super::{services, warnings};
+use crate::images::image_pins;
+use crate::services::node_ids;
+use crate::serving::consistency::Read;
+use crate::serving::request::{Json, Params, Write};
+use crate::serving::{answer, write_response};
 
 /// Lists the containers of this node.
 #[utoipa::path(get, path = "/v1/containers", tag = "containers",

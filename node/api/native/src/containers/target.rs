@@ -4,16 +4,16 @@ use std::sync::Arc;
 
 use axum::extract::{FromRequestParts, Path};
 use http::request::Parts;
+use swarm_gate::backend::LocalContainers;
 use swarm_model::event::{Event, Subject};
 use swarm_model::id::{NodeId, TaskId};
 use swarm_model::view::View;
 
 use super::find::{self, Container};
-use crate::consistency::Read;
 use crate::errors::ApiError;
+use crate::serving::consistency::Read;
 use crate::state::Api;
 use crate::types::ContainerState;
-use swarm_node::standalone::LocalContainers;
 
 /// A container, as it was in `view`.
 #[derive(Debug)]

@@ -9,10 +9,10 @@ use swarm_access::Need::Right;
 use swarm_access::resources::{GET, HUBS, UPDATE};
 use swarm_federation::site::{self, HubStatus};
 
-use crate::answer;
 use crate::errors::ApiError;
-use crate::request::Params;
-use crate::route::{Route, get, post};
+use crate::serving::answer;
+use crate::serving::request::Params;
+use crate::serving::route::{Route, get, post};
 use crate::state::Api;
 use crate::types::ErrorBody;
 

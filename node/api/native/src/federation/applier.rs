@@ -10,20 +10,20 @@ use swarm_control::declare::Set;
 use swarm_federation::site::{Applier, Change, Drift, Home, Step};
 use swarm_fleet::agent::Fault::{self, Permanent, Transient};
 use swarm_fleet::render::{Content, Format, Objects, Values};
+use swarm_gate::Pass;
+use swarm_gate::audit::{AuditEntry, AuditLog, AuditResult, Changes};
 use swarm_model::forecast::{Forecast, StepKind};
 use swarm_model::id::{ObjectId, RequestId, ServiceId};
 use swarm_model::kind::Kind;
 use swarm_model::resource::ResourceKey;
 use swarm_model::view::View;
-use swarm_node::audit::{AuditEntry, AuditLog, AuditResult, Changes};
-use swarm_node::gate::Pass;
 
-use crate::apply::{self, Options};
-use crate::consistency::Read;
+use crate::declarations::apply::{self, Options};
+use crate::declarations::manifests::{self, Removal};
+use crate::declarations::pasted_trial;
 use crate::errors::ApiError;
-use crate::manifests::{self, Removal};
-use crate::pasted_trial;
-use crate::request::Write;
+use crate::serving::consistency::Read;
+use crate::serving::request::Write;
 use crate::state::Api;
 use crate::types::{AppliedObject, ApplyAnswer, ObjectChange};
 
@@ -135,7 +135,8 @@ async fn declare(
     };
     match objects {
         Objects::Native(declared) => {
-            let request = crate::pasted::as_sent(declared).map_err(ApiError::invalid)?;
+            let request =
+                crate::declarations::pasted::as_sent(declared).map_err(ApiError::invalid)?;
             let read = Read::new(api, Some(false)).await?;
             Box::pin(apply::perform(api, options, write, &read, request)).await
         }

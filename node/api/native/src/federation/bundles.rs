@@ -11,11 +11,11 @@ use swarm_access::resources::{BUNDLES, CREATE, UPDATE};
 use swarm_federation::bundle::{self, BundleCheck, NewBundle, Receipt, ReceiptResult};
 use swarm_file::blocking::Blocking;
 
-use crate::answer;
-use crate::archives::BodyReader;
 use crate::errors::ApiError;
-use crate::request::Params;
-use crate::route::{Route, post};
+use crate::serving::answer;
+use crate::serving::archives::BodyReader;
+use crate::serving::request::Params;
+use crate::serving::route::{Route, post};
 use crate::state::Api;
 use crate::types::ErrorBody;
 

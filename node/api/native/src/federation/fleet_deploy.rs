@@ -17,10 +17,10 @@ use swarm_model::record::{RecordChange, RecordEdit};
 use super::fleet_access::{catch_up, check_author, check_reader, denied_kinds, fleet_id, selected};
 use super::fleet_plan::{Survey, differences, doubts, dropped};
 use super::release_images;
-use crate::answer;
-use crate::consistency::Read;
 use crate::errors::ApiError;
-use crate::request::{Json, Params};
+use crate::serving::answer;
+use crate::serving::consistency::Read;
+use crate::serving::request::{Json, Params};
 use crate::state::Api;
 use crate::types::{DraftRequest, ErrorBody, FleetChange, FleetDraft, FleetRequest, SiteGroup};
 

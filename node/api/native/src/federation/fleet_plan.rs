@@ -9,7 +9,7 @@ use swarm_fleet::render::{Content, Objects, Rendered, Values, digest};
 use swarm_fleet::{FleetSpec, Wave};
 use tokio::time::Instant;
 
-use crate::pasted_trial::check_release;
+use crate::declarations::pasted_trial::check_release;
 use crate::types::{Difference, SiteGroup};
 
 /// The time for rendering. A deploy leaves the remaining sites to check the release themselves.
@@ -200,7 +200,7 @@ fn compare(mut old: BTreeMap<String, Value>, new: BTreeMap<String, Value>) -> Si
 }
 
 pub(super) fn differences(old: Value, new: Value) -> Vec<Difference> {
-    crate::updates::json_differences(by_name(old), by_name(new))
+    crate::services::updates::json_differences(by_name(old), by_name(new))
 }
 
 /// Keys lists like Kubernetes' `containers` by name, so that a difference names only the changed field.

@@ -15,13 +15,14 @@ use super::fleet_access::{
     catch_up, check_author, check_reader, check_upgrade, denied_kinds, fleet_id,
 };
 use super::fleet_deploy::{self, ATTEMPTS, TEXT_BYTES_MAX};
-use crate::consistency::Read;
+use crate::declarations::pasted_trial;
 use crate::errors::ApiError;
-use crate::request::Params;
-use crate::route::{Route, delete, get, post};
+use crate::serving::answer;
+use crate::serving::consistency::Read;
+use crate::serving::request::Params;
+use crate::serving::route::{Route, delete, get, post};
 use crate::state::Api;
 use crate::types::{ErrorBody, FleetChange, FleetEntry, FleetRendering, FleetRequest};
-use crate::{answer, pasted_trial};
 
 type Answer = Result<Response, ApiError>;
 type Decide<'a> =

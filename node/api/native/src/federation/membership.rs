@@ -13,10 +13,10 @@ use swarm_federation::site::stranded;
 use swarm_model::fnv;
 use swarm_model::name::Name;
 
-use crate::answer;
 use crate::errors::ApiError;
-use crate::request::{Json, Params, Write};
-use crate::route::{Route, delete, get, post};
+use crate::serving::answer;
+use crate::serving::request::{Json, Params, Write};
+use crate::serving::route::{Route, delete, get, post};
 use crate::state::Api;
 use crate::types::{ErrorBody, Written};
 

@@ -8,6 +8,7 @@ mod fleet_access;
 pub(crate) mod fleet_deploy;
 mod fleet_plan;
 pub(crate) mod fleets;
+pub(crate) mod inline_files;
 pub(crate) mod kinds;
 mod lost_overrides;
 pub(crate) mod membership;
@@ -15,7 +16,7 @@ mod release_images;
 pub(crate) mod site_status;
 pub(crate) mod start;
 
-use crate::route::Route;
+use crate::serving::route::Route;
 
 pub(crate) fn routes() -> Vec<Route> {
     let groups: Vec<Vec<Route>> = vec![

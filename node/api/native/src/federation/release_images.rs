@@ -9,10 +9,10 @@ use swarm_model::namespace::Namespace;
 use tokio::time::timeout;
 
 use crate::errors::ApiError;
-use crate::image_names::failed;
-use crate::image_pins::{PATIENCE, refusal, silent};
-use crate::image_trust;
-use crate::registry_access::Access;
+use crate::images::image_names::failed;
+use crate::images::image_pins::{PATIENCE, refusal, silent};
+use crate::images::image_trust;
+use crate::images::registry_access::Access;
 use crate::state::Api;
 
 /// The most images of one release.

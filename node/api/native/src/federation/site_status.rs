@@ -8,10 +8,10 @@ use swarm_access::resources::{FLEETS, GET, LIST, SITES};
 use swarm_federation::hub;
 use swarm_fleet::Selector;
 
-use crate::consistency::Read;
 use crate::errors::ApiError;
-use crate::request::Params;
-use crate::route::{Route, get};
+use crate::serving::consistency::Read;
+use crate::serving::request::Params;
+use crate::serving::route::{Route, get};
 use crate::state::Api;
 use crate::types::{ErrorBody, SiteEntry};
 

@@ -10,7 +10,10 @@ pub(crate) fn start(served: &Served) {
         api: served.native.api().clone(),
         audit: served.audit.clone(),
     };
-    swarm_federation::hub::limit_parsers(federation, crate::pasted_trial::check_release);
+    swarm_federation::hub::limit_parsers(
+        federation,
+        crate::declarations::pasted_trial::check_release,
+    );
     let apis = Apis { applier: std::sync::Arc::new(applier) };
     federation.spawn("federation", swarm_federation::run(federation.clone(), apis));
 }

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use swarm_control::node_names::NodeNames;
 use swarm_control::task_name;
+use swarm_gate::Pass;
 use swarm_metrics::{Exposition, Labels};
 use swarm_model::id::NodeId;
 use swarm_model::view::View;
-use swarm_node::gate::Pass;
 use swarm_runtime::{Counters, TaskCounters};
 
 use super::workload::{Workload, image};

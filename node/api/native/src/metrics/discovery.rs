@@ -9,6 +9,7 @@ use axum::response::Response;
 use http::StatusCode;
 use swarm_control::node_names::NodeNames;
 use swarm_control::task_name;
+use swarm_gate::Pass;
 use swarm_model::address::Holder;
 use swarm_model::encoding::Format;
 use swarm_model::ingress::INGRESS_ID;
@@ -16,12 +17,11 @@ use swarm_model::node::Role;
 use swarm_model::port::Protocol;
 use swarm_model::task::Task;
 use swarm_model::view::View;
-use swarm_node::gate::Pass;
 
 use super::workload::Workload;
-use crate::answer;
 use crate::errors::ApiError;
-use crate::request::Params;
+use crate::serving::answer;
+use crate::serving::request::Params;
 use crate::state::Api;
 use crate::types::{ErrorBody, TargetGroup};
 

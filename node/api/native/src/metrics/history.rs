@@ -5,17 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use axum::extract::State;
 use axum::response::Response;
 use http::StatusCode;
+use swarm_gate::remote::metrics::{Answer, Curve, POINTS_MAX, Question, Subjects, unix_seconds};
 use swarm_metrics::{Gauges, Key, Window};
 use swarm_model::id::{NodeId, ServiceId};
 use swarm_model::view::View;
-use swarm_node::metrics::{Answer, Curve, POINTS_MAX, Question, Subjects, unix_seconds};
 
 use super::survey;
 use crate::errors::ApiError;
-use crate::request::Params;
+use crate::serving::request::Params;
+use crate::serving::{answer, resolve};
 use crate::state::Api;
 use crate::types::{ErrorBody, UsageHistory, UsageMetric, UsageSeries};
-use crate::{answer, resolve};
 
 /// Series by service, slot, node and metric.
 type Sums = BTreeMap<(Option<ServiceId>, Option<u32>, Option<NodeId>, UsageMetric), UsageSeries>;

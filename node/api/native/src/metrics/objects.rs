@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 
 use swarm_control::counts;
 use swarm_control::node_names::NodeNames;
+use swarm_gate::Pass;
 use swarm_metrics::{Exposition, Labels};
 use swarm_model::job::RunPhase;
 use swarm_model::node::{Availability, Node, Reachability};
 use swarm_model::task::Task;
 use swarm_model::task_state::{DesiredState, ObservedState};
 use swarm_model::view::View;
-use swarm_node::gate::Pass;
 
 use super::workload::{Workload, image};
 

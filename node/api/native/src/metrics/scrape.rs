@@ -4,13 +4,13 @@ use axum::extract::State;
 use axum::response::{IntoResponse as _, Response};
 use http::{HeaderMap, header};
 use swarm_file::blocking::Blocking;
+use swarm_gate::remote::metrics::{Answer, Question};
 use swarm_metrics::{Exposition, Format};
-use swarm_node::metrics::{Answer, Question};
 
 use super::{containers, federation, objects};
 use crate::errors::ApiError;
-use crate::request::Params;
-use crate::resolve;
+use crate::serving::request::Params;
+use crate::serving::resolve;
 use crate::state::Api;
 use crate::types::ErrorBody;
 

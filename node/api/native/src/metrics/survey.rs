@@ -1,9 +1,9 @@
 //! Asks several nodes about their resource use, and names those that do not answer.
 
 use futures::{FutureExt as _, StreamExt as _, stream};
+use swarm_gate::remote::metrics::{Answer, Question};
 use swarm_model::id::NodeId;
 use swarm_model::view::View;
-use swarm_node::metrics::{Answer, Question};
 
 use crate::state::Api;
 use crate::types::MissingSamples;

@@ -6,16 +6,16 @@ use axum::extract::State;
 use axum::response::Response;
 use futures::future::join_all;
 use http::StatusCode;
+use swarm_gate::remote::metrics::{Answer, Question, TaskUse};
 use swarm_metrics::{Gauges, Space};
 use swarm_model::encoding::Format;
 use swarm_model::id::{NodeId, TaskId};
 use swarm_model::view::View;
-use swarm_node::metrics::{Answer, Question, TaskUse};
 
 use super::survey;
-use crate::answer;
 use crate::errors::ApiError;
-use crate::request::Params;
+use crate::serving::answer;
+use crate::serving::request::Params;
 use crate::state::Api;
 use crate::types::{ContainerUsage, ErrorBody, NodeUsage, TaskUsage, UsageReport};
 

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
+use swarm_gate::Pass;
 use swarm_metrics::Labels;
 use swarm_model::service::{Service, ServiceMode};
 use swarm_model::task::Task;
 use swarm_model::template::{Context, expand, stored};
 use swarm_model::view::View;
-use swarm_node::gate::Pass;
 
 /// A Kubernetes object or a template within it, as far as metrics read it.
 #[derive(Default, Deserialize)]

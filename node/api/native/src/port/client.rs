@@ -7,18 +7,18 @@ use http::{HeaderValue, Method, Request, StatusCode, header};
 use hyper::body::{Body as _, Incoming};
 use serde_json::json;
 use swarm_access::{Caller, Denial};
-use swarm_node::gate::{Gate, Proof, SessionPort};
+use swarm_gate::{Gate, Proof, SessionPort};
 use tokio::sync::watch;
 
 use super::browser;
 use super::limits::Seat;
 use super::settings::{Port, Users, ViaKubeconfig};
 use crate::access::sessions::REPLICATION;
-use crate::answer;
-use crate::audit::{Origin, Recording};
-use crate::dialect::{Dialect, split_site};
+use crate::cluster::port_info;
 use crate::errors::ApiError;
-use crate::port_info;
+use crate::serving::answer;
+use crate::serving::audit::{Origin, Recording};
+use crate::serving::dialect::{Dialect, split_site};
 use crate::translator::Native;
 use crate::types::{AUTHORITIES_PATH, PORT_HEADER};
 

@@ -18,8 +18,8 @@ use tokio_util::sync::DropGuard;
 
 use super::settings::{Port, Served, Users};
 use super::{browser, listener};
-use crate::answer;
 use crate::errors::ApiError;
+use crate::serving::answer;
 use crate::translator::Native;
 
 /// The file in the data directory that has the cluster's id and the port's number.

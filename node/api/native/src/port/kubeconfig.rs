@@ -23,8 +23,8 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::listener;
 use super::settings::{Port, Served, Users};
-use crate::answer;
 use crate::errors::ApiError;
+use crate::serving::answer;
 use crate::types::KubeconfigAccess;
 
 /// The file with the keys in the data directory.

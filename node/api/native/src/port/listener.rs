@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::client::Client;
 use super::limits::Seat;
 use super::settings::Port;
-use crate::connection::{self, ACCEPT_PAUSE};
+use crate::serving::connection::{self, ACCEPT_PAUSE};
 use crate::translator::Native;
 
 /// Time limit for a connection that does not log in.

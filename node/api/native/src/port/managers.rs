@@ -3,19 +3,17 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use swarm_file::blocking::Blocking;
+use swarm_gate::Views;
 use swarm_model::authority::PortAuthority;
 use swarm_model::id::NodeId;
 use swarm_model::node::Role;
 use swarm_model::view::View;
 use swarm_net::port::{Acceptor, Authority};
-use swarm_node::config::NodeConfig;
-use swarm_node::gate::Views;
 use tokio::net::TcpListener;
 
 use super::listener;
 use super::settings::{Port, Served, Users};
-use crate::port_info::State;
+use crate::cluster::port_info::State;
 
 /// Pause after a failed attempt to open the port.
 const RETRY: Duration = Duration::from_secs(1);
@@ -58,8 +56,7 @@ pub(crate) async fn run(served: Served) {
 async fn serve(served: &Served, views: &mut Views, first: PortAuthority) -> Result<(), String> {
     let port = Port::new(served.clone(), Users::Accounts, acceptor(served, &first).await?);
     let facts = served.native.backend().facts();
-    let config = Blocking::Threads.run(move || NodeConfig::load(&facts.data_dir)).await;
-    let mut listen = config.map_err(|error| error.to_string())?.listen;
+    let mut listen = served.native.gate().mesh_addresses().await?.listen;
     if let (0, Ok(chosen)) = (listen.port(), facts.addr.parse::<SocketAddr>()) {
         listen.set_port(chosen.port());
     }

@@ -6,17 +6,17 @@ use axum::response::Response;
 use http::{Request, StatusCode};
 use hyper::body::Incoming;
 use serde_json::{Map, Value};
+use swarm_gate::audit::AuditLog;
 use swarm_net::port::Acceptor;
-use swarm_node::audit::AuditLog;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::browser::Page;
 use super::limits::Limits;
-use crate::answer;
-use crate::dialect::Dialect;
-use crate::port_info;
-use crate::shutdown::Shutdown;
+use crate::cluster::port_info;
+use crate::serving::answer;
+use crate::serving::dialect::Dialect;
+use crate::serving::shutdown::Shutdown;
 use crate::translator::{Native, Translator};
 
 /// The APIs behind the node's ports.

@@ -4,19 +4,19 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use futures::{FutureExt as _, StreamExt as _};
+use swarm_gate::identity::arrival::{Arrival, INSIDE, Share, on_host};
 use swarm_model::id::NodeId;
 use swarm_model::node::Role;
 use swarm_model::view::View;
-use swarm_node::identity::{Arrival, INSIDE, Share, on_host};
 use tokio::io::DuplexStream;
 use tokio::net::UnixStream;
 use tokio::time::Instant;
 
 use super::settings::{Port, Served, Users};
 use super::{listener, managers};
-use crate::audit::{Origin, Recording};
-use crate::connection;
-use crate::dialect::Dialect;
+use crate::serving::audit::{Origin, Recording};
+use crate::serving::connection;
+use crate::serving::dialect::Dialect;
 use crate::translator::Native;
 
 /// The port for tunnels, and the number of its CA.

@@ -19,19 +19,19 @@ use swarm_access::resources::{GET, SITE_PROXY, SITES};
 use swarm_federation::commands;
 use swarm_federation::link::{Links, Membership};
 use swarm_fleet::LOCAL;
+use swarm_gate::Seat;
+use swarm_gate::audit::AuditResult;
 use swarm_link::Stream;
 use swarm_model::access::hub::HubUser;
 use swarm_model::name::Name;
 use swarm_model::percent;
-use swarm_node::audit::AuditResult;
-use swarm_node::gate::Seat;
 use tokio::io::{AsyncWriteExt as _, copy, split};
 use tokio::time::sleep;
 
 use super::headers;
-use crate::answer;
-use crate::dialect::{Dialect, split_site};
 use crate::port::Served;
+use crate::serving::answer;
+use crate::serving::dialect::{Dialect, split_site};
 use crate::translator::Native;
 
 /// How often an open request checks its caller's rights on the site.

@@ -8,17 +8,16 @@ use futures::FutureExt as _;
 use http::{Request, StatusCode};
 use hyper::body::Incoming;
 use swarm_federation::{commands, tenants};
+use swarm_gate::{Gate, api_socket};
 use swarm_link::Stream;
-use swarm_node::api_socket;
-use swarm_node::gate::Gate;
 use tokio::net::UnixStream;
 use tokio::sync::Semaphore;
 
 use super::proxy;
-use crate::audit::{Origin, Recording};
-use crate::connection::{self, ACCEPT_PAUSE};
-use crate::dialect::Dialect;
 use crate::port::{HEAD_MAX, Served, carry};
+use crate::serving::audit::{Origin, Recording};
+use crate::serving::connection::{self, ACCEPT_PAUSE};
+use crate::serving::dialect::Dialect;
 use crate::translator::Native;
 use crate::types::SITE_HEADER;
 

@@ -1,10 +1,10 @@
 //! Backups, snapshots and restores, as JSON.
 
 use serde::{Deserialize, Serialize};
+pub use swarm_gate::remote::backups::{BackupRun, RestorePoint, RestorePoints};
 use swarm_model::backup::BackupMode;
 use swarm_model::id::ObjectId;
 use swarm_model::units::Timestamp;
-pub use swarm_node::data::volume_backup::messages::{BackupRun, RestorePoint, RestorePoints};
 use utoipa::ToSchema;
 
 /// The age of scheduled backups.

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
-use swarm_node::audit::AuditEntry;
+use swarm_gate::audit::AuditEntry;
 use utoipa::ToSchema;
 
 /// If a request to the port has this header, its response has it too, with a [`PortInfo`].

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use swarm_control::node_names::NodeNames;
+use swarm_gate::networks::is_internal;
 use swarm_model::encoding::Format;
 use swarm_model::id::NodeId;
 use swarm_model::ingress::INGRESS;
@@ -11,8 +12,6 @@ use swarm_model::port::Port;
 use swarm_model::service::Service;
 use swarm_model::task_template::TaskTemplate;
 use swarm_model::view::View;
-
-use swarm_node::network::is_internal;
 
 const OPEN: &str = "other machines reach every port that the tasks listen on";
 

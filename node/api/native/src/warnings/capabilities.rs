@@ -6,8 +6,8 @@ use swarm_images::Reference;
 use swarm_model::service::ServiceSpec;
 use tokio::time::timeout;
 
-use crate::image_pins;
-use crate::registry_access::Access;
+use crate::images::image_pins;
+use crate::images::registry_access::Access;
 use crate::state::Api;
 
 /// How long a request waits for the image's configuration and layers.

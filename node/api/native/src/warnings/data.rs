@@ -15,8 +15,8 @@ use swarm_model::view::View;
 use swarm_model::volume_apart::never_meet;
 use tokio::time::timeout;
 
-use crate::image_pins;
-use crate::registry_access::Access;
+use crate::images::image_pins;
+use crate::images::registry_access::Access;
 use crate::state::Api;
 
 /// How long a request waits for the configuration of an image that this node does not have.

@@ -3,6 +3,7 @@
 
 use futures::future::join_all;
 use swarm_control::node_names::NodeNames;
+use swarm_gate::backend::Traffic;
 use swarm_model::encoding::Format;
 use swarm_model::node::{Node, Role};
 use swarm_model::port::Port;
@@ -10,7 +11,6 @@ use swarm_model::task_template::TaskTemplate;
 use swarm_model::view::View;
 
 use crate::state::Api;
-use swarm_node::backend::Traffic;
 
 /// The number of warnings that are shown in full.
 const SHOWN_MAX: usize = 5;

@@ -10,7 +10,7 @@ use swarm_model::service::{Service, ServiceMode, ServiceSpec};
 use swarm_model::slot::Slot;
 use swarm_model::view::View;
 
-use crate::existing_folders::{Holders, is_single, survey};
+use crate::data::existing_folders::{Holders, is_single, survey};
 use crate::state::Api;
 
 /// A warning for each new bind mount that has content on one node, if a task may start on another node.

@@ -22,7 +22,8 @@ use swarm_model::view::View;
 
 use super::state::Api;
 use super::types::Written;
-use super::{image_pins, published};
+use crate::images::image_pins;
+use crate::networks::published;
 
 /// Adds the warnings about the service of `answer`. `before` is the service before the change.
 pub(super) async fn add(api: &Api, before: Option<&Service>, answer: &mut Written) {
@@ -99,7 +100,8 @@ async fn of_service(
     warnings.extend(name_clashes::warnings(view, service));
     warnings.extend(published::warnings(api, spec).await);
     warnings.extend(firewall::warnings(api, view, before, template).await);
-    let held = previous.into_iter().flat_map(|it| crate::declared_data::newly_held(&it.spec, spec));
+    let held =
+        previous.into_iter().flat_map(|it| crate::data::declared_data::newly_held(&it.spec, spec));
     warnings.extend(held.map(|path| {
         format!(
             "folder {path} now keeps each task on its node: declare it as scratch if it has no data"

@@ -23,7 +23,7 @@ pub(super) fn warnings(view: &View, service: &Service) -> Vec<String> {
         format!("{path} will not exist: the service has no such {kind}, see --{kind}")
     });
     let old = out_of_date(view, spec);
-    let rootless = swarm_node::proxy::warnings(view, spec);
+    let rootless = swarm_control::rootless::warnings(view, spec);
     own.into_iter().flatten().chain(missing).chain(files).chain(old).chain(rootless).collect()
 }
 

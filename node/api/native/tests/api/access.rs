@@ -1,7 +1,7 @@
 //! The network that a service gets, and the warnings that all routes share.
 
 use serde_json::{Value, json};
-use swarm_node::backend::Backend as _;
+use swarm_gate::backend::Replica as _;
 
 use crate::Fixture;
 

@@ -5,7 +5,7 @@
 //! longer declares.
 
 use serde_json::{Value, json};
-use swarm_node::backend::Backend as _;
+use swarm_gate::backend::Replica as _;
 
 use crate::Fixture;
 use crate::services::spec;

@@ -1,8 +1,8 @@
 //! Events: history, live streams, filters, and where streams end.
 
 use serde_json::json;
+use swarm_gate::backend::Replica as _;
 use swarm_model::slot::Slot;
-use swarm_node::backend::Backend as _;
 use swarm_state::feed::EVENTS_KEPT;
 
 use crate::fake::node_id;

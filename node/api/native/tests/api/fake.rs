@@ -1,15 +1,19 @@
 //! A node without peers: the real state machine, with quorum, gossip and logs controlled by the test.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use futures::future::{BoxFuture, FutureExt};
 use futures::stream::{self, BoxStream, StreamExt};
-use tokio::sync::watch;
-
 use swarm_control::subnets::Routes;
+use swarm_distribution::NodeImages;
+use swarm_gate::backend::{
+    Applied, Consensus, Facts, Keys, LogsError, Membership, Monitoring, Networking, ProposeError,
+    ReadError, Replica, TaskLine, Workloads,
+};
 use swarm_model::actor::Actor;
 use swarm_model::authority::NewAuthority;
 use swarm_model::autoscale::ScaleStep;
@@ -32,16 +36,12 @@ use swarm_model::task_state::{DesiredState, ObservedState};
 use swarm_model::units::{Bytes, MilliCpu, Timestamp};
 use swarm_model::view::View;
 use swarm_native::types::TokenRequest;
-use swarm_node::backend::Backend;
-use swarm_node::backend::Contents;
-use swarm_node::backend::{
-    Applied, Consensus, Facts, LogsError, ProposeError, ReadError, TaskLine,
-};
-use swarm_node::images::NodeImages;
 use swarm_runtime::logs::{LogLine, LogQuery, LogStream};
 use swarm_state::codec::{COMMAND_BYTES_MAX, CodecError, encode_command};
 use swarm_state::feed::{Feed, Gone};
 use swarm_state::machine::Machine;
+use swarm_volumes::content::Contents;
+use tokio::sync::watch;
 
 const TERM: Term = Term(7);
 
@@ -347,33 +347,9 @@ impl Fake {
     }
 }
 
-impl Backend for Fake {
+impl Replica for Fake {
     fn node_id(&self) -> NodeId {
         node_id(1)
-    }
-
-    fn facts(&self) -> Facts {
-        self.facts_read.fetch_add(1, SeqCst);
-        Facts {
-            node_id: node_id(1),
-            cluster_id: ClusterId::from_raw(5),
-            addr: "127.0.0.1:2377".into(),
-            hostname: "n1".into(),
-            role: Role::Manager,
-            data_dir: "/nonexistent".into(),
-            certificate_expires_at: Timestamp::from_millis(1),
-            cgroup: "none".into(),
-            rival: None,
-            difference: None,
-            lost: None,
-            impersonated: Vec::new(),
-            disk_bytes_written: 1000,
-            started_at: Timestamp::default(),
-        }
-    }
-
-    fn images(&self) -> Option<NodeImages> {
-        self.images.get().cloned()
     }
 
     fn now(&self) -> Timestamp {
@@ -410,36 +386,6 @@ impl Backend for Fake {
                 false => self.silent_ms.load(SeqCst),
             })),
         }
-    }
-
-    fn heard(&self) -> BTreeSet<NodeId> {
-        if self.quorum.load(SeqCst) {
-            &self.nodes - &self.log_lines.borrow().unreachable
-        } else {
-            BTreeSet::from([node_id(1)])
-        }
-    }
-
-    fn folder_content(&self, node: NodeId, _paths: Vec<String>) -> BoxFuture<'_, Option<Contents>> {
-        let found = self.folders.get().and_then(|all| all.get(&node)).cloned();
-        async { Some(found.unwrap_or_default()) }.boxed()
-    }
-
-    fn lag(&self) -> BoxFuture<'_, BTreeMap<NodeId, u64>> {
-        async { self.nodes.iter().map(|node| (*node, 0)).collect() }.boxed()
-    }
-
-    fn first_taken_port(&self, ports: Vec<HostPort>) -> BoxFuture<'_, Option<(HostPort, String)>> {
-        let taken = self.taken_port.get().copied().filter(|port| ports.contains(port));
-        async move { taken.map(|port| (port, "nginx (process 812)".to_owned())) }.boxed()
-    }
-
-    fn routes(&self) -> BoxFuture<'_, Routes> {
-        async { self.routes.get().cloned().unwrap_or_default() }.boxed()
-    }
-
-    fn port_obstacle(&self) -> BoxFuture<'_, Option<String>> {
-        async { Some("the kernel is old".to_owned()) }.boxed()
     }
 
     fn propose_if(
@@ -487,7 +433,9 @@ impl Backend for Fake {
         let core = self.core.lock().unwrap();
         after.map_or_else(|| Ok(core.feed.all()), |after| core.feed.since(after))
     }
+}
 
+impl Keys for Fake {
     fn join_token(&self, role: Role) -> BoxFuture<'_, Result<String, ProposeError>> {
         let number = self.view().cluster.as_ref().unwrap().tokens.of(role);
         async move { Ok(format!("SWMTKN-1-{role}-{number}")) }.boxed()
@@ -524,12 +472,74 @@ impl Backend for Fake {
         let sealed: Vec<u8> = data.as_slice().iter().map(|byte| !byte).collect();
         async { Ok(sealed.into()) }.boxed()
     }
+}
+
+impl Membership for Fake {
+    fn facts(&self) -> Facts {
+        self.facts_read.fetch_add(1, SeqCst);
+        Facts {
+            node_id: node_id(1),
+            cluster_id: ClusterId::from_raw(5),
+            addr: "127.0.0.1:2377".into(),
+            hostname: "n1".into(),
+            role: Role::Manager,
+            data_dir: "/nonexistent".into(),
+            certificate_expires_at: Timestamp::from_millis(1),
+            cgroup: "none".into(),
+            rival: None,
+            difference: None,
+            lost: None,
+            impersonated: Vec::new(),
+            disk_bytes_written: 1000,
+            started_at: Timestamp::default(),
+        }
+    }
+
+    fn heard(&self) -> BTreeSet<NodeId> {
+        if self.quorum.load(SeqCst) {
+            &self.nodes - &self.log_lines.borrow().unreachable
+        } else {
+            BTreeSet::from([node_id(1)])
+        }
+    }
+
+    fn lag(&self) -> BoxFuture<'_, BTreeMap<NodeId, u64>> {
+        async { self.nodes.iter().map(|node| (*node, 0)).collect() }.boxed()
+    }
 
     fn leave(&self, _caller: Actor, force: bool) -> BoxFuture<'_, Result<(), ProposeError>> {
         async move {
             if force { Ok(()) } else { Err(Rejection::LastManager { node: node_id(1) }.into()) }
         }
         .boxed()
+    }
+}
+
+impl Monitoring for Fake {}
+
+impl Networking for Fake {
+    fn first_taken_port(&self, ports: Vec<HostPort>) -> BoxFuture<'_, Option<(HostPort, String)>> {
+        let taken = self.taken_port.get().copied().filter(|port| ports.contains(port));
+        async move { taken.map(|port| (port, "nginx (process 812)".to_owned())) }.boxed()
+    }
+
+    fn routes(&self) -> BoxFuture<'_, Routes> {
+        async { self.routes.get().cloned().unwrap_or_default() }.boxed()
+    }
+
+    fn port_obstacle(&self) -> BoxFuture<'_, Option<String>> {
+        async { Some("the kernel is old".to_owned()) }.boxed()
+    }
+}
+
+impl Workloads for Fake {
+    fn images(&self) -> Option<NodeImages> {
+        self.images.get().cloned()
+    }
+
+    fn folder_content(&self, node: NodeId, _paths: Vec<String>) -> BoxFuture<'_, Option<Contents>> {
+        let found = self.folders.get().and_then(|all| all.get(&node)).cloned();
+        async { Some(found.unwrap_or_default()) }.boxed()
     }
 
     fn logs(

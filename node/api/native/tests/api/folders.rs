@@ -3,13 +3,13 @@
 use std::path::Path;
 
 use serde_json::{Value, json};
+use swarm_gate::backend::Replica as _;
 use swarm_model::anchor::stores;
 use swarm_model::command::Op;
 use swarm_model::id::NodeId;
 use swarm_model::node::{Availability, NodeSpec};
 use swarm_model::slot::Slot;
-use swarm_node::backend::Backend as _;
-use swarm_node::backend::Content::{Data, Files};
+use swarm_volumes::content::Content::{Data, Files};
 
 use crate::Fixture;
 use crate::fake::node_id;

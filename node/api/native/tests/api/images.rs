@@ -5,7 +5,7 @@ use http::Method;
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use serde_json::json;
-use swarm_node::images::NodeImages;
+use swarm_distribution::NodeImages;
 
 use crate::Fixture;
 use crate::client::{Reply, collect};

@@ -1,9 +1,9 @@
 //! Logs: merging the output of several nodes, following it, and reporting gaps.
 
 use serde_json::json;
+use swarm_gate::backend::Replica as _;
 use swarm_model::slot::Slot;
 use swarm_model::units::Timestamp;
-use swarm_node::backend::Backend as _;
 
 use crate::Fixture;
 use crate::fake::node_id;

@@ -32,12 +32,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarm_gate::Gate;
 use swarm_native::{SOCKET_NAME, Server, Shutdown};
 use swarm_net::task::TaskGroup;
-use swarm_node::gate::Gate;
 
-use client::Client;
-use fake::Fake;
+use self::client::Client;
+use self::fake::Fake;
 
 /// Longer than any step here takes, even on a busy machine.
 const DEADLINE: Duration = Duration::from_secs(20);

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use serde_json::json;
+use swarm_gate::backend::Replica as _;
 use swarm_model::command::Op;
 use swarm_model::config::ConfigSpec;
 use swarm_model::id::ObjectId;
 use swarm_model::owner::Owner;
 use swarm_model::resource::ResourceKey;
-use swarm_node::backend::Backend as _;
 use tokio::time::sleep;
 
 use crate::Fixture;

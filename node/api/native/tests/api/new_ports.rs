@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
+use swarm_gate::backend::Replica as _;
 use swarm_model::port::{HostPort, Port, Protocol};
-use swarm_node::backend::Backend as _;
 
 use crate::Fixture;
 use crate::client::Reply;

@@ -2,10 +2,10 @@
 
 use serde_json::json;
 use swarm_control::subnets::{Route, Routes};
+use swarm_gate::backend::Replica as _;
 use swarm_model::command::Op;
 use swarm_model::id::ObjectId;
 use swarm_model::ingress;
-use swarm_node::backend::Backend as _;
 
 use crate::Fixture;
 use crate::fake::node_id;

@@ -3,8 +3,8 @@
 
 use http::Method;
 use serde_json::{Value, json};
+use swarm_gate::backend::Replica as _;
 use swarm_model::slot::Slot;
-use swarm_node::backend::Backend as _;
 
 use crate::Fixture;
 use crate::fake::node_id;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use serde_json::json;
+use swarm_gate::backend::Replica as _;
 use tokio::time::Instant;
 
 use crate::Fixture;
@@ -124,7 +125,6 @@ async fn without_quorum_there_is_no_leader_and_silent_nodes_are_not_ready() {
 
 impl Fixture {
     fn backend_revision(&self) -> String {
-        use swarm_node::backend::Backend;
         self.backend.view().revision.to_string()
     }
 }

@@ -1,8 +1,8 @@
 //! Rebalancing: which tasks would move, and whether the moves are requested.
 
 use serde_json::json;
+use swarm_gate::backend::Replica as _;
 use swarm_model::slot::Slot;
-use swarm_node::backend::Backend as _;
 
 use crate::Fixture;
 use crate::fake::node_id;

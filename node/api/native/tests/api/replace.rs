@@ -1,9 +1,9 @@
 //! Replacing one task, with and without a minimum number of tasks for the service.
 
 use serde_json::json;
+use swarm_gate::backend::Replica as _;
 use swarm_model::slot::Slot;
 use swarm_model::task_state::DesiredState;
-use swarm_node::backend::Backend as _;
 
 use crate::Fixture;
 use crate::fake::node_id;

@@ -5,8 +5,8 @@ use std::os::unix::fs::MetadataExt;
 use futures::future::join_all;
 use http::Method;
 use serde_json::json;
+use swarm_gate::backend::Replica as _;
 use swarm_model::object::ObjectSpec;
-use swarm_node::backend::Backend as _;
 use tokio::time::timeout;
 
 use crate::{DEADLINE, Fixture};

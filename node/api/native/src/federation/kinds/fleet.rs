@@ -11,10 +11,10 @@ use swarm_model::record::RecordEdit;
 
 use super::fleet_spec::{Declared, derived};
 use super::object::{identify, metadata, named, part, ready, time, version};
+use crate::declarations::pasted_trial;
 use crate::errors::ApiError;
 use crate::federation::fleet_access::{check_author, check_reader, check_upgrade, selected};
 use crate::federation::fleet_deploy::{ATTEMPTS, perform};
-use crate::pasted_trial;
 use crate::state::Api;
 use crate::types::FleetRequest;
 

@@ -11,7 +11,7 @@ use swarm_manifest::duration;
 use swarm_model::name::Name;
 
 use super::object::compact;
-use crate::inline_files::InlineFiles;
+use crate::federation::inline_files::InlineFiles;
 
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]

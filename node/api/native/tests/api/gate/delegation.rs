@@ -5,9 +5,9 @@ use std::time::Duration;
 use http_body_util::BodyExt as _;
 use serde_json::{Value, json};
 use swarm_access::Caller;
+use swarm_gate::backend::Replica as _;
+use swarm_gate::{Proof, digest};
 use swarm_model::slot::Slot;
-use swarm_node::backend::Backend as _;
-use swarm_node::gate::{Proof, digest};
 use swarm_state::machine::Machine;
 use tokio::time::timeout;
 

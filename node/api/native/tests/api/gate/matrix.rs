@@ -3,8 +3,8 @@
 
 use serde_json::{Value, json};
 use swarm_access::{Caller, Need};
+use swarm_gate::backend::Replica as _;
 use swarm_model::slot::Slot;
-use swarm_node::backend::Backend as _;
 
 use super::kubernetes::{config_map, deployment};
 use super::world::{User, service};

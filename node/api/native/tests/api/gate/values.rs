@@ -1,8 +1,8 @@
 //! Viewers and operators see no values through any route, and the placeholder is never stored.
 
 use serde_json::{Value, json};
+use swarm_gate::backend::Replica as _;
 use swarm_model::slot::Slot;
-use swarm_node::backend::Backend as _;
 
 use super::kubernetes::{binding, config_map, deployment};
 use super::matrix::{about, kubernetes_routes};

@@ -11,9 +11,9 @@ use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
 use swarm_access::Caller;
+use swarm_gate::{Gate, Proof, digest};
 use swarm_native::{Native, Shutdown, Translator};
 use swarm_net::task::TaskGroup;
-use swarm_node::gate::{Gate, Proof, digest};
 use tokio::time::timeout;
 
 use crate::fake::Fake;

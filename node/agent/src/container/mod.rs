@@ -1,0 +1,115 @@
+//! Containers in the agent: the settings of the service, combined with those of the image.
+//!
+//! [`ImageProvider`] hides where images come from; the runtime gets only local directories.
+
+mod companion;
+mod confinement;
+mod engine_socket;
+mod image_defaults;
+pub(crate) mod isolation;
+mod volumes;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use futures::{FutureExt as _, TryFutureExt as _};
+use swarm_distribution::image_provider::{Image, ImageProvider, Progress};
+use swarm_model::container::ContainerSpec;
+use swarm_model::tenant::Confinement;
+use swarm_runtime::Launch;
+use swarm_runtime::hindrance::{Awaited, Hindrance};
+
+use crate::probe::Probes;
+
+pub(crate) use self::image_defaults::{Ready, complete};
+pub(crate) use self::isolation::isolation;
+pub(crate) use self::volumes::FreshVolumes;
+pub use self::volumes::VolumeDisk;
+
+/// The inputs that a task's container needs in addition to its [`Launch`], which is the runtime's description of
+/// how to start the task.
+#[derive(Debug, Clone)]
+pub(crate) struct Order {
+    pub(crate) spec: ContainerSpec,
+    /// The settings of the task's namespace.
+    pub(crate) confinement: Option<Confinement>,
+    /// The targets of the volume mounts whose subpath is a template. In `spec`, templates are already expanded.
+    pub(crate) templated: Vec<String>,
+    pub(crate) supply: Arc<dyn ImageProvider>,
+    pub(crate) volumes: VolumeDisk,
+}
+
+impl Order {
+    /// Replaces images of a pod, by the names of their containers.
+    pub(crate) fn replace_images(&mut self, images: &BTreeMap<String, String>) {
+        let ContainerSpec { pod: Some(pod), image, program, companions, .. } = &mut self.spec
+        else {
+            return;
+        };
+        let first = (pod.name.as_ref().map_or("main", |it| it.as_str()), image);
+        let others =
+            program.companions_mut().chain(companions).map(|it| (it.name.as_str(), &mut it.image));
+        for (name, image) in others.chain([first]) {
+            images.get(name).into_iter().for_each(|it| image.clone_from(it));
+        }
+    }
+
+    /// Provides the task's images and volumes, and applies the defaults of the images to `launch` and `probes`.
+    ///
+    /// # Errors
+    /// The reason why the task cannot run, for users.
+    pub(crate) async fn fill(
+        &self,
+        launch: &Launch,
+        probes: &Probes,
+        progress: Progress,
+    ) -> Result<Ready, Hindrance> {
+        let is_pod = self.spec.pod.is_some();
+        // A pod keeps waiting for an image that does not exist yet.
+        let patient = move |hindrance| match hindrance {
+            Hindrance::Rejects(why) if is_pod => Hindrance::Waits(Awaited::Image, why),
+            other => other,
+        };
+        let provide =
+            |name: String| self.supply.provide(name, progress.clone()).map_err(patient).boxed();
+        let mut ready = self.complete::<Hindrance>(launch, probes, &provide).await?;
+        confinement::sandbox(&mut ready.launch, &self.spec, self.confinement.as_ref());
+        let confined = confinement::restricting(&self.spec, self.confinement.as_ref());
+        let fresh =
+            self.volumes.place(&self.spec, &self.templated, confined, &mut ready.launch).await?;
+        ready.fresh = Some(fresh);
+        Ok(ready)
+    }
+
+    /// Applies the defaults of the images to `launch` and `probes` for a task that is already running. Uses only
+    /// images that are already on this node.
+    ///
+    /// # Errors
+    /// When the image on this node is incomplete.
+    pub(crate) async fn again(&self, launch: &Launch, probes: &Probes) -> Result<Ready, String> {
+        let find = |name: String| self.supply.find(name);
+        self.complete(launch, probes, &find).await
+    }
+
+    async fn complete<E: From<String>>(
+        &self,
+        launch: &Launch,
+        probes: &Probes,
+        get: &(dyn Fn(String) -> BoxFuture<'static, Result<Image, E>> + Send + Sync),
+    ) -> Result<Ready, E> {
+        let image = get(self.spec.image.clone()).await?;
+        let Ready { launch: mut made, probes, lease, fresh } =
+            complete(&self.spec, launch, probes, image)?;
+        let mut leases = vec![lease];
+        let companions =
+            Vec::from_iter(self.spec.program.companions().chain(&self.spec.companions));
+        for spec in companions {
+            if let Some(name) = spec.own_image() {
+                let image = get(name.clone()).await?;
+                leases.push(companion::add(&mut made, launch, &self.spec, spec, image)?);
+            }
+        }
+        Ok(Ready { launch: made, probes, lease: Box::new(leases), fresh })
+    }
+}

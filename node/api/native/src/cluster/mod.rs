@@ -1,0 +1,102 @@
+//! `/v1/cluster` and `/v1/leave`: the cluster's settings, and leaving the cluster.
+
+pub(crate) mod autolock;
+pub(crate) mod ca;
+pub(crate) mod info;
+pub(crate) mod migration;
+pub(crate) mod nodes;
+pub(crate) mod port_info;
+pub(crate) mod recovery;
+pub(crate) mod tokens;
+pub(crate) mod upgrade;
+
+use axum::extract::State;
+use axum::response::Response;
+use http::StatusCode;
+use swarm_data::guard::Departure;
+use swarm_model::cluster::{Cluster, ClusterSpec};
+use swarm_model::command::Op;
+use swarm_model::outcome::{Kind, Rejection};
+use swarm_model::view::View;
+
+use crate::errors::ApiError;
+use crate::serving::consistency::Read;
+use crate::serving::guards::{IfRevision, IfVersion};
+use crate::serving::request::{GUARD, Json, JsonWithFields, Params, Write};
+use crate::serving::{answer, write_response};
+use crate::state::Api;
+use crate::types::{ErrorBody, LeaveRequest, Written};
+
+fn cluster(view: &View) -> Result<&Cluster, ApiError> {
+    view.cluster.as_deref().ok_or_else(|| {
+        ApiError::unavailable("this node has not caught up with its cluster yet: retry soon")
+    })
+}
+
+/// Shows the cluster.
+#[utoipa::path(get, path = "/v1/cluster", tag = "cluster",
+    params(("stale" = Option<bool>, Query)),
+    responses((status = 200, description = "the cluster", body = Cluster),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(super) async fn inspect(read: Read, params: Params) -> Result<Response, ApiError> {
+    params.allow(&["stale"])?;
+    let mut cluster = cluster(&read.view)?.clone();
+    cluster.port_authority.iter_mut().for_each(|it| it.sealed_key = Default::default());
+    Ok(read.answer(&cluster))
+}
+
+/// Changes the cluster's settings. `Timing` and `DefaultNetwork` keep their values if they are omitted.
+#[utoipa::path(post, path = "/v1/cluster/update", tag = "cluster", request_body = ClusterSpec,
+    params(IfVersion, IfRevision),
+    responses((status = 200, description = "changed", body = Written),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(super) async fn update(
+    State(api): State<Api>,
+    params: Params,
+    write: Write,
+    JsonWithFields(mut spec, fields): JsonWithFields<ClusterSpec>,
+) -> Result<Response, ApiError> {
+    let version = params.allow(&["version", GUARD])?.version()?;
+    let stored = cluster(&api.backend.view())?.spec.clone();
+    fields.keep_if_omitted("Timing", &mut spec.timing, &stored.timing);
+    fields.keep_if_omitted("DefaultNetwork", &mut spec.default_network, &stored.default_network);
+    fields.keep_if_omitted("ApiListen", &mut spec.api_listen, &stored.api_listen);
+    fields.keep_if_omitted("Oidc", &mut spec.oidc, &stored.oidc);
+    let invalid = |error| ApiError::from(Rejection::Invalid { kind: Kind::Cluster, error });
+    spec.validate().map_err(invalid)?;
+    let applied = api.propose(&write, Op::UpdateCluster { version, spec }).await?;
+    let id = api.backend.facts().cluster_id;
+    Ok(answer::json(StatusCode::OK, &write_response::of(&applied, id)))
+}
+
+/// Makes this node leave the cluster. The response is sent when the node has left. The daemon then empties its
+/// data directory and exits.
+#[utoipa::path(post, path = "/v1/leave", tag = "cluster", request_body = LeaveRequest,
+    responses((status = 200, description = "left"),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(super) async fn leave(
+    State(api): State<Api>,
+    params: Params,
+    write: Write,
+    Json(request): Json<LeaveRequest>,
+) -> Result<Response, ApiError> {
+    params.allow(&[])?;
+    let (view, node) = (api.backend.view(), api.backend.node_id());
+    let departure = if request.force { Departure::Forced } else { Departure::Leave };
+    api.backend
+        .judge_departure(node, departure)
+        .map_err(|why| ApiError::conflict(format!("node {node} {why}")))?;
+    if !request.force && view.nodes.len() > 1 {
+        let only = Box::pin(api.backend.images_only_here()).await;
+        if !only.is_empty() {
+            return Err(ApiError::conflict(format!(
+                "node {node} has the only copy of image {}: move it with `swarm image save` and `load`, \
+                 remove it with `swarm image rm`, or discard it with --force",
+                only.join(", image ")
+            )));
+        }
+    }
+    let left = api.backend.leave(write.caller, request.force).await;
+    left.map_err(|error| api.refused(error))?;
+    Ok(answer::json(StatusCode::OK, &serde_json::json!({})))
+}

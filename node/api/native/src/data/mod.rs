@@ -1,0 +1,14 @@
+//! The routes for volumes and folders, with their backups and moves.
+
+pub(crate) mod accepted_loss;
+pub(crate) mod backup_policy;
+mod backup_settings;
+pub(crate) mod backups;
+pub(crate) mod data_risks;
+pub(crate) mod declared_data;
+pub(crate) mod existing_folders;
+mod project_volumes;
+pub(crate) mod required_sources;
+pub(crate) mod transfers;
+pub(crate) mod volume_deletion;
+pub(crate) mod volumes;

@@ -1,0 +1,13 @@
+//! Plans and applies what users declare in files.
+
+pub(crate) mod applied;
+pub(crate) mod apply;
+pub(crate) mod compose_projects;
+pub(crate) mod deploy;
+pub(crate) mod manifest_review;
+pub(crate) mod manifests;
+pub(crate) mod pasted;
+pub(crate) mod pasted_trial;
+pub(crate) mod plan;
+pub(crate) mod planning;
+mod sets;

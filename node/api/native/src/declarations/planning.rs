@@ -1,0 +1,68 @@
+//! Lets the API compute only one plan at a time, because the computation uses a whole CPU. Here, a plan is the
+//! forecast for a request to `/v1/plan`, or the moves of a rebalance.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use swarm_runtime::blocking::Blocking;
+use tokio::sync::Mutex;
+use tokio::time::timeout;
+
+use crate::errors::ApiError;
+
+/// How long a plan waits for earlier plans.
+const PATIENCE: Duration = Duration::from_secs(8);
+
+/// The lock for plans. Clones share the same lock.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Planning(Arc<Mutex<()>>);
+
+impl Planning {
+    /// Waits until this node is computing no other plan, then runs `work` in a thread.
+    ///
+    /// # Errors
+    /// When the wait takes too long.
+    ///
+    /// # Cancel safety
+    /// `work` continues if it has begun, and holds the lock until it ends.
+    pub(crate) async fn alone<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, ApiError> {
+        let Ok(turn) = timeout(PATIENCE, self.0.clone().lock_owned()).await else {
+            return Err(ApiError::unavailable("this node is computing other plans: try again"));
+        };
+        let work = move || {
+            let _turn = turn;
+            work()
+        };
+        Ok(Blocking::Threads.run(work).await)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures::poll;
+    use std::pin::pin;
+    use std::sync::mpsc;
+
+    #[tokio::test]
+    async fn an_abandoned_plan_keeps_the_lock_until_it_ends() {
+        let planning = Planning::default();
+        let (begun, begins) = tokio::sync::oneshot::channel();
+        let (end, ends) = mpsc::channel::<()>();
+        let work = move || {
+            let _gone = begun.send(());
+            ends.recv()
+        };
+        {
+            let mut first = pin!(planning.alone(work));
+            assert!(poll!(&mut first).is_pending());
+            begins.await.expect("the first plan begins");
+        }
+        assert!(planning.0.try_lock().is_err(), "the abandoned plan still holds the lock");
+        end.send(()).expect("the first plan is still running");
+        assert_eq!(planning.alone(|| 7).await, Ok(7));
+    }
+}

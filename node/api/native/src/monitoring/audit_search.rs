@@ -1,0 +1,79 @@
+//! `/v1/audit`: collects entries from the audit logs of all nodes.
+
+use std::time::Duration;
+
+use axum::extract;
+use axum::response::Response;
+use futures::StreamExt as _;
+use http::StatusCode;
+use swarm_gate::audit::{AuditQuery, ENTRIES_MAX};
+use swarm_model::node::Role;
+use tokio::time::{Instant, timeout_at};
+
+use crate::errors::ApiError;
+use crate::serving::answer;
+use crate::serving::request::Params;
+use crate::state::Api;
+use crate::types::{AuditAnswer, ErrorBody};
+
+/// Number of nodes that are asked at once.
+const CALLS: usize = 32;
+/// Time limit for all nodes together.
+const DEADLINE: Duration = Duration::from_secs(30);
+
+/// Search the audit logs. This needs no quorum.
+#[utoipa::path(get, path = "/v1/audit", tag = "cluster",
+    params(("since" = Option<String>, Query), ("until" = Option<String>, Query),
+        ("denied" = Option<bool>, Query), ("caller" = Option<String>, Query),
+        ("namespace" = Option<String>, Query),
+        ("last-uses" = Option<bool>, Query)),
+    responses((status = 200, description = "the entries", body = AuditAnswer),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(crate) async fn audit(
+    extract::State(api): extract::State<Api>,
+    params: Params,
+) -> Result<Response, ApiError> {
+    params.allow(&["since", "until", "denied", "caller", "namespace", "last-uses"])?;
+    let query = &AuditQuery {
+        since: params.time("since")?,
+        until: params.time("until")?,
+        denied: params.switch("denied")?.unwrap_or(false),
+        last_uses: params.switch("last-uses")?.unwrap_or(false),
+        caller: params.text("caller").map(str::to_owned),
+        namespace: params.text("namespace").map(str::to_owned),
+    };
+    let (backend, mut found) = (&api.backend, AuditAnswer::default());
+    let (view, heard, own) = (backend.view(), &backend.heard(), backend.node_id());
+    let mut nodes: Vec<_> =
+        view.nodes.values().map(|it| (it.id, it.description.hostname.clone())).collect();
+    if backend.facts().role != Role::Manager {
+        nodes.retain(|(id, _)| *id == own);
+        found
+            .warnings
+            .push("a worker shows only its own entries: ask a manager for all".to_owned());
+    }
+    let end = Instant::now() + DEADLINE;
+    let ask = |(id, name)| async move {
+        let mut answer = None;
+        if id == own || heard.contains(&id) {
+            answer = timeout_at(end, backend.audit(id, query.clone())).await.ok();
+        }
+        (name, answer.unwrap_or_else(|| Err("it does not answer".to_owned())))
+    };
+    let mut answers = futures::stream::iter(nodes).map(ask).buffer_unordered(CALLS);
+    while let Some((name, answer)) = answers.next().await {
+        match answer {
+            Ok(mut entries) => {
+                // A node speaks only for itself.
+                entries.iter_mut().for_each(|it| it.node.clone_from(&name));
+                found.entries.append(&mut entries);
+                found.entries.sort_by_key(|it| it.time);
+                found.entries.drain(..found.entries.len().saturating_sub(ENTRIES_MAX));
+            }
+            Err(why) => {
+                found.warnings.push(format!("the entries of node {name} are missing: {why}"))
+            }
+        }
+    }
+    Ok(answer::json(StatusCode::OK, &found))
+}

@@ -1,0 +1,8 @@
+//! Floating addresses, published ports, subnets and the paths between nodes.
+
+pub(crate) mod addresses;
+pub(crate) mod ingress_ports;
+pub(crate) mod new_ports;
+pub(crate) mod new_subnets;
+pub(crate) mod paths;
+pub(crate) mod published;

@@ -1,0 +1,74 @@
+//! A route of the API. A handler gets its state only here, after the gate has admitted the request.
+
+use std::sync::Arc;
+
+use axum::extract::Request;
+use axum::handler::Handler;
+use axum::response::{IntoResponse as _, Response};
+use axum::routing::{MethodFilter, MethodRouter, on};
+use futures::future::BoxFuture;
+use http::Method;
+use swarm_access::Need;
+
+use crate::state::Api;
+
+/// One route.
+pub(crate) struct Route {
+    pub(crate) method: Method,
+    pub(crate) path: String,
+    pub(crate) need: Need,
+    handler: Erased,
+}
+
+/// A handler without its type. Otherwise axum's layers are compiled for each route, which doubles the build time.
+type Erased = Arc<dyn Fn(Request, Api) -> BoxFuture<'static, Response> + Send + Sync>;
+
+/// A function that axum accepts as a handler.
+pub(crate) trait Function<T>:
+    Handler<T, Api, Future = BoxFuture<'static, Response>>
+{
+}
+
+impl<T, F: Handler<T, Api, Future = BoxFuture<'static, Response>>> Function<T> for F {}
+
+fn erased<T>(handler: impl Function<T>) -> Erased {
+    Arc::new(move |request, api| handler.clone().call(request, api))
+}
+
+fn route(method: Method, path: &str, need: Need, handler: Erased) -> Route {
+    Route { method, path: path.to_owned(), need, handler }
+}
+
+impl Route {
+    /// Answers `request`, if the gate admits it.
+    pub(crate) fn call(&self, request: Request, api: Api) -> BoxFuture<'static, Response> {
+        match api.admit(self.need) {
+            Ok(api) => (self.handler)(request, api),
+            Err(error) => Box::pin(std::future::ready(error.into_response())),
+        }
+    }
+
+    /// The route for axum's router.
+    pub(crate) fn into_handler(self) -> MethodRouter {
+        let filter =
+            MethodFilter::try_from(self.method.clone()).expect("the method is a standard one");
+        let route = Arc::new(self);
+        on(filter, move |mut request: Request| {
+            let api: Api =
+                request.extensions_mut().remove().expect("`Routes::call` adds it to each request");
+            route.call(request, api)
+        })
+    }
+}
+
+pub(crate) fn get<T>(path: &str, need: Need, handler: impl Function<T>) -> Route {
+    route(Method::GET, path, need, erased(handler))
+}
+
+pub(crate) fn post<T>(path: &str, need: Need, handler: impl Function<T>) -> Route {
+    route(Method::POST, path, need, erased(handler))
+}
+
+pub(crate) fn delete<T>(path: &str, need: Need, handler: impl Function<T>) -> Route {
+    route(Method::DELETE, path, need, erased(handler))
+}

@@ -1,0 +1,6 @@
+//! What the APIs and the sender of alerts have in common.
+
+pub mod destination;
+pub mod output;
+pub mod quorum;
+pub mod source;
