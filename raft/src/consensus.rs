@@ -1,10 +1,9 @@
 //! The handle to consensus on this node. The handle starts and observes consensus, and receives messages from the
 //! other members of the Raft group.
 
-use std::fmt;
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fmt, io};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -19,7 +18,6 @@ use swarm_model::timing::Timing;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 use swarm_net::rpc::{Method, Refusal};
-use swarm_net::task::TaskGroup;
 use swarm_net::transport::{CallError, MessageStream, Peer, Transport};
 use swarm_state::feed::Gone;
 use swarm_state::machine::Machine;
@@ -41,6 +39,7 @@ use crate::network::Peers;
 use crate::options::{Options, Tables};
 use crate::pacemaker::{Pacemaker, Random};
 use crate::read_rounds::ReadRounds;
+use crate::roles;
 use crate::service::{Guard, Service};
 use crate::snapshot::Snapshots;
 use crate::snapshot_policy::SnapshotSchedule;
@@ -79,6 +78,7 @@ pub(crate) struct Inner {
     gate: Gate,
     /// Cancelled when everything is written and the tables are no longer in use.
     store_closed: CancellationToken,
+    halted: CancellationToken,
 }
 
 impl fmt::Debug for Consensus {
@@ -126,24 +126,6 @@ async fn restore(
     Ok(Restored { raft, published, archive, store_closed })
 }
 
-/// Starts the tasks that publish the group's status and take snapshots when they are due.
-fn follow(
-    raft: &Raft,
-    views: watch::Receiver<Arc<View>>,
-    tuner: Tuner,
-    schedule: SnapshotSchedule,
-    tasks: &TaskGroup,
-) -> watch::Receiver<Status> {
-    tuner.follow(raft.server_metrics(), views);
-    let (status, reader) = watch::channel(Status::read(&raft.metrics().borrow_watched()));
-    tasks.spawn("raft steward", maintenance::run(raft.clone(), tuner, status, tasks.token()));
-    tasks.spawn(
-        "raft snapshots",
-        maintenance::take_snapshots(raft.clone(), schedule, tasks.token()),
-    );
-    reader
-}
-
 impl Consensus {
     /// Restores the state from disk and takes part in the group if this node is a member.
     ///
@@ -166,7 +148,7 @@ impl Consensus {
         let due = SnapshotSchedule::new(options.snapshot_interval.max(1));
         let tuner = Tuner::new(options.transport.clone());
         let peers = Peers::new(options.transport.clone(), tuner.clone());
-        let burst = peers.burst.clone();
+        let (burst, halted) = (peers.burst.clone(), peers.halted.clone());
         let restoring = restore(
             Id(options.node_id),
             config,
@@ -179,8 +161,17 @@ impl Consensus {
         let Restored { raft, published, archive, store_closed } = restoring.await?;
         let contact = Contact::new();
         let lease = Lease::new(raft.clone(), contact.clone(), tuner.clone());
-        let status = follow(&raft, published.views(), tuner.clone(), due, &options.tasks);
+        let roles = roles::follow(&raft, &options.tasks);
+        let status = maintenance::start(
+            &raft,
+            roles.clone(),
+            published.views(),
+            tuner.clone(),
+            due,
+            &options.tasks,
+        );
         let pacemaker = Pacemaker {
+            roles: roles.clone(),
             is_witness: options.is_witness,
             raft: raft.clone(),
             tuner: tuner.clone(),
@@ -192,7 +183,7 @@ impl Consensus {
         };
         options.tasks.spawn("raft pacemaker", pacemaker.run());
         let probe = LeaderProbe {
-            raft: raft.clone(),
+            roles: roles.clone(),
             contact: contact.clone(),
             tuner: tuner.clone(),
             transport: options.transport.clone(),
@@ -201,6 +192,7 @@ impl Consensus {
         let records = Records::new(&raft, &archive, &published, &options.transport);
         let guard = Guard::new(records.clone(), published.views());
         let tail = Tail {
+            roles: roles.clone(),
             views: published.cluster_views(),
             node_id: options.node_id,
             raft: raft.clone(),
@@ -216,8 +208,14 @@ impl Consensus {
         };
         options.tasks.spawn("raft tail", tail.run());
         let (gate, views) = (options.gate, published.views());
-        let tail_server =
-            TailServer::new(raft.clone(), contact.clone(), gate.clone(), archive.clone(), views);
+        let tail_server = TailServer::new(
+            raft.clone(),
+            roles,
+            contact.clone(),
+            gate.clone(),
+            archive.clone(),
+            views,
+        );
         let service = Service {
             raft: raft.clone(),
             contact: contact.clone(),
@@ -249,6 +247,7 @@ impl Consensus {
             contact,
             gate,
             store_closed,
+            halted,
             raft,
         };
         Ok(Self { inner: Arc::new(inner) })
@@ -466,6 +465,7 @@ impl Consensus {
     /// Stops taking part at once and without notice, like a crash.
     pub async fn halt(&self) {
         self.inner.service.close();
+        self.inner.halted.cancel();
         let stop = async {
             if let Err(error) = self.inner.raft.shutdown().await {
                 tracing::warn!(%error, "consensus did not stop cleanly");

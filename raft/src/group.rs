@@ -33,9 +33,9 @@ impl Consensus {
         let me = BTreeMap::from([(Id(self.node_id()), ())]);
         self.inner.raft.initialize(me).await.map_err(|error| match error {
             RaftError::APIError(InitializeError::NotAllowed(_)) => Error::AlreadyBootstrapped,
-            RaftError::APIError(InitializeError::NotInMembers(_)) => {
-                Error::NotMember { node: self.node_id() }
-            }
+            RaftError::APIError(
+                InitializeError::NotInMembers(_) | InitializeError::InvalidMembership(_),
+            ) => Error::NotMember { node: self.node_id() },
             RaftError::Fatal(fatal) => stopped(&fatal),
         })?;
         self.wait_status(
@@ -76,8 +76,7 @@ impl Consensus {
         self.change(ChangeMembers::AddNodes(BTreeMap::from([(Id(node), ())]))).await.map(drop)
     }
 
-    /// Changes the voter set to exactly `voters`, through joint consensus. A node that loses its vote remains in
-    /// the group as a learner.
+    /// Changes the voter set to exactly `voters`. A node that loses its vote remains in the group as a learner.
     ///
     /// A leader that would lose its vote hands over the leadership first and returns [`Error::NotLeader`]. The new
     /// leader then makes the change.
@@ -208,9 +207,9 @@ impl Consensus {
 fn change_error(error: ClientWriteError<Types>) -> Error {
     match error {
         ClientWriteError::ForwardToLeader(forward) => not_leader(&forward),
-        ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(_)) => {
-            Error::ChangeInProgress
-        }
+        ClientWriteError::ChangeMembershipError(
+            ChangeMembershipError::InProgress(_) | ChangeMembershipError::UncommittedLeaderLog(_),
+        ) => Error::ChangeInProgress,
         ClientWriteError::ChangeMembershipError(ChangeMembershipError::LearnerNotFound(
             missing,
         )) => Error::NotMember { node: missing.node_id.0 },

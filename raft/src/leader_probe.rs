@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::contact::Contact;
-use crate::machine::Raft;
+use crate::roles::Roles;
 use crate::timing::{HEARTBEAT, Tuner};
 
 /// A heartbeat or the answer to a request is late after this time. The leader's port is then probed.
@@ -25,7 +25,7 @@ const LATE: Duration = Duration::from_millis(40);
 const REFUTATION_PART: u32 = 8;
 
 pub(crate) struct LeaderProbe {
-    pub(crate) raft: Raft,
+    pub(crate) roles: Roles,
     pub(crate) contact: Contact,
     pub(crate) tuner: Tuner,
     pub(crate) transport: Arc<dyn Transport>,
@@ -41,7 +41,7 @@ pub(crate) async fn when_late(contact: &Contact) -> Infallible {
 impl LeaderProbe {
     /// Runs until cancelled, or until openraft has stopped.
     pub(crate) async fn run(self, cancel: CancellationToken) {
-        let mut server = self.raft.server_metrics();
+        let mut server = self.roles.clone();
         loop {
             let leader = {
                 let now = server.borrow_watched();

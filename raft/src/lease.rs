@@ -137,15 +137,15 @@ impl Lease {
     pub(crate) async fn vote(
         &self,
         request: VoteRequest<Types>,
+        is_transfer: bool,
     ) -> Result<VoteResponse<Types>, RaftError<Types>> {
-        if !request.leadership_transfer {
-            let own = self.raft.pre_vote(request.clone()).await?;
-            if self.holds(&own.vote) {
-                return Ok(VoteResponse { vote_granted: false, ..own });
-            }
+        let own = self.raft.pre_vote(request.clone()).await?;
+        if !is_transfer && self.holds(&own.vote) {
+            return Ok(VoteResponse { vote_granted: false, ..own });
         }
-        // The flag's only effect is that openraft ignores its own lease.
-        let response = self.raft.vote(VoteRequest { leadership_transfer: true, ..request }).await?;
+        // openraft ignores its own lease for a transfer from the leader that it follows.
+        let request = VoteRequest { leadership_transfer_from: Some(own.vote), ..request };
+        let response = self.raft.vote(request).await?;
         if response.vote_granted {
             self.contact.expect_leader(self.tuner.election_time());
         }

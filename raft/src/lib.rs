@@ -32,6 +32,7 @@ mod propose;
 mod read_rounds;
 mod readmission;
 mod replica;
+mod roles;
 mod service;
 mod snapshot;
 mod snapshot_policy;

@@ -3,16 +3,20 @@
 //! leadership.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
 use openraft::{ChangeMembers, RaftMetrics, ServerState};
+use swarm_model::view::View;
+use swarm_net::task::TaskGroup;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::leader_transfer::successor;
 use crate::machine::Raft;
+use crate::roles::Roles;
 use crate::snapshot_policy::SnapshotSchedule;
 use crate::status::{Part, Status};
 use crate::timing::{HEARTBEAT, Tuner};
@@ -22,14 +26,30 @@ use crate::types::{Id, Types};
 /// that started the change finishes it within one round trip.
 const SETTLE_AFTER: Duration = Duration::from_secs(1);
 
+/// Starts the tasks that publish the group's status and take snapshots when they are due.
+pub(crate) fn start(
+    raft: &Raft,
+    roles: Roles,
+    views: watch::Receiver<Arc<View>>,
+    tuner: Tuner,
+    schedule: SnapshotSchedule,
+    tasks: &TaskGroup,
+) -> watch::Receiver<Status> {
+    tuner.follow(raft.server_metrics(), views);
+    let (status, reader) = watch::channel(Status::read(&raft.metrics().borrow_watched()));
+    tasks.spawn("raft steward", run(raft.clone(), roles, tuner, status, tasks.token()));
+    tasks.spawn("raft snapshots", take_snapshots(raft.clone(), schedule, tasks.token()));
+    reader
+}
+
 /// Publishes the status until cancelled, or until openraft has stopped.
-pub(crate) async fn run(
+async fn run(
     raft: Raft,
+    mut server: Roles,
     tuner: Tuner,
     status: watch::Sender<Status>,
     cancel: CancellationToken,
 ) {
-    let mut server = raft.server_metrics();
     let mut all = raft.metrics();
     loop {
         let now = whole(&server.borrow_watched(), &all.borrow_watched());
@@ -41,6 +61,7 @@ pub(crate) async fn run(
             status.send_replace(now);
         }
         tokio::select! {
+            biased;
             () = cancel.cancelled() => return,
             changed = server.changed() => if changed.is_err() { break },
             changed = all.changed(), if torn => if changed.is_err() { break },
@@ -67,11 +88,7 @@ fn whole(server: &RaftServerMetrics<Types>, all: &RaftMetrics<Types>) -> Option<
 }
 
 /// Triggers snapshots when they are due, until cancelled or until openraft has stopped.
-pub(crate) async fn take_snapshots(
-    raft: Raft,
-    schedule: SnapshotSchedule,
-    cancel: CancellationToken,
-) {
+async fn take_snapshots(raft: Raft, schedule: SnapshotSchedule, cancel: CancellationToken) {
     while cancel.run_until_cancelled(schedule.due()).await.is_some() {
         if raft.trigger().snapshot().await.is_err() {
             return;
@@ -124,6 +141,7 @@ mod tests {
             vote: all.vote,
             state: all.state,
             current_leader: all.current_leader,
+            last_leader_contact: None,
             membership_config: all.membership_config.clone(),
             committed_membership_config: all.committed_membership_config.clone(),
         };

@@ -81,8 +81,9 @@ impl Options {
             heartbeat_interval: longest - 2,
             election_timeout_min: longest - 1,
             election_timeout_max: longest,
-            // The timers in `pacemaker.rs` replace openraft's ticker.
+            // The timers in `pacemaker.rs` replace openraft's own.
             enable_tick: false,
+            enable_elect: false,
             enable_pre_vote: Some(true),
             // A restarted leader must be elected again, because records that it committed before the restart may
             // not have reached its own disk.

@@ -19,6 +19,7 @@ use crate::contact::Contact;
 use crate::gate::Gate;
 use crate::lease::Lease;
 use crate::machine::Raft;
+use crate::roles::Roles;
 use crate::timing::{HEARTBEAT, Tuner};
 use crate::types::Id;
 
@@ -31,6 +32,7 @@ const MAX_DOUBLINGS: u32 = 6;
 /// Drives one node's part in elections.
 pub(crate) struct Pacemaker {
     pub(crate) raft: Raft,
+    pub(crate) roles: Roles,
     pub(crate) is_witness: bool,
     pub(crate) tuner: Tuner,
     pub(crate) lease: Lease,
@@ -64,7 +66,7 @@ impl Pacemaker {
     }
 
     async fn beat(&mut self) {
-        let mut server = self.raft.server_metrics();
+        let mut server = self.roles.clone();
         let mut failures = 0;
         let mut was = Duty::Rest;
         let mut wake = Instant::now();

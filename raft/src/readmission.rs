@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use openraft::ChangeMembers;
-use openraft::raft::AppendEntriesResponse;
 use serde::{Deserialize, Serialize};
 use swarm_model::id::NodeId;
 use swarm_model::meta::{Revision, Term};
@@ -119,9 +118,6 @@ impl Consensus {
         let heartbeat =
             AppendRequest { vote, prev_log_id: last, entries: Vec::new(), leader_commit: None };
         let answer = self.inner.raft.append_entries(heartbeat).await;
-        match answer.map_err(|error| Error::Stopped { reason: error.to_string() })? {
-            AppendEntriesResponse::Success | AppendEntriesResponse::PartialSuccess(_) => Ok(true),
-            AppendEntriesResponse::Conflict | AppendEntriesResponse::HigherVote(_) => Ok(false),
-        }
+        Ok(answer.map_err(|error| Error::Stopped { reason: error.to_string() })?.is_ok())
     }
 }

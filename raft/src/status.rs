@@ -83,7 +83,7 @@ impl Status {
             applied: Revision(index(metrics.last_applied.as_ref())),
             snapshot: metrics.snapshot.map(|at| Revision(at.index)),
             voters: types::node_ids(membership.voter_ids()),
-            learners: types::node_ids(membership.learner_ids()),
+            learners: types::node_ids(membership.non_write_voter_ids()),
             joint: membership.get_joint_config().len() > 1,
             lag,
             quorum_acked: metrics.last_quorum_acked.as_ref().map(|at| at.elapsed()),

@@ -95,13 +95,13 @@ openraft::declare_raft_types!(
 pub(crate) type Entry = alias::EntryOf<Types>;
 pub(crate) type LogId = alias::LogIdOf<Types>;
 pub(crate) type Vote = alias::VoteOf<Types>;
-pub(crate) type Payload = openraft::EntryPayload<Encoded, Id, ()>;
+pub(crate) type Payload = openraft::EntryPayload<Encoded, Membership>;
 pub(crate) type Membership = openraft::Membership<Id, ()>;
 pub(crate) type StoredMembership = alias::StoredMembershipOf<Types>;
 pub(crate) type SnapshotMeta = alias::SnapshotMetaOf<Types>;
 pub(crate) type Snapshot = alias::SnapshotOf<Types, Bytes>;
 pub(crate) type AppendRequest = openraft::raft::AppendEntriesRequest<Types>;
-pub(crate) type AppendResult = openraft::raft::StreamAppendResult<Types>;
+pub(crate) type AppendResult = openraft::raft::AppendResult<Types>;
 pub(crate) type RpcError = openraft::errors::RPCError<Types>;
 pub(crate) type Fatal = openraft::errors::Fatal<Types>;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::{FutureExt as _, StreamExt as _};
 use openraft::async_runtime::watch::WatchReceiver as _;
-use openraft::raft::WriteResult;
+use openraft::raft::{WriteOption, WriteResult};
 use tokio::sync::oneshot;
 
 use crate::batches::Batches;
@@ -47,7 +47,7 @@ async fn round(raft: Raft, burst: Burst, batch: Vec<Proposal>) {
     burst.begin(members);
     let (commands, mut proposers): (Vec<Encoded>, VecDeque<oneshot::Sender<Written>>) =
         batch.into_iter().unzip();
-    if let Ok(mut results) = raft.client_write_many(commands).await {
+    if let Ok(mut results) = raft.client_write_many(commands, WriteOption::default()).await {
         while let Some(Ok(result)) = results.next().await {
             if let Some(proposer) = proposers.pop_front() {
                 proposer.send(Ok(result)).ok();

@@ -17,8 +17,7 @@ use futures::stream::{BoxStream, Stream, StreamExt};
 use openraft::errors::{ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesResponse, SnapshotResponse, StreamAppendError, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use serde::Serialize;
@@ -26,15 +25,16 @@ use serde::de::DeserializeOwned;
 use swarm_model::id::NodeId;
 use swarm_net::frame;
 use swarm_net::rpc::Method;
-use swarm_net::transport::Transport;
+use swarm_net::transport::{CallError, Transport};
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
+use self::call::unreachable;
 use crate::burst::Burst;
 use crate::timing::Tuner;
 use crate::types::{AppendRequest, AppendResult, Id, RpcError, Snapshot, Types, Vote};
 use crate::wire::{Append, AppendAnswer, TransferAnswer, TransferAsk, VoteAnswer, VoteAsk};
 
-use call::unreachable;
 pub(crate) use call::{OPEN_DEADLINE, within};
 pub(crate) use snapshot::{IN_TRANSIT, INSTALL_DEADLINE, pour};
 
@@ -51,11 +51,13 @@ pub(crate) struct Peers {
     transport: Arc<dyn Transport>,
     pub(crate) tuner: Tuner,
     pub(crate) burst: Burst,
+    /// Ends the streams of records. openraft would wait for their answers, and keep the log open meanwhile.
+    pub(crate) halted: CancellationToken,
 }
 
 impl Peers {
     pub(crate) fn new(transport: Arc<dyn Transport>, tuner: Tuner) -> Self {
-        Self { burst: Burst::default(), transport, tuner }
+        Self { burst: Burst::default(), halted: CancellationToken::new(), transport, tuner }
     }
 
     fn client(&self, to: Id, heartbeats: bool) -> Client {
@@ -63,6 +65,7 @@ impl Peers {
             transport: self.transport.clone(),
             tuner: self.tuner.clone(),
             burst: self.burst.clone(),
+            halted: self.halted.clone(),
             to: to.0,
             heartbeats,
             answered: None,
@@ -88,6 +91,7 @@ pub(crate) struct Client {
     transport: Arc<dyn Transport>,
     tuner: Tuner,
     burst: Burst,
+    halted: CancellationToken,
     to: NodeId,
     /// Whether this client is for heartbeats. They are separate calls, so they never wait behind records, syncs or
     /// snapshots.
@@ -122,7 +126,7 @@ impl RaftNetworkV2<Types> for Client {
         &mut self,
         request: AppendRequest,
         _option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RpcError> {
+    ) -> Result<AppendResult, RpcError> {
         if self.answered.is_some_and(|at| !self.tuner.needs_heartbeat(self.to, at.elapsed())) {
             // openraft sends heartbeats to all members or to none, and ignores one that fails.
             return Err(Unreachable::new(&std::io::Error::other("no heartbeat is due")).into());
@@ -131,11 +135,8 @@ impl RaftNetworkV2<Types> for Client {
         let answer: AppendAnswer =
             self.ask(Method::RaftHeartbeat, &append, self.tuner.timing().answer_time()).await?;
         self.answered = Some(sent);
-        Ok(match AppendResult::from(answer) {
-            Ok(_matched) => AppendEntriesResponse::Success,
-            Err(StreamAppendError::Conflict(_at)) => AppendEntriesResponse::Conflict,
-            Err(StreamAppendError::HigherVote(vote)) => AppendEntriesResponse::HigherVote(vote),
-        })
+        // A heartbeat has no records, so no answer may acknowledge any.
+        Ok(AppendResult::from(answer).map(|_matched| request.prev_log_id))
     }
 
     fn stream_append<'s, S>(
@@ -157,9 +158,19 @@ impl RaftNetworkV2<Types> for Client {
             };
             let stream =
                 self.transport.open(self.to, Method::RaftAppend, Bytes::new(), OPEN_DEADLINE);
-            let stream = stream.await.map_err(|error| unreachable(&error))?;
+            let stream = self.halted.run_until_cancelled(stream).await;
+            let stream =
+                stream.unwrap_or(Err(CallError::Closed)).map_err(|error| unreachable(&error))?;
             let link = self.tuner.allowance(self.to);
-            Ok(pipeline::run(stream, first, requests.boxed(), link, self.to, self.burst.clone()))
+            Ok(pipeline::run(
+                stream,
+                first,
+                requests.boxed(),
+                link,
+                self.to,
+                self.burst.clone(),
+                self.halted.clone(),
+            ))
         })
     }
 

@@ -2,7 +2,8 @@
 //! earlier responses, and the responses arrive in the same order.
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use swarm_model::id::NodeId;
 use swarm_net::transport::{CallError, MessageReceiver, MessageSender, MessageStream};
 use swarm_net::{allowance, frame};
 use tokio::time::{Instant, sleep, timeout_at};
+use tokio_util::sync::CancellationToken;
 
 use super::unreachable;
 use crate::burst::{Burst, GAP, REST};
@@ -27,6 +29,8 @@ struct Pending {
     sizes: Arc<Mutex<VecDeque<usize>>>,
     /// The index of the newest record that the follower has acknowledged.
     matched: Arc<AtomicU64>,
+    /// Whether the last request has been sent.
+    is_finished: Arc<AtomicBool>,
 }
 
 impl Pending {
@@ -36,8 +40,7 @@ impl Pending {
 }
 
 /// Sends `first` and all of `requests`, and returns a stream of the answers. A failure to send or to receive
-/// appears in the stream as an error. No answer follows a failure to receive. `link` is the time that the link
-/// adds to an exchange.
+/// ends the stream with an error. `link` is the time that the link adds to an exchange.
 pub(super) fn run(
     stream: MessageStream,
     first: AppendRequest,
@@ -45,6 +48,7 @@ pub(super) fn run(
     link: Duration,
     to: NodeId,
     burst: Burst,
+    halted: CancellationToken,
 ) -> BoxStream<'static, Result<AppendResult, RpcError>> {
     let (sender, receiver) = stream.split();
     let pending = Pending::default();
@@ -61,7 +65,17 @@ pub(super) fn run(
         }
     });
     let both = stream::select(Box::pin(failures), Box::pin(answers));
-    both.map(|item| item.map_err(|error| unreachable(&error))).boxed()
+    // openraft reads a stream that it has stopped to its end, which must not depend on the follower.
+    let until_failure = stream::unfold(Some((both, halted)), |state| async move {
+        let (mut both, halted) = state?;
+        let item = halted
+            .run_until_cancelled(both.next())
+            .await
+            .unwrap_or(Some(Err(CallError::Closed)))?;
+        let rest = item.is_ok().then_some((both, halted));
+        Some((item.map_err(|error| unreachable(&error)), rest))
+    });
+    until_failure.boxed()
 }
 
 async fn send_all(
@@ -78,6 +92,7 @@ async fn send_all(
         next = requests.after(commit).await;
     }
     sender.finish();
+    requests.pending.is_finished.store(true, Relaxed);
     Ok(())
 }
 
@@ -133,6 +148,7 @@ impl Answers {
     async fn next(&mut self) -> Result<Option<AppendResult>, CallError> {
         loop {
             let oldest = self.pending.sizes().front().copied();
+            let is_idle = oldest.is_none() && !self.pending.is_finished.load(Relaxed);
             let deadline = ANSWER_DEADLINE + self.link + allowance::for_bytes(oldest.unwrap_or(0));
             match tokio::time::timeout(deadline, self.receiver.recv()).await {
                 Ok(Ok(Some(message))) => {
@@ -149,7 +165,7 @@ impl Answers {
                 Ok(Ok(None)) => return Ok(None),
                 Ok(Err(error)) => return Err(error),
                 // The timeout is not an error, because no request was pending when the wait began.
-                Err(_elapsed) if oldest.is_none() => {}
+                Err(_elapsed) if is_idle => {}
                 Err(_elapsed) => return Err(CallError::DeadlineExceeded),
             }
         }

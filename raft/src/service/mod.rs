@@ -13,7 +13,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::stream::{self, StreamExt};
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::raft::{AppendEntriesResponse, VoteRequest};
+use openraft::raft::VoteRequest;
 use serde::de::DeserializeOwned;
 use swarm_file::blocking::Blocking;
 use swarm_model::node::Role;
@@ -163,19 +163,7 @@ impl Service {
         }
         self.lease.renew(&request.vote);
         let response = self.raft.append_entries(request).await.map_err(stopped)?;
-        let answer = match (response, prev) {
-            (AppendEntriesResponse::HigherVote(vote), _) => {
-                AppendAnswer::HigherVote((&vote).into())
-            }
-            (AppendEntriesResponse::Conflict, Some(at)) => AppendAnswer::Conflict(at),
-            // No record precedes the first one, so there can be no conflict.
-            (AppendEntriesResponse::Conflict, None) | (AppendEntriesResponse::Success, _) => {
-                AppendAnswer::Matched(prev)
-            }
-            (AppendEntriesResponse::PartialSuccess(at), _) => {
-                AppendAnswer::Matched(log_at(at.as_ref()))
-            }
-        };
+        let answer = AppendAnswer::from(&response);
         self.note_leader(&answer);
         if !matches!(answer, AppendAnswer::HigherVote(_)) {
             self.contact.note_heartbeat();
@@ -186,7 +174,9 @@ impl Service {
     async fn vote(&self, from: Peer, body: &[u8]) -> Result<Bytes, Refusal> {
         let ask: VoteAsk = decode(body)?;
         speaks_for_itself(from, ask.vote)?;
-        let response = self.lease.vote(VoteRequest::from(ask)).await.map_err(stopped)?;
+        let is_transfer = ask.transfer;
+        let response =
+            self.lease.vote(VoteRequest::from(ask), is_transfer).await.map_err(stopped)?;
         Ok(frame::encode(&VoteAnswer::from(&response)))
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use openraft::errors::RaftError;
-use openraft::raft::AppendEntriesResponse;
+use openraft::raft::AppendError;
 use swarm_file::blocking::Blocking;
 use swarm_model::id::NodeId;
 use swarm_net::frame;
@@ -123,12 +123,12 @@ async fn accept(raft: &Raft, vote: Vote, snapshot: Snapshot) -> Result<Vote, Raf
         let heartbeat =
             AppendRequest { vote, prev_log_id: last, entries: Vec::new(), leader_commit: last };
         match raft.append_entries(heartbeat).await? {
-            AppendEntriesResponse::Success | AppendEntriesResponse::PartialSuccess(_) => {
+            Ok(_matched) => {
                 return Ok(vote);
             }
-            AppendEntriesResponse::HigherVote(higher) => return Ok(higher),
+            Err(AppendError::HigherVote(higher)) => return Ok(higher),
             // The log has changed since the check.
-            AppendEntriesResponse::Conflict => {}
+            Err(AppendError::Conflict { .. }) => {}
         }
     }
     Ok(raft.install_full_snapshot(vote, snapshot).await?.vote)

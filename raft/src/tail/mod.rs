@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::raft::AppendEntriesResponse;
+use openraft::raft::AppendError;
 use swarm_file::blocking::Blocking;
 use swarm_model::id::NodeId;
 use swarm_model::node::NodeLink;
@@ -26,20 +26,21 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use archive::Archive;
-pub(crate) use serve::TailServer;
-pub use sources::Sources;
-
 use crate::contact::Contact;
 use crate::gate::Gate;
 use crate::machine::Raft;
 use crate::network::{IN_TRANSIT, OPEN_DEADLINE, within};
 use crate::pacemaker::Random;
+use crate::roles::Roles;
 use crate::service::{Guard, install};
 use crate::status::Status;
 use crate::timing::{HEARTBEAT, Tuner, metered_pause};
 use crate::types::{AppendRequest, LogId};
 use crate::wire::{Append, Ballot, SnapshotAnswer, SnapshotHello, TailAsk, TailNews, log_at};
+
+pub(crate) use archive::Archive;
+pub(crate) use serve::TailServer;
+pub use sources::Sources;
 
 /// If the leader is silent for this many leases, a node assumes that the leader is not replicating to it.
 const UNFED: u32 = 2;
@@ -58,6 +59,7 @@ const PAUSE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_
 pub(crate) struct Tail {
     pub(crate) node_id: NodeId,
     pub(crate) raft: Raft,
+    pub(crate) roles: Roles,
     pub(crate) views: watch::Receiver<Arc<View>>,
     pub(crate) tuner: Tuner,
     pub(crate) transport: Arc<dyn Transport>,
@@ -190,7 +192,7 @@ impl Tail {
             self.gate.records_let_in().await;
             sleep(UNFED * self.tuner.timing().lease()).await;
         }
-        let mut news = self.raft.server_metrics();
+        let mut news = self.roles.clone();
         loop {
             let leases = {
                 let server = news.borrow_watched();
@@ -317,9 +319,9 @@ impl Tail {
         }
         let last = request.entries.last().map(|entry| entry.log_id).or(at);
         match self.raft.append_entries(request).await.map_err(|_fatal| Error::Stopped)? {
-            AppendEntriesResponse::Success | AppendEntriesResponse::PartialSuccess(_) => Ok(last),
-            AppendEntriesResponse::HigherVote(_) => Err(Error::Older),
-            AppendEntriesResponse::Conflict => {
+            Ok(_matched) => Ok(last),
+            Err(AppendError::HigherVote(_)) => Err(Error::Older),
+            Err(AppendError::Conflict { .. }) => {
                 Err(Error::Strange("a record differs from the committed one".to_owned()))
             }
         }

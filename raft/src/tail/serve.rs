@@ -24,6 +24,7 @@ use crate::gate::Gate;
 use crate::machine::Raft;
 use crate::network::{IN_TRANSIT, INSTALL_DEADLINE, pour, within};
 use crate::pacing;
+use crate::roles::Roles;
 use crate::status::Status;
 use crate::types::{AppendRequest, Vote};
 use crate::wire::{Append, Ballot, LogAt, SnapshotHello, TailAsk, TailNews};
@@ -46,6 +47,7 @@ const SEND_DEADLINE: Duration = Duration::from_secs(20);
 #[derive(Clone)]
 pub(crate) struct TailServer {
     raft: Raft,
+    roles: Roles,
     contact: Contact,
     gate: Gate,
     archive: Archive,
@@ -83,6 +85,7 @@ impl TailServer {
     /// per [`BEAT`], when this replica last heard from the leader.
     pub(crate) fn new(
         raft: Raft,
+        roles: Roles,
         contact: Contact,
         gate: Gate,
         archive: Archive,
@@ -91,7 +94,7 @@ impl TailServer {
         let (seats, snapshots) = (Semaphore::new(SEATS), Semaphore::new(SNAPSHOTS));
         let (seats, snapshots) = (Arc::new(seats), Arc::new(snapshots));
         let metered_seats = Arc::new(Semaphore::new(METERED_SEATS));
-        Self { raft, contact, gate, archive, views, seats, metered_seats, snapshots }
+        Self { raft, roles, contact, gate, archive, views, seats, metered_seats, snapshots }
     }
 
     /// Releases the log. The tailing replicas then find another source.
@@ -114,7 +117,7 @@ impl TailServer {
 
     async fn tell(&self, to: Peer, hello: &[u8], stream: &mut MessageStream) -> Result<(), Ended> {
         let TailAsk { after: mut at } = frame::decode(hello).map_err(CallError::from)?;
-        let (mut views, mut server) = (self.views.clone(), self.raft.server_metrics());
+        let (mut views, mut server) = (self.views.clone(), self.roles.clone());
         let (mut told, mut due, mut was_metered) = (None, Instant::now(), false);
         while self.gate.lets_records_in() {
             let is_metered = views.borrow().nodes.is_metered(to.node_id);
@@ -264,13 +267,15 @@ mod tests {
             StateMachine::new(change_feed::channel().0, snapshots, SnapshotSchedule::new(1000));
         let (id, handler) = (Id::from(1), Arc::new(LateHandler::default()));
         let transport = Network::new(1).node(id.0, Role::Manager, Arc::new(Nobody), handler);
-        let config = Arc::new(Config { enable_tick: false, ..Config::default() });
+        let config =
+            Arc::new(Config { enable_tick: false, enable_elect: false, ..Config::default() });
         let peers = Peers::new(transport.clone(), crate::timing::Tuner::new(transport));
         let raft = Raft::new(id, config, peers, log, machine).await;
         let raft = raft.expect("an empty replica");
         let (shown, views) = watch::channel(Arc::new(View::default()));
         let (contact, gate) = (Contact::new(), Gate::open_from_the_start());
-        (raft.clone(), TailServer::new(raft, contact, gate, archive, views), shown)
+        let roles = raft.server_metrics();
+        (raft.clone(), TailServer::new(raft, roles, contact, gate, archive, views), shown)
     }
 
     fn led(term: u64, entries: Vec<Entry>, agreed: Option<u64>) -> AppendRequest {
@@ -314,7 +319,10 @@ mod tests {
         let (raft, tail_server, shown) = replica(&disk).await;
         let command = || Encoded::from_payload(vec![COMMAND; 100 << 10].into());
         let records = (0..20).map(|index| Entry::new(log_id(1, index), Payload::Normal(command())));
-        raft.append_entries(led(1, records.collect(), None)).await.expect("openraft runs");
+        raft.append_entries(led(1, records.collect(), None))
+            .await
+            .expect("openraft runs")
+            .expect("no conflict");
         show(19, &shown);
         let (told, length) = told(&tasks, &tail_server, None).await;
         assert!(matches!(told, TailNews::Records(_)), "{told:?}");
@@ -326,8 +334,14 @@ mod tests {
         let (disk, tasks) = (MemDisk::new(1), TaskGroup::new());
         let (raft, tail_server, shown) = replica(&disk).await;
         let records = (0..=80).map(|index| Entry::new(log_id(1, index), Payload::Blank));
-        raft.append_entries(led(1, records.collect(), Some(49))).await.expect("openraft runs");
-        raft.append_entries(led(2, Vec::new(), None)).await.expect("openraft runs");
+        raft.append_entries(led(1, records.collect(), Some(49)))
+            .await
+            .expect("openraft runs")
+            .expect("no conflict");
+        raft.append_entries(led(2, Vec::new(), None))
+            .await
+            .expect("openraft runs")
+            .expect("no conflict");
 
         // On a full disk, the snapshot is accepted, but the log is not truncated yet. Without a full disk, the
         // same state exists only briefly, right after the view is published.

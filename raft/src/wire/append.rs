@@ -3,7 +3,7 @@
 
 use bytes::{Bytes, BytesMut};
 use openraft::entry::RaftEntry;
-use openraft::raft::StreamAppendError;
+use openraft::raft::AppendError;
 use serde::{Deserialize, Serialize};
 
 use super::{Ballot, LogAt, log_at};
@@ -100,8 +100,8 @@ impl From<&AppendResult> for AppendAnswer {
     fn from(result: &AppendResult) -> Self {
         match result {
             Ok(matched) => Self::Matched(log_at(matched.as_ref())),
-            Err(StreamAppendError::Conflict(at)) => Self::Conflict(at.into()),
-            Err(StreamAppendError::HigherVote(vote)) => Self::HigherVote(vote.into()),
+            Err(AppendError::Conflict { log_id: at, .. }) => Self::Conflict(at.into()),
+            Err(AppendError::HigherVote(vote)) => Self::HigherVote(vote.into()),
         }
     }
 }
@@ -110,8 +110,10 @@ impl From<AppendAnswer> for AppendResult {
     fn from(answer: AppendAnswer) -> Self {
         match answer {
             AppendAnswer::Matched(at) => Ok(at.map(LogId::from)),
-            AppendAnswer::Conflict(at) => Err(StreamAppendError::Conflict(at.into())),
-            AppendAnswer::HigherVote(vote) => Err(StreamAppendError::HigherVote(Vote::from(vote))),
+            AppendAnswer::Conflict(at) => {
+                Err(AppendError::Conflict { log_id: at.into(), hint: None })
+            }
+            AppendAnswer::HigherVote(vote) => Err(AppendError::HigherVote(Vote::from(vote))),
         }
     }
 }

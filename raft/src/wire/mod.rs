@@ -110,16 +110,14 @@ impl From<&VoteRequest<Types>> for VoteAsk {
         Self {
             vote: (&request.vote).into(),
             last: log_at(request.last_log_id.as_ref()),
-            transfer: request.leadership_transfer,
+            transfer: request.leadership_transfer_from.is_some(),
         }
     }
 }
 
 impl From<VoteAsk> for VoteRequest<Types> {
     fn from(ask: VoteAsk) -> Self {
-        let mut request = Self::new(ask.vote.into(), ask.last.map(LogId::from));
-        request.leadership_transfer = ask.transfer;
-        request
+        Self::new(ask.vote.into(), ask.last.map(LogId::from))
     }
 }
 
@@ -247,7 +245,9 @@ mod tests {
         let vote = Ballot { term: 7, node: node(5), committed: false };
         let ask = VoteAsk { vote, last: Some(LogAt { term: 6, index: 300 }), transfer: true };
         assert_eq!(frame::encode(&ask)[..], [1, 7, 5, 0, 1, 6, 251, 44, 1, 1]);
-        let request = VoteRequest::<Types>::from(ask.clone());
+        let mut request = VoteRequest::<Types>::from(ask.clone());
+        request.leadership_transfer_from =
+            Some(Ballot { term: 6, node: node(4), committed: true }.into());
         assert_eq!(VoteAsk::from(&request), ask);
         let answer = VoteAnswer { vote, granted: true, last: None };
         assert_eq!(frame::encode(&answer)[..], [1, 7, 5, 0, 1, 0]);

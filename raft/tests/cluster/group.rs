@@ -1,7 +1,7 @@
 //! Changes of the Raft group: learners, voters, removals, and transfers of leadership.
 //!
 //! A change of voters takes two log records. The first starts a joint membership of the old and the new voters.
-//! The second leaves only the new voters.
+//! The second leaves only the new voters. One record is enough if all old and new majorities overlap.
 
 use std::time::Duration;
 
@@ -203,4 +203,25 @@ async fn issue_14_change_that_a_leaving_leader_could_not_send_is_finished() {
 async fn issue_14_leader_that_commits_the_loss_of_its_vote_hands_over() {
     let cluster = led_by_a_leaving_voter(49).await;
     first_node_leads_alone(&cluster).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn heartbeats_and_writes_do_not_wake_the_readers_of_the_status() {
+    let cluster = Cluster::of(3, 71).await;
+    sleep(Duration::from_secs(2)).await;
+    let mut status = cluster.node(2).status();
+    status.mark_unchanged();
+    cluster.write(&[1, 2, 3], 1).await;
+    assert!(timeout(Duration::from_secs(5), status.changed()).await.is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn leader_halts_without_waiting_for_a_silent_follower() {
+    let cluster = Cluster::of(3, 72).await;
+    cluster.write(&[1, 2, 3], 1).await;
+    cluster.network.isolate(id(3));
+    cluster.write(&[1, 2], 2).await;
+    timeout(Duration::from_millis(100), cluster.node(1).halt())
+        .await
+        .expect("no answer is awaited");
 }
