@@ -45,7 +45,7 @@ pub enum Error {
         /// The maximum size in bytes.
         limit: usize,
     },
-    /// A member runs a program that cannot read the command. Nothing changed: upgrade that node first.
+    /// A member could not read the command. Nothing changed: upgrade that node, or correct the value.
     #[error("{reason}")]
     Unreadable {
         /// The node, and the part of the command that the node cannot read.

@@ -62,6 +62,9 @@ impl Consensus {
             return Err(Error::NotLeader { leader: None });
         }
         let bytes = codec::encode_command(command).map_err(|error| too_large(&error))?;
+        check_decodes(command, &bytes).map_err(|error| Error::Unreadable {
+            reason: format!("the change has a value that cannot be stored: {error}"),
+        })?;
         let format = codec::format_of_command(&bytes).unwrap_or(Format::NEWEST);
         let own = self.node_id();
         let refusal = readers::unreadable(
@@ -236,4 +239,13 @@ fn too_large(error: &CodecError) -> Error {
         | CodecError::Malformed(_) => COMMAND_BYTES_MAX + 1,
     };
     Error::TooLarge { size, limit: COMMAND_BYTES_MAX }
+}
+
+/// Checks that the log can be read with `bytes` in it, and a snapshot with their values. Otherwise every replica
+/// would stop, and again after each restart.
+fn check_decodes(command: &Command, bytes: &[u8]) -> Result<(), String> {
+    let applied = codec::decode_command(bytes).map_err(|error| error.to_string())?;
+    let again = || codec::encode_command(&applied).and_then(|bytes| codec::decode_command(&bytes));
+    let is_stable = applied == *command || again().is_ok_and(|again| again == applied);
+    if is_stable { Ok(()) } else { Err("it reads back differently".to_owned()) }
 }

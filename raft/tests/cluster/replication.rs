@@ -149,6 +149,28 @@ async fn too_large_command_is_refused_before_anything_happens() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn command_that_does_not_decode_stays_out_of_the_log() {
+    let cluster = Cluster::of(1, 26).await;
+    let before = cluster.node(1).status_now().last_log;
+    let is_creation = |op: &Op| matches!(op, Op::CreateService { .. });
+    let Some(Op::CreateService { id, mut spec }) = sample::ops().into_iter().find(is_creation)
+    else {
+        panic!("the samples create a service")
+    };
+    // The first fails in the log, and the second only in a snapshot.
+    for rule in ["node.labels. in\t in b", "node.labels. in\t in\t in b"] {
+        spec.task_template.placement.constraints = vec![rule.parse().expect("is accepted")];
+        let command = sample::command(Op::CreateService { id, spec: spec.clone() });
+        let refused = cluster.node(1).propose(&command).await;
+        assert!(
+            matches!(&refused, Err(Error::Unreadable { reason }) if reason.contains("stored")),
+            "{refused:?}"
+        );
+    }
+    assert_eq!(cluster.node(1).status_now().last_log, before);
+}
+
+#[tokio::test(start_paused = true)]
 async fn command_that_a_member_cannot_read_is_refused_until_its_upgrade() {
     let cluster = Cluster::of(1, 28).await;
     let node = cluster.node(1);

@@ -324,7 +324,16 @@ impl fmt::Display for Constraint {
         if self.is_formula() {
             return self.attribute.fmt(f);
         }
-        write!(f, "{}{}{}", self.attribute, self.comparison.sign(), self.value)
+        // Without a gap, the end of such a name would be read as a part of the operator.
+        let attribute = self.attribute.to_string();
+        let joins = self.comparison == Comparison::Equal && attribute.ends_with(['!', '=']);
+        write!(
+            f,
+            "{attribute}{}{}{}",
+            if joins { " " } else { "" },
+            self.comparison.sign(),
+            self.value
+        )
     }
 }
 

@@ -287,3 +287,18 @@ fn rules_can_compare_with_an_empty_label() {
         assert_eq!(literally, text.contains("!="), "{text}");
     }
 }
+
+#[test]
+fn a_rule_of_signs_and_blanks_reads_back_as_itself() {
+    const PIECES: [&str; 9] = ["", "1", " ", "!", "=", "==", "<", " in ", ","];
+    for number in 0..PIECES.len().pow(5) {
+        let pieces = (0..5).map(|place| PIECES[number / PIECES.len().pow(place) % PIECES.len()]);
+        let text = format!("node.labels.{}", String::from_iter(pieces));
+        if let Ok(rule) = text.parse::<Constraint>() {
+            assert_eq!(rule.to_string().parse(), Ok(rule), "{text}");
+        }
+        if let Ok(rule) = format!("affinity={text}").parse::<Preference>() {
+            assert_eq!(rule.to_string().parse(), Ok(rule), "{text}");
+        }
+    }
+}
