@@ -455,6 +455,7 @@ impl World {
         }
         for id in self.cluster.view().services.keys().copied().collect::<Vec<_>>() {
             let exits = self.has_program_that_exits(id);
+            let was_updated = self.cluster.view().services[&id].update.is_some();
             self.cluster.update(id, |spec| {
                 let process = spec.task_template.runtime.program_mut();
                 process.command = vec!["ok".to_owned()];
@@ -467,6 +468,11 @@ impl World {
                 // An update that waits for a dependency leaves the old program in its crash loop for ever.
                 if exits {
                     spec.depends_on.clear();
+                }
+                // So does an update whose tasks need more room than the old ones, and find none.
+                if exits && was_updated {
+                    let TaskTemplate { resources, placement, ports, .. } = &mut spec.task_template;
+                    (*resources, *placement, *ports) = Default::default();
                 }
                 // With another failure action, a task that finds no node in time would pause the update or roll it
                 // back.
