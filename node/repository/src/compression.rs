@@ -105,8 +105,11 @@ pub(crate) fn compress(data: &[u8], is_text: bool) -> Option<Vec<u8>> {
 /// The content of the frames in `packed`, unless it is longer than `most` or needs more history than `window`.
 pub(crate) fn expand(mut packed: &[u8], most: usize, window: u64) -> Option<Vec<u8>> {
     let mut plain = Vec::with_capacity(most.min(1 << 20));
+    // A chunk has many small frames, which share the buffers of one decoder.
+    let mut decoder = FrameDecoder::new();
+    decoder.set_max_window_size(window);
     while !packed.is_empty() {
-        let frame = StreamingDecoder::new_with_max_window_size(&mut packed, window).ok()?;
+        let frame = StreamingDecoder::new_with_decoder(&mut packed, &mut decoder).ok()?;
         frame.take(most.checked_sub(plain.len())? as u64 + 1).read_to_end(&mut plain).ok()?;
     }
     (plain.len() <= most).then_some(plain)
